@@ -1,58 +1,17 @@
 //! The `kup` command: parses the command line, runs a command, and converts errors to messages and exit
 //! codes. All output of kup is printed by this package.
 
-mod accept;
-mod approval;
-mod args;
-mod atomic_write;
-mod capture;
+mod cli;
 mod commands;
-mod compile;
-mod config;
-mod connection_options;
-mod console;
-mod control_socket;
-mod diagnostics;
-mod diff;
 mod doc;
-mod environment;
-mod error;
-mod escape;
-mod estimate;
-mod example_clusters;
-mod execute;
-mod exit;
-mod fix;
 mod fleet;
-mod followers;
-mod laws;
-mod live_view;
-mod loader;
 mod lsp;
 mod mcp;
-mod next_command;
-mod notify;
-mod params;
-mod plan_output;
-pub mod planning;
-mod playbook_test;
-mod random_code;
+pub mod plan;
+mod record;
 mod rehearsal;
 mod report;
-mod run_in_secrets;
-mod run_key;
-mod run_output;
-mod run_request;
-mod saved_run;
-mod shipped;
-mod signal;
-mod simulation;
-mod stay;
-mod sudo;
-mod telemetry;
-mod tool_env;
-mod watch;
-mod why;
+mod run;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -61,10 +20,11 @@ use clap::Parser;
 use runtime::secret::without_secrets;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::args::{Args, Command, FleetAction};
-use crate::config::Cli;
-use crate::console::Console;
-use crate::exit::Exit;
+use crate::cli::args::{self, Args, Command, FleetAction};
+use crate::cli::config::Cli;
+use crate::cli::console::Console;
+use crate::cli::exit::Exit;
+use crate::cli::{console, escape};
 
 /// Runs the command of this process.
 pub fn start() -> ExitCode {

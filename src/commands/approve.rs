@@ -3,16 +3,16 @@
 
 use engine::scheduler::Input;
 
-use crate::approval::{Codes, answer};
+use crate::cli::config::{Cli, whoami};
+use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
 use crate::commands::control::reason;
-use crate::config::{Cli, whoami};
-use crate::console::{Console, RESET, YELLOW};
-use crate::control_socket::{Request, send};
-use crate::error::Error;
-use crate::escape::one_line;
-use crate::execute::{self, Claim};
-use crate::exit::Exit;
-use crate::saved_run::SavedRun;
+use crate::record::saved_run::SavedRun;
+use crate::run::approval::{Codes, answer};
+use crate::run::control_socket::{Request, send};
+use crate::run::execute::{self, Claim};
 
 /// Gives the approvals that a run waits for, and continues it. A code gives only its own approval.
 pub(crate) fn approve(

@@ -3,14 +3,14 @@
 use runtime::readonly::read_only;
 use sim::Shape;
 
-use crate::args::RunArgs;
-use crate::capture::{Copied, copy, hide_names, text};
-use crate::config::Cli;
-use crate::console::{RESET, YELLOW};
-use crate::environment::Environment;
-use crate::error::Error;
-use crate::escape::printable;
-use crate::exit::Exit;
+use crate::cli::args::RunArgs;
+use crate::cli::config::Cli;
+use crate::cli::console::{RESET, YELLOW};
+use crate::cli::environment::Environment;
+use crate::cli::error::Error;
+use crate::cli::escape::printable;
+use crate::cli::exit::Exit;
+use crate::rehearsal::capture::{Copied, copy, hide_names, text};
 
 /// Prints the shape file of a cluster to stdout, and its differences from the cluster to stderr.
 /// `sim` selects a simulated cluster.

@@ -5,17 +5,17 @@ use std::path::Path;
 
 use dsl::Checked;
 
-use crate::args::CheckArgs;
-use crate::atomic_write;
-use crate::compile;
-use crate::console::{Console, GREEN, RESET, Style};
-use crate::diagnostics::{draw, errors, explanation, first_code};
-use crate::error::Error;
-use crate::escape::{one_line, printable};
-use crate::example_clusters;
-use crate::exit::Exit;
-use crate::fix::{Change, fix};
-use crate::loader::{self, PLAYBOOK, STDIN, stdin};
+use crate::cli::args::CheckArgs;
+use crate::cli::atomic_write;
+use crate::cli::compile;
+use crate::cli::console::{Console, GREEN, RESET, Style};
+use crate::cli::diagnostics::{draw, errors, explanation, first_code};
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, printable};
+use crate::cli::exit::Exit;
+use crate::cli::fix::{Change, fix};
+use crate::cli::loader::{self, PLAYBOOK, STDIN, stdin};
+use crate::plan::example_clusters;
 use crate::report::{annotations, count, diagnostics_line};
 
 /// Checks playbooks and modules.

@@ -3,10 +3,10 @@
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-use crate::args::Args;
-use crate::console::Console;
-use crate::error::Error;
-use crate::exit::Exit;
+use crate::cli::args::Args;
+use crate::cli::console::Console;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 
 /// Prints the script for a shell.
 pub(crate) fn completion(console: Console, shell: Shell) -> Result<Exit, Error> {

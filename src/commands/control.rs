@@ -9,17 +9,17 @@ use engine::law;
 use engine::plan::StepId;
 use engine::scheduler::{Input, Mode, Scheduler, StepState};
 
-use crate::accept::check_reason;
-use crate::config::{Cli, whoami};
-use crate::console::{Console, RESET, YELLOW};
-use crate::control_socket::{Request, send};
-use crate::error::Error;
-use crate::escape::{one_line, shell_word};
-use crate::execute::{self, Claim};
-use crate::exit::Exit;
-use crate::next_command;
+use crate::cli::config::{Cli, whoami};
+use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, shell_word};
+use crate::cli::exit::Exit;
+use crate::cli::next_command;
+use crate::plan::accept::check_reason;
+use crate::record::saved_run::SavedRun;
 use crate::report::{node_lines, step_state};
-use crate::saved_run::SavedRun;
+use crate::run::control_socket::{Request, send};
+use crate::run::execute::{self, Claim};
 
 /// Pauses an active run: no new steps start, as after the first Ctrl-C.
 pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<Exit, Error> {

@@ -6,14 +6,14 @@ use std::path::Path;
 
 use dsl::explanation::explanations;
 
-use crate::console::{BOLD, Console, DIM, GREEN, RESET, Style};
+use crate::cli::console::{BOLD, Console, DIM, GREEN, RESET, Style};
+use crate::cli::error::Error;
+use crate::cli::escape::printable;
+use crate::cli::exit::Exit;
+use crate::cli::shipped;
 use crate::doc::pages::{self, Page};
 use crate::doc::{PageLine, Playbook, Reference, Verb, Word, site, terminal};
-use crate::error::Error;
-use crate::escape::printable;
-use crate::exit::Exit;
 use crate::report::{count, line};
-use crate::shipped;
 
 /// The files for the monitoring of the user, which `guides/monitoring` names.
 const MONITORING: [(&str, &str); 2] = [

@@ -2,9 +2,9 @@
 
 use dsl::explanation::{Explanation, explanations};
 
-use crate::console::{BOLD, Console, GREEN, RED, RESET};
-use crate::error::Error;
-use crate::exit::Exit;
+use crate::cli::console::{BOLD, Console, GREEN, RED, RESET};
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 
 /// The number of suggestions for an unknown code.
 const OFFERED: usize = 3;

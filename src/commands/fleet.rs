@@ -1,9 +1,9 @@
 //! `kup fleet`: upgrades many clusters in waves.
 
-use crate::args::{FleetAction, Global};
-use crate::config::Cli;
-use crate::error::Error;
-use crate::exit::Exit;
+use crate::cli::args::{FleetAction, Global};
+use crate::cli::config::Cli;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 use crate::fleet::{self, Fleet, Progress, apply, command};
 use crate::report::count;
 

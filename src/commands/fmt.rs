@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 use dsl::SyntaxErrors;
 
-use crate::atomic_write;
-use crate::console::{Console, GREEN, RED, RESET, Style};
-use crate::diagnostics::draw;
-use crate::diff::diff;
-use crate::error::Error;
-use crate::escape::printable;
-use crate::exit::Exit;
-use crate::loader::{PLAYBOOK, STDIN, playbooks, read, stdin};
+use crate::cli::atomic_write;
+use crate::cli::console::{Console, GREEN, RED, RESET, Style};
+use crate::cli::diagnostics::draw;
+use crate::cli::diff::diff;
+use crate::cli::error::Error;
+use crate::cli::escape::printable;
+use crate::cli::exit::Exit;
+use crate::cli::loader::{PLAYBOOK, STDIN, playbooks, read, stdin};
 use crate::report::{count, diagnostics_line, formatted_line};
 
 /// Formats files and all `.kup` files in folders. With `check`, only reports the files that would change.

@@ -4,8 +4,8 @@ use std::io::IsTerminal;
 
 use lsp_server::Connection;
 
-use crate::error::Error;
-use crate::exit::Exit;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 use crate::lsp;
 
 /// Communicates with the editor over stdin and stdout until the editor ends the session.

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use clap::CommandFactory;
 
-use crate::args::Args;
-use crate::error::Error;
-use crate::exit::Exit;
+use crate::cli::args::Args;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 
 /// Writes the pages to a folder, which is created if necessary.
 pub(crate) fn man(folder: &Path) -> Result<Exit, Error> {

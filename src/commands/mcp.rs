@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
-use crate::config::Cli;
-use crate::error::Error;
-use crate::exit::Exit;
-use crate::loader::reason;
+use crate::cli::config::Cli;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+use crate::cli::loader::reason;
 use crate::mcp;
 use crate::mcp::tools::{Tools, global_options, option};
 

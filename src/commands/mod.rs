@@ -27,10 +27,10 @@ mod test;
 mod watch;
 mod why;
 
-use crate::args::Command;
-use crate::config::Cli;
-use crate::error::Error;
-use crate::exit::Exit;
+use crate::cli::args::Command;
+use crate::cli::config::Cli;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 
 /// Runs the command from the command line.
 pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {

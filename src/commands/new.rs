@@ -9,14 +9,14 @@ use std::path::Path;
 use stdlib::hosts::Role;
 use stdlib::inventory::{ClusterListing, list};
 
-use crate::args::NewArgs;
-use crate::atomic_write;
-use crate::config::Cli;
-use crate::console::Console;
-use crate::environment::{Api, Environment};
-use crate::error::Error;
-use crate::escape::{printable, shell_word};
-use crate::exit::Exit;
+use crate::cli::args::NewArgs;
+use crate::cli::atomic_write;
+use crate::cli::config::Cli;
+use crate::cli::console::Console;
+use crate::cli::environment::{Api, Environment};
+use crate::cli::error::Error;
+use crate::cli::escape::{printable, shell_word};
+use crate::cli::exit::Exit;
 
 /// The name of the hosts file. It is in the folder of the playbook.
 const HOSTS: &str = "hosts.toml";

@@ -1,14 +1,14 @@
 //! `kup plan FILE`: shows what a run would do, and what blocks it. It changes nothing.
 
-use crate::args::RunArgs;
-use crate::config::Cli;
-use crate::console::{CYAN, RESET, Style};
-use crate::error::Error;
-use crate::exit::Exit;
+use crate::cli::args::RunArgs;
+use crate::cli::config::Cli;
+use crate::cli::console::{CYAN, RESET, Style};
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 use crate::mcp::untrusted::refuse_own_commands;
-use crate::plan_output::{Timetable, forecast_drains, markdown, nothing, print_findings, text};
+use crate::plan::output::{Timetable, forecast_drains, markdown, nothing, print_findings, text};
 use crate::report::PlanLine;
-use crate::run_request::RunRequest;
+use crate::run::request::RunRequest;
 
 /// Makes and prints the plan, as Markdown if `as_markdown` is set. If the playbook is not trusted, the plan must not run
 /// its commands.

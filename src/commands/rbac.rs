@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use stdlib::access::{Access, Right, access};
 
-use crate::compile;
-use crate::console::Console;
-use crate::diagnostics;
-use crate::error::Error;
-use crate::escape::{one_line, shell_word};
-use crate::exit::Exit;
+use crate::cli::compile;
+use crate::cli::console::Console;
+use crate::cli::diagnostics;
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, shell_word};
+use crate::cli::exit::Exit;
 
 /// Prints the permissions that a playbook needs.
 pub(crate) fn rbac(console: Console, file: &Path, libraries: &[PathBuf], user: &str) -> Result<Exit, Error> {

@@ -2,17 +2,17 @@
 
 use std::sync::Mutex;
 
-use crate::args::{RehearseArgs, RunArgs};
-use crate::config::Cli;
-use crate::console::{CYAN, RESET, Style};
-use crate::environment::Environment;
-use crate::error::Error;
-use crate::escape::{one_line, printable};
-use crate::exit::Exit;
-use crate::plan_output::{Timetable, drains_for_estimate, print_findings};
+use crate::cli::args::{RehearseArgs, RunArgs};
+use crate::cli::config::Cli;
+use crate::cli::console::{CYAN, RESET, Style};
+use crate::cli::environment::Environment;
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, printable};
+use crate::cli::exit::Exit;
+use crate::plan::output::{Timetable, drains_for_estimate, print_findings};
 use crate::rehearsal::{Build, Rehearsals, Summary, choose, details, obstacle, side_by_side};
 use crate::report::{EstimateLine, count, line};
-use crate::run_request::RunRequest;
+use crate::run::request::RunRequest;
 
 /// Rehearses a playbook, and prints a report. With `--seed`, repeats a single rehearsal.
 pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit, Error> {

@@ -1,14 +1,14 @@
 //! `kup report [RUN]`: prints an HTML page about a run.
 
 use super::status::word;
-use crate::config::Cli;
-use crate::console::Style;
-use crate::error::Error;
-use crate::exit::Exit;
-use crate::next_command;
+use crate::cli::config::Cli;
+use crate::cli::console::Style;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+use crate::cli::next_command;
+use crate::record::saved_run::SavedRun;
+use crate::report::why::Why;
 use crate::report::{for_people, page};
-use crate::saved_run::SavedRun;
-use crate::why::Why;
 
 /// Prints the page.
 pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {

@@ -4,18 +4,18 @@ use engine::event::Outcome;
 use engine::finding::{Accepted, named};
 use engine::scheduler::{Input, Mode, Scheduler};
 
-use crate::accept;
+use crate::cli::config::{Cli, whoami};
+use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::cli::next_command;
 use crate::commands::approve::print_approvals;
 use crate::commands::control::{append, reason};
-use crate::config::{Cli, whoami};
-use crate::console::{Console, RESET, YELLOW};
-use crate::control_socket::{Request, send};
-use crate::error::Error;
-use crate::escape::one_line;
-use crate::execute::{self, Claim};
-use crate::exit::Exit;
-use crate::next_command;
-use crate::saved_run::SavedRun;
+use crate::plan::accept;
+use crate::record::saved_run::SavedRun;
+use crate::run::control_socket::{Request, send};
+use crate::run::execute::{self, Claim};
 
 /// Continues a run.
 pub(crate) fn resume(

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use engine::scheduler::Input;
 
-use crate::accept;
-use crate::args::RunArgs;
-use crate::config::{Cli, whoami};
-use crate::console::Style;
-use crate::diagnostics::draw;
-use crate::environment::check_cluster;
-use crate::error::Error;
-use crate::escape::one_line;
-use crate::execute;
-use crate::exit::Exit;
-use crate::next_command;
-use crate::params;
-use crate::plan_output::{forecast_drains, nothing, print_findings, text};
-use crate::run_key::RunKey;
-use crate::run_request::RunRequest;
-use crate::saved_run::SavedRun;
-use crate::stay;
+use crate::cli::args::RunArgs;
+use crate::cli::config::{Cli, whoami};
+use crate::cli::console::Style;
+use crate::cli::diagnostics::draw;
+use crate::cli::environment::check_cluster;
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::cli::next_command;
+use crate::plan::accept;
+use crate::plan::output::{forecast_drains, nothing, print_findings, text};
+use crate::plan::params;
+use crate::record::key::RunKey;
+use crate::record::saved_run::SavedRun;
+use crate::run::execute;
+use crate::run::request::RunRequest;
+use crate::run::stay;
 
 /// Runs a playbook. With a key, continues its run or reports how it ended. With `stay`, this process stays while the run is
 /// paused.

@@ -7,18 +7,18 @@ use std::time::Duration;
 use engine::event::Outcome;
 use engine::scheduler::Mode;
 
-use crate::args::RunsAction;
-use crate::atomic_write;
+use crate::cli::args::RunsAction;
+use crate::cli::atomic_write;
+use crate::cli::config::Cli;
+use crate::cli::console::Style;
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, printable};
+use crate::cli::exit::Exit;
+use crate::cli::next_command;
 use crate::commands::status::word;
-use crate::config::Cli;
-use crate::console::Style;
-use crate::error::Error;
-use crate::escape::{one_line, printable};
-use crate::exit::Exit;
-use crate::next_command;
+use crate::record::key;
+use crate::record::saved_run::SavedRun;
 use crate::report::{count, for_people};
-use crate::run_key;
-use crate::saved_run::SavedRun;
 
 /// Performs an action on the stored runs. Without one, lists them.
 pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit, Error> {
@@ -39,7 +39,7 @@ fn list(cli: &Cli) -> Result<Exit, Error> {
         console.say("no runs yet; start one with `kup run FILE`");
     }
     for run in runs {
-        let key = store.open(Some(&run)).ok().and_then(|folder| run_key::key_of(&folder)).unwrap_or_default();
+        let key = store.open(Some(&run)).ok().and_then(|folder| key::key_of(&folder)).unwrap_or_default();
         let (state, title) = match SavedRun::open(cli, Some(&run)) {
             Ok(saved) => (state(&saved), saved.stored.plan.title),
             // An unreadable run must not prevent the others from being listed.

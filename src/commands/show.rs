@@ -1,12 +1,12 @@
 //! `kup show RUN`: prints the events of a journal in the same format as during the run.
 
-use crate::config::Cli;
-use crate::console::Style;
-use crate::error::Error;
-use crate::escape::one_line;
-use crate::exit::Exit;
+use crate::cli::config::Cli;
+use crate::cli::console::Style;
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::record::saved_run::SavedRun;
 use crate::report::reporter;
-use crate::saved_run::SavedRun;
 
 /// Prints the events of a run.
 pub(crate) fn show(cli: &Cli, run: &str) -> Result<Exit, Error> {

@@ -7,21 +7,21 @@ use engine::finding::{Accepted, WARNING};
 use engine::plan::{Plan, StepId};
 use engine::scheduler::{Mode, Scheduler, StepState};
 
-use crate::accept;
-use crate::config::Cli;
-use crate::console::{BOLD, CYAN, RED, RESET, Style, YELLOW};
-use crate::error::Error;
-use crate::escape::{one_line, printable};
-use crate::estimate::{Durations, about, time_left};
-use crate::exit::Exit;
-use crate::next_command;
+use crate::cli::config::Cli;
+use crate::cli::console::{BOLD, CYAN, RED, RESET, Style, YELLOW};
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, printable};
+use crate::cli::exit::Exit;
+use crate::cli::next_command;
+use crate::plan::accept;
+use crate::plan::estimate::{Durations, about, time_left};
+use crate::record::key::kept_in;
+use crate::record::saved_run::{Place, SavedRun};
+use crate::report::why::Why;
 use crate::report::{
     AcceptedLine, Attempt, RunSummary, StatusLine, VERSION, count, for_people, left_out, line, node_lines,
     progress, said_by, step_state, took,
 };
-use crate::run_key::kept_in;
-use crate::saved_run::{Place, SavedRun};
-use crate::why::Why;
 
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {

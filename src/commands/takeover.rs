@@ -3,13 +3,13 @@
 
 use engine::scheduler::Input;
 
+use crate::cli::config::{Cli, whoami};
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 use crate::commands::approve::print_approvals;
 use crate::commands::resume::{is_over, must_be_idle};
-use crate::config::{Cli, whoami};
-use crate::error::Error;
-use crate::execute::{self, Claim};
-use crate::exit::Exit;
-use crate::saved_run::SavedRun;
+use crate::record::saved_run::SavedRun;
+use crate::run::execute::{self, Claim};
 
 /// Takes over the lock and continues the run.
 pub(crate) fn takeover(

@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use dsl::playbook_test::{Condition, Expectation, Test};
 use dsl::span::Span;
 
-use crate::args::{Global, RunArgs};
-use crate::atomic_write;
-use crate::compile;
-use crate::console::{Console, GREEN, RED, RESET, Style, YELLOW};
-use crate::diagnostics::{draw, errors, place};
-use crate::error::Error;
-use crate::escape::{one_line, printable};
-use crate::exit::Exit;
-use crate::loader::playbooks;
-use crate::playbook_test::{TestRun, run_test, shape};
+use crate::cli::args::{Global, RunArgs};
+use crate::cli::atomic_write;
+use crate::cli::compile;
+use crate::cli::console::{Console, GREEN, RED, RESET, Style, YELLOW};
+use crate::cli::diagnostics::{draw, errors, place};
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, printable};
+use crate::cli::exit::Exit;
+use crate::cli::loader::playbooks;
+use crate::rehearsal::playbook_test::{TestRun, run_test, shape};
 use crate::report::{Miss, count, diagnostics_line, tested_line};
 
 /// Runs the tests of files, and of all `.kup` files in folders.

@@ -9,18 +9,18 @@ use engine::scheduler::Mode;
 use tokio::net::TcpListener;
 
 use super::status::{left, word};
-use crate::config::Cli;
-use crate::console::{CYAN, RESET};
-use crate::error::Error;
-use crate::estimate::Durations;
-use crate::exit::Exit;
-use crate::loader::reason;
-use crate::next_command;
-use crate::random_code::random_code;
+use crate::cli::config::Cli;
+use crate::cli::console::{CYAN, RESET};
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+use crate::cli::loader::reason;
+use crate::cli::next_command;
+use crate::plan::estimate::Durations;
+use crate::record::saved_run::SavedRun;
+use crate::report::why::Why;
 use crate::report::{Live, for_people, live_page, reporter};
-use crate::saved_run::SavedRun;
-use crate::watch::{Page, serve};
-use crate::why::Why;
+use crate::run::random_code::random_code;
+use crate::run::watch::{Page, serve};
 
 /// The time between two looks at the journal.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -3,15 +3,15 @@
 use engine::plan::Plan;
 
 use super::status::word;
-use crate::config::Cli;
-use crate::console::{BOLD, CYAN, Console, RESET, Style};
-use crate::error::Error;
-use crate::escape::one_line;
-use crate::exit::Exit;
-use crate::next_command;
+use crate::cli::config::Cli;
+use crate::cli::console::{BOLD, CYAN, Console, RESET, Style};
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::cli::next_command;
+use crate::record::saved_run::SavedRun;
+use crate::report::why::{Cause, Kind, Why};
 use crate::report::{WhyLine, line};
-use crate::saved_run::SavedRun;
-use crate::why::{Cause, Kind, Why};
 
 /// Prints the causes. A single word is a node of the latest run if that run has such a node, and otherwise a
 /// run.

@@ -3,7 +3,7 @@
 
 use super::pages;
 use super::site::{file_of, playbook_file};
-use crate::shipped;
+use crate::cli::shipped;
 
 /// Where a link leads.
 #[derive(Debug, PartialEq, Eq)]

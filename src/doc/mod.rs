@@ -14,9 +14,9 @@ use dsl::source::{LoadError, Loader, Sources};
 use dsl::value::{Type, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::compile;
+use crate::cli::compile;
+use crate::cli::shipped;
 use crate::report::VERSION;
-use crate::shipped;
 
 /// The complete reference.
 pub(crate) struct Reference {

@@ -6,7 +6,7 @@ use pulldown_cmark::{CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, T
 use super::links::target;
 use super::pages::Page;
 use super::paint::colored;
-use crate::console::{BOLD, CYAN, DIM, RESET};
+use crate::cli::console::{BOLD, CYAN, DIM, RESET};
 
 /// The number of columns before the text below a heading.
 const INDENT: usize = 2;

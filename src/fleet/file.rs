@@ -13,16 +13,16 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use toml::Spanned;
 
-use crate::accept::{self, IF_IT_EXISTS};
-use crate::args::{Global, RunArgs};
-use crate::compile;
-use crate::config::{absolute, short};
-use crate::error::Error;
-use crate::escape::is_unsafe;
-use crate::exit::Exit;
-use crate::loader;
-use crate::shipped;
-use crate::simulation::with_path;
+use crate::cli::args::{Global, RunArgs};
+use crate::cli::compile;
+use crate::cli::config::{absolute, short};
+use crate::cli::error::Error;
+use crate::cli::escape::is_unsafe;
+use crate::cli::exit::Exit;
+use crate::cli::loader;
+use crate::cli::shipped;
+use crate::plan::accept::{self, IF_IT_EXISTS};
+use crate::run::simulation::with_path;
 
 const LOOKS: &str = "a fleet has a `playbook`, its parameters as `set.NAME = \"VALUE\"`, and `[[wave]]` tables with `name` \
                      and `clusters`; `kup doc fleets` has an example";

@@ -10,11 +10,11 @@ use serde_json::json;
 use super::file::{Fleet, Jobs, Wave};
 use super::progress::{ClusterLine, ClusterState, Found, command};
 use super::side_by_side;
-use crate::args::Global;
-use crate::config::{Cli, whoami};
-use crate::environment::{Api, Environment};
-use crate::error::Error;
-use crate::run_key;
+use crate::cli::args::Global;
+use crate::cli::config::{Cli, whoami};
+use crate::cli::environment::{Api, Environment};
+use crate::cli::error::Error;
+use crate::record::key;
 
 /// The label of the Jobs, with the name of their fleet.
 pub(super) const FLEET: &str = "kup.dev/fleet";
@@ -184,7 +184,7 @@ fn of_job(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Resu
             jobs.namespace,
             name(fleet, wave)
         );
-        let line = match (run_key::open(cli, &fleet.key(cluster))?, failed_pods.get(&i.to_string())) {
+        let line = match (key::open(cli, &fleet.key(cluster))?, failed_pods.get(&i.to_string())) {
             (Some(run), _) => line.with_run(cli, &run),
             // The run could not begin, for example because a check blocks it. The Job tries it again for some time.
             (None, Some(why)) => ClusterLine {

@@ -9,13 +9,13 @@ use serde_json::json;
 
 use super::file::{Cluster, Fleet, Jobs, Wave};
 use super::jobs::{self, CLUSTERS, FLEET, REQUEST};
-use crate::args::RunArgs;
-use crate::config::Cli;
-use crate::console::{RESET, YELLOW};
-use crate::environment::{Api, Environment};
-use crate::error::Error;
-use crate::escape::shell_word;
-use crate::run_request::RunRequest;
+use crate::cli::args::RunArgs;
+use crate::cli::config::Cli;
+use crate::cli::console::{RESET, YELLOW};
+use crate::cli::environment::{Api, Environment};
+use crate::cli::error::Error;
+use crate::cli::escape::shell_word;
+use crate::run::request::RunRequest;
 
 /// The folder of a pod with the command and the credentials of its cluster.
 const HERE: &str = "/cluster";

@@ -29,8 +29,8 @@ pub(crate) use self::plan::plan;
 pub(crate) use self::progress::{Progress, command};
 use self::record::{Line, Record};
 pub(crate) use self::waves::run;
-use crate::config::{Cli, whoami};
-use crate::error::Error;
+use crate::cli::config::{Cli, whoami};
+use crate::cli::error::Error;
 
 /// How many clusters kup reads at the same time. Most of that time it waits for their answers.
 const AT_ONCE: usize = 16;

@@ -13,16 +13,16 @@ use serde::{Deserialize, Serialize};
 use super::file::{Cluster, Fleet, Wave};
 use super::record::Record;
 use super::{jobs, table};
-use crate::config::Cli;
-use crate::console::Style;
-use crate::error::Error;
-use crate::escape::{one_line, shell_word};
-use crate::exit::Exit;
-use crate::next_command;
+use crate::cli::config::Cli;
+use crate::cli::console::Style;
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, shell_word};
+use crate::cli::exit::Exit;
+use crate::cli::next_command;
+use crate::record::key;
+use crate::record::saved_run::SavedRun;
 use crate::report::{VERSION, line};
-use crate::run_key;
-use crate::saved_run::SavedRun;
-use crate::stay;
+use crate::run::stay;
 
 /// How far a cluster is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -229,12 +229,12 @@ pub(super) fn of_cluster(
     let Some(last) = record.process(cluster) else { return line(ClusterState::Waiting) };
     let (done, key) = (record.done(cluster), fleet.key(cluster));
     // A rollback later writes to the journal. Most clusters have none, so kup does not read their runs.
-    let journal = run_key::journal(cli, &key);
+    let journal = key::journal(cli, &key);
     if done.is_some() && journal.and_then(|journal| last_write(&journal)) <= done {
         return ClusterLine { done, ..line(ClusterState::Done) };
     }
     let state = ClusterState::of_exit(last.exit);
-    let saved = match run_key::open(cli, &key) {
+    let saved = match key::open(cli, &key) {
         Ok(Some(saved)) => saved,
         // The process has not started the run yet, or it was killed before.
         Ok(None) | Err(_) if state == ClusterState::Running => {

@@ -12,10 +12,10 @@ use runtime::journal::lock_alone;
 use serde::{Deserialize, Serialize};
 
 use super::file::{Access, Cluster, Fleet, Wave};
-use crate::config::Cli;
-use crate::error::Error;
-use crate::exit::Exit;
-use crate::run_key;
+use crate::cli::config::Cli;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+use crate::record::key;
 
 const FILE: &str = "fleet.jsonl";
 
@@ -96,7 +96,7 @@ impl Record {
             let Some(last) = self.processes.get(&cluster.name).filter(|last| last.request != now) else {
                 continue;
             };
-            if run_key::open(cli, &fleet.key(cluster)).is_ok_and(|run| run.is_some()) {
+            if key::open(cli, &fleet.key(cluster)).is_ok_and(|run| run.is_some()) {
                 let (name, then) = (&cluster.name, &last.request);
                 let message =
                     format!("the command for `{name}` was `{then}` when it began, and is `{now}` now");

@@ -19,13 +19,13 @@ use tokio::task::JoinSet;
 use super::file::{Cluster, Fleet, Wave};
 use super::progress::{ClusterLine, ClusterState, command, of_cluster, time};
 use super::record::{Line, Process, Record};
-use crate::config::{Cli, absolute, whoami};
-use crate::console::{CYAN, RESET, Style};
-use crate::error::Error;
-use crate::exit::Exit;
-use crate::loader::reason;
+use crate::cli::config::{Cli, absolute, whoami};
+use crate::cli::console::{CYAN, RESET, Style};
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+use crate::cli::loader::reason;
+use crate::record::key;
 use crate::report::{count, line};
-use crate::run_key;
 
 /// How long kup waits if another process works on a cluster, before it tries again. The time doubles after each attempt.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ pub(crate) fn run(cli: &Cli, fleet: &Fleet, again: &[String]) -> Result<Exit, Er
         for cluster in without_run {
             // The record may say that the cluster is done, and without a run, nothing contradicts it.
             waves.keep(cluster, None, String::new(), None)?;
-            run_key::release(cli, &fleet.key(cluster))?;
+            key::release(cli, &fleet.key(cluster))?;
         }
         waves.run().await
     })

@@ -12,9 +12,9 @@ use lsp_types::{
 use super::diagnostic::diagnostic;
 use super::document::{Document, Lines};
 use super::workspace::Workspace;
-use crate::compile::Files;
-use crate::escape::one_line;
-use crate::fix::fix;
+use crate::cli::compile::Files;
+use crate::cli::escape::one_line;
+use crate::cli::fix::fix;
 
 /// The kind of the code action that applies all certain fixes.
 pub(crate) const FIX_ALL: &str = "source.fixAll.kup";

@@ -6,7 +6,7 @@ use lsp_types::{
 };
 
 use super::document::Lines;
-use crate::diagnostics::named_hint;
+use crate::cli::diagnostics::named_hint;
 
 /// The codes for unused declarations. Editors show them in a faded color.
 const UNUSED: [&str; 3] = ["K0215", "K0216", "K0217"];

@@ -27,7 +27,7 @@ use serde_json::json;
 
 use self::module_cache::ModuleCache;
 use self::workspace::Workspace;
-use crate::config::cache_dir;
+use crate::cli::config::cache_dir;
 
 /// Serves an editor until it ends the session.
 pub(crate) fn serve(connection: &Connection) -> Result<(), ProtocolError> {

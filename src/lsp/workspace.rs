@@ -15,8 +15,8 @@ use super::diagnostic::diagnostic;
 use super::document::{Document, Lines};
 use super::module_cache::ModuleCache;
 use super::uri;
-use crate::compile::Files;
-use crate::example_clusters;
+use crate::cli::compile::Files;
+use crate::plan::example_clusters;
 
 /// The size in bytes up to which a playbook is planned after each change, to find broken laws. `kup check` judges larger
 /// ones.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Map, Value, json};
 
-use crate::args::Global;
+use crate::cli::args::Global;
 
 /// A tool, with the name of its command.
 struct Tool {

@@ -5,12 +5,12 @@ use dsl::program::{Block, Expr, ExprKind, Func, Program, Stmt, TaskBody};
 use dsl::span::Span;
 use dsl::value::Value;
 
-use crate::args::RunArgs;
-use crate::config::Cli;
-use crate::diagnostics::place;
-use crate::error::Error;
-use crate::exit::Exit;
-use crate::run_request::RunRequest;
+use crate::cli::args::RunArgs;
+use crate::cli::config::Cli;
+use crate::cli::diagnostics::place;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+use crate::run::request::RunRequest;
 
 /// Fails if the plan would run a command of the playbook, or can run one that `--set` names.
 pub(crate) fn refuse_own_commands(cli: &Cli, args: &RunArgs, request: &RunRequest) -> Result<(), Error> {
@@ -73,7 +73,8 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::{compile, shipped};
+    use crate::cli::compile;
+    use crate::cli::shipped;
 
     /// Returns the reason why a playbook with this text is refused.
     fn refused(text: &str, set: &str) -> Option<String> {

@@ -4,7 +4,7 @@ use sim::faults::FaultKind;
 use sim::random::Random;
 use sim::{Fault, Shape};
 
-use crate::args::FaultCount;
+use crate::cli::args::FaultCount;
 
 /// Returns the faults of a seed. Seed 0 has none. Without a fixed number, odd seeds have one fault, and even seeds have two.
 pub(crate) fn choose(shape: &Shape, seed: u64, count: Option<FaultCount>) -> Vec<Fault> {

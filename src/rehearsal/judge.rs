@@ -17,7 +17,7 @@ use sim::{Cluster, Shape};
 use super::model::Model;
 use super::witness::{Witness, is_own};
 use super::{Build, End, obstacle};
-use crate::planning::Planned;
+use crate::plan::planning::Planned;
 
 /// kup does not rehearse more steps, so that a plan stays fast.
 const MOST_STEPS: usize = 2000;

@@ -1,9 +1,11 @@
 //! Runs a playbook on a simulated cluster in virtual time, with faults that depend on a seed, and without writing to disk. The
 //! observers of `sim` judge each run. They watch the simulated cluster, and know nothing of what kup reports.
 
+pub(crate) mod capture;
 mod faults;
 mod judge;
 mod model;
+pub(crate) mod playbook_test;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -37,11 +39,11 @@ pub use self::judge::Rehearsed;
 pub(crate) use self::judge::judge;
 pub(crate) use self::report::{Summary, details};
 pub(crate) use self::witness::Witness;
-use crate::laws;
-use crate::planning::{Planned, Refusal};
-use crate::run_request::RunRequest;
-use crate::saved_run::SIMULATED;
-use crate::simulation::Simulation;
+use crate::plan::laws;
+use crate::plan::planning::{Planned, Refusal};
+use crate::record::saved_run::SIMULATED;
+use crate::run::request::RunRequest;
+use crate::run::simulation::Simulation;
 
 /// A run that takes longer is stuck. Every maintenance window opens once a week.
 const LONGEST: Duration = Duration::from_secs(8 * 24 * 3600);

@@ -19,7 +19,7 @@ use sim::{Cluster, Shape, Workload};
 use stdlib::hosts::{Host, Role};
 
 use super::witness::VERSION_LAWS;
-use crate::capture;
+use crate::rehearsal::capture;
 
 /// A cluster with so few workers is rehearsed with all of them.
 const FEW: usize = 8;

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use sim::Shortage;
 
 use super::{End, Reason, Rehearsal};
-use crate::console::{GREEN, RED, RESET};
-use crate::escape::{one_line, printable};
+use crate::cli::console::{GREEN, RED, RESET};
+use crate::cli::escape::{one_line, printable};
 use crate::report::{EstimateLine, VERSION, took, without_node};
 
 /// How many reasons the text has. The JSON output has all of them.

@@ -11,14 +11,14 @@ use engine::inventory::Node;
 use sim::Shape;
 
 use super::{Build, End, Rehearsals, Start};
-use crate::args::{Global, RunArgs};
-use crate::config::Cli;
-use crate::console::Console;
-use crate::environment::Environment;
-use crate::plan_output::drains_for_estimate;
-use crate::planning::Planned;
-use crate::run_request::RunRequest;
-use crate::shipped;
+use crate::cli::args::{Global, RunArgs};
+use crate::cli::config::Cli;
+use crate::cli::console::Console;
+use crate::cli::environment::Environment;
+use crate::cli::shipped;
+use crate::plan::output::drains_for_estimate;
+use crate::plan::planning::Planned;
+use crate::run::request::RunRequest;
 
 /// A playbook with its parameters and its cluster.
 struct Job {

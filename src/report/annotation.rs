@@ -5,8 +5,8 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use dsl::span::Span;
 
-use crate::diagnostics::place;
-use crate::escape::printable;
+use crate::cli::diagnostics::place;
+use crate::cli::escape::printable;
 
 /// Returns one line for each diagnostic. Diagnostics without a position are assigned to `file`.
 pub(crate) fn annotations(file: &str, sources: &Sources, found: &[Diagnostic]) -> Vec<String> {

@@ -16,12 +16,12 @@ use stdlib::drain_forecast::{BetterOrder, DrainForecast};
 
 use super::finding::{AcceptedLine, FindingLine};
 use super::law::{AllowedLine, UnjudgedLine, ViolationLine};
-use crate::diagnostics::place;
-use crate::fix::Change;
-use crate::laws;
-use crate::plan_output::{Timetable, Verdict};
-use crate::planning::Planned;
-use crate::why::Cause;
+use crate::cli::diagnostics::place;
+use crate::cli::fix::Change;
+use crate::plan::laws;
+use crate::plan::output::{Timetable, Verdict};
+use crate::plan::planning::Planned;
+use crate::report::why::Cause;
 
 /// The version of the format, which is part of every line. It increases when a field is removed or changes
 /// its meaning, but not for new fields and types.
@@ -426,7 +426,7 @@ pub(crate) fn tested(file: &str, at: usize, test: &str, failed: &[Miss]) -> Stri
 pub(crate) fn line<T: Serialize>(object: &T) -> String {
     let text = serde_json::to_string(object).expect("mirrors hold nothing that JSON cannot say");
     text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
-        if crate::escape::is_unsafe(c) {
+        if crate::cli::escape::is_unsafe(c) {
             out.push_str(&format!("\\u{:04x}", c as u32));
         } else {
             out.push(c);

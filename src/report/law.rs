@@ -6,8 +6,8 @@ use engine::law::Violation;
 use engine::plan::{Plan, StepId};
 use serde::{Deserialize, Serialize};
 
-use crate::diagnostics::{Place, place};
-use crate::laws;
+use crate::cli::diagnostics::{Place, place};
+use crate::plan::laws;
 
 /// A law that a schedule of the plan breaks.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

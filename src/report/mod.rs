@@ -11,13 +11,14 @@ mod page;
 mod status;
 mod summary;
 mod text;
+pub(crate) mod why;
 
 use engine::event::Event;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
 use engine::scheduler::{Mode, Scheduler, StepState};
 
-use crate::console::{Console, Style};
+use crate::cli::console::{Console, Style};
 
 pub(crate) use annotation::annotations;
 pub(crate) use finding::AcceptedLine;

@@ -11,7 +11,7 @@ use engine::plan::Step;
 use engine::scheduler::{Mode, Scheduler, StepState};
 
 use super::{RunSummary, count, first_of};
-use crate::escape::one_line;
+use crate::cli::escape::one_line;
 
 /// What a rollback has not undone.
 #[derive(Default)]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::finding::AcceptedLine;
 use super::{stage, step_state};
-use crate::why::Cause;
+use crate::report::why::Cause;
 
 /// The status of a run.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

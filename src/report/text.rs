@@ -8,8 +8,8 @@ use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
 
 use super::summary::{RunSummary, change};
 use super::{Report, clock, said_by, stage, took};
-use crate::console::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
-use crate::escape::{one_line, printable};
+use crate::cli::console::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
+use crate::cli::escape::{one_line, printable};
 
 /// The reporter for people and for logs.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::params::GivenValue;
 use engine::scheduler::{Input, Scheduler};
-use kup::planning::{PlanRequest, Planned};
+use kup::plan::planning::{PlanRequest, Planned};
 use runtime::driver::{self, Run, RunError};
 use runtime::journal::{Header, Journal, Keys, Storage, Store, StoredPlan};
 use runtime::lock::{Lock, LockOwner};
@@ -126,7 +126,7 @@ pub(crate) async fn planned(
         accepted: &[],
         needs_sudo: false,
     };
-    kup::planning::plan(ports, request).await.unwrap()
+    kup::plan::planning::plan(ports, request).await.unwrap()
 }
 
 /// Returns the place of each secret as its content.

@@ -3,8 +3,8 @@
 use stdlib::hosts::{self, Role};
 use stdlib::inventory::{ClusterListing, ListedNode};
 
-use crate::error::Error;
-use crate::exit::Exit;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 
 /// The kind of the name of a node. The other kinds are those of its addresses, such as `InternalIP`.
 const NAME: &str = "Name";

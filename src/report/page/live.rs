@@ -6,7 +6,7 @@ use engine::plan::{Plan, StepId};
 use engine::scheduler::{Scheduler, StepState};
 
 use super::{count, line, text, took};
-use crate::estimate::about;
+use crate::plan::estimate::about;
 use crate::report::{RunSummary, step_state};
 
 /// The number of listed steps and events.

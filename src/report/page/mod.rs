@@ -18,10 +18,10 @@ use super::summary::{
 };
 use super::text::Text;
 use super::{Report, clock, count, step_state, took};
-use crate::escape::{one_line, printable};
-use crate::laws;
-use crate::saved_run::SavedRun;
-use crate::why::Cause;
+use crate::cli::escape::{one_line, printable};
+use crate::plan::laws;
+use crate::record::saved_run::SavedRun;
+use crate::report::why::Cause;
 
 const STYLE: &str = include_str!("page.css");
 /// The maximum number of rows in the timeline. The table contains all nodes.

@@ -1,0 +1,747 @@
+//! The command line, as clap reads it.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use clap::{Parser, Subcommand, ValueEnum};
+use clap_complete::Shell;
+use serde::{Deserialize, Serialize};
+
+use crate::cli::escape::shell_word;
+use crate::cli::exit::Exit;
+
+/// The cluster that `--sim` simulates when it is given without a shape.
+pub(crate) const DEFAULT_SHAPE: &str = "3+5@v1.33.4";
+
+/// The file of a fleet, if no other one is named.
+pub(crate) const FLEET: &str = "fleet.toml";
+
+/// Upgrades Kubernetes clusters from a playbook.
+#[derive(Debug, Parser)]
+#[command(name = "kup", version, about, after_help = Exit::table(), max_term_width = 100)]
+pub(crate) struct Args {
+    /// Options of every command.
+    #[command(flatten)]
+    pub(crate) global: Global,
+    /// The command.
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+/// Returns a `name=value` that was given without `--set`.
+pub(crate) fn value_without_set(error: &clap::Error) -> Option<String> {
+    use clap::error::{ContextKind, ContextValue, ErrorKind};
+    match (error.kind(), error.get(ContextKind::InvalidArg)) {
+        (ErrorKind::UnknownArgument, Some(ContextValue::String(word))) => {
+            (word.contains('=') && !word.starts_with('-')).then(|| shell_word(word))
+        }
+        _ => None,
+    }
+}
+
+/// Reads the number of an option. Such an option needs `allow_negative_numbers`, or clap reads `-4` as another option.
+fn whole_number<N: FromStr>(text: &str) -> Result<N, &'static str> {
+    text.parse().map_err(|_| "write a number of at least 0")
+}
+
+/// Words that other tools use for a command of kup.
+const FOREIGN_WORDS: [(&str, &str); 10] = [
+    ("undo", "rollback"),
+    ("revert", "rollback"),
+    ("apply", "run"),
+    ("upgrade", "run"),
+    ("validate", "check"),
+    ("lint", "check"),
+    ("dry-run", "plan"),
+    ("list", "runs"),
+    ("ls", "runs"),
+    ("logs", "show"),
+];
+
+/// Corrects the command that clap suggests for a word of another tool. `first` is the first word after `kup`: an action such
+/// as `kup runs undo` has other words.
+pub(crate) fn suggest_command(error: &mut clap::Error, first: Option<&str>) {
+    use clap::error::{ContextKind, ContextValue, ErrorKind};
+    let known = FOREIGN_WORDS.iter().find(|(word, _)| Some(*word) == first);
+    if let (ErrorKind::InvalidSubcommand, Some((_, command))) = (error.kind(), known) {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![command.to_string()]));
+    }
+}
+
+/// Options of every command.
+#[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
+#[serde(default)]
+#[command(next_help_heading = "Global options")]
+pub(crate) struct Global {
+    /// When to color the output; auto means on a terminal, unless NO_COLOR is set.
+    #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN")]
+    pub(crate) color: Color,
+    /// Prints one line for each event; the default if stdout is not a terminal.
+    #[arg(long, global = true)]
+    pub(crate) plain: bool,
+    /// Prints one JSON object in each line; see `kup doc json`.
+    #[arg(long, global = true, conflicts_with = "plain")]
+    pub(crate) json: bool,
+    /// Prints only results and errors.
+    #[arg(long, short, global = true)]
+    pub(crate) quiet: bool,
+    /// The kubeconfig [default: $KUBECONFIG or ~/.kube/config].
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) kubeconfig: Option<PathBuf>,
+    /// The context of the kubeconfig [default: its current context].
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) context: Option<String>,
+    /// The configuration for ssh [default: your own].
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) ssh_config: Option<PathBuf>,
+    /// Asks once for the sudo password of the nodes; see `kup doc access`.
+    #[arg(long, global = true, conflicts_with = "sudo_password")]
+    pub(crate) ask_sudo_password: bool,
+    /// Where the sudo password is: `env(NAME)`, `file(PATH)` or `command(LINE)`.
+    #[arg(long, global = true, value_name = "PLACE")]
+    pub(crate) sudo_password: Option<String>,
+    /// A file for silences in Alertmanager and messages to the owners of pods; see `kup doc monitoring` [default: $KUP_NOTIFY].
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) notify: Option<PathBuf>,
+    /// The folder for runs [default: $KUP_STATE_DIR, $XDG_STATE_HOME/kup or ~/.local/state/kup].
+    #[arg(long, global = true, value_name = "DIR")]
+    pub(crate) state_dir: Option<PathBuf>,
+    /// Keeps the run in Secrets of this namespace, for all machines; see `kup doc run-in-a-job`.
+    #[arg(long, global = true, value_name = "NAMESPACE")]
+    pub(crate) journal: Option<String>,
+    /// The options of this command that choose the cluster of a new run, for the commands in hints.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) cluster: String,
+}
+
+/// When to color the output. The members have no comments, because clap would print them.
+#[derive(Clone, Copy, Debug, Default, ValueEnum, Serialize, Deserialize)]
+pub(crate) enum Color {
+    #[default]
+    Auto,
+    Always,
+    Never,
+}
+
+/// The commands.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Creates a playbook with a test; never replaces a file.
+    New(NewArgs),
+    /// Checks playbooks for mistakes, without a cluster.
+    Check(CheckArgs),
+    /// Formats playbooks.
+    Fmt {
+        /// Playbooks or folders; `-` formats stdin to stdout.
+        #[arg(required = true, value_name = "PATH")]
+        paths: Vec<PathBuf>,
+        /// Changes nothing; shows the differences, and exits with 2 if there are any.
+        #[arg(long)]
+        check: bool,
+    },
+    /// Runs the tests of playbooks, each on a simulated cluster; exits with 2 if one fails.
+    Test {
+        /// Files or folders [default: the current folder].
+        #[arg(value_name = "PATH")]
+        paths: Vec<PathBuf>,
+        /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+        #[arg(long, value_name = "DIR")]
+        path: Vec<PathBuf>,
+        /// Replaces expected plans by the actual ones.
+        #[arg(long)]
+        update: bool,
+    },
+    /// Shows what a run would do, and changes nothing.
+    Plan {
+        /// The playbook, the cluster and the parameters.
+        #[command(flatten)]
+        args: RunArgs,
+        /// Prints the plan as Markdown, for a change request.
+        #[arg(long, conflicts_with = "json")]
+        markdown: bool,
+        /// Refuses a playbook whose own commands would already run for the plan, such as `unless=`.
+        #[arg(long)]
+        untrusted: bool,
+    },
+    /// Rehearses a playbook on a simulated cluster, many times and with faults.
+    Rehearse(RehearseArgs),
+    /// Prints a copy of the cluster, which `--sim` can simulate. It has no Secrets.
+    Capture {
+        /// Replaces all names, for example for a bug report.
+        #[arg(long)]
+        anonymous: bool,
+        /// Copies a simulated cluster.
+        #[arg(long, value_name = "SHAPE")]
+        sim: Option<String>,
+    },
+    /// Runs a playbook.
+    Run {
+        /// The playbook, the cluster and the parameters.
+        #[command(flatten)]
+        args: RunArgs,
+        /// Does not ask before the start.
+        #[arg(long, short)]
+        yes: bool,
+        /// Runs only if the plan still has this hash, which `kup plan` prints.
+        #[arg(long, value_name = "HASH")]
+        plan: Option<String>,
+        /// Names the run. The same command later continues it, or reports how it ended.
+        #[arg(long, value_name = "NAME")]
+        key: Option<String>,
+        /// If the run pauses, waits for `kup approve`, `kup resume` and similar commands, and continues.
+        #[arg(long, requires = "key")]
+        stay: bool,
+    },
+    /// Continues a run that is paused or was interrupted.
+    Resume {
+        /// The run [default: the last one].
+        run: Option<String>,
+        /// Leaves a worker out of the rest of the run, for example a broken one. Can be repeated.
+        #[arg(long, value_name = "NODE", value_delimiter = ',')]
+        without: Vec<String>,
+        /// Accepts a finding of a failed check by its name, such as `disk-space@w3`. Can be repeated.
+        #[arg(long, value_name = "FINDING")]
+        accept: Vec<String>,
+        /// The reason, for the journal and the report. With several findings: once for all, or once for each.
+        #[arg(long, value_name = "TEXT")]
+        why: Vec<String>,
+        /// Does not ask before the start.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Undoes the changes of a run in reverse order.
+    Rollback {
+        /// The run [default: the last one].
+        run: Option<String>,
+        /// The reason, for the journal and the report.
+        #[arg(long, value_name = "TEXT")]
+        why: Option<String>,
+        /// Does not ask before the start.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Approves what a run asks, and continues it.
+    Approve {
+        /// The run [default: the last one, after a question].
+        run: Option<String>,
+        /// Gives only the approval with this code, which `kup run --approval-codes` has printed.
+        #[arg(long)]
+        code: Option<String>,
+        /// The reason, for the journal and the report.
+        #[arg(long, value_name = "TEXT")]
+        why: Option<String>,
+        /// Not necessary: kup does not ask if the run is named.
+        #[arg(long, short, hide = true)]
+        yes: bool,
+    },
+    /// Pauses a run: running steps finish, and no new ones start.
+    Pause {
+        /// The run [default: the last one].
+        run: Option<String>,
+        /// The reason, for the journal and the report.
+        #[arg(long, value_name = "TEXT")]
+        why: Option<String>,
+    },
+    /// Ends a run for good: running steps finish, and nothing is undone.
+    Abort {
+        /// The run [default: the last one].
+        run: Option<String>,
+        /// The reason, for the journal and the report.
+        #[arg(long, value_name = "TEXT")]
+        why: String,
+        /// Does not ask before.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Skips one step of a run.
+    Skip {
+        /// The step's key, or the end of it: `workers/w1/drain`.
+        step: String,
+        /// The run [default: the last one].
+        run: Option<String>,
+        /// The reason, for the journal and the report.
+        #[arg(long, value_name = "TEXT")]
+        why: String,
+    },
+    /// Retries one failed step now; a paused run continues with it.
+    Retry {
+        /// The step's key, or the end of it: `workers/w1/drain`.
+        step: String,
+        /// The run [default: the last one].
+        run: Option<String>,
+        /// The reason, for the journal and the report.
+        #[arg(long, value_name = "TEXT")]
+        why: Option<String>,
+    },
+    /// Continues a run of a lost machine here, after its lock has expired.
+    Takeover {
+        /// The run [default: the last one].
+        run: Option<String>,
+        /// Takes the lock now, for this reason; the kup that holds it must not be running any more.
+        #[arg(long, value_name = "WHY")]
+        force: Option<String>,
+        /// Does not ask before the start.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Shows the progress of a run, what it waits for, and the next command.
+    Status {
+        /// The run [default: the last one].
+        run: Option<String>,
+    },
+    /// Shows why a run or a node waits or failed, down to the root cause.
+    Why {
+        /// A run, a node, or both: `kup why`, `kup why w2`, `kup why RUN w2`.
+        #[arg(value_name = "RUN NODE", num_args = 0..=2)]
+        words: Vec<String>,
+    },
+    /// Writes a run as one HTML page to stdout.
+    Report {
+        /// The run [default: the last one].
+        run: Option<String>,
+    },
+    /// Follows a run: prints new events until no kup works on it.
+    Watch {
+        /// The run [default: the last one].
+        run: Option<String>,
+        /// Serves a live web page of the run, for this machine only.
+        #[arg(long, conflicts_with = "json")]
+        web: bool,
+        /// The port of the web page [default: a free one].
+        #[arg(long, value_name = "NUMBER", requires = "web")]
+        port: Option<u16>,
+    },
+    /// Prints the events of a run from its journal.
+    Show {
+        /// The run.
+        run: String,
+    },
+    /// Lists, removes and moves runs.
+    Runs {
+        /// The action [default: list the runs, newest last].
+        #[command(subcommand)]
+        action: Option<RunsAction>,
+    },
+    /// Upgrades many clusters in waves; see `kup doc fleets`.
+    Fleet {
+        /// The action.
+        #[command(subcommand)]
+        action: FleetAction,
+    },
+    /// Prints a page of the documentation, a verb, a module or a playbook; without a topic, a list of them.
+    Doc {
+        /// A page, e.g. `troubleshooting`; a verb, e.g. `kubeadm upgrade apply`; a module, e.g. `std/kubeadm`;
+        /// or a playbook, e.g. `std/kubeadm-minor`.
+        #[arg(value_name = "TOPIC")]
+        words: Vec<String>,
+        /// Prints the source of the module or the page.
+        #[arg(long)]
+        source: bool,
+        /// Writes the whole documentation as HTML pages into a folder.
+        #[arg(long, value_name = "DIR", conflicts_with_all = ["words", "source", "json"])]
+        site: Option<PathBuf>,
+    },
+    /// Prints the rights that a playbook needs in the cluster and on the nodes.
+    Rbac {
+        /// The playbook.
+        file: PathBuf,
+        /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+        #[arg(long, value_name = "DIR")]
+        path: Vec<PathBuf>,
+        /// The user to grant the rights to.
+        #[arg(long, default_value = "kup")]
+        user: String,
+    },
+    /// Explains a mistake with an example; without a code, lists all codes.
+    Explain {
+        /// The code of the mistake, e.g. K0203.
+        code: Option<String>,
+    },
+    /// Prints the completions of commands and options for a shell; see `kup doc install.md`.
+    Completion {
+        /// The shell.
+        #[arg(value_enum)]
+        shell: Shell,
+    },
+    /// Writes the manual pages of kup into a folder.
+    Man {
+        /// The folder, e.g. /usr/local/share/man/man1.
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+    },
+    /// Starts the language server for editors on stdin and stdout.
+    Lsp {
+        /// Ignored; some editors pass it.
+        #[arg(long, hide = true)]
+        stdio: bool,
+    },
+    /// Starts a server on stdin and stdout with which agents can read and plan, but change nothing.
+    Mcp {
+        /// The hosts file for plans; see `kup doc hosts`.
+        #[arg(long, value_name = "FILE")]
+        hosts: Option<PathBuf>,
+        /// Plans use only the hosts file and no kubeconfig.
+        #[arg(long, requires = "hosts")]
+        no_cluster: bool,
+        /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+        #[arg(long, value_name = "DIR")]
+        path: Vec<PathBuf>,
+    },
+}
+
+impl Command {
+    /// Returns the options that choose the cluster of a new run, if the command has them.
+    pub(crate) fn cluster(&self) -> String {
+        match self {
+            Command::Plan { args, .. } | Command::Run { args, .. } => args.cluster(),
+            Command::Rehearse(args) => args.run_args().cluster(),
+            Command::Capture { sim, .. } => {
+                let args = RunArgs { sim: sim.clone(), ..RunArgs::default() };
+                args.cluster()
+            }
+            _ => String::new(),
+        }
+    }
+}
+
+/// The options of `kup new`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NewArgs {
+    /// The new file.
+    #[arg(default_value = "playbook.kup")]
+    pub(crate) file: PathBuf,
+    /// The playbook upgrades a kubeadm cluster by one minor version.
+    #[arg(long, group = "of_cluster")]
+    pub(crate) upgrade: bool,
+    /// The playbook updates the packages of the workers.
+    #[arg(long, group = "of_cluster")]
+    pub(crate) patch: bool,
+    /// Also writes a hosts file, which says how ssh reaches each node, e.g. `ops@InternalIP`.
+    #[arg(long, value_name = "DESTINATION", requires = "of_cluster")]
+    pub(crate) ssh: Option<String>,
+    /// The playbook restarts a service on your own hosts: how ssh reaches one, e.g. `ops@web1`. Can be repeated.
+    #[arg(long, value_name = "DESTINATION", conflicts_with = "of_cluster")]
+    pub(crate) host: Vec<String>,
+}
+
+/// The options of `kup check`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CheckArgs {
+    /// The playbooks; `-` is stdin.
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) path: Vec<PathBuf>,
+    /// Treats warnings as errors.
+    #[arg(long, value_parser = ["warnings"], value_name = "WHAT")]
+    pub(crate) deny: Option<String>,
+    /// Fixes mistakes that have only one solution, and reports the changes.
+    #[arg(long)]
+    pub(crate) fix: bool,
+    /// Prints findings in the format of a CI system.
+    #[arg(long, value_parser = ["github"], value_name = "CI", conflicts_with = "json")]
+    pub(crate) output: Option<String>,
+}
+
+/// The options of `kup rehearse`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RehearseArgs {
+    /// The playbook: a file, or one that kup ships, e.g. `std/kubeadm-minor`.
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    /// Sets a parameter of the playbook. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(crate) set: Vec<String>,
+    /// Sets a parameter to the text of a file. Can be repeated.
+    #[arg(long, value_name = "NAME=FILE")]
+    pub(crate) set_file: Vec<String>,
+    /// A TOML file with parameters; `--set` and $KUP_PARAM_name override it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) values: Option<PathBuf>,
+    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) path: Vec<PathBuf>,
+    /// Accepts a finding of a check by its name, such as `disk-space@w3`. Can be repeated.
+    #[arg(long, value_name = "FINDING")]
+    pub(crate) accept: Vec<String>,
+    /// The reason for `--accept`. Once for all findings, or once for each.
+    #[arg(long, value_name = "TEXT", requires = "accept")]
+    pub(crate) why: Vec<String>,
+    /// The cluster: a file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION.
+    #[arg(long, value_name = "SHAPE", num_args = 0..=1)]
+    #[arg(default_value = DEFAULT_SHAPE, default_missing_value = DEFAULT_SHAPE)]
+    pub(crate) sim: String,
+    /// The number of rehearsals with faults; each has its own seed.
+    #[arg(long, value_name = "NUMBER", default_value_t = 100)]
+    #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
+    pub(crate) seeds: u64,
+    /// Repeats only the rehearsal with this seed.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "seeds")]
+    #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
+    pub(crate) seed: Option<u64>,
+    /// The number of faults in each rehearsal [default: one or two].
+    #[arg(long, value_name = "NUMBER", value_enum)]
+    pub(crate) faults: Option<FaultCount>,
+}
+
+/// The number of faults in a rehearsal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum FaultCount {
+    #[value(name = "none")]
+    Zero,
+    One,
+    Two,
+}
+
+impl FaultCount {
+    /// Returns the value of the option.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            FaultCount::Zero => "none",
+            FaultCount::One => "one",
+            FaultCount::Two => "two",
+        }
+    }
+}
+
+impl RehearseArgs {
+    /// Returns the options that `kup run` has too.
+    pub(crate) fn run_args(&self) -> RunArgs {
+        RunArgs {
+            file: Some(self.file.clone()),
+            set: self.set.clone(),
+            set_file: self.set_file.clone(),
+            values: self.values.clone(),
+            path: self.path.clone(),
+            accept: self.accept.clone(),
+            why: self.why.clone(),
+            sim: Some(self.sim.clone()),
+            ..RunArgs::default()
+        }
+    }
+}
+
+/// Actions on stored runs.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum RunsAction {
+    /// Removes the oldest runs that have ended.
+    Prune {
+        /// The number of ended runs to keep.
+        #[arg(long, value_name = "NUMBER", default_value_t = 20)]
+        #[arg(value_parser = whole_number::<usize>, allow_negative_numbers = true)]
+        keep: usize,
+    },
+    /// Writes a run into one file, so that another machine can take it over.
+    Pack {
+        /// The run.
+        run: String,
+        /// The new file; never replaces one.
+        file: PathBuf,
+    },
+    /// Adds a packed run to the runs of this machine.
+    Unpack {
+        /// The file from `kup runs pack`.
+        file: PathBuf,
+    },
+}
+
+/// Actions on fleets.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum FleetAction {
+    /// Plans every cluster, and shows one table; changes nothing.
+    Plan {
+        /// The file of the fleet.
+        #[arg(value_name = "FILE", default_value = FLEET)]
+        file: PathBuf,
+    },
+    /// Runs the waves on this machine, or continues them.
+    Run {
+        /// The file of the fleet.
+        #[arg(value_name = "FILE", default_value = FLEET)]
+        file: PathBuf,
+        /// Upgrades a cluster again whose run was rolled back. Can be repeated.
+        #[arg(long, value_name = "CLUSTER")]
+        again: Vec<String>,
+        /// Does not ask before the start.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Shows the progress of the waves, what they wait for, and the next command.
+    Status {
+        /// The file of the fleet.
+        #[arg(value_name = "FILE", default_value = FLEET)]
+        file: PathBuf,
+    },
+    /// Lets a wave with a gate start, after the wave before it is done.
+    Open {
+        /// The wave.
+        wave: String,
+        /// The file of the fleet.
+        #[arg(value_name = "FILE", default_value = FLEET)]
+        file: PathBuf,
+    },
+    /// Prints a Kubernetes Job for each wave, to run the fleet on a management cluster.
+    Manifests {
+        /// The file of the fleet.
+        #[arg(value_name = "FILE", default_value = FLEET)]
+        file: PathBuf,
+    },
+}
+
+/// A playbook with its parameters and its cluster.
+#[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
+pub(crate) struct RunArgs {
+    /// The playbook: a file, or one that kup ships, e.g. `std/kubeadm-minor`.
+    #[arg(value_name = "FILE", required_unless_present = "sim")]
+    pub(crate) file: Option<PathBuf>,
+    /// Sets a parameter of the playbook. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(crate) set: Vec<String>,
+    /// Sets a parameter to the text of a file. Can be repeated.
+    #[arg(long, value_name = "NAME=FILE")]
+    pub(crate) set_file: Vec<String>,
+    /// A TOML file with parameters; `--set` and $KUP_PARAM_name override it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) values: Option<PathBuf>,
+    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) path: Vec<PathBuf>,
+    /// A hosts file with ssh names and roles of nodes; see `kup doc hosts`.
+    #[arg(long, value_name = "FILE", conflicts_with = "sim")]
+    pub(crate) hosts: Option<PathBuf>,
+    /// Uses only the hosts file and no kubeconfig, for example if no apiserver answers.
+    #[arg(long, requires = "hosts")]
+    pub(crate) no_cluster: bool,
+    /// Leaves a worker out, for example a broken one. Can be repeated.
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    pub(crate) without: Vec<String>,
+    /// Runs an `each` only for these nodes, for example new ones: w6,w7.
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    #[serde(default)]
+    pub(crate) only: Vec<String>,
+    /// Accepts a finding of a check for this run by its name, such as `disk-space@w3`. Can be repeated.
+    #[arg(long, value_name = "FINDING")]
+    pub(crate) accept: Vec<String>,
+    /// The reason for `--accept`, for the plan and the report. Once for all findings, or once for each.
+    #[arg(long, value_name = "TEXT", requires = "accept")]
+    pub(crate) why: Vec<String>,
+    /// Uses a simulated cluster in virtual time: CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, or a .toml file.
+    #[arg(long, value_name = "SHAPE", num_args = 0..=1, default_missing_value = DEFAULT_SHAPE)]
+    pub(crate) sim: Option<String>,
+    /// Adds a fault to the simulated cluster, e.g. F26@w2. Can be repeated.
+    #[arg(long, value_name = "FAULT@NODE", requires = "sim")]
+    pub(crate) fault: Vec<String>,
+    /// The seed for random choices of the simulation.
+    #[arg(long, value_name = "NUMBER", requires = "sim", default_value_t = 0)]
+    #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
+    pub(crate) seed: u64,
+    /// Prints a code for each approval; `kup approve` then needs a terminal or the code.
+    #[arg(long)]
+    #[serde(default)]
+    pub(crate) approval_codes: bool,
+}
+
+impl RunArgs {
+    /// Corrects `--sim FILE.kup`: clap reads the playbook as the shape of `--sim`.
+    pub(crate) fn corrected(mut self) -> RunArgs {
+        if self.file.is_none() && self.sim.as_ref().is_some_and(|s| s.ends_with(".kup")) {
+            self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
+        }
+        self
+    }
+
+    /// Returns the command that does something with the same playbook, cluster and options.
+    pub(crate) fn command(&self, verb: &str, global: &Global) -> String {
+        global.complete(&self.words(verb))
+    }
+
+    /// Returns the same command without the options by which it reaches its cluster.
+    pub(crate) fn words(&self, verb: &str) -> String {
+        let args = self.clone().corrected();
+        let paths = |paths: &[PathBuf]| -> Vec<String> {
+            paths.iter().map(|path| path.to_string_lossy().into_owned()).collect()
+        };
+        let seed = (args.seed != 0).then(|| args.seed.to_string());
+        let options = [
+            ("", paths(args.file.as_slice())),
+            ("--set ", args.set),
+            ("--set-file ", args.set_file),
+            ("--values ", paths(args.values.as_slice())),
+            ("--path ", paths(&args.path)),
+            ("--without ", args.without),
+            ("--only ", (!args.only.is_empty()).then(|| args.only.join(",")).into_iter().collect()),
+            ("--sim ", args.sim.into_iter().collect()),
+            ("--fault ", args.fault),
+            ("--seed ", seed.into_iter().collect()),
+            ("--accept ", args.accept),
+            ("--why ", args.why),
+            ("--hosts ", paths(args.hosts.as_slice())),
+        ];
+        let mut words = format!("kup {verb}");
+        for (option, value) in
+            options.iter().flat_map(|(option, values)| values.iter().map(move |v| (option, v)))
+        {
+            words.push_str(&format!(" {option}{}", shell_word(value)));
+        }
+        if args.no_cluster {
+            words.push_str(" --no-cluster");
+        }
+        if args.approval_codes {
+            words.push_str(" --approval-codes");
+        }
+        words
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Args::command().debug_assert();
+    }
+
+    #[test]
+    fn a_negative_number_is_refused_with_what_is_allowed() {
+        for line in [
+            "kup rehearse a.kup --seeds -4",
+            "kup rehearse a.kup --seed -4",
+            "kup plan a.kup --sim --seed -4",
+            "kup runs prune --keep -4",
+        ] {
+            let error = Args::try_parse_from(line.split(' ')).unwrap_err().to_string();
+            assert!(
+                error.contains("'-4'") && error.contains("write a number of at least 0"),
+                "{line}: {error}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_proposed_command_has_the_same_hosts_and_cluster() {
+        let args = RunArgs {
+            file: Some("std/etcd-backup".into()),
+            hosts: Some("my hosts.toml".into()),
+            no_cluster: true,
+            only: vec!["db1".into(), "db2".into()],
+            ..RunArgs::default()
+        };
+        let global = Global { context: Some("blue".into()), ..Global::default() };
+        let run =
+            "kup run std/etcd-backup --only db1,db2 --hosts 'my hosts.toml' --no-cluster --context blue";
+        assert_eq!(args.command("run", &global), run);
+    }
+
+    #[test]
+    fn a_playbook_behind_sim_is_the_playbook() {
+        let args = Args::try_parse_from(["kup", "plan", "--sim", "a.kup"]).unwrap();
+        let Command::Plan { args, .. } = args.command else { panic!("not plan") };
+        let args = args.corrected();
+        assert_eq!(args.file.as_deref(), Some(std::path::Path::new("a.kup")));
+        assert_eq!(args.sim.as_deref(), Some(DEFAULT_SHAPE));
+    }
+}

@@ -1,0 +1,161 @@
+//! Prints diagnostics in the style of rustc: the position, the source line with the underlined text, and the
+//! hints.
+
+use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
+use dsl::diagnostic::{Diagnostic, Severity};
+use dsl::source::Sources;
+use dsl::span::Span;
+
+use crate::cli::console::{CYAN, Console, RESET};
+use crate::cli::escape::{is_unsafe, printable};
+
+/// The start of a span. Lines and columns start at 1, and columns count characters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    /// The path of the file.
+    pub(crate) file: String,
+    pub(crate) line: usize,
+    pub(crate) column: usize,
+}
+
+/// Returns the position where a span starts.
+pub(crate) fn place(sources: &Sources, span: Span) -> Place {
+    let (line, column) = sources.line_col(span.file, span.start);
+    Place { file: sources.path(span.file).to_string(), line, column }
+}
+
+/// Prints diagnostics, and the command that explains the first one.
+pub(crate) fn print(console: Console, sources: &Sources, found: &[Diagnostic]) {
+    if let Some(code) = first_code(found) {
+        console.alarm(&draw(sources, found));
+        console.say(&explanation(code));
+    }
+}
+
+/// Returns the code to explain first: that of the first error, or else of the first warning.
+pub(crate) fn first_code(found: &[Diagnostic]) -> Option<&'static str> {
+    let error = found.iter().find(|d| d.severity == Severity::Error);
+    error.or(found.first()).map(|d| d.code)
+}
+
+/// Returns the hint to run `kup explain`.
+pub(crate) fn explanation(code: &str) -> String {
+    format!("{CYAN}hint{RESET}: `kup explain {code}` explains it with an example")
+}
+
+/// Returns the number of errors.
+pub(crate) fn errors(found: &[Diagnostic]) -> usize {
+    found.iter().filter(|d| d.severity == Severity::Error).count()
+}
+
+/// Renders all diagnostics in source order.
+pub(crate) fn draw(sources: &Sources, found: &[Diagnostic]) -> String {
+    let mut sorted: Vec<&Diagnostic> = found.iter().collect();
+    sorted.sort_by_key(|d| d.span.map(|s| (s.file, s.start)));
+    let drawn: Vec<String> = sorted.into_iter().map(|d| draw_one(sources, d)).collect();
+    drawn.join("\n\n")
+}
+
+fn draw_one(sources: &Sources, d: &Diagnostic) -> String {
+    let level = match d.severity {
+        Severity::Error => Level::ERROR,
+        Severity::Warning => Level::WARNING,
+    };
+    let message = printable(&d.message);
+    let path;
+    let (mut group, window);
+    match d.span {
+        None => group = Group::with_title(level.primary_title(message).id(d.code)),
+        Some(span) => {
+            window = Window::around(sources, span);
+            path = printable(sources.path(span.file)).into_owned();
+            let mut mark = AnnotationKind::Primary.span(window.start..window.end);
+            if !d.label.is_empty() {
+                mark = mark.label(printable(&d.label));
+            }
+            let snippet = Snippet::source(window.text.as_str())
+                .line_start(window.line)
+                .path(path.as_str())
+                .annotation(mark);
+            group = level.primary_title(message).id(d.code).element(snippet);
+        }
+    }
+    for hint in &d.hints {
+        group = group.element(match named_hint(hint) {
+            Some((name, text)) => Level::NOTE.with_name(name).message(printable(text)),
+            None => Level::HELP.message(printable(hint)),
+        });
+    }
+    Renderer::styled().render(&[group])
+}
+
+/// Splits a hint that describes a broken law, such as `schedule: w1: drain`, into its name and its text. All other
+/// hints are suggestions.
+pub(crate) fn named_hint(hint: &str) -> Option<(&str, &str)> {
+    hint.split_once(": ").filter(|(name, _)| matches!(*name, "law" | "schedule" | "example"))
+}
+
+/// The source lines around a span. For a large file, only these are rendered.
+struct Window {
+    text: String,
+    line: usize,
+    start: usize,
+    end: usize,
+}
+
+impl Window {
+    /// The maximum number of lines of a long span.
+    const LINES: usize = 4;
+    /// The maximum number of bytes to show before and after the span on its line.
+    const REACH: usize = 400;
+
+    fn around(sources: &Sources, span: Span) -> Window {
+        let text = sources.text(span.file);
+        let start = boundary(text, span.start as usize);
+        let end = boundary(text, (span.end as usize).max(start));
+        let line_start = text[..start].rfind('\n').map_or(0, |i| i + 1);
+        let from = line_start.max(boundary(text, start.saturating_sub(Window::REACH)));
+        let shown: usize = text[start..end].split_inclusive('\n').take(Window::LINES).map(str::len).sum();
+        let end = boundary(text, end.min(start + shown).min(start + Window::REACH));
+        let line_end = text[end..].find('\n').map_or(text.len(), |i| end + i);
+        let to = line_end.min(boundary(text, end + Window::REACH));
+        let mut window = Window {
+            text: String::with_capacity(to - from),
+            line: sources.line_col(span.file, span.start).0,
+            start: 0,
+            end: 0,
+        };
+        for (i, c) in text[from..to].char_indices() {
+            if from + i == start {
+                window.start = window.text.len();
+            }
+            if from + i == end {
+                window.end = window.text.len();
+            }
+            match c {
+                '\r' if text[from + i + 1..].starts_with('\n') => {}
+                // Replace each control character with exactly one character, so that the underline stays at
+                // the right position.
+                c if is_unsafe(c) => window.text.push('\u{fffd}'),
+                c => window.text.push(c),
+            }
+        }
+        if start == to {
+            window.start = window.text.len();
+        }
+        if end == to {
+            window.end = window.text.len();
+        }
+        if window.text.ends_with('\r') {
+            window.text.pop();
+        }
+        window.end = window.end.min(window.text.len());
+        window.start = window.start.min(window.end);
+        window
+    }
+}
+
+/// Returns the last character boundary at or before an offset.
+fn boundary(text: &str, at: usize) -> usize {
+    text.floor_char_boundary(at.min(text.len()))
+}

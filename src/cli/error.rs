@@ -1,0 +1,91 @@
+//! The error type of the commands: a message, hints and an exit code.
+
+use std::io;
+use std::path::Path;
+
+use runtime::journal::RunDir;
+
+use crate::cli::exit::Exit;
+use crate::cli::loader::reason;
+
+/// An error that ends a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Error {
+    /// The exit code.
+    pub(crate) exit: Exit,
+    /// A lowercase fragment with the user's words in backticks. It is empty if everything was already
+    /// printed.
+    pub(crate) message: String,
+    /// Suggestions, each a sentence fragment.
+    pub(crate) hints: Vec<String>,
+}
+
+impl Error {
+    /// Creates an error with an exit code.
+    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Error {
+        Error { exit, message: message.into(), hints: Vec::new() }
+    }
+
+    /// Creates an error for a mistake in the command line or the playbook.
+    pub(crate) fn usage(message: impl Into<String>) -> Error {
+        Error::new(Exit::Usage, message)
+    }
+
+    /// Creates an error for an unusable environment. Nothing was changed.
+    pub(crate) fn environment(message: impl Into<String>) -> Error {
+        Error::new(Exit::Environment, message)
+    }
+
+    /// Creates an error for a file that kup cannot `read` or `write`.
+    pub(crate) fn of_file(exit: Exit, verb: &str, path: &Path, error: &io::Error) -> Error {
+        Error::new(exit, format!("cannot {verb} `{}`: {}", path.display(), reason(error)))
+    }
+
+    /// Creates an error without a message, because the reason was already printed.
+    pub(crate) fn printed(exit: Exit) -> Error {
+        Error::new(exit, "")
+    }
+
+    /// Creates an error from the text of a library error: the message, followed by lines that start with
+    /// `hint: `.
+    pub(crate) fn from_text(exit: Exit, text: &str) -> Error {
+        let (hints, message): (Vec<&str>, Vec<&str>) = text.lines().partition(|l| l.starts_with("hint: "));
+        let error = Error::new(exit, message.join("\n"));
+        hints.into_iter().fold(error, |e, h| e.hint(h.trim_start_matches("hint: ")))
+    }
+
+    /// Adds the name of the run to the message, unless it is already there.
+    pub(crate) fn in_run(mut self, folder: &RunDir) -> Error {
+        if !self.message.contains(folder.run()) {
+            self.message = format!("run {}: {}", folder.run(), self.message);
+        }
+        self
+    }
+
+    /// Adds a hint, unless it is empty.
+    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Error {
+        let hint = hint.into();
+        if !hint.is_empty() {
+            self.hints.push(hint);
+        }
+        self
+    }
+
+    /// Adds the most similar name as a hint. If no name is similar, adds the other hint.
+    pub(crate) fn did_you_mean<'n>(
+        self,
+        name: &str,
+        names: impl IntoIterator<Item = &'n str>,
+        otherwise: &str,
+    ) -> Error {
+        match dsl::nearest(name, names) {
+            Some(near) => self.hint(format!("did you mean `{near}`?")),
+            None => self.hint(otherwise),
+        }
+    }
+
+    /// Adds the hint to look at a run.
+    pub(crate) fn see_status(self, run: &str) -> Error {
+        self.hint(format!("look at it with `kup status {run}`"))
+    }
+}

@@ -1,0 +1,151 @@
+//! Reads playbooks and other text files from disk. A file that cannot be a playbook is rejected with the
+//! reason.
+
+use std::fs::File;
+use std::io::{ErrorKind, Read};
+use std::path::{Path, PathBuf};
+
+use serde::de::DeserializeOwned;
+
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+
+/// The maximum size of a playbook. A larger file was probably given by mistake.
+const MAX_BYTES: u64 = dsl::source::LIMIT as u64;
+
+/// The kind of file for [`read`] that is used most often.
+pub(crate) const PLAYBOOK: &str = "playbook";
+
+/// The path that means stdin.
+pub(crate) const STDIN: &str = "-";
+
+/// Reads a text file. `kind` describes the expected content in error messages, for example `playbook`.
+pub(crate) fn read(path: &Path, kind: &str) -> Result<String, Error> {
+    let name = path.display();
+    let failed = |e: std::io::Error| Error::of_file(Exit::Usage, "read", path, &e);
+    let file = File::open(path).map_err(|e| match e.kind() {
+        ErrorKind::NotFound => Error::usage(format!("there is no file `{name}`")).hint(near(path)),
+        _ => failed(e),
+    })?;
+    let about = file.metadata().map_err(failed)?;
+    if about.is_dir() {
+        let hint = format!("name a {kind}, which is a file");
+        return Err(Error::usage(format!("`{name}` is a folder")).hint(hint));
+    }
+    let mut bytes = Vec::with_capacity(about.len().min(MAX_BYTES) as usize);
+    // Limit the number of bytes, because the size of a pipe or a growing file is unknown.
+    file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() as u64 > MAX_BYTES {
+        let size = about.len().max(bytes.len() as u64) >> 20;
+        let message = format!("`{name}` is {size} MiB; a {kind} has at most {} MiB", MAX_BYTES >> 20);
+        return Err(Error::usage(message).hint("is this the file you meant?"));
+    }
+    let text = text(&format!("`{name}`"), bytes, kind)?;
+    if text.trim().is_empty() {
+        let hint = match kind {
+            PLAYBOOK => "begin with `playbook \"what it does\"` and a `stage`",
+            "hosts file" => "name a host: `[[host]]`, and below it `name = \"w1\"`",
+            _ => "",
+        };
+        return Err(Error::usage(format!("`{name}` is empty")).hint(hint));
+    }
+    Ok(text)
+}
+
+/// Reads a playbook from stdin.
+pub(crate) fn stdin() -> Result<String, Error> {
+    let bytes = runtime::file::read_all(std::io::stdin(), MAX_BYTES)
+        .map_err(|e| Error::usage(format!("cannot read stdin: {}", reason(&e))))?;
+    text("stdin", bytes, PLAYBOOK)
+}
+
+fn text(name: &str, bytes: Vec<u8>, kind: &str) -> Result<String, Error> {
+    const MARK: &str = "\u{feff}";
+    // Keep the byte-order mark of a playbook, because the formatter preserves it.
+    let keeps_mark = kind == PLAYBOOK && bytes.starts_with(MARK.as_bytes());
+    let text = runtime::file::text(bytes)
+        .map_err(|why| Error::usage(format!("{name} is not text: {why}")).hint("save the file as UTF-8"))?;
+    Ok(if keeps_mark { format!("{MARK}{text}") } else { text })
+}
+
+/// Parses a TOML file. The message for a mistake quotes nothing, because the file can contain a password.
+pub(crate) fn toml<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, Error> {
+    toml::from_str(text).map_err(|e| {
+        let mistake = runtime::syntax::toml_mistake(text, e.span(), e.message());
+        Error::usage(format!("`{}`: {}", path.display(), in_plain_words(&mistake)))
+    })
+}
+
+/// Returns a file itself, or the `.kup` files in a folder and its subfolders, sorted by name.
+pub(crate) fn playbooks(folder: &Path) -> Result<Vec<PathBuf>, Error> {
+    if !folder.is_dir() {
+        return Ok(vec![folder.to_path_buf()]);
+    }
+    let fail = |e| Error::of_file(Exit::Usage, "read", folder, &e);
+    let mut entries: Vec<_> =
+        std::fs::read_dir(folder).map_err(fail)?.collect::<Result<_, _>>().map_err(fail)?;
+    entries.sort_by_key(std::fs::DirEntry::file_name);
+    let mut found = Vec::new();
+    for entry in entries {
+        let path = entry.path();
+        let kind = entry.file_type().map_err(fail)?;
+        // Skip hidden folders, which belong to other tools, and links, which could form a cycle.
+        if kind.is_dir() && !entry.file_name().to_string_lossy().starts_with('.') {
+            found.extend(playbooks(&path)?);
+        } else if !kind.is_dir() && path.extension().is_some_and(|e| e == "kup") {
+            found.push(path);
+        }
+    }
+    Ok(found)
+}
+
+/// Suggests the file with the most similar name in the same folder.
+fn near(path: &Path) -> String {
+    let folder = match path.parent() {
+        Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
+        Some(parent) => parent,
+        None => return String::new(),
+    };
+    let wanted = path.file_name().unwrap_or_default().to_string_lossy();
+    if crate::cli::shipped::all().any(|playbook| playbook.name == wanted.trim_end_matches(".kup")) {
+        return format!("kup ships this one: `std/{}`", wanted.trim_end_matches(".kup"));
+    }
+    let Ok(entries) = std::fs::read_dir(folder) else {
+        return format!("there is no folder `{}` either", folder.display());
+    };
+    let names = entries.filter_map(|e| Some(e.ok()?.file_name().to_string_lossy().into_owned()));
+    let extension = path.extension().map_or(String::new(), |e| format!(".{}", e.to_string_lossy()));
+    let names: Vec<String> = names.filter(|name| name.ends_with(&extension)).collect();
+    match dsl::nearest(&wanted, names.iter().map(String::as_str)) {
+        Some(name) => format!("did you mean `{}`?", path.with_file_name(name).display()),
+        None => String::new(),
+    }
+}
+
+/// Replaces the name of a type of this program at the end of a message about a TOML file by what to write.
+pub(crate) fn in_plain_words(message: &str) -> String {
+    const WORDS: [(&str, &str); 11] = [
+        ("a nonzero usize", "a number of at least 1, such as `2`"),
+        ("usize", "a number of at least 0, such as `2`"),
+        ("u64", "a number of at least 0, such as `2`"),
+        ("i32", "a number such as `2`"),
+        ("a string", "a text in quotes"),
+        ("path string", "a path in quotes"),
+        ("a boolean", "`true` or `false`, without quotes"),
+        ("a sequence", "a list such as `[\"a\", \"b\"]`, or tables that begin with `[[NAME]]`"),
+        ("a map", "a table such as `{ name = \"value\" }`"),
+        ("a TOML datetime", "a date without quotes, such as `2026-12-31`"),
+        ("struct Access", "a table such as `{ context = \"blue\" }`"),
+    ];
+    let Some((start, expected)) = message.rsplit_once("expected ") else { return message.to_string() };
+    let known = WORDS.iter().find(|(word, _)| *word == expected);
+    known.map_or_else(|| message.to_string(), |(_, words)| format!("{start}expected {words}"))
+}
+
+/// Formats an I/O error without its error number.
+pub(crate) fn reason(e: &std::io::Error) -> String {
+    let text = e.to_string();
+    let text = text.split(" (os error").next().unwrap_or_default();
+    let mut chars = text.chars();
+    chars.next().map_or(String::new(), |c| c.to_lowercase().chain(chars).collect())
+}

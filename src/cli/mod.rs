@@ -1,0 +1,20 @@
+//! The command line: arguments, settings, the files of the user, the console and errors.
+
+pub(crate) mod args;
+pub(crate) mod atomic_write;
+pub(crate) mod compile;
+pub(crate) mod config;
+pub(crate) mod connection_options;
+pub(crate) mod console;
+pub(crate) mod diagnostics;
+pub(crate) mod diff;
+pub(crate) mod environment;
+pub(crate) mod error;
+pub(crate) mod escape;
+pub(crate) mod exit;
+pub(crate) mod fix;
+pub(crate) mod loader;
+pub(crate) mod next_command;
+pub(crate) mod shipped;
+pub(crate) mod sudo;
+pub(crate) mod tool_env;

@@ -1,0 +1,148 @@
+//! The playbooks that are included in the binary. `std/NAME` selects one wherever a playbook is expected.
+
+use std::path::Path;
+
+use crate::cli::error::Error;
+
+/// The prefix of shipped playbooks. Modules have the same prefix.
+const STD: &str = "std/";
+
+/// The playbooks with their names.
+const PLAYBOOKS: &[(&str, &str)] = &[
+    ("aks", include_str!("../../playbooks/aks.kup")),
+    ("binaries", include_str!("../../playbooks/binaries.kup")),
+    ("certs-renew", include_str!("../../playbooks/certs-renew.kup")),
+    ("cilium", include_str!("../../playbooks/cilium.kup")),
+    ("containerd", include_str!("../../playbooks/containerd.kup")),
+    ("eks", include_str!("../../playbooks/eks.kup")),
+    ("encryption-key", include_str!("../../playbooks/encryption-key.kup")),
+    ("etcd-backup", include_str!("../../playbooks/etcd-backup.kup")),
+    ("etcd-defrag", include_str!("../../playbooks/etcd-defrag.kup")),
+    ("etcd-move-leader", include_str!("../../playbooks/etcd-move-leader.kup")),
+    ("etcd-restore", include_str!("../../playbooks/etcd-restore.kup")),
+    ("gke", include_str!("../../playbooks/gke.kup")),
+    ("k3s", include_str!("../../playbooks/k3s.kup")),
+    ("kubeadm-and-os", include_str!("../../playbooks/kubeadm-and-os.kup")),
+    ("kubeadm-config", include_str!("../../playbooks/kubeadm-config.kup")),
+    ("kubeadm-hops", include_str!("../../playbooks/kubeadm-hops.kup")),
+    ("kubeadm-minor", include_str!("../../playbooks/kubeadm-minor.kup")),
+    ("kubeadm-patch", include_str!("../../playbooks/kubeadm-patch.kup")),
+    ("node-reboot", include_str!("../../playbooks/node-reboot.kup")),
+    ("node-replace", include_str!("../../playbooks/node-replace.kup")),
+    ("os-patch", include_str!("../../playbooks/os-patch.kup")),
+    ("preflight", include_str!("../../playbooks/preflight.kup")),
+    ("rke2", include_str!("../../playbooks/rke2.kup")),
+    ("rollback-control-plane", include_str!("../../playbooks/rollback-control-plane.kup")),
+    ("rollback-worker", include_str!("../../playbooks/rollback-worker.kup")),
+    ("validate", include_str!("../../playbooks/validate.kup")),
+    ("windows-workers", include_str!("../../playbooks/windows-workers.kup")),
+    ("workers-only", include_str!("../../playbooks/workers-only.kup")),
+];
+
+/// A shipped playbook.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shipped {
+    /// The name without `std/`.
+    pub(crate) name: &'static str,
+    /// The source text.
+    pub(crate) text: &'static str,
+}
+
+impl Shipped {
+    /// Returns the path. It ends with `.kup`, because a module can have the same name.
+    pub(crate) fn path(&self) -> String {
+        format!("{STD}{}.kup", self.name)
+    }
+}
+
+/// Returns all playbooks, sorted by name.
+pub(crate) fn all() -> impl Iterator<Item = Shipped> {
+    PLAYBOOKS.iter().map(|(name, text)| Shipped { name, text })
+}
+
+/// Returns the text of a shipped module, such as `std/node`, or of a playbook with the path `std/NAME.kup`.
+pub(crate) fn text(path: &str) -> Option<&'static str> {
+    let module = stdlib::modules().iter().find(|(name, _)| *name == path).map(|(_, text)| *text);
+    module.or_else(|| all().find(|playbook| playbook.path() == path).map(|playbook| playbook.text))
+}
+
+/// Returns whether a path has the form `std/NAME`, which refers to a shipped playbook. A file would end with
+/// `.kup`.
+pub(crate) fn is_named(path: &Path) -> bool {
+    path.to_str().is_some_and(|path| path.starts_with(STD) && !path.ends_with(".kup"))
+}
+
+/// Returns the shipped playbook for a path of the form `std/NAME`. For any other path, returns `None`.
+pub(crate) fn find(path: &Path) -> Option<Result<Shipped, Error>> {
+    let wanted = path.to_str().filter(|_| is_named(path))?.strip_prefix(STD)?;
+    let known = all().find(|playbook| playbook.name == wanted);
+    Some(known.ok_or_else(|| {
+        let hint = match dsl::nearest(wanted, all().map(|playbook| playbook.name)) {
+            Some(name) => format!("did you mean `{STD}{name}`?"),
+            None => "`kup doc` lists them all; a file of your own ends in `.kup`".to_string(),
+        };
+        Error::usage(format!("kup ships no playbook `{STD}{wanted}`")).hint(hint)
+    }))
+}
+
+/// Returns the status from the header of a playbook, which is a line such as
+/// `# Status: experimental. Tried on ...`.
+pub(crate) fn status(text: &str) -> Option<&str> {
+    let mut head = text.lines().take_while(|line| line.starts_with('#'));
+    head.find_map(|line| line.strip_prefix("# Status: "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn playbooks_that_never_ran_on_a_real_cluster_are_experimental() {
+        let experimental =
+            all().filter(|playbook| status(playbook.text).is_some_and(|s| s.starts_with("experimental. ")));
+        let names: Vec<&str> = experimental.map(|playbook| playbook.name).collect();
+        let expected = [
+            "aks",
+            "binaries",
+            "cilium",
+            "containerd",
+            "eks",
+            "encryption-key",
+            "gke",
+            "k3s",
+            "kubeadm-and-os",
+            "rke2",
+            "windows-workers",
+        ];
+        assert_eq!(names, expected);
+    }
+
+    #[test]
+    fn the_table_of_playbooks_is_the_folder() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/playbooks");
+        let mut files: Vec<String> = std::fs::read_dir(folder)
+            .unwrap()
+            .map(|file| file.unwrap().file_name().into_string().unwrap())
+            .filter_map(|name| Some(name.strip_suffix(".kup")?.to_string()))
+            .collect();
+        files.sort();
+        assert_eq!(all().map(|playbook| playbook.name).collect::<Vec<_>>(), files);
+    }
+
+    #[test]
+    fn every_playbook_says_in_its_head_what_it_does_needs_and_changes_how_it_is_taken_back_and_how_to_run_it()
+    {
+        for playbook in all() {
+            let head: Vec<&str> = playbook.text.lines().take_while(|line| line.starts_with('#')).collect();
+            assert!(head[0].ends_with('.'), "{}", playbook.name);
+            assert!(head.iter().any(|line| line.starts_with("#   kup run ")), "{}", playbook.name);
+            let words: Vec<&str> =
+                head.iter().flat_map(|line| line.split([' ', '`', ';', ':', ',', '.'])).collect();
+            for part in
+                [&["Needs"][..], &["Changes", "changes"], &["back", "rollback", "undo", "undone", "undoes"]]
+            {
+                assert!(words.iter().any(|word| part.contains(word)), "{}: {part:?}", playbook.name);
+            }
+        }
+    }
+}

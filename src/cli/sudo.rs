@@ -1,0 +1,83 @@
+//! Reads the sudo passwords for the nodes, and reports before a run if one is missing. Passwords are kept
+//! only in memory.
+
+use std::ffi::OsString;
+
+use dsl::value::Secret;
+use runtime::live::{LocalSecrets, Passwords};
+use runtime::secret::SecretSource;
+use stdlib::sudo::NodeWithoutRoot;
+
+use crate::cli::config::{Cli, absolute};
+use crate::cli::console::Console;
+use crate::cli::error::Error;
+use crate::cli::escape::shell_word;
+use crate::cli::exit::Exit;
+
+/// The ssh name of a node with a separate password, and the location of this password.
+pub(crate) type NodePassword = (String, Secret);
+
+/// Reads the common password from the options, and the separate passwords from the hosts file.
+pub(crate) async fn passwords(cli: &Cli, of_nodes: &[NodePassword]) -> Result<Passwords, Error> {
+    let here = LocalSecrets { playbook_dir: absolute(std::path::Path::new("."))? };
+    let read = async |secret: &Secret, of: &str| {
+        let read = here.read(secret).await.and_then(|text| match text.contains(['\n', '\r']) {
+            true => Err("it has more than one line".to_string()),
+            false => Ok(text),
+        });
+        read.map_err(|why| Error::environment(format!("cannot read the password for sudo{of}: {why}")))
+    };
+    let common = match (&cli.global.sudo_password, cli.global.ask_sudo_password) {
+        (Some(place), _) => {
+            let secret =
+                Secret::parse(place).map_err(|why| Error::usage(format!("`--sudo-password`: {why}")))?;
+            Some(read(&secret, "").await?)
+        }
+        (None, true) => Some(ask(cli.console)?),
+        (None, false) => None,
+    };
+    let mut passwords = Passwords::new(common);
+    for (ssh, secret) in of_nodes {
+        passwords.insert(ssh, read(secret, &format!(" on {ssh}")).await?);
+    }
+    Ok(passwords)
+}
+
+fn ask(console: Console) -> Result<String, Error> {
+    if !console.can_ask() {
+        return Err(Error::usage("there is no terminal to ask for the password of sudo")
+            .hint("say where it is: `--sudo-password 'env(NAME)'` or `--sudo-password 'file(PATH)'`"));
+    }
+    match console.ask_secret("password for sudo on the nodes: ") {
+        Some(text) if !text.is_empty() => Ok(text),
+        Some(_) | None => Err(Error::usage("no password was given").hint("nothing was changed")),
+    }
+}
+
+/// Returns the error for nodes on which kup cannot become root, with a solution. Prints the other reasons than a
+/// missing password.
+pub(crate) fn error(console: Console, closed: Vec<NodeWithoutRoot>) -> Error {
+    let (asking, others): (Vec<NodeWithoutRoot>, Vec<NodeWithoutRoot>) =
+        closed.into_iter().partition(|closed| closed.asks);
+    for NodeWithoutRoot { node, failure, .. } in &others {
+        // An unknown failure has no hint, so print its output.
+        let said = if failure.hint.is_empty() { format!(": {}", failure.output) } else { String::new() };
+        console.error(&Error::environment(format!("{node}: {}{said}", failure.message)).hint(&failure.hint));
+    }
+    if asking.is_empty() {
+        return Error::printed(Exit::Environment);
+    }
+    let nodes = asking.iter().map(|closed| closed.node.as_str()).collect::<Vec<_>>().join(", ");
+    Error::environment(format!("sudo asks for a password on {nodes}"))
+        .hint(format!("type it once: {}", typed_with("--ask-sudo-password")))
+        .hint("without a terminal: `--sudo-password 'env(NAME)'`; see `kup doc access`")
+}
+
+/// Returns the command line of this process with an additional option.
+fn typed_with(option: &str) -> String {
+    let words = std::env::args_os().skip(1).map(OsString::into_string);
+    let words =
+        words.map(|word| shell_word(&word.unwrap_or_else(|word| word.to_string_lossy().into_owned())));
+    let words: Vec<String> = std::iter::once("kup".to_string()).chain(words).collect();
+    format!("{} {option}", words.join(" "))
+}

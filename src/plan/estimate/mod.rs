@@ -1,0 +1,491 @@
+//! Estimates how long a run takes. The scheduler of the run continues in virtual time until the run ends, so batches,
+//! canaries and maintenance windows count as in the run itself. Each step takes as long as others with the same verb.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use dsl::program::Effect;
+use dsl::value::Value;
+use engine::check::Check;
+use engine::event::{Event, HookEnd, Outcome};
+use engine::inventory::Inventory;
+use engine::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo};
+use engine::scheduler::{Input, Operation, Scheduler};
+use runtime::driver::Windows;
+use runtime::journal::RunDir;
+use serde::Deserialize;
+
+use crate::cli::args::RunArgs;
+use crate::cli::config::Cli;
+use crate::cli::next_command;
+use crate::record::saved_run::SavedRun;
+use crate::report::{Activity, RunSummary, StepResult, without_node};
+
+/// The verbs whose duration depends on the command that they run.
+const COMMANDS: [&str; 4] = ["run command", "run script", "read command", "wait until"];
+
+/// The number of earlier runs among which kup looks for one with the same playbook.
+const EARLIER: usize = 20;
+
+/// The remaining time is unknown if this is so for more than this fraction (1/5) of the remaining steps.
+const UNKNOWN: usize = 5;
+
+/// A run that would take longer than this, in milliseconds, has no estimate: 400 days.
+const LONGEST: u64 = 400 * 24 * 60 * 60 * 1000;
+
+/// The measured durations of verbs, in seconds.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Table {
+    any_node: HashMap<String, u64>,
+    control_plane_node: HashMap<String, u64>,
+}
+
+static TABLE: LazyLock<Table> =
+    LazyLock::new(|| toml::from_str(include_str!("durations.toml")).expect("a test reads this table"));
+
+/// The typical durations of steps. Those that a run has measured come first, and then those of the table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Durations {
+    /// The number of measured steps of each kind, and their total duration in milliseconds.
+    measured: HashMap<(String, bool), (u64, u64)>,
+    /// The earlier run that has measured them, if any.
+    pub(crate) earlier_run: Option<String>,
+    /// The steps that take longer than usual, by key, with their durations in milliseconds.
+    pub(crate) slow: HashMap<String, u64>,
+}
+
+impl Durations {
+    /// Returns what the last real run of the same playbook has measured. `run` is the run that needs the durations, or
+    /// an empty string before it starts. A simulated cluster is faster or slower than a real one, so it uses only the
+    /// table.
+    pub(crate) fn of_last_run(cli: &Cli, args: &RunArgs, run: &str) -> Durations {
+        let mut durations = Durations::default();
+        let Some(store) = cli.store().ok().filter(|_| args.sim.is_none()) else { return durations };
+        let runs = store.begun().unwrap_or_default();
+        let is_alike = |earlier: &&String| {
+            let folder = store.open(Some(earlier.as_str()));
+            earlier.as_str() != run && folder.is_ok_and(|folder| next_command::is_run_of(&folder, args))
+        };
+        let last = runs.iter().rev().take(EARLIER).find(is_alike);
+        if let Some(saved) = last.and_then(|run| SavedRun::load(cli, store.open(Some(run)).ok()?).ok()) {
+            let summary = saved.summary();
+            // A run that has changed nothing only shows how long its checks took.
+            if summary.steps.values().any(|step| step.result == StepResult::Changed) {
+                durations.measure(&saved.stored.plan, &saved.stored.inventory, &summary);
+                durations.earlier_run = Some(saved.folder.run().to_string());
+            }
+        }
+        durations
+    }
+
+    /// Returns what was known about the steps of a stored run when it started.
+    pub(crate) fn before(cli: &Cli, folder: &RunDir) -> Durations {
+        let args = next_command::load(folder);
+        args.map_or_else(Durations::default, |args| Durations::of_last_run(cli, &args, folder.run()))
+    }
+
+    /// Adds the durations of the steps that a run has completed.
+    pub(crate) fn measure(&mut self, plan: &Plan, inventory: &Inventory, run: &RunSummary) {
+        for (id, summary) in &run.steps {
+            let step = plan.step(*id);
+            let worked = match summary.result {
+                StepResult::Changed => true,
+                // A change that was done already says nothing about its duration.
+                StepResult::Unchanged => step.effect == Effect::Reads,
+                StepResult::Active
+                | StepResult::Skipped
+                | StepResult::Failed
+                | StepResult::Undone
+                | StepResult::NotUndone => false,
+            };
+            if worked {
+                let (count, total) = self.measured.entry(kind(inventory, step)).or_default();
+                (*count, *total) = (*count + 1, *total + summary.time(Activity::Running, run.end));
+            }
+        }
+    }
+
+    /// Returns the duration of a step in milliseconds, or `None` if it is unknown.
+    fn of(&self, inventory: &Inventory, step: &Step) -> Option<u64> {
+        self.usual(inventory, step).max(self.slow.get(&step.key).copied())
+    }
+
+    /// Returns the typical duration of steps like this one.
+    fn usual(&self, inventory: &Inventory, step: &Step) -> Option<u64> {
+        if let ("soak", Some(Value::Duration(time))) = (step.action.as_str(), step.args.get("time")) {
+            return Some(*time);
+        }
+        // Without measured durations, do not copy the text of each step.
+        if !self.measured.is_empty()
+            && let Some((count, total)) = self.measured.get(&kind(inventory, step))
+        {
+            return Some(total / count);
+        }
+        let of_control_plane =
+            TABLE.control_plane_node.get(&step.action).filter(|_| is_on_control_plane(inventory, step));
+        let seconds = of_control_plane.or_else(|| TABLE.any_node.get(&step.action)).copied();
+        // A preflight check takes less than a second.
+        seconds.or(step.preflight.then_some(0)).map(|seconds| seconds * 1000)
+    }
+}
+
+/// Returns what steps with the same duration have in common: the verb or the command, and whether their node belongs to
+/// the control plane.
+fn kind(inventory: &Inventory, step: &Step) -> (String, bool) {
+    let node = step.node.as_deref().unwrap_or_default();
+    let name = match COMMANDS.contains(&step.action.as_str()) {
+        true => without_node(&step.text, node),
+        false => step.action.clone(),
+    };
+    (name, is_on_control_plane(inventory, step))
+}
+
+fn is_on_control_plane(inventory: &Inventory, step: &Step) -> bool {
+    let node = step.node.as_ref().and_then(|name| inventory.nodes.get(name));
+    node.is_some_and(|node| node.control_plane)
+}
+
+/// Creates the scheduler of a run that has not started. It has no hooks: they take no time in an estimate, but the
+/// scheduler compares each event with those of all nodes.
+pub(crate) fn new_run(plan: &Arc<Plan>) -> Scheduler {
+    let mut plan = plan.clone();
+    // Most plans have no hooks, and need no copy.
+    if !plan.hooks.is_empty() {
+        Arc::make_mut(&mut plan).hooks.clear();
+    }
+    Scheduler::new(plan, 0)
+}
+
+/// Everything that is needed to estimate a run.
+pub(crate) struct Estimator<'r> {
+    /// The run in its current state. The estimate continues it.
+    pub(crate) scheduler: Scheduler,
+    /// The events of the run so far.
+    pub(crate) summary: &'r RunSummary,
+    /// The nodes of the run.
+    pub(crate) inventory: &'r Inventory,
+    /// The durations of steps.
+    pub(crate) durations: &'r Durations,
+    /// The current time of the run, in milliseconds since its start.
+    pub(crate) now: u64,
+}
+
+/// How a run will probably continue. All times are in milliseconds since its start.
+#[derive(Debug, Default)]
+pub(crate) struct Estimate {
+    /// When the run ends.
+    pub(crate) end: u64,
+    /// When each scope starts and ends.
+    pub(crate) scopes: HashMap<ScopeId, (u64, u64)>,
+    /// The steps that change something, with the times at which they start.
+    pub(crate) changes: Vec<(u64, StepId)>,
+    /// When the first change starts that cannot be undone.
+    pub(crate) no_return: Option<u64>,
+    /// The steps with an unknown duration. They count as if they took no time.
+    pub(crate) unknown: Vec<StepId>,
+    /// The number of steps that run.
+    steps: usize,
+}
+
+impl Estimate {
+    /// Returns how long the run still takes, unless the duration of too many steps is unknown.
+    pub(crate) fn left(&self, now: u64) -> Option<u64> {
+        (self.unknown.len() * UNKNOWN <= self.steps).then(|| self.end.saturating_sub(now))
+    }
+
+    /// Adds an event. Returns the answer if it asks for an approval.
+    fn add(&mut self, plan: &Plan, now: u64, event: Event) -> Option<Input> {
+        match event {
+            Event::ScopeOpened { scope } => drop(self.scopes.insert(scope, (now, now))),
+            Event::ScopeClosed { scope } => self.scopes.entry(scope).or_insert((now, now)).1 = now,
+            Event::AttemptStarted { step, .. } if plan.step(step).changes() => {
+                self.changes.push((now, step));
+                if matches!(plan.step(step).undo, Undo::OneWay(_)) {
+                    self.no_return.get_or_insert(now);
+                }
+            }
+            Event::ApprovalAsked { gate, .. } => {
+                let (by, when, why) = (String::new(), String::new(), String::new());
+                return Some(Input::Approval { gate, yes: true, by, when, why });
+            }
+            _ => {}
+        }
+        None
+    }
+}
+
+impl Estimator<'_> {
+    /// Estimates the rest of the run, as if all approvals were given at once, every `when` found work, and failed steps
+    /// were retried. `time_of_day` is the time since the Unix epoch; without it, all maintenance windows are open.
+    /// Returns `None` if the run cannot end.
+    pub(crate) fn estimate(mut self, time_of_day: Option<Duration>) -> Option<Estimate> {
+        let plan = self.scheduler.plan().clone();
+        self.scheduler.set_attended();
+        for id in plan.scope_ids() {
+            let is_open = self.scheduler.state().scope(id).runs.is_none();
+            if is_open && matches!(plan.scope(id).kind, ScopeKind::When(_)) {
+                let decided = Event::WhenDecided { scope: id, done: true, reason: String::new() };
+                self.scheduler.apply(self.now, &decided);
+            }
+        }
+        let mut windows = Windows::of(&plan);
+        if time_of_day.is_none() {
+            for window in plan.windows.values().cloned().collect::<BTreeSet<String>>() {
+                self.scheduler.handle(self.now, Input::Window { window, open: true, until: String::new() });
+            }
+        }
+        let mut estimate = Estimate::default();
+        let mut inputs = VecDeque::from([Input::StartRun { by: String::new(), why: String::new() }]);
+        // The answers of the running steps, by the time at which they arrive.
+        let mut answers: BTreeMap<(u64, StepId), Input> = BTreeMap::new();
+        let mut now = self.now;
+        while now - self.now < LONGEST {
+            let clock = time_of_day.map(|start| start + Duration::from_millis(now - self.now));
+            if let Some(clock) = clock {
+                windows.tell(&mut self.scheduler, now, clock);
+            }
+            while let Some(input) = inputs.pop_front() {
+                self.scheduler.handle(now, input);
+                while let Some(event) = self.scheduler.poll_event() {
+                    if let Event::RunFinished { outcome } = event {
+                        estimate.end = now;
+                        return (outcome == Outcome::Done).then_some(estimate);
+                    }
+                    inputs.extend(estimate.add(&plan, now, event));
+                }
+                while let Some(operation) = self.scheduler.poll_operation() {
+                    match operation {
+                        // A change finds its work at once.
+                        Operation::Probe(step, attempt) if plan.step(step).changes() => {
+                            let (current, desired) = (String::new(), String::new());
+                            let work = Check::Needs { current, desired, undo_state: Value::None };
+                            inputs.push_back(Input::Probed(step, attempt, work));
+                        }
+                        Operation::Probe(step, attempt) => {
+                            let at = now + self.rest_of(step, &mut estimate);
+                            let passed = Check::Done(String::new());
+                            answers.insert((at, step), Input::Probed(step, attempt, passed));
+                        }
+                        Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
+                            let at = now + self.rest_of(step, &mut estimate);
+                            answers.insert((at, step), Input::Done(step, attempt, Value::None));
+                        }
+                        Operation::DrainAgain { step, attempt, .. } => {
+                            inputs.push_back(Input::DrainedAgain(step, attempt));
+                        }
+                        Operation::Undo { step, attempt, .. } => {
+                            inputs.push_back(Input::Undone(step, attempt, Ok(())));
+                        }
+                        // Without an answer of the API, no step waits because of a law.
+                        Operation::ReadCluster => inputs.push_back(Input::ClusterRead(None)),
+                        Operation::AskAboutLane(lane) => {
+                            inputs.push_back(Input::LaneAnswered(lane, Ok(false)));
+                        }
+                        Operation::Hook { fired, .. } => {
+                            inputs.push_back(Input::HookEnded(fired, HookEnd::Passed(String::new())));
+                        }
+                        Operation::Cancel(..) | Operation::Clean { .. } => {}
+                    }
+                }
+            }
+            let answer = answers.first_key_value().map(|((at, _), _)| *at);
+            let clock = clock.filter(|_| self.scheduler.awaits_a_window());
+            let look = clock.map(|clock| now + 1 + windows.rest(clock).as_millis() as u64);
+            now = now.max([answer, self.scheduler.poll_timeout(), look].into_iter().flatten().min()?);
+            let answer = answers.first_entry().filter(|entry| entry.key().0 <= now);
+            inputs.push_back(answer.map_or(Input::Tick, |entry| entry.remove()));
+        }
+        None
+    }
+
+    /// Returns how long a step takes from now on. A step that is running has used some of its time.
+    fn rest_of(&self, id: StepId, estimate: &mut Estimate) -> u64 {
+        let step = self.scheduler.plan().step(id);
+        estimate.steps += 1;
+        let Some(duration) = self.durations.of(self.inventory, step) else {
+            estimate.unknown.push(id);
+            return 0;
+        };
+        let started = self.summary.steps.get(&id).and_then(|step| step.active_since);
+        let gone = started.map_or(0, |started| self.now.saturating_sub(started));
+        duration.saturating_sub(gone).min(step.timeout)
+    }
+}
+
+/// Estimates how long a run still takes, in milliseconds. `durations` contains those that were known when it started.
+/// Returns `None` if too little is known.
+pub(crate) fn time_left(
+    scheduler: &Scheduler,
+    summary: &RunSummary,
+    inventory: &Inventory,
+    mut durations: Durations,
+    now: u64,
+    time_of_day: Option<Duration>,
+) -> Option<u64> {
+    durations.measure(scheduler.plan(), inventory, summary);
+    let scheduler = scheduler.clone();
+    let estimator = Estimator { scheduler, summary, inventory, durations: &durations, now };
+    estimator.estimate(time_of_day)?.left(now)
+}
+
+/// Formats an estimated duration in milliseconds: in minutes, from one hour on in steps of five minutes, and from two days on in
+/// hours. Seconds would promise more than an estimate can know.
+pub(crate) fn about(ms: u64) -> String {
+    match ms.div_ceil(60_000) {
+        _ if ms < 60_000 => "less than 1m".to_string(),
+        minutes @ 0..60 => format!("about {minutes}m"),
+        minutes @ 2880.. => {
+            let hours = minutes.div_ceil(60);
+            format!("about {}d{:02}h", hours / 24, hours % 24)
+        }
+        minutes => {
+            let minutes = minutes.div_ceil(5) * 5;
+            format!("about {}h{:02}m", minutes / 60, minutes % 60)
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::path::Path;
+
+    use engine::inventory::Node;
+    use engine::params;
+    use engine::plan;
+    use indexmap::IndexMap;
+
+    use super::*;
+    use crate::cli::compile;
+
+    const MINUTE: u64 = 60_000;
+
+    /// Plans a playbook for a control plane node and some workers. Each `run command` takes a minute.
+    pub(crate) fn planned(text: &str, workers: usize) -> (Arc<Plan>, Inventory, Durations) {
+        let program = compile::check(Path::new("p.kup"), text, &[]).program.unwrap();
+        let node = |name: String, control_plane: bool| {
+            (name.clone(), Node { ssh: name.clone(), name, control_plane, ready: true, ..Node::default() })
+        };
+        let workers = (1..=workers).map(|i| node(format!("w{i}"), false));
+        let nodes = std::iter::once(node("cp1".to_string(), true)).chain(workers).collect();
+        let inventory = Inventory { nodes, ..Inventory::default() };
+        let values = params::resolve(&program, &IndexMap::new(), &inventory).unwrap();
+        let mut plan = plan::build(&program, &inventory, &values).unwrap();
+        plan::forecast(&mut plan, &HashMap::new());
+        let commands = plan.steps.iter().filter(|step| step.action == "run command");
+        let measured = commands.map(|step| (kind(&inventory, step), (1, MINUTE))).collect();
+        let durations = Durations { measured, ..Durations::default() };
+        (Arc::new(plan), inventory, durations)
+    }
+
+    fn estimate(text: &str, workers: usize, time_of_day: Option<Duration>) -> Estimate {
+        let (plan, inventory, durations) = planned(text, workers);
+        let (scheduler, summary) = (new_run(&plan), RunSummary::default());
+        let estimator =
+            Estimator { scheduler, summary: &summary, inventory: &inventory, durations: &durations, now: 0 };
+        estimator.estimate(time_of_day).unwrap()
+    }
+
+    #[test]
+    fn lanes_take_as_long_as_their_batches_their_canary_and_its_soak_time() {
+        let text = "playbook \"p\"\nstage s { each node in workers batch=2 canary=1 soak=5m { run command \"work\" } }\n";
+        let estimate = estimate(text, 5, None);
+        assert_eq!(estimate.end, (1 + 5 + 2) * MINUTE);
+        assert_eq!(estimate.left(3 * MINUTE), Some(5 * MINUTE));
+        assert_eq!(estimate.no_return, Some(0), "a command without an undo");
+    }
+
+    #[test]
+    fn an_estimate_copies_only_a_plan_with_hooks() {
+        let text = "playbook \"p\"\nstage s { run command \"work\" on=local }\n";
+        let (plan, ..) = planned(text, 0);
+        assert!(Arc::ptr_eq(new_run(&plan).plan(), &plan));
+        let hook = "on run done { tell text=\"x\" }\ntask tell (text: string) script \"\"\"say(text)\"\"\"\n";
+        let (plan, ..) = planned(&format!("{text}{hook}"), 0);
+        assert_eq!((new_run(&plan).plan().hooks.len(), plan.hooks.len()), (0, 1));
+    }
+
+    #[test]
+    fn approvals_do_not_stop_an_estimate_and_a_when_counts_as_work() {
+        let text = r#"playbook "p"
+stage ask {
+  approve "well?"
+  each node in workers { run command "work" }
+}
+stage look {
+  each node in workers {
+    let now = read command "date"
+    when now == "today" { run command "work" }
+  }
+}
+"#;
+        let estimate = estimate(text, 1, None);
+        assert_eq!(estimate.end, 2 * MINUTE);
+        assert_eq!(estimate.unknown.len(), 1, "nothing is known about `date`");
+        assert_eq!(estimate.left(0), None, "one of three steps is unknown");
+    }
+
+    #[test]
+    fn a_node_that_does_not_fit_into_the_window_waits_for_the_next_one() {
+        let text = r#"playbook "p" { window "daily 02:00-02:02 UTC" }
+stage s { each node in workers { run command "work" } }
+"#;
+        assert_eq!(estimate(text, 3, None).end, 3 * MINUTE);
+        // The Unix epoch is a midnight.
+        let days = estimate(text, 3, Some(Duration::ZERO)).end;
+        let expected = (24 + 2) * 60 * MINUTE + MINUTE;
+        assert!((expected..expected + 1000).contains(&days), "{days}");
+    }
+
+    #[test]
+    fn a_running_step_counts_with_the_rest_of_its_time() {
+        let text = "playbook \"p\"\nstage s { each node in workers { run command \"work\" } }\n";
+        let (plan, inventory, durations) = planned(text, 2);
+        let mut running = Scheduler::new(plan.clone(), 0);
+        running.handle(0, Input::StartRun { by: String::new(), why: String::new() });
+        let events: Vec<(u64, Event)> = std::iter::from_fn(|| running.poll_event()).map(|e| (0, e)).collect();
+        let summary = RunSummary::of(&plan, &events);
+        let scheduler = Scheduler::replay(plan, 0, events);
+        let estimator = Estimator {
+            scheduler,
+            summary: &summary,
+            inventory: &inventory,
+            durations: &durations,
+            now: MINUTE / 4,
+        };
+        assert_eq!(estimator.estimate(None).unwrap().end, 2 * MINUTE);
+    }
+
+    #[test]
+    fn steps_are_as_long_as_those_of_other_nodes_with_the_same_role() {
+        let text = "playbook \"p\"\nstage s { each node in nodes { drain\n uncordon } }\n";
+        let (plan, inventory, _) = planned(text, 2);
+        let of = |node: &str| plan.steps.iter().find(|step| step.node.as_deref() == Some(node)).unwrap();
+        let mut durations = Durations::default();
+        assert_eq!(durations.of(&inventory, of("w1")), Some(23_000), "as in the table");
+        let step = plan.ids().find(|id| plan.step(*id) == of("w1")).unwrap();
+        let events = [
+            (0, Event::AttemptStarted { step, attempt: 1 }),
+            (MINUTE, Event::StepDone { step, attempt: 1, changed: true, value: Value::None }),
+        ];
+        durations.measure(&plan, &inventory, &RunSummary::of(&plan, &events));
+        let known = ["w1", "w2", "cp1"].map(|node| durations.of(&inventory, of(node)));
+        assert_eq!(known, [Some(MINUTE), Some(MINUTE), Some(7_000)]);
+    }
+
+    #[test]
+    fn the_table_has_only_verbs_that_exist() {
+        for verb in TABLE.any_node.keys().chain(TABLE.control_plane_node.keys()) {
+            let header = format!("native task {verb} (");
+            let is_known = stdlib::modules().iter().any(|(_, text)| text.contains(&header));
+            assert!(is_known, "no verb is called `{verb}`");
+        }
+    }
+
+    #[test]
+    fn an_estimate_has_no_seconds() {
+        let times = [59_000, 61_000, 59 * MINUTE, 61 * MINUTE, 10_086 * MINUTE].map(about);
+        assert_eq!(times, ["less than 1m", "about 2m", "about 59m", "about 1h05m", "about 7d01h"]);
+    }
+}

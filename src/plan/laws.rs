@@ -1,0 +1,105 @@
+//! Describes laws to users: the diagnostic of a broken law, the laws that a playbook lifts with `allow`, and the lines
+//! that kup cannot judge.
+
+use dsl::diagnostic::{Diagnostic, Severity};
+use dsl::source::Sources;
+use engine::law::{self, Law, Violation};
+use engine::plan::{Plan, Step};
+use indexmap::IndexSet;
+
+use crate::cli::diagnostics::{Place, place};
+use crate::cli::escape::one_line;
+use crate::cli::shipped;
+
+/// The number of lines that a plan lists. The others are only counted.
+const LISTED: usize = 5;
+
+/// Returns whether a plan that breaks the law cannot run. Without an undo, only a rollback is impossible.
+pub(crate) fn forbids_run(law: Law) -> bool {
+    law != Law::UndoOrSaySo
+}
+
+/// Returns the diagnostic of a broken law, at its line in the playbook.
+pub(crate) fn diagnostic(plan: &Plan, violation: &Violation) -> Diagnostic {
+    let Violation { law, step, text, schedule, fix } = violation;
+    let mut hints = vec![format!("law: {} - {}", law.name(), law.sentence())];
+    if !schedule.is_empty() {
+        hints.push(format!("schedule: {}", schedule.join("\n")));
+    }
+    if !fix.is_empty() {
+        hints.push(fix.clone());
+    }
+    Diagnostic {
+        code: law.code(),
+        severity: if forbids_run(*law) { Severity::Error } else { Severity::Warning },
+        message: text.clone(),
+        span: Some(plan.step(*step).span),
+        label: String::new(),
+        hints,
+        patch: None,
+    }
+}
+
+/// Returns the laws that the playbook lifts with `allow`, each with its reason.
+pub(crate) fn allowed(plan: &Plan) -> IndexSet<(&str, &str)> {
+    let all = plan.steps.iter().flat_map(Step::lifted_laws);
+    all.map(|(law, why)| (law.as_str(), why.as_str())).collect()
+}
+
+/// Returns whether a playbook is a part of kup.
+pub(crate) fn is_shipped(sources: &Sources) -> bool {
+    sources.files().next().is_some_and(|file| shipped::text(sources.path(file)).is_some())
+}
+
+/// Returns what a plan must say about its laws: those that the playbook lifts, and the lines that kup cannot judge. This is
+/// known for a shipped playbook, so its plan says nothing.
+pub(crate) fn notes(plan: &Plan, sources: &Sources) -> String {
+    if is_shipped(sources) {
+        return String::new();
+    }
+    let mut notes = String::new();
+    for (law, why) in allowed(plan) {
+        notes.push_str(&format!("allowed: {law}: {}\n", one_line(why)));
+    }
+    let unjudged = law::unjudged(plan);
+    let mut lines: Vec<String> = Vec::new();
+    for id in unjudged.iter().take(LISTED) {
+        let Place { file, line, .. } = place(sources, plan.step(*id).span);
+        lines.push(format!("{}:{line}", one_line(&file)));
+    }
+    if unjudged.len() > LISTED {
+        lines.push(format!("{} more", unjudged.len() - LISTED));
+    }
+    if !lines.is_empty() {
+        let lines = lines.join(", ");
+        notes.push_str(&format!(
+            "not judged by the laws, because a command can change anything: {lines}; `kup rehearse` tries them with faults\n"
+        ));
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests {
+    use dsl::explanation::explanations;
+    use expect_test::expect_file;
+
+    use super::*;
+
+    #[test]
+    fn each_law_has_a_page_with_its_name() {
+        let pages = explanations().iter().filter(|page| page.code.starts_with("K08"));
+        let pages: Vec<_> = pages.map(|page| (page.code, page.title())).collect();
+        assert_eq!(pages, Law::ALL.map(|law| (law.code(), law.name())));
+    }
+
+    #[test]
+    fn the_reference_lists_all_laws() {
+        const TABLE: &str = "| law | what it requires | code |\n| --- | --- | --- |\n";
+        let (before, rest) = include_str!("../../dsl/reference.md").split_once(TABLE).unwrap();
+        let after = &rest[rest.find("\n\n").unwrap() + 1..];
+        let row = |law: Law| format!("| `{}` | {} | {} |\n", law.name(), law.sentence(), law.code());
+        let rows: String = Law::ALL.map(row).concat();
+        expect_file!["../dsl/reference.md"].assert_eq(&format!("{before}{TABLE}{rows}{after}"));
+    }
+}

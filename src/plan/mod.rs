@@ -1,0 +1,9 @@
+//! Makes the plan for a cluster, and shows it with its estimate.
+
+pub(crate) mod accept;
+pub(crate) mod estimate;
+pub(crate) mod example_clusters;
+pub(crate) mod laws;
+pub(crate) mod output;
+pub(crate) mod params;
+pub mod planning;

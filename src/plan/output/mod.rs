@@ -1,0 +1,311 @@
+//! Prints a plan and everything that a user should know before the run: its duration, what users of the cluster may
+//! notice, what blocks it, its risks and its maintenance windows.
+
+mod drains;
+mod impact;
+mod markdown;
+mod timetable;
+mod verdict;
+
+use std::collections::BTreeSet;
+use std::panic::resume_unwind;
+use std::thread;
+
+use dsl::diagnostic::Diagnostic;
+use dsl::window::Window;
+use engine::event::Failure;
+use engine::finding::Accepted;
+use engine::plan::{self, Note, Plan, Step, StepId};
+use indexmap::{IndexMap, IndexSet};
+use runtime::driver;
+
+pub(crate) use self::drains::{drains_for_estimate, forecast_drains};
+use self::impact::interruptions;
+pub(crate) use self::markdown::markdown;
+pub(crate) use self::timetable::Timetable;
+pub(crate) use self::verdict::{Verdict, only_checks};
+use crate::cli::args::RunArgs;
+use crate::cli::config::Cli;
+use crate::cli::console::{CYAN, Console, RED, RESET, YELLOW};
+use crate::cli::diagnostics::{self, Place};
+use crate::cli::escape::{one_line, printable};
+use crate::cli::next_command::with_suggested_values;
+use crate::cli::shipped;
+use crate::plan::accept;
+use crate::plan::estimate::about;
+use crate::plan::laws;
+use crate::plan::planning::Planned;
+use crate::run::request::RunRequest;
+
+/// Returns the plan as text: the status of the playbook, such as `experimental. ...`, the steps, and what to know before
+/// the run.
+pub(crate) fn text(cli: &Cli, args: &RunArgs, request: &RunRequest, planned: &Planned) -> String {
+    // The commands that print this text also need the hash, which takes long for a large plan.
+    thread::scope(|scope| {
+        scope.spawn(|| planned.hash());
+        describe(cli, args, request, planned)
+    })
+}
+
+fn describe(cli: &Cli, args: &RunArgs, request: &RunRequest, planned: &Planned) -> String {
+    let Planned { plan, session, .. } = planned;
+    let status = status(request).map_or(String::new(), |status| format!("{status}\n\n"));
+    // The estimate of a large plan also takes long.
+    let (timetable, steps) = thread::scope(|scope| {
+        let steps = scope.spawn(|| plan::show(plan, &session.inventory));
+        let timetable = Timetable::new(cli, args, planned);
+        (timetable, steps.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    });
+    let laws = laws::notes(plan, &request.sources);
+    let mut text = format!("{status}{steps}{laws}\n{}", plan::legend(plan));
+    if let Some(times) = &timetable {
+        text.push('\n');
+        let rows = stage_rows(times);
+        let width = rows.iter().map(|[stage, ..]| stage.chars().count()).max().unwrap_or(0);
+        for [stage, _, takes] in &rows {
+            text.push_str(&format!("{stage:width$}  {takes}\n"));
+        }
+        text.push_str(&format!("{}\n", times.explanation()));
+    }
+    let interruptions = interruptions(plan, &session.inventory);
+    if !interruptions.is_empty() {
+        text.push_str(&format!("\nusers may notice:\n  {}\n", interruptions.join("\n  ")));
+    }
+    let drains = drains::lines(&planned.drains);
+    if !drains.is_empty() {
+        text.push_str(&format!("\n{}\n", drains.join("\n")));
+    }
+    if plan.has_work() {
+        text.push_str(&format!("\nway back: {}\n", way_back(plan, timetable.as_ref())));
+    }
+    printable(&text).trim_end().to_string()
+}
+
+/// Returns the status of a shipped playbook.
+fn status(request: &RunRequest) -> Option<&str> {
+    let sources = &request.sources;
+    sources.files().next().and_then(|file| shipped::status(sources.text(file)))
+}
+
+/// Returns a row for each stage, and one for the whole run.
+fn stage_rows(times: &Timetable) -> Vec<[String; 3]> {
+    let stages =
+        times.stages.iter().map(|stage| [stage.name.clone(), stage.nodes.clone(), stage.takes.text()]);
+    stages.chain([["whole run".to_string(), String::new(), times.whole.text()]]).collect()
+}
+
+/// Returns until when the run can be rolled back, and what is possible afterwards.
+fn way_back(plan: &Plan, timetable: Option<&Timetable>) -> String {
+    let ends = plan.ends_of_way_back();
+    if ends.is_empty() {
+        let is_excluded = |step: &&Step| step.allow.iter().any(|(law, _)| law == "undo-or-say-so");
+        let excluded = plan.steps.iter().filter(|step| step.changes()).filter(is_excluded).count();
+        return match excluded {
+            0 => "`kup rollback` undoes the changes".to_string(),
+            _ => format!(
+                "`kup rollback` undoes the changes, but not those of {excluded} steps with `allow undo-or-say-so`"
+            ),
+        };
+    }
+    let mut actions: IndexMap<&str, IndexSet<Option<&str>>> = IndexMap::new();
+    for (id, _) in &ends {
+        let step = plan.step(*id);
+        actions.entry(&step.action).or_default().insert(step.node.as_deref());
+    }
+    let starts = |(action, nodes): (&str, IndexSet<Option<&str>>)| {
+        // A step without a node can start before those on nodes.
+        let nodes: Option<Vec<&str>> = nodes.into_iter().collect();
+        match nodes.unwrap_or_default().as_slice() {
+            [] => format!("`{action}` starts"),
+            [node] => format!("`{action}` starts on {node}"),
+            nodes => format!("`{action}` starts on the first of {}", plan::names(nodes)),
+        }
+    };
+    let until: Vec<String> = actions.into_iter().map(starts).collect();
+    let at = timetable.and_then(|times| times.no_return);
+    let at = at.map_or(String::new(), |at| format!(", {} after the start", about(at)));
+    let (until, why) = (until.join(" or "), plan::one_way_reasons(&ends));
+    format!("`kup rollback` undoes the changes until {until}{at}. Then: {why}")
+}
+
+/// Returns why a run would change nothing.
+pub(crate) fn nothing(planned: &Planned) -> &'static str {
+    match planned.plan.steps.is_empty() {
+        true => "nothing to do: the plan has no steps",
+        false => "nothing to change: the work of each step is done or not needed",
+    }
+}
+
+/// Prints what speaks against a run, its maintenance windows, and the verdict of its checks. `command` is the command that
+/// the user entered, with the options that are not in `args`: `plan`, or `run --key dev-1 --yes`.
+pub(crate) async fn print_findings(
+    cli: &Cli,
+    args: &RunArgs,
+    request: &RunRequest,
+    planned: &Planned,
+    command: &str,
+) -> Verdict {
+    let (console, plan) = (cli.console, &planned.plan);
+    let unsendable = driver::unsendable(plan, &planned.session.secrets).await;
+    let verdict = Verdict::of_plan(planned, &unsendable);
+    print_notes(console, request, planned);
+    print_risks(console, planned, &unsendable);
+    let broken = planned.violations.iter().map(|violation| laws::diagnostic(plan, violation));
+    diagnostics::print(console, &request.sources, &broken.collect::<Vec<Diagnostic>>());
+    print_blockers(cli, planned, command, args);
+    if !verdict.is_blocked() {
+        print_failures(console, planned, "fails now", &planned.fails_now);
+        print_windows(console, request, planned);
+    }
+    let has_checks = plan.steps.iter().any(|step| step.preflight);
+    let comes_later = command != "plan" && only_checks(plan);
+    if verdict.is_blocked() || (has_checks && !comes_later) {
+        console.say(&verdict.line());
+    }
+    verdict
+}
+
+/// Prints the failed checks that block a run, and the commands that help.
+fn print_blockers(cli: &Cli, planned: &Planned, command: &str, args: &RunArgs) {
+    let (console, mut last) = (cli.console, "");
+    for (id, failure) in &planned.blockers {
+        for finding in &failure.findings {
+            let name = match finding.never.as_str() {
+                "" => finding.name(),
+                why => format!("{}, which cannot be accepted: {why}", finding.name()),
+            };
+            let sentence = sentence(planned, *id, &finding.message());
+            console.alarm(&format!("{RED}blocked{RESET}: {sentence} [{}]", one_line(&name)));
+        }
+        if failure.findings.is_empty() {
+            console.alarm(&format!("{RED}blocked{RESET}: {}", sentence(planned, *id, &failure.message)));
+        }
+        details(console, failure, last);
+        last = &failure.hint;
+    }
+    let failures = planned.blockers.iter().map(|(_, failure)| failure);
+    let (verb, options) = command.split_at(command.find(' ').unwrap_or(command.len()));
+    let again = args.command(verb, &cli.global) + options;
+    accept::tell(console, &accept::open(failures.clone()), &again);
+    // Propose the same command with the parameter values that the hints suggest. They can delete data, so it has no `--yes`.
+    let hints = failures.map(|failure| failure.hint.as_str());
+    if let Some(args) = with_suggested_values(args.clone(), &planned.plan, hints) {
+        let command = args.command(verb, &cli.global) + options.trim_end_matches(" --yes");
+        console.say(&format!("{CYAN}next{RESET}: {command}"));
+    }
+}
+
+/// Prints the accepted findings that no check reports, and the sets and texts that do not mean what one may expect.
+fn print_notes(console: Console, request: &RunRequest, planned: &Planned) {
+    let note = |text: &str| console.say(&format!("{YELLOW}note{RESET}: {text}"));
+    let plan = &planned.plan;
+    for Accepted { finding, .. } in plan.accepted.iter().filter(|accepted| !accepted.found) {
+        note(&format!("`{}` is accepted, but no check reports it now", one_line(finding)));
+    }
+    planned.rehearsed.notes.iter().for_each(|text| note(&one_line(text)));
+    let set = |span| one_line(request.sources.slice(span));
+    for span in &plan.unmatched {
+        note(&format!("no node matches `{}`", set(*span)));
+    }
+    for (span, what) in &plan.notes {
+        let set = set(*span);
+        note(&match what {
+            Note::OneAtATime => format!(
+                "control plane nodes are among `{set}`, so all of them go one at a time; write a separate `each` \
+                 for the workers"
+            ),
+            Note::OnlyCanaries => {
+                format!("`canary` takes all of `{set}`, so nothing is left to go after the canaries")
+            }
+            Note::Ungrouped(nodes) => {
+                let nodes = one_line(&nodes.join(", "));
+                format!("`{set}` has a group with an empty name for nodes that are in no other: {nodes}")
+            }
+            Note::NoneInText => {
+                let Place { file, line, .. } = diagnostics::place(&request.sources, *span);
+                format!(
+                    "`{set}` has no value, so the text in {}:{line} contains the word `none`; give it a value, or \
+                     write `if {set} != none {{ ... }}` around the step",
+                    one_line(&file)
+                )
+            }
+        });
+    }
+}
+
+/// Prints the steps whose check failed although they will run, the lost nodes, and the messages that cannot be sent.
+fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, String)]) {
+    print_failures(console, planned, "risk", &planned.risks);
+    for lost in &planned.lost {
+        let (node, why) = (one_line(&lost.node), one_line(&verdict::lost_node(lost)));
+        console.say(&format!("{YELLOW}warning{RESET}: {node}: {why}"));
+    }
+    for warning in &planned.rehearsed.warnings {
+        console.say(&format!("{YELLOW}warning{RESET}: {}", one_line(warning)));
+    }
+    for (message, why) in unsendable {
+        let (message, why) = (one_line(message), one_line(why));
+        console.say(&format!("{YELLOW}risk{RESET}: {message} will not be sent: {why}"));
+    }
+}
+
+/// Prints failures that do not block the run, each after the text `mark`.
+fn print_failures(console: Console, planned: &Planned, mark: &str, failures: &[(StepId, Failure)]) {
+    // Many nodes often have the same problem, so print it only once.
+    let mut alike: IndexMap<(&str, &str), Vec<&(StepId, Failure)>> = IndexMap::new();
+    for failed in failures {
+        let step = planned.plan.step(failed.0).text.as_str();
+        alike.entry((step, failed.1.message.as_str())).or_default().push(failed);
+    }
+    let mut last = "";
+    for nodes in alike.values() {
+        let (id, failure) = nodes[0];
+        let more = match nodes.len() - 1 {
+            0 => String::new(),
+            1 => " (and on 1 more node)".into(),
+            more => format!(" (and on {more} more nodes)"),
+        };
+        let sentence = sentence(planned, *id, &failure.message);
+        console.say(&format!("{YELLOW}{mark}{RESET}: {sentence}{more}"));
+        if !console.quiet {
+            details(console, failure, last);
+        }
+        last = &failure.hint;
+    }
+}
+
+/// Prints the state of each maintenance window, and that steps with changes wait for it.
+fn print_windows(console: Console, request: &RunRequest, planned: &Planned) {
+    let wall = i64::try_from(planned.session.ports.clock.wall().as_secs()).unwrap_or(i64::MAX);
+    let texts: BTreeSet<String> = planned.plan.needed_windows().into_values().collect();
+    for text in texts {
+        let Ok(window) = Window::parse(&text) else { continue };
+        let standing = window.at(wall);
+        if standing.until == i64::MAX {
+            continue; // the window is always open
+        }
+        let (word, what) = match standing.open {
+            true => ("closes", "steps that have not started by then wait until it opens again"),
+            false => ("opens", "steps with changes wait until then; to start now, remove the `window`"),
+        };
+        let simulated = if request.environment.is_real() { "" } else { ", in simulated time" };
+        let (text, until) = (one_line(&text), window.local_time(standing.until));
+        console.say(&format!("{YELLOW}note{RESET}: the window {text} {word} {until}{simulated}: {what}"));
+    }
+}
+
+fn sentence(planned: &Planned, id: StepId, what: &str) -> String {
+    let step = planned.plan.step(id);
+    let node = step.node.as_deref().map_or(String::new(), |n| format!("{n} "));
+    format!("{}: {}", one_line(&format!("{node}{}", step.text)), printable(what))
+}
+
+/// Prints the output and the hint of a failure. The hint is omitted if it is the same as the previous one.
+fn details(console: Console, failure: &Failure, last: &str) {
+    for line in failure.output.lines() {
+        console.alarm(&format!("  {}", printable(line)));
+    }
+    if !failure.hint.is_empty() && failure.hint != last {
+        console.alarm(&format!("{CYAN}hint{RESET}: {}", printable(&failure.hint)));
+    }
+}

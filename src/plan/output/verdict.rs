@@ -1,0 +1,178 @@
+//! The verdict of the checks before a run: ready, ready with warnings, or not ready.
+
+use engine::event::Failure;
+use engine::finding::WARNING;
+use engine::law::Violation;
+use engine::plan::{Plan, Step, StepId, Work};
+use indexmap::IndexSet;
+use stdlib::inventory::UnreachableNode;
+
+use super::drains;
+use crate::cli::console::{GREEN, RED, RESET, YELLOW};
+use crate::cli::escape::one_line;
+use crate::plan::laws;
+use crate::plan::planning::Planned;
+use crate::report::RunSummary;
+
+/// How many checks the verdict names.
+const NAMED: usize = 3;
+
+/// A reason for the verdict.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Reason {
+    /// The step, the law or the message that it is about.
+    pub(crate) about: String,
+    pub(crate) text: String,
+}
+
+/// What the checks before a run have found.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Verdict {
+    /// The reasons that forbid the run.
+    pub(crate) blockers: Vec<Reason>,
+    /// What a person should look at before the run.
+    pub(crate) warnings: Vec<Reason>,
+    /// How many of the warnings are about checks that fail now, and run again after a change. These come first.
+    pub(crate) fails_now: usize,
+}
+
+impl Verdict {
+    /// Returns the verdict about a plan. `unsendable` contains the messages that cannot be sent, with the reasons.
+    pub(crate) fn of_plan(planned: &Planned, unsendable: &[(String, String)]) -> Verdict {
+        let Planned { plan, blockers, fails_now, risks, violations, lost, .. } = planned;
+        let failed = |(id, failure): &(StepId, Failure)| reason(name(plan, *id), &failure.message);
+        let runs_again = |(id, failure): &(StepId, Failure)| {
+            let text = format!("fails now, and runs again during the run: {}", failure.message);
+            reason(name(plan, *id), &text)
+        };
+        let broken = |violation: &Violation| reason(format!("law {}", violation.law.name()), &violation.text);
+        let (forbidding, other): (Vec<&Violation>, Vec<&Violation>) =
+            violations.iter().partition(|violation| laws::forbids_run(violation.law));
+        let passed = plan.ids().filter_map(|id| match &plan.step(id).work {
+            Work::Done(note) => Some((id, note.as_str())),
+            Work::Runs | Work::Change { .. } | Work::NotNeeded(_) => None,
+        });
+        let mut verdict = Verdict { fails_now: fails_now.len(), ..Verdict::default() };
+        verdict.warnings.extend(fails_now.iter().map(runs_again));
+        verdict.warnings.extend(warnings(plan, passed));
+        verdict.blockers.extend(blockers.iter().map(failed));
+        verdict.blockers.extend(forbidding.into_iter().map(broken));
+        verdict.warnings.extend(risks.iter().map(failed));
+        verdict.warnings.extend(other.into_iter().map(broken));
+        verdict.warnings.extend(lost.iter().map(|lost| reason(lost.node.clone(), &lost_node(lost))));
+        verdict
+            .warnings
+            .extend(planned.rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
+        let drains = drains::warnings(&planned.drains).into_iter();
+        verdict.warnings.extend(drains.map(|(about, why)| reason(about, &why)));
+        verdict.warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
+        verdict
+    }
+
+    /// Returns the verdict of a run that only checks.
+    pub(crate) fn of_run(plan: &Plan, run: &RunSummary) -> Verdict {
+        let failures = run.failures().into_iter();
+        let outcomes = run.steps.iter().map(|(id, step)| (*id, step.outcome.as_str()));
+        Verdict {
+            blockers: failures.map(|(id, failed)| reason(name(plan, id), &failed.failure.message)).collect(),
+            warnings: warnings(plan, outcomes),
+            fails_now: 0,
+        }
+    }
+
+    /// Returns whether the plan cannot run.
+    pub(crate) fn is_blocked(&self) -> bool {
+        !self.blockers.is_empty()
+    }
+
+    /// Returns the verdict for programs.
+    pub(crate) fn word(&self) -> &'static str {
+        match (self.blockers.is_empty(), self.warnings.is_empty()) {
+            (false, _) => "not_ready",
+            (true, false) => "ready_with_warnings",
+            (true, true) => "ready",
+        }
+    }
+
+    /// Returns the verdict for people.
+    pub(crate) fn text(&self) -> String {
+        match !self.is_blocked() && self.fails_now > 0 {
+            true => "not ready now, but checked again during the run".to_string(),
+            false => self.word().replace('_', " "),
+        }
+    }
+
+    /// Returns the verdict with the checks that are responsible for it, on one line.
+    pub(crate) fn line(&self) -> String {
+        let (color, reasons) = match (self.is_blocked(), self.fails_now, self.warnings.is_empty()) {
+            (true, _, _) => (RED, &self.blockers[..]),
+            (false, 0, true) => (GREEN, &self.warnings[..]),
+            (false, 0, false) => (YELLOW, &self.warnings[..]),
+            (false, failing, _) => (YELLOW, &self.warnings[..failing]),
+        };
+        let names: IndexSet<String> = reasons.iter().map(|reason| one_line(&reason.about)).collect();
+        let mut names: Vec<String> = names.into_iter().collect();
+        let more = names.len().saturating_sub(NAMED);
+        names.truncate(NAMED);
+        if more > 0 {
+            names.push(format!("{more} more"));
+        }
+        let because = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
+        format!("preflight: {color}{}{RESET}{because}", self.text())
+    }
+}
+
+/// Returns whether a plan only checks the cluster, as `std/preflight` does. Its run prints the verdict at the end.
+pub(crate) fn only_checks(plan: &Plan) -> bool {
+    plan.steps.iter().any(|step| step.preflight) && !plan.steps.iter().any(Step::touches_cluster)
+}
+
+/// Explains that a plan does not need a node that does not answer.
+pub(super) fn lost_node(lost: &UnreachableNode) -> String {
+    format!("the plan does not need this node, and kup cannot reach it: {}", lost.reason)
+}
+
+fn reason(about: String, text: &str) -> Reason {
+    Reason { about, text: text.to_string() }
+}
+
+/// Returns the warnings in the messages of passed checks.
+fn warnings<'m>(plan: &Plan, passed: impl Iterator<Item = (StepId, &'m str)>) -> Vec<Reason> {
+    let of = |(id, message): (StepId, &'m str)| {
+        message.split(WARNING).skip(1).map(move |warning| reason(name(plan, id), warning))
+    };
+    passed.flat_map(of).collect()
+}
+
+fn name(plan: &Plan, id: StepId) -> String {
+    let step = plan.step(id);
+    step.node.as_ref().map_or_else(|| step.text.clone(), |node| format!("{node} {}", step.text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(names: &[&str]) -> Vec<Reason> {
+        names.iter().map(|name| reason(name.to_string(), "because")).collect()
+    }
+
+    #[test]
+    fn a_verdict_is_one_of_three_and_names_the_checks() {
+        let verdict = |blockers: &[&str], warnings: &[&str], fails_now: usize| {
+            let verdict = Verdict { blockers: of(blockers), warnings: of(warnings), fails_now };
+            let line =
+                [RED, YELLOW, GREEN, RESET].iter().fold(verdict.line(), |line, code| line.replace(code, ""));
+            (verdict.word(), line)
+        };
+        assert_eq!(verdict(&[], &[], 0), ("ready", "preflight: ready".to_string()));
+        let warned = verdict(&[], &["check etcd", "check etcd", "check flags"], 0);
+        assert_eq!(warned.0, "ready_with_warnings");
+        assert_eq!(warned.1, "preflight: ready with warnings: check etcd, check flags");
+        let blocked = verdict(&["a", "b", "c", "d", "e"], &["f"], 1);
+        assert_eq!(blocked, ("not_ready", "preflight: not ready: a, b, c, 2 more".to_string()));
+        let fails_now = verdict(&[], &["check etcd", "check flags"], 1);
+        assert_eq!(fails_now.0, "ready_with_warnings");
+        assert_eq!(fails_now.1, "preflight: not ready now, but checked again during the run: check etcd");
+    }
+}

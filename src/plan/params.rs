@@ -1,0 +1,182 @@
+//! Finds the values of the playbook's parameters. The sources in order of precedence are `--set`,
+//! `--set-file`, the environment, the values file, the default, and an answer on the terminal.
+
+use std::path::Path;
+
+use dsl::eval::Data;
+use dsl::program::{Param, Program};
+use dsl::value::Secret;
+use engine::params::{self, GivenValue, Origin, RawValue};
+use indexmap::IndexMap;
+
+use crate::cli::args::RunArgs;
+use crate::cli::config::{absolute, folder_of};
+use crate::cli::console::{BOLD, CYAN, Console, DIM, RED, RESET};
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, printable};
+use crate::cli::loader;
+
+/// The prefix of environment variables that set a parameter.
+const VARIABLE: &str = "KUP_PARAM_";
+
+/// Reads the values from the command line and the values file. They are not yet matched with the parameters of
+/// a playbook.
+pub(crate) fn read(args: &RunArgs) -> Result<IndexMap<String, GivenValue>, Error> {
+    let here = absolute(Path::new("."))?;
+    let mut given = args.values.as_deref().map(values_file).transpose()?.unwrap_or_default();
+    for (name, file) in pairs("--set-file", "FILE", &args.set_file)? {
+        let text = loader::read(Path::new(&file), "file")?;
+        let text = text.strip_suffix('\n').unwrap_or(&text);
+        let text = text.strip_suffix('\r').unwrap_or(text).to_string();
+        let origin = Origin::SetFile(file);
+        given.insert(name, GivenValue { written: RawValue::Text(text), origin, folder: here.clone() });
+    }
+    for (name, text) in pairs("--set", "VALUE", &args.set)? {
+        given.insert(name, GivenValue { folder: here.clone(), ..GivenValue::set(text) });
+    }
+    Ok(given)
+}
+
+/// Adds the values from the environment for the parameters of a playbook.
+pub(crate) fn add_environment(
+    program: &Program,
+    given: &mut IndexMap<String, GivenValue>,
+) -> Result<(), Error> {
+    for param in &program.params {
+        // The file contains the secret itself. Store its path instead of its content.
+        if param.ty.is_secret()
+            && let Some(given) = given.get_mut(&param.name)
+            && let Origin::SetFile(file) = &given.origin
+        {
+            given.written = RawValue::Secret(Secret::File(file.clone()));
+        }
+        // The name of an environment variable cannot contain a dash.
+        let variable = format!("{VARIABLE}{}", param.name.replace('-', "_"));
+        let is_stronger = |g: &GivenValue| matches!(g.origin, Origin::Set | Origin::SetFile(_));
+        if given.get(&param.name).is_some_and(is_stronger) {
+            continue;
+        }
+        let text = match std::env::var(&variable) {
+            Ok(text) => text,
+            Err(std::env::VarError::NotPresent) => continue,
+            Err(std::env::VarError::NotUnicode(_)) => {
+                return Err(Error::usage(format!("${variable} is not text")).hint("it must be UTF-8"));
+            }
+        };
+        let written = match param.ty.is_secret() {
+            true => RawValue::Secret(Secret::Env(variable.clone())),
+            false => RawValue::Text(text),
+        };
+        let origin = Origin::Environment(variable);
+        given.insert(param.name.clone(), GivenValue { written, origin, folder: absolute(Path::new("."))? });
+    }
+    Ok(())
+}
+
+/// Asks for required parameters that have no value, if there is a terminal.
+pub(crate) fn ask(
+    console: Console,
+    program: &Program,
+    given: &mut IndexMap<String, GivenValue>,
+) -> Result<(), Error> {
+    // If a given name matches no parameter, it may be a typo of the missing one. This is reported later.
+    if given.keys().any(|name| !program.params.iter().any(|param| param.name == *name)) {
+        return Ok(());
+    }
+    // Do not ask for secrets, because they could not be read again when the run is resumed.
+    let open: Vec<&Param> = params::open(program, given).filter(|param| !param.ty.is_secret()).collect();
+    if open.is_empty() || !console.can_ask() {
+        return Ok(());
+    }
+    let folder = absolute(Path::new("."))?;
+    for param in open {
+        if let Some(answer) = one(console, param, &folder) {
+            given.insert(param.name.clone(), answer);
+        }
+    }
+    Ok(())
+}
+
+/// Asks for one parameter until the answer is valid. Returns `None` at the end of the input.
+fn one(console: Console, param: &Param, folder: &Path) -> Option<GivenValue> {
+    let help =
+        if param.doc.is_empty() { String::new() } else { format!(" {DIM}{}{RESET}", one_line(&param.doc)) };
+    loop {
+        let question = format!("{BOLD}{}{RESET}, a {}{help}: ", printable(&param.name), param.ty);
+        let text = console.ask_text(&question)?;
+        if text.is_empty() {
+            continue;
+        }
+        let given =
+            GivenValue { written: RawValue::Text(text), origin: Origin::Asked, folder: folder.to_path_buf() };
+        match given.value(&param.ty) {
+            Ok(_) => return Some(given),
+            Err(why) => console.alarm(&format!("{RED}no{RESET}: {}", printable(&why))),
+        }
+    }
+}
+
+/// Parses the `NAME=VALUE` pairs of an option.
+fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<String, String>, Error> {
+    let mut pairs = IndexMap::new();
+    for pair in given {
+        let Some((name, value)) = pair.split_once('=') else {
+            return Err(Error::usage(format!("`{option} {pair}` has no `=`")).hint(
+                match pair.split_once(':') {
+                    Some((name, value)) => format!("write `{option} {}={}`", name.trim(), value.trim()),
+                    None => format!("write `{option} {}={what}`", pair.trim()),
+                },
+            ));
+        };
+        if pairs.insert(name.trim().to_string(), value.to_string()).is_some() {
+            return Err(Error::usage(format!("`{}` is set twice", name.trim())).hint("keep one of the two"));
+        }
+    }
+    Ok(pairs)
+}
+
+/// Reads a values file. Relative paths in it start at its folder.
+fn values_file(path: &Path) -> Result<IndexMap<String, GivenValue>, Error> {
+    let name = path.display().to_string();
+    let text = loader::read(path, "values file")?;
+    let table: toml::Table = loader::toml(path, &text).map_err(|error| {
+        error.hint("a values file is TOML: `target = \"v1.34.2\"`, `batch = \"10%\"`, `limit = 3`")
+    })?;
+    let folder = folder_of(path)?;
+    let given = |(key, value): (String, toml::Value)| {
+        let data = data(value).map_err(|why| Error::usage(format!("`{name}`: `{key}` {why}")))?;
+        let origin = Origin::Values(name.clone());
+        Ok((key, GivenValue { written: RawValue::Data(data), origin, folder: folder.clone() }))
+    };
+    table.into_iter().map(given).collect()
+}
+
+/// Converts a TOML value.
+fn data(value: toml::Value) -> Result<Data, &'static str> {
+    Ok(match value {
+        toml::Value::String(text) => Data::Text(text),
+        toml::Value::Integer(n) => Data::Number(n),
+        toml::Value::Boolean(b) => Data::Bool(b),
+        toml::Value::Array(items) => Data::List(items.into_iter().map(data).collect::<Result<_, _>>()?),
+        toml::Value::Table(fields) => {
+            let read = fields.into_iter().map(|(name, value)| data(value).map(|data| (name, data)));
+            Data::Record(read.collect::<Result<_, _>>()?)
+        }
+        toml::Value::Float(_) => {
+            return Err("is a fraction; write a version or a share in quotes: `\"v1.34\"`, `\"2.5%\"`");
+        }
+        toml::Value::Datetime(_) => return Err("is a date, and no parameter takes one"),
+    })
+}
+
+/// Converts an error in the values of the parameters, with its hint.
+pub(crate) fn explained(wrong: &params::ParamError) -> Error {
+    Error::usage(wrong.message.clone()).hint(wrong.hint.clone())
+}
+
+/// Prints the value and the source of each parameter on one line.
+pub(crate) fn print(console: Console, plan: &engine::plan::Plan) {
+    if !plan.params.is_empty() {
+        console.say(&format!("{CYAN}with{RESET} {}", one_line(&engine::plan::params(plan))));
+    }
+}

@@ -1,0 +1,196 @@
+//! The definition of a plan: inventory, parameters, steps, probes, forecast and laws, in this order. `kup plan`,
+//! `kup run`, `kup test` and the integration tests all make their plans here. Planning changes nothing.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use dsl::diagnostic::Diagnostic;
+use dsl::program::{Effect, Program};
+use engine::event::Failure;
+use engine::finding::Accepted;
+use engine::inventory::Inventory;
+use engine::law::{self, Violation};
+use engine::params::{self, GivenValue, ParamError};
+use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work};
+use indexmap::IndexMap;
+use runtime::driver;
+use runtime::port::Ports;
+use runtime::readonly::read_only;
+use runtime::session::Session;
+use stdlib::drain_forecast::PlanForecast;
+use stdlib::hosts::Host;
+use stdlib::inventory::{InventoryError, UnreachableNode};
+use stdlib::sudo::NodeWithoutRoot;
+
+use crate::cli::environment::secrets;
+use crate::plan::accept;
+pub use crate::rehearsal::Rehearsed;
+
+/// The check whose findings only matter to drains.
+const BUDGET_CHECK: &str = "check disruption budgets";
+
+/// The request for a plan.
+pub struct PlanRequest<'a> {
+    /// The playbook.
+    pub program: &'a Program,
+    /// The directory that relative paths in the playbook refer to.
+    pub playbook_dir: PathBuf,
+    /// The values of the parameters.
+    pub given: &'a IndexMap<String, GivenValue>,
+    /// The content of the hosts file.
+    pub hosts: Option<&'a [Host]>,
+    /// The nodes to leave out.
+    pub without: &'a [String],
+    /// The only nodes for which an `each` has lanes, or none for all.
+    pub only: &'a [String],
+    /// The findings of checks that a person has accepted.
+    pub accepted: &'a [Accepted],
+    /// Whether to check that kup can become root on the nodes. On simulated nodes it always can.
+    pub needs_sudo: bool,
+}
+
+/// A plan with everything that was found while it was made.
+pub struct Planned {
+    /// The plan. Each step is marked with whether it has work. Estimates share it, because it can be large.
+    pub plan: Arc<Plan>,
+    /// The failed checks that block the run.
+    pub blockers: Vec<(StepId, Failure)>,
+    /// The checks that fail now, but run again after a change. If they still fail then, the run pauses.
+    pub fails_now: Vec<(StepId, Failure)>,
+    /// Other steps whose check failed. They run anyway, and may fail.
+    pub risks: Vec<(StepId, Failure)>,
+    /// The laws that a schedule of the plan breaks.
+    pub violations: Vec<Violation>,
+    /// The nodes that do not answer, although the plan can run without them.
+    pub lost: Vec<UnreachableNode>,
+    /// The forecast for its drains; empty until a command asks for it.
+    pub drains: PlanForecast,
+    /// The notes and warnings of its rehearsal; empty until a command asks for it.
+    pub rehearsed: Rehearsed,
+    /// The session in which the plan can run. It has no run id yet.
+    pub session: Session,
+    hash: OnceLock<String>,
+}
+
+impl Planned {
+    /// Returns the hash of the plan. It is computed on demand, because a rehearsal does not need it.
+    pub fn hash(&self) -> &str {
+        self.hash.get_or_init(|| plan::digest(&self.plan))
+    }
+}
+
+/// The reason why there is no plan.
+#[derive(Debug)]
+pub enum Refusal {
+    /// The cluster cannot be read.
+    Inventory(InventoryError),
+    /// An accepted finding is about a node that does not exist.
+    Accepted {
+        /// The error message.
+        message: String,
+        /// The suggestion. It can be empty.
+        hint: String,
+    },
+    /// The parameters have wrong values.
+    Params(Vec<ParamError>),
+    /// The playbook does not fit the cluster.
+    Playbook(Vec<Diagnostic>),
+    /// kup cannot become root on these nodes.
+    Sudo(Vec<NodeWithoutRoot>),
+}
+
+/// Makes a plan. The ports need write access only for the run.
+pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
+    let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
+    let (mut inventory, lost) = stdlib::inventory::read_with_lost(&read_only(ports.clone()), hosts, without)
+        .await
+        .map_err(Refusal::Inventory)?;
+    stdlib::inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
+    let accepted = accept::in_cluster(accepted, &inventory)
+        .map_err(|e| Refusal::Accepted { message: e.message, hint: e.hints.concat() })?;
+    let values = params::resolve(program, given, &inventory).map_err(Refusal::Params)?;
+    let mut plan = plan::build(program, &inventory, &values).map_err(Refusal::Playbook)?;
+    let (lost, needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
+        lost.into_iter().partition(|lost| can_run_without(&plan, &inventory, &lost.node));
+    stdlib::inventory::check_lost(&inventory, needed, &|fact| plan.ensures(fact))
+        .map_err(Refusal::Inventory)?;
+    let origins = params::origins(program, given).into_iter();
+    plan.origins = origins.map(|(name, origin)| (name, origin.to_string())).collect();
+    plan.accepted = accepted;
+    if needs_sudo {
+        let closed = stdlib::sudo::nodes_without_root(ports, &plan, &inventory).await;
+        if !closed.is_empty() {
+            return Err(Refusal::Sudo(closed));
+        }
+    }
+    let session = Session {
+        run_id: String::new(),
+        secrets: secrets(&playbook_dir),
+        playbook_dir,
+        ports: ports.clone(),
+        inventory: Arc::new(inventory),
+    };
+    let (mut plan, mut probes) = driver::forecast(plan, &stdlib::actions(), &session).await;
+    leave_out_budget_check(&mut plan, &mut probes);
+    let (blockers, fails_now, risks) = failed(&plan, &probes);
+    let violations = law::violations(&plan, &session.inventory);
+    let (drains, rehearsed, hash) = (PlanForecast::default(), Rehearsed::default(), OnceLock::new());
+    let plan = Arc::new(plan);
+    Ok(Planned { plan, blockers, fails_now, risks, violations, lost, drains, rehearsed, session, hash })
+}
+
+/// Returns whether a plan can run without a node that does not answer: it changes nothing in the cluster, and each step works on
+/// another node. A step without a node may read all of them, and the steps for etcd need all its members.
+fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
+    let is_elsewhere =
+        |step: &Step| !step.touches_cluster() && step.node.as_deref().is_some_and(|node| node != lost);
+    // A plan can be empty only because kup does not know enough about the node.
+    !plan.steps.is_empty() && plan.steps.iter().all(is_elsewhere) && !inventory.nodes[lost].etcd
+}
+
+/// Leaves out a failed check of disruption budgets if the plan has drains, but none of them has work. In a plan without drains,
+/// the result itself is wanted, or another tool evicts the pods.
+fn leave_out_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>) {
+    let mut drains = plan.steps.iter().filter(|step| is_drain(step)).peekable();
+    if drains.peek().is_none() || drains.any(|drain| drain.work.is_wanted()) {
+        return;
+    }
+    for (id, step) in plan.ids().zip(&mut plan.steps) {
+        if step.action == BUDGET_CHECK && probes.get(&id).is_some_and(Result::is_err) {
+            step.work = Work::NotNeeded("no node is drained".to_string());
+            probes.remove(&id);
+        }
+    }
+}
+
+/// Returns whether a step drains a node if it has work.
+pub(crate) fn is_drain(step: &Step) -> bool {
+    step.ensures.iter().any(|fact| fact.starts_with("drained("))
+}
+
+type Failed = Vec<(StepId, Failure)>;
+
+/// Returns the failed checks: those that block the run, those that run again after a change, and the others.
+fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed, Failed) {
+    // Ignore steps that will not run, and checks that run only after a change.
+    let counts = |step: &Step| step.preflight || (step.work.is_wanted() && step.effect != Effect::Reads);
+    let asked = plan.ids().filter(|id| counts(plan.step(*id)));
+    let failed = asked.filter_map(|id| Some((id, probes.get(&id)?.as_ref().err()?.clone())));
+    let (fails_now, failed): (Failed, Failed) = failed.partition(|(id, _)| plan.fails_now.contains(id));
+    // A check that can be skipped does not block the run. If a check failed because a mirror or an API is
+    // down, the run waits for it when the step starts.
+    let (blockers, risks) = failed.into_iter().partition(|(id, failure)| {
+        let step = plan.step(*id);
+        let counts = step.preflight || (failure.certain && !may_be_repaired(plan, *id));
+        counts && !step.maybe && !failure.is_busy()
+    });
+    (blockers, fails_now, risks)
+}
+
+/// Returns whether a command of the user runs before a step. Such a command could fix the problem.
+fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
+    let is_command = |step: &Step| matches!(step.action.as_str(), "run command" | "run script");
+    let earlier = plan.ids().take_while(|earlier| *earlier != id);
+    earlier.map(|id| plan.step(id)).any(|step| is_command(step) && step.work.is_wanted())
+}

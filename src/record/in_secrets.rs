@@ -1,0 +1,324 @@
+//! Runs in Secrets of a cluster (`--journal`). The process that works on such a run owns it. Other processes, also on other
+//! machines, read a copy of the run and leave answers for its owner.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use engine::plan::Plan;
+use engine::scheduler::Input;
+use runtime::journal::{
+    Journal, JournalError, Report, RunCopy, RunSecrets, SecretStorage, SecretsError, Store, Writer, run_on,
+};
+use runtime::live::{self, Connect, ConnectError};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::Sender;
+
+use crate::cli::config::Cli;
+use crate::cli::console::Console;
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::cli::loader::reason;
+use crate::record::saved_run::{Place, SavedRun};
+use crate::run::control_socket::{Request, without_effect};
+use crate::run::random_code::random_code;
+
+/// The variable that selects the cluster with the Secrets, if it is not the one of the pod or of the command.
+const KUBECONFIG: &str = "KUP_JOURNAL_KUBECONFIG";
+
+/// How often a process looks for answers.
+const LOOK: Duration = Duration::from_secs(5);
+/// How long to wait until a process takes an answer and carries it out.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// The namespace with the Secrets of runs.
+#[derive(Clone)]
+pub(crate) struct SecretStore {
+    console: Console,
+    /// The runtime for all requests. The journal blocks the runtime of the run until a write has succeeded.
+    runtime: Handle,
+    client: kube::Client,
+    namespace: String,
+}
+
+impl SecretStore {
+    /// Returns the connection to the cluster with the Secrets. All threads of this process share it.
+    pub(crate) fn connect(cli: &Cli, namespace: &str) -> Result<SecretStore, Error> {
+        static SHARED: Mutex<Option<SecretStore>> = Mutex::new(None);
+        let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(store) = shared.as_ref().filter(|store| store.namespace == namespace) {
+            return Ok(store.clone());
+        }
+        Ok(shared.insert(SecretStore::new(cli, namespace)?).clone())
+    }
+
+    fn new(cli: &Cli, namespace: &str) -> Result<SecretStore, Error> {
+        let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let threads =
+            threads.map_err(|e| Error::environment(format!("cannot start threads: {}", reason(&e))))?;
+        let runtime = threads.handle().clone();
+        // The threads are needed until the process ends.
+        std::mem::forget(threads);
+        let chosen = std::env::var_os(KUBECONFIG).filter(|file| !file.is_empty()).map(PathBuf::from);
+        let (kubeconfig, context) = (cli.global.kubeconfig.clone(), cli.global.context.clone());
+        let connected = run_on(&runtime, async move {
+            if chosen.is_some() {
+                return live::connect(&Connect { kubeconfig: chosen, context: None }).await;
+            }
+            match live::connect_inside().await {
+                Err(ConnectError::Missing(_)) => live::connect(&Connect { kubeconfig, context }).await,
+                connected => connected,
+            }
+        });
+        let connected = connected.map_err(bug)?;
+        let cluster = connected.map_err(|e| {
+            let error = Error::from_text(Exit::Environment, &e.to_string());
+            Error { message: format!("cannot use `--journal {namespace}`: {}", error.message), ..error }
+        })?;
+        let (console, client, namespace) = (cli.console, cluster.client, namespace.to_string());
+        Ok(SecretStore { console, runtime, client, namespace })
+    }
+
+    /// Returns the Secrets for a key.
+    pub(crate) fn run(&self, key: &str) -> RunSecrets {
+        RunSecrets::new(self.client.clone(), &self.namespace, key)
+    }
+
+    /// Sends requests, and blocks this thread until they are answered.
+    pub(crate) fn wait<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = Result<T, SecretsError>> + Send + 'static,
+    ) -> Result<T, Error> {
+        run_on(&self.runtime, task).map_err(bug)?.map_err(|error| JournalError::from(error).into())
+    }
+
+    /// Returns a function that reports to the user why a request takes long.
+    pub(crate) fn report(&self) -> Report {
+        let console = self.console;
+        Arc::new(move |text: &str| console.alarm(&one_line(text)))
+    }
+}
+
+fn bug(error: std::io::Error) -> Error {
+    Error::new(Exit::Bug, format!("a request has ended without an answer: {error}"))
+}
+
+/// The ownership of a run. When it is dropped, another process can take over the run at once.
+pub(crate) struct Owner {
+    store: SecretStore,
+    writer: Arc<Writer>,
+}
+
+impl Owner {
+    /// Creates the owner, and shows other processes that this one is alive.
+    pub(crate) fn new(store: SecretStore, writer: Writer) -> Arc<Owner> {
+        let writer = Arc::new(writer);
+        store.runtime.spawn(Writer::keep_alive(Arc::downgrade(&writer)));
+        Arc::new(Owner { store, writer })
+    }
+
+    /// Also writes the journal to the Secrets. From then on, the file is only a copy.
+    pub(crate) fn keep(&self, journal: &mut Journal) {
+        journal.keep_in(Box::new(SecretStorage::new(self.writer.clone(), self.store.runtime.clone())));
+    }
+
+    /// Passes the answers from other machines to the run, until it no longer accepts inputs, or until `has_stopped` is true.
+    pub(crate) fn listen(
+        &self,
+        plan: Arc<Plan>,
+        inputs: Sender<Input>,
+        is_paused: bool,
+        has_stopped: Arc<AtomicBool>,
+    ) {
+        let (writer, console) = (self.writer.clone(), self.store.console);
+        self.store.runtime.spawn(async move {
+            let (secrets, mut is_reported) = (writer.secrets(), false);
+            let accepts_inputs = || !inputs.is_closed() && !has_stopped.load(Ordering::Relaxed);
+            // After another process has taken over the run, the answers are for that one.
+            while accepts_inputs() && writer.lost().await.is_none() {
+                match secrets.take_answer().await {
+                    Ok(None) => {}
+                    Ok(Some(answer)) => {
+                        if !accepts_inputs() || !carry_out(&answer, &plan, &inputs, is_paused, console).await
+                        {
+                            // The run has just ended or paused. Its next process takes the answer.
+                            let left = secrets.leave_answer(&answer).await;
+                            return left.unwrap_or_else(|error| ignored(console, &error.to_string()));
+                        }
+                    }
+                    Err(error) if !is_reported => {
+                        is_reported = true;
+                        ignored(console, &error.to_string());
+                    }
+                    Err(_) => {}
+                }
+                tokio::time::sleep(LOOK).await;
+            }
+        });
+    }
+
+    /// Takes the answers for a run that no process works on.
+    pub(crate) fn answers(&self, plan: &Plan) -> Result<Vec<Input>, Error> {
+        let secrets = self.writer.secrets().clone();
+        let answer = self.store.wait(async move { secrets.take_answer().await })?;
+        let inputs = answer.map_or(Ok(Vec::new()), |answer| read_answer(&answer, plan, true));
+        Ok(inputs.unwrap_or_else(|why| {
+            ignored(self.store.console, &why);
+            Vec::new()
+        }))
+    }
+
+    /// Returns the number of this process, which is higher than those of all earlier processes of the run.
+    pub(crate) fn number(&self) -> u64 {
+        self.writer.number()
+    }
+
+    /// Fails if another process has taken over the run.
+    pub(crate) fn must_own(&self) -> Result<(), Error> {
+        let writer = self.writer.clone();
+        self.store.wait(async move { writer.lost().await.map_or(Ok(()), Err) })
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        let writer = self.writer.clone();
+        // If this fails, other processes have to wait for a while.
+        let _ = run_on(&self.store.runtime, async move { writer.release().await });
+    }
+}
+
+/// Passes an answer to the run. Returns false if the run no longer accepts inputs.
+async fn carry_out(
+    answer: &str,
+    plan: &Plan,
+    inputs: &Sender<Input>,
+    is_paused: bool,
+    console: Console,
+) -> bool {
+    match read_answer(answer, plan, is_paused) {
+        Ok(all) => {
+            for input in all {
+                if inputs.send(input).await.is_err() {
+                    return false;
+                }
+            }
+        }
+        Err(why) => ignored(console, &why),
+    }
+    true
+}
+
+/// Returns the inputs for a run that an answer contains.
+fn read_answer(answer: &str, plan: &Plan, is_paused: bool) -> Result<Vec<Input>, String> {
+    let requests: Vec<Request> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
+    let all: Result<Vec<_>, _> =
+        requests.into_iter().map(|request| request.inputs(plan, is_paused)).collect();
+    Ok(all?.into_iter().flatten().collect())
+}
+
+fn ignored(console: Console, why: &str) {
+    console.alarm(&format!("a command from another machine has no effect: {}", one_line(why)));
+}
+
+/// The run of another process, and a copy of its files.
+pub(crate) struct Elsewhere {
+    store: SecretStore,
+    secrets: RunSecrets,
+    /// Whether a process worked on the run when it was read.
+    pub(crate) is_alive: bool,
+    copy: PathBuf,
+}
+
+impl Drop for Elsewhere {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.copy);
+    }
+}
+
+impl Elsewhere {
+    /// Leaves requests for the process of the run, and waits until it takes them. If the run is active, also waits until its
+    /// journal confirms them, because a run that ends or pauses at this moment loses them.
+    pub(crate) fn leave(&self, saved: &SavedRun, requests: &[Request]) -> Result<(), Error> {
+        let refused = |why: String| Error::usage(why).see_status(saved.folder.run());
+        let (mut scheduler, now) = (saved.scheduler(), saved.now(false));
+        for request in requests {
+            let inputs = request.clone().inputs(&saved.stored.plan, saved.is_stopped()).map_err(refused)?;
+            inputs.into_iter().for_each(|input| scheduler.handle(now, input));
+        }
+        if saved.is_stopped() && scheduler.poll_event().is_none() {
+            return Err(refused("it is too late for this: the run would not change".to_string()));
+        }
+        let answer = serde_json::to_string(requests).map_err(|e| Error::new(Exit::Bug, e.to_string()))?;
+        let secrets = self.secrets.clone();
+        self.store.wait(async move { secrets.leave_answer(&answer).await })?;
+        let (start, mut is_alive) = (Instant::now(), self.is_alive);
+        while is_alive && start.elapsed() < PATIENCE {
+            std::thread::sleep(Duration::from_millis(500));
+            if self.has_answer()? {
+                continue;
+            }
+            // The process of a paused run carries out all that it takes, but may first need time to connect to the nodes.
+            if saved.is_stopped() {
+                return Ok(());
+            }
+            let secrets = self.secrets.clone();
+            let Some(copy) = self.store.wait(async move { secrets.read().await })? else { break };
+            let recorded = copy.restore(&Store::new(&self.copy))?.read(&saved.stored)?;
+            let is_confirmed = |request: &Request| {
+                let mut new = recorded.events.iter().skip(saved.recorded.events.len());
+                new.any(|(_, event)| request.is_confirmed_by(&saved.stored.plan, event))
+            };
+            if requests.iter().all(is_confirmed) {
+                return Ok(());
+            }
+            is_alive = copy.is_alive();
+        }
+        // A process that has taken the requests too late leaves them again for the next one.
+        if self.is_alive && !self.has_answer()? {
+            return Err(without_effect(saved.folder.run()));
+        }
+        self.store.console.say("no kup works on this run now: the next `kup run --key` carries this out");
+        Ok(())
+    }
+
+    /// Returns whether no process has taken the last answer.
+    fn has_answer(&self) -> Result<bool, Error> {
+        let secrets = self.secrets.clone();
+        self.store.wait(async move { secrets.has_answer().await })
+    }
+}
+
+/// Opens the run of a key, or returns `None` if it has not begun.
+pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<SavedRun>, Error> {
+    let store = SecretStore::connect(cli, namespace)?;
+    let (secrets, reading) = (store.run(key), store.run(key));
+    let copy = store.wait(async move { reading.read().await })?;
+    copy.map(|copy| opened(cli, &store, secrets, &copy)).transpose()
+}
+
+/// Opens a run by its ID.
+pub(crate) fn open_id(cli: &Cli, namespace: &str, run: &str) -> Result<SavedRun, Error> {
+    let store = SecretStore::connect(cli, namespace)?;
+    let (client, place, id) = (store.client.clone(), namespace.to_string(), run.to_string());
+    let found = store.wait(async move {
+        let Some(secrets) = RunSecrets::of_run(client, &place, &id).await? else { return Ok(None) };
+        Ok(secrets.read().await?.map(|copy| (secrets, copy)))
+    })?;
+    let Some((secrets, copy)) = found else {
+        return Err(Error::usage(format!("no run with the key `{run}` in the namespace `{namespace}`"))
+            .hint(format!("`kubectl get secrets -n {namespace} -L kup.dev/key` lists the keys")));
+    };
+    opened(cli, &store, secrets, &copy)
+}
+
+fn opened(cli: &Cli, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -> Result<SavedRun, Error> {
+    let root = cli.store()?.root().join("copies").join(random_code(16)?);
+    let elsewhere =
+        Elsewhere { store: store.clone(), secrets, is_alive: copy.is_alive(), copy: root.clone() };
+    let saved = SavedRun::load(cli, copy.restore(&Store::new(root))?)?;
+    Ok(SavedRun { place: Place::Elsewhere(Arc::new(elsewhere)), ..saved })
+}

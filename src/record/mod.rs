@@ -1,0 +1,5 @@
+//! The place where a run is kept, and the process that works on it.
+
+pub(crate) mod in_secrets;
+pub(crate) mod key;
+pub(crate) mod saved_run;

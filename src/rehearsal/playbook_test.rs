@@ -1,0 +1,495 @@
+//! Runs a test: executes its playbook on a simulated cluster without writing to disk, and compares the result
+//! with the expectations.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dsl::playbook_test::{
+    Answer, Condition, Expectation, ExpectedMessage, Join, Leave, RunOutcome, SelectedArgument, StepOutcome,
+    StepSelector, Test,
+};
+use dsl::value::Value;
+use engine::event::{Event, Failure, Outcome};
+use engine::inventory::Inventory;
+use engine::params::GivenValue;
+use engine::plan::{self, Hook, Plan, Step, StepId};
+use runtime::session::Session;
+use sim::Cluster;
+
+use crate::cli::diff::diff;
+use crate::cli::error::Error;
+use crate::plan::laws;
+use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
+use crate::record::saved_run::SIMULATED;
+use crate::rehearsal::{Build, Witness, judge};
+use crate::report::count;
+use crate::run::simulation::{Simulation, with_path};
+
+/// The result of a test.
+#[derive(Default)]
+pub(crate) struct TestRun {
+    /// The outcome of the run, or `None` if there was none.
+    outcome: Option<RunOutcome>,
+    /// The messages and reasons from the run.
+    messages: Vec<String>,
+    /// The codes of the diagnostics from planning, and of the broken laws.
+    codes: Vec<&'static str>,
+    /// The laws that the run has broken. No expectation is met then.
+    broken: Vec<String>,
+    /// The failures of all attempts.
+    failures: Vec<String>,
+    /// The plan, if there is one, and the inventory that it was made for.
+    plan: Option<(Arc<Plan>, Arc<Inventory>)>,
+    events: Vec<Event>,
+    /// Whether the test expects that the run does not start.
+    expects_refusal: bool,
+    /// The nodes that join the cluster during the run.
+    joining: Vec<String>,
+    /// A sentence for each fault that has not occurred in the run.
+    pub(crate) missed_faults: Vec<String>,
+}
+
+/// Runs a test of a file. An error means that its cluster or its faults are invalid.
+pub(crate) fn run_test(file: &Path, test: &Test) -> Result<TestRun, Error> {
+    let faults = test.faults.iter().map(|(fault, _)| fault);
+    let simulation = Simulation::parse(&shape(file, test), test.seed, faults)?;
+    let simulation = simulation.with(answers(test), joins(test), leaves(test))?;
+    let is_refusal = |e: &Expectation| matches!(e.condition, Condition::RunOutcome(RunOutcome::Refused, _));
+    let mut result = TestRun {
+        expects_refusal: test.expected.iter().any(is_refusal),
+        joining: test.joins.iter().map(|join| join.node.clone()).collect(),
+        ..TestRun::default()
+    };
+    let hosts = simulation.hosts();
+    sim::runtime_without_io().block_on(async {
+        let given = test.set.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
+        let request = PlanRequest {
+            program: &test.program,
+            playbook_dir: playbook_dir(&test.path),
+            given: &given,
+            hosts: Some(&hosts),
+            without: &[],
+            only: &[],
+            accepted: &[],
+            needs_sudo: false,
+        };
+        let cluster = simulation.start();
+        match planning::plan(&cluster.ports(), request).await {
+            Ok(mut planned) => {
+                if test.is_playbook {
+                    judge(&mut planned, &test.program, Some(simulation.shape()));
+                }
+                result.execute(test, planned, &cluster).await;
+            }
+            Err(refusal) => result.refuse(refusal),
+        }
+    });
+    Ok(result)
+}
+
+/// Returns the shape of the cluster of a test. The path of a shape file is relative to the file with the test.
+pub(crate) fn shape(file: &Path, test: &Test) -> String {
+    let folder = file.parent().unwrap_or(Path::new(""));
+    with_path(&test.shape.0, |path| folder.join(path))
+}
+
+/// Returns the folder at which relative paths of a tested file start. It is the current folder for `up.kup`, whose path has
+/// no folder, and for a shipped playbook, which is in none.
+fn playbook_dir(path: &str) -> PathBuf {
+    let folder = Path::new(path).parent().filter(|folder| folder.is_dir());
+    folder.unwrap_or(Path::new(".")).to_path_buf()
+}
+
+fn answers(test: &Test) -> Vec<sim::Answer> {
+    let answer = |answer: &Answer| sim::Answer {
+        line: answer.line.clone(),
+        node: answer.node.clone(),
+        output: answer.output.clone(),
+        code: i32::from(answer.exit),
+        after: Duration::from_millis(answer.after),
+    };
+    test.answers.iter().map(answer).collect()
+}
+
+fn joins(test: &Test) -> Vec<sim::Join> {
+    let join = |join: &Join| sim::Join {
+        node: join.node.clone(),
+        pool: join.pool.clone(),
+        version: join.version.as_ref().map(ToString::to_string),
+        after: Duration::from_millis(join.after),
+    };
+    test.joins.iter().map(join).collect()
+}
+
+fn leaves(test: &Test) -> Vec<sim::Leave> {
+    let leave =
+        |leave: &Leave| sim::Leave { node: leave.node.clone(), after: Duration::from_millis(leave.after) };
+    test.leaves.iter().map(leave).collect()
+}
+
+/// Returns whether a test answers everything that a step asks. Several questions are joined with `; `.
+fn is_approved(asked: &str, approved: &[String]) -> bool {
+    let mut rests = approved.iter().filter_map(|question| asked.strip_prefix(question.as_str()));
+    rests.any(|rest| {
+        rest.is_empty() || rest.strip_prefix("; ").is_some_and(|rest| is_approved(rest, approved))
+    })
+}
+
+/// Formats a failure with its step on one line.
+fn describe(plan: &Plan, id: StepId, failure: &Failure) -> String {
+    let parts = [failure.message.as_str(), failure.output.trim(), failure.hint.as_str()];
+    let parts: Vec<&str> = parts.into_iter().filter(|p| !p.is_empty()).collect();
+    format!("{}: {}", step_name(plan, id), parts.join("; "))
+}
+
+fn step_name(plan: &Plan, id: StepId) -> String {
+    let step = plan.step(id);
+    let node = step.node.as_deref().map_or(String::new(), |node| format!(" on {node}"));
+    format!("{}{node}", step.text)
+}
+
+impl TestRun {
+    /// Records why there is no plan.
+    fn refuse(&mut self, refusal: Refusal) {
+        self.outcome = Some(RunOutcome::Refused);
+        self.messages = match refusal {
+            Refusal::Inventory(e) => vec![e.to_string()],
+            Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
+            Refusal::Playbook(found) => {
+                self.codes = found.iter().map(|d| d.code).collect();
+                found.into_iter().map(|d| d.message).collect()
+            }
+            // A test accepts no findings, and kup is always root on simulated nodes.
+            Refusal::Accepted { .. } | Refusal::Sudo(_) => Vec::new(),
+        };
+    }
+
+    /// Executes the plan, if an expectation needs that, no preflight check fails and no law is broken.
+    async fn execute(&mut self, test: &Test, planned: Planned, cluster: &Cluster) {
+        let Planned { mut plan, blockers, risks, mut violations, session, .. } = planned;
+        // All values come from the test, so an expected plan does not contain their origin.
+        Arc::make_mut(&mut plan).origins.clear();
+        self.plan = Some((plan.clone(), session.inventory.clone()));
+        let mut failed: Vec<_> = blockers.into_iter().chain(risks).collect();
+        failed.retain(|(id, failure)| plan.step(*id).preflight && !failure.is_busy());
+        failed.sort_by_key(|(id, _)| *id);
+        let needs_run = |expected: &Expectation| {
+            !matches!(
+                expected.condition,
+                Condition::Plan(..) | Condition::Planned(_) | Condition::NoStep(_, None)
+            )
+        };
+        // Single steps need not be safe on a cluster: a test of `install` does not drain the node.
+        violations.retain(|violation| test.is_playbook && laws::forbids_run(violation.law));
+        if !violations.is_empty() || !failed.is_empty() {
+            self.outcome = Some(RunOutcome::Refused);
+            self.codes = violations.iter().map(|violation| violation.law.code()).collect();
+            self.messages = violations.into_iter().map(|violation| violation.text).collect();
+            self.messages.extend(failed.iter().map(|(id, failure)| describe(&plan, *id, failure)));
+        } else if test.expected.iter().any(needs_run) {
+            self.run(test, &plan, session, cluster).await;
+        }
+    }
+
+    async fn run(&mut self, test: &Test, plan: &Arc<Plan>, session: Session, cluster: &Cluster) {
+        let asked: Vec<&str> = plan.approvals.values().map(String::as_str).collect();
+        let is_unasked = |question: &&String| !asked.iter().any(|asked| asked.contains(question.as_str()));
+        // The question is probably mistyped. Without a run, no expected outcome is met, not even `paused`.
+        if let Some(question) = test.approved.iter().find(is_unasked) {
+            if !test.is_playbook {
+                // In a test of single steps, kup 0.1.0 took this line for a question about these steps.
+                self.outcome = Some(RunOutcome::Paused);
+            }
+            let others = if asked.is_empty() { "nothing".to_string() } else { asked.join("; ") };
+            return self.messages.push(format!("no step asks `{question}`; the plan asks: {others}"));
+        }
+        let approvals = plan.approvals.iter().filter(|(_, asked)| is_approved(asked, &test.approved));
+        let approvals = approvals.map(|(gate, _)| *gate).collect();
+        let session = Session { run_id: SIMULATED.to_string(), ..session };
+        let events = &mut self.events;
+        let mut witness = Witness::start(cluster, plan, &[]);
+        let mut read = |_: u64, event: &Event| {
+            witness.event(event);
+            events.push(event.clone());
+        };
+        let ended = Build::default().drive(plan, &session, test.seed, approvals, cluster, &mut read).await;
+        self.missed_faults = cluster.missed_faults();
+        if test.is_playbook {
+            self.broken = witness.verdict(!matches!(ended, Ok(Outcome::Paused))).await;
+        }
+        for event in &self.events {
+            match event {
+                Event::AttemptFailed { step, failure, .. }
+                | Event::StepFailed { step, failure, .. }
+                | Event::UndoRetried { step, failure, .. }
+                | Event::UndoFailed { step, failure } => self.failures.push(describe(plan, *step, failure)),
+                Event::RunPaused { reason } => self.messages.push(reason.clone()),
+                Event::NodesJoined { nodes } => {
+                    self.messages.push(format!("{} joined during the run", nodes.join(", ")));
+                }
+                _ => {}
+            }
+        }
+        self.messages.extend(self.failures.iter().cloned());
+        self.outcome = Some(match ended {
+            Ok(Outcome::Done) => RunOutcome::Done,
+            Ok(Outcome::Paused) => RunOutcome::Paused,
+            Ok(Outcome::Compensated) => RunOutcome::Undone,
+            Ok(Outcome::Failed) => RunOutcome::Failed,
+            Err(e) => {
+                self.messages.push(e.to_string());
+                RunOutcome::Failed
+            }
+        });
+    }
+
+    /// Returns the plan as text.
+    pub(crate) fn plan_text(&self) -> Option<String> {
+        self.plan.as_ref().map(|(plan, inventory)| plan::show(plan, inventory))
+    }
+
+    /// Returns the actual result if it differs from the expectation, and `None` if the expectation is met.
+    pub(crate) fn mismatch(&self, expected: &Expectation) -> Option<String> {
+        match &expected.condition {
+            _ if !self.broken.is_empty() => Some(format!("a broken law: {}", self.broken.join("; "))),
+            Condition::Plan(text, _) => match self.plan_text() {
+                Some(shown) if shown.trim_end() == text.trim_end() => None,
+                Some(shown) => Some(format!("another plan:\n{}", diff(text.trim_end(), shown.trim_end()))),
+                None => Some(self.summary()),
+            },
+            Condition::Changes(wanted) => {
+                let changed = |e: &&Event| matches!(e, Event::StepDone { changed: true, .. });
+                let changes = self.events.iter().filter(changed).count();
+                (changes as u64 != *wanted)
+                    .then(|| format!("{}; {}", count(changes, "change"), self.summary()))
+            }
+            Condition::Failure(text) => {
+                let none = match self.failures.as_slice() {
+                    [] => format!("nothing failed; {}", self.summary()),
+                    failures => failures.join("\n"),
+                };
+                (!self.failures.iter().any(|f| f.contains(text))).then_some(none)
+            }
+            Condition::RunOutcome(end, said) => {
+                let is_said = match said {
+                    ExpectedMessage::Anything => true,
+                    ExpectedMessage::Text(text) => self.messages.iter().any(|s| s.contains(text)),
+                    ExpectedMessage::Code(_) if *end != RunOutcome::Refused => {
+                        return Some(format!("only `refused` can have a code; {}", self.summary()));
+                    }
+                    ExpectedMessage::Code(code) => self.codes.contains(&code.as_str()),
+                };
+                (self.outcome != Some(*end) || !is_said).then(|| self.summary())
+            }
+            Condition::Planned(steps) => self.require(steps).err(),
+            Condition::NoStep(steps, went) => {
+                // If there is unexpectedly no run, this would always be true.
+                let has_run = !matches!(self.outcome, None | Some(RunOutcome::Refused));
+                let is_known = has_run || self.expects_refusal;
+                let Some((plan, _)) = &self.plan else { return (!is_known).then(|| self.summary()) };
+                let mut found = self.matching(steps);
+                if found.is_empty() {
+                    return self.mistake(steps);
+                }
+                if went.is_some() && !is_known {
+                    return Some(self.summary());
+                }
+                found.retain(|id| went.is_none_or(|went| self.has_outcome(*id, went)));
+                (!found.is_empty()).then(|| list(plan, &found))
+            }
+            Condition::StepOutcome(steps, went) => match self.require(steps) {
+                Err(none) => Some(none),
+                Ok(found) => {
+                    let (plan, _) = self.plan.as_ref()?;
+                    let other = found.iter().find(|id| !self.has_outcome(**id, *went))?;
+                    Some(format!(
+                        "{} {}; {}",
+                        step_name(plan, *other),
+                        self.outcome_of(*other),
+                        self.summary()
+                    ))
+                }
+            },
+            Condition::Before(first, second) => self.order_violation(first, second),
+        }
+    }
+
+    /// Describes the outcome of the run.
+    fn summary(&self) -> String {
+        let word = match self.outcome {
+            None => return self.messages.first().cloned().unwrap_or_else(|| "only a plan".to_string()),
+            Some(RunOutcome::Done) => "done",
+            Some(RunOutcome::Paused) => "paused",
+            Some(RunOutcome::Undone) => "undone",
+            Some(RunOutcome::Failed) => "failed",
+            Some(RunOutcome::Refused) => "refused",
+        };
+        let coded = self.codes.first().map_or(String::new(), |code| format!(" {code}"));
+        match self.messages.iter().find(|said| !said.is_empty()) {
+            Some(said) => format!("{word}{coded}: {said}"),
+            None => format!("{word}{coded}"),
+        }
+    }
+
+    fn matching(&self, steps: &StepSelector) -> Vec<StepId> {
+        let Some((plan, _)) = &self.plan else { return Vec::new() };
+        plan.ids().filter(|id| is_selected(plan, *id, steps)).collect()
+    }
+
+    /// Returns the matching steps, or an error if there are none.
+    fn require(&self, steps: &StepSelector) -> Result<Vec<StepId>, String> {
+        let Some((plan, _)) = &self.plan else { return Err(self.summary()) };
+        let found = self.matching(steps);
+        if !found.is_empty() {
+            return Ok(found);
+        }
+        Err(self.mistake(steps).unwrap_or_else(|| match self.with_verb(&steps.verb).as_slice() {
+            [] => format!("the plan has no step `{}`", steps.verb),
+            alike => format!("the plan has other ones: {}", list(plan, alike)),
+        }))
+    }
+
+    /// Returns why a selector without a match cannot have one, if the plan or a hook has steps with its verb.
+    fn mistake(&self, steps: &StepSelector) -> Option<String> {
+        let (plan, inventory) = self.plan.as_ref()?;
+        if self.with_verb(&steps.verb).is_empty() {
+            let mut started = self.events.iter().filter_map(|event| match event {
+                Event::HookStarted { fired, .. } => plan.hooks.get(fired.hook as usize),
+                _ => None,
+            });
+            let has_verb =
+                |hook: &&Hook| hook.steps.iter().any(|step| unnumbered(&step.action) == steps.verb);
+            let hook = started.find(has_verb).filter(|_| steps.args.is_empty() && steps.node.is_none())?;
+            return Some(format!("`on {}` ran it, and a test does not see the steps of hooks", hook.text));
+        }
+        match &steps.node {
+            Some(node) if !inventory.nodes.contains_key(node) && !self.joining.contains(node) => {
+                Some(format!("there is no node `{node}`"))
+            }
+            _ => steps.mistake.clone(),
+        }
+    }
+
+    /// Returns all steps with a verb.
+    fn with_verb(&self, verb: &str) -> Vec<StepId> {
+        let (verb, args) = (verb.to_string(), Vec::new());
+        self.matching(&StepSelector { verb, args, node: None, mistake: None })
+    }
+
+    fn has_outcome(&self, id: StepId, went: StepOutcome) -> bool {
+        self.events.iter().any(|event| match (event, went) {
+            (Event::WorkFound { step, .. }, StepOutcome::Ran) => *step == id,
+            // A step that only reads never reports a change, so it counts as run when it is done.
+            (Event::StepDone { step, changed, .. }, StepOutcome::Ran) => {
+                *step == id && (*changed || self.only_reads(id))
+            }
+            (Event::StepDone { step, changed, .. }, StepOutcome::Skipped) => {
+                *step == id && !changed && !self.only_reads(id)
+            }
+            (Event::StepSkipped { step, .. }, StepOutcome::Skipped) => *step == id,
+            (Event::StepFailed { step, .. }, StepOutcome::Failed) => *step == id,
+            (Event::UndoDone { step }, StepOutcome::Undone) => *step == id,
+            _ => false,
+        })
+    }
+
+    fn only_reads(&self, id: StepId) -> bool {
+        self.plan.as_ref().is_some_and(|(plan, _)| plan.step(id).effect == dsl::program::Effect::Reads)
+    }
+
+    /// Describes the outcome of a step.
+    fn outcome_of(&self, id: StepId) -> &'static str {
+        [
+            (StepOutcome::Undone, "undone"),
+            (StepOutcome::Failed, "failed"),
+            (StepOutcome::Ran, "ran"),
+            (StepOutcome::Skipped, "skipped"),
+        ]
+        .into_iter()
+        .find(|(went, _)| self.has_outcome(id, *went))
+        .map_or("did not begin", |(_, word)| word)
+    }
+
+    /// Describes the first violation of the expected order, or why the order cannot be checked. Returns
+    /// `None` if the order is correct.
+    fn order_violation(&self, first: &StepSelector, second: &StepSelector) -> Option<String> {
+        let (first, second) = match (self.require(first), self.require(second)) {
+            (Ok(first), Ok(second)) => (first, second),
+            (Err(none), _) | (_, Err(none)) => return Some(none),
+        };
+        let (plan, _) = self.plan.as_ref()?;
+        let at = |id: StepId, is: fn(&Event) -> Option<StepId>| {
+            self.events.iter().position(|event| is(event) == Some(id))
+        };
+        let begin = |event: &Event| match event {
+            Event::AttemptStarted { step, attempt: 1 } => Some(*step),
+            _ => None,
+        };
+        let done = |event: &Event| match event {
+            Event::StepDone { step, .. } => Some(*step),
+            _ => None,
+        };
+        // Steps that did not run are ignored.
+        let performed =
+            |ids: Vec<StepId>| ids.into_iter().filter(|id| at(*id, begin).is_some()).collect::<Vec<_>>();
+        let (first, second) = (performed(first), performed(second));
+        if first.is_empty() || second.is_empty() {
+            return Some(format!("they did not run; {}", self.summary()));
+        }
+        let pairs = first.iter().flat_map(|a| second.iter().map(move |b| (*a, *b)));
+        let mut early = pairs.filter(|(a, b)| at(*a, done).is_none_or(|done| Some(done) > at(*b, begin)));
+        let (a, b) = early.next()?;
+        Some(format!("{} began before {} was done", step_name(plan, b), step_name(plan, a)))
+    }
+}
+
+/// Returns whether a step matches a selector: the verb, the given arguments and the node must be the same.
+fn is_selected(plan: &Plan, id: StepId, steps: &StepSelector) -> bool {
+    let step = plan.step(id);
+    if steps.node.as_ref().is_some_and(|node| step.node.as_ref() != Some(node)) {
+        return false;
+    }
+    if unnumbered(&step.action) == steps.verb {
+        return steps.args.iter().all(|arg| has_argument(step, arg));
+    }
+    // The name of a task matches all steps of this task.
+    let task = steps.verb.replace(' ', "-");
+    let is_task = |scope: &plan::Scope| {
+        // The key ends with the verb, even if the call has another `name`.
+        let last = scope.key.rsplit('/').next().unwrap_or_default();
+        matches!(scope.kind, plan::ScopeKind::Task(_)) && unnumbered(last) == task
+    };
+    steps.args.is_empty() && plan.around(step.scope).any(|id| is_task(plan.scope(id)))
+}
+
+/// Removes the number that distinguishes equal names in a plan: `wait gpus#2`.
+fn unnumbered(name: &str) -> &str {
+    name.split('#').next().unwrap_or(name)
+}
+
+/// Returns whether a step has an argument. Its text leaves out defaults, and a `name` replaces it.
+fn has_argument(step: &Step, wanted: &SelectedArgument) -> bool {
+    let is_shown = || {
+        step.text.match_indices(wanted.text.as_str()).any(|(at, text)| {
+            let rest = &step.text[at + text.len()..];
+            step.text[..at].ends_with([' ', ',']) && (rest.is_empty() || rest.starts_with([' ', ',']))
+        })
+    };
+    let is_given = match (step.args.get(&wanted.param), &wanted.value) {
+        (Some(Value::List(all)), Some(Value::List(some))) if !some.is_empty() => {
+            some.iter().all(|value| all.contains(value))
+        }
+        (given, wanted) => wanted.is_some() && given == wanted.as_ref(),
+    };
+    is_given || is_shown()
+}
+
+fn list(plan: &Plan, ids: &[StepId]) -> String {
+    const SHOWN: usize = 5;
+    let mut names: Vec<String> = ids.iter().take(SHOWN).map(|id| step_name(plan, *id)).collect();
+    if ids.len() > SHOWN {
+        names.push(format!("{} more", ids.len() - SHOWN));
+    }
+    names.join(", ")
+}

@@ -1,0 +1,364 @@
+//! Explains why a run or a node does not make progress. Each cause can have further causes, down to a pod, a
+//! disruption budget or an image. All information comes from the journal, which contains the last reason that
+//! each action reported.
+
+mod blocked_by;
+
+use engine::event::{Failure, Outcome};
+use engine::plan::{Gate, Plan, StepId};
+use engine::scheduler::{Mode, OpenHook, Scheduler, StepState};
+use runtime::action::BECAUSE;
+use runtime::lock;
+use serde::{Deserialize, Serialize};
+
+use crate::record::saved_run::{SavedRun, store_of};
+use crate::report::{Attempt, FailedAttempt, RunSummary, said_by, step_state, took};
+
+/// The maximum number of causes to show. The others are only counted.
+const SHOWN: usize = 20;
+
+/// Something that is waiting or has failed, with its causes. `--json` prints it in this form.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Cause {
+    /// The kind of the cause.
+    pub(crate) kind: Kind,
+    /// The description. It can contain text from other sources.
+    pub(crate) text: String,
+    /// The key of the step, if the cause is about a step.
+    step: Option<String>,
+    /// The node of the step.
+    node: Option<String>,
+    /// The suggestion. Empty if there is none.
+    pub(crate) hint: String,
+    /// The causes of this one.
+    pub(crate) causes: Vec<Cause>,
+}
+
+/// The kind of a cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Kind {
+    /// The run as a whole.
+    Run,
+    /// An active step.
+    Step,
+    /// A failed step or attempt.
+    Failure,
+    /// An approval that was not given yet.
+    Question,
+    /// A hook that does not let the run continue yet.
+    Hook,
+    /// A node that has not started yet.
+    Turn,
+    /// A maintenance window that is not open yet.
+    Window,
+    /// The lock of the cluster.
+    Lock,
+    /// A reason that an action, a command or the playbook reported.
+    Reason,
+}
+
+impl Cause {
+    fn new(kind: Kind, text: impl Into<String>, causes: Vec<Cause>) -> Cause {
+        Cause { kind, text: text.into(), step: None, node: None, hint: String::new(), causes }
+    }
+
+    /// Splits the reason of an action into a chain of causes.
+    fn chain(text: &str, behind: Vec<Cause>) -> Vec<Cause> {
+        // The scheduler uses this wording for a step that reached its timeout. The second one is of kup 0.1.0.
+        let is_timeout =
+            |text: &str| ["timed out after ", "no end after "].iter().any(|start| text.starts_with(start));
+        let (first, rest) = match text.split_once(", waiting for ") {
+            Some((first, rest)) if is_timeout(first) => (Some(first), rest),
+            Some(_) | None => (None, text),
+        };
+        let parts: Vec<&str> = first.into_iter().chain(rest.split(BECAUSE)).collect();
+        let nest = |causes, part: &&str| vec![Cause::new(Kind::Reason, *part, causes)];
+        parts.iter().rev().filter(|part| !part.trim().is_empty()).fold(behind, nest)
+    }
+}
+
+/// Finds the causes for a run.
+pub(crate) struct Why<'a> {
+    saved: &'a SavedRun,
+    summary: RunSummary,
+    scheduler: Scheduler,
+    alive: bool,
+    /// The time since the start of the run, in milliseconds.
+    now: u64,
+}
+
+impl<'a> Why<'a> {
+    /// Reads a run.
+    pub(crate) fn new(saved: &'a SavedRun) -> Why<'a> {
+        let alive = saved.is_alive();
+        Why { summary: saved.summary(), scheduler: saved.scheduler(), alive, now: saved.now(alive), saved }
+    }
+
+    /// Returns whether a process is executing the run.
+    pub(crate) fn is_alive(&self) -> bool {
+        self.alive
+    }
+
+    /// Returns the scheduler in the state that the journal describes.
+    pub(crate) fn scheduler(&self) -> &Scheduler {
+        &self.scheduler
+    }
+
+    fn plan(&self) -> &'a Plan {
+        &self.saved.stored.plan
+    }
+
+    fn state(&self, id: StepId) -> StepState {
+        step_state(&self.scheduler, id, self.alive)
+    }
+
+    /// Explains the state of the run.
+    pub(crate) fn run(&self) -> Cause {
+        let mut causes = self.questions(|_| true);
+        causes.extend(self.windows(|_| true));
+        causes.extend(self.hooks(|_| true));
+        causes.extend(self.failures(|_| true));
+        let open = self.plan().ids().filter(|id| self.is_held(*id));
+        causes.extend(open.filter_map(|id| self.step(id)));
+        let more = causes.len().saturating_sub(SHOWN);
+        if more > 0 {
+            causes.truncate(SHOWN);
+            causes.push(Cause::new(Kind::Reason, format!("and {more} more"), Vec::new()));
+        }
+        causes.extend(self.lock());
+        let state = self.scheduler.state();
+        let mode = state.mode;
+        if let (true, Mode::Paused | Mode::Finished(Outcome::Paused), Some(text)) =
+            (causes.is_empty(), mode, self.summary.pause())
+        {
+            causes = Cause::chain(text, Vec::new());
+        }
+        let mut decisions = self.summary.decisions_about_run();
+        let by = decisions.find(|decision| decision.what != "resumed");
+        let by = by.map_or(String::new(), |end| format!(", asked by {}", said_by(&end.by, &end.why)));
+        let how = match mode {
+            Mode::Finished(Outcome::Done) => "is done: nothing waits".to_string(),
+            Mode::Finished(Outcome::Compensated) if !self.summary.has_failed() => {
+                "was rolled back".to_string()
+            }
+            Mode::Finished(Outcome::Compensated) => "failed, and was rolled back".to_string(),
+            Mode::Finished(Outcome::Failed) if state.aborted => format!("was ended for good{by}"),
+            Mode::Finished(Outcome::Failed) => "failed, and something of it is still there".to_string(),
+            Mode::Paused | Mode::Finished(Outcome::Paused) => "is paused".to_string(),
+            Mode::Going | Mode::Stopping | Mode::RollingBack if !self.alive => {
+                "was interrupted: the kup that did it is gone".to_string()
+            }
+            Mode::Going => "is under way".to_string(),
+            Mode::Stopping => format!("is stopping{by}"),
+            Mode::RollingBack => format!("is being rolled back{by}"),
+        };
+        Cause::new(Kind::Run, format!("run {} {how}", self.saved.recorded.header.run), causes)
+    }
+
+    /// Explains the state of a node. Returns `None` if the run has no steps on this node.
+    pub(crate) fn node(&self, node: &str) -> Option<Vec<Cause>> {
+        let steps: Vec<StepId> =
+            self.plan().ids().filter(|id| self.plan().step(*id).node.as_deref() == Some(node)).collect();
+        let state = |id: &StepId| self.state(*id);
+        if steps.is_empty() {
+            return None;
+        }
+        let is_its = |gate: &Gate| steps.iter().any(|id| self.is_before(*gate, *id));
+        let mut causes = self.questions(is_its);
+        causes.extend(self.windows(is_its));
+        // A step on another node may have failed because of this node.
+        let failures = self.summary.failures();
+        let blamed: Vec<StepId> =
+            failures.into_iter().filter(|(_, f)| names(&f.failure, node)).map(|(step, _)| step).collect();
+        causes.extend(self.failures(|id| steps.contains(&id) || blamed.contains(&id)));
+        causes.extend(steps.iter().filter_map(|id| self.step(*id)));
+        if !causes.is_empty() {
+            return Some(causes);
+        }
+        let is_excluded = self.scheduler.state().excluded_nodes.iter().any(|excluded| excluded == node);
+        if self.summary.gone.contains(node) || is_excluded {
+            let how = if is_excluded { "was left out of the run" } else { "has left the cluster" };
+            return Some(vec![Cause::new(Kind::Turn, format!("{node} {how}"), Vec::new())]);
+        }
+        if self.scheduler.state().rollback_started && steps.iter().any(|id| self.scheduler.can_undo(*id)) {
+            // Until the rollback ends, the node may only wait for its turn.
+            let is_over = self.scheduler.state().mode == Mode::Finished(Outcome::Failed);
+            let failed = self.failures(|id| is_over && state(&id) == StepState::UndoFailed);
+            return Some(vec![Cause::new(Kind::Turn, format!("{node} is not rolled back yet"), failed)]);
+        }
+        let back = steps.iter().any(|id| state(id) == StepState::Undone);
+        let is_rolled_back = back && self.scheduler.state().rollback_started;
+        let waits = steps.iter().find(|id| state(id) == StepState::Waiting && !is_rolled_back);
+        let Some(first) = waits else {
+            let how = if back { "was undone" } else { "is done: nothing waits" };
+            return Some(vec![Cause::new(Kind::Turn, format!("{node} {how}"), Vec::new())]);
+        };
+        let begun = steps.iter().any(|id| state(id) == StepState::Done);
+        let step = &self.plan().step(*first).text;
+        let text = if begun {
+            format!("{node} waits for the turn of `{step}`")
+        } else {
+            format!("{node} has not begun")
+        };
+        Some(vec![Cause::new(Kind::Turn, text, self.blocked_by(*first))])
+    }
+
+    /// Describes an active step and its causes. Returns `None` for any other step.
+    fn step(&self, id: StepId) -> Option<Cause> {
+        let record = self.scheduler.state().step(id);
+        let summary = self.summary.steps.get(&id);
+        let failure = summary.and_then(|step| step.retried_failure());
+        let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&failure.message, Vec::new()));
+        let (what, causes) = match self.state(id) {
+            StepState::Running { .. } => {
+                let what = match (record.reason.as_str(), self.alive) {
+                    ("", true) => "is under way".to_string(),
+                    ("", false) => "was under way when kup ended".to_string(),
+                    (_, true) => {
+                        let since = summary.and_then(|step| step.waits_since()).unwrap_or(self.now);
+                        format!("waits {}", took(self.now.saturating_sub(since)))
+                    }
+                    (_, false) => "waited when kup ended".to_string(),
+                };
+                (what, Cause::chain(&record.reason, Vec::new()))
+            }
+            StepState::BackingOff { until, .. } => {
+                let what = match self.alive && self.scheduler.state().mode == Mode::Going {
+                    true => format!("tries again in {}", took(until.saturating_sub(self.now))),
+                    false => "is to be tried again".to_string(),
+                };
+                (what, vec![Cause::new(Kind::Failure, format!("attempt {} failed", record.attempt), failure)])
+            }
+            StepState::Undoing if record.reason.is_empty() => ("is being undone".to_string(), failure),
+            StepState::Undoing => ("is being undone".to_string(), Cause::chain(&record.reason, Vec::new())),
+            StepState::Waiting
+            | StepState::Done
+            | StepState::Failed
+            | StepState::Skipped
+            | StepState::Undone
+            | StepState::UndoFailed => return None,
+        };
+        Some(self.named(Kind::Step, id, &what, causes))
+    }
+
+    /// Returns whether a step is active but makes no progress.
+    fn is_held(&self, id: StepId) -> bool {
+        match self.state(id) {
+            StepState::Running { .. } => !self.alive || !self.scheduler.state().step(id).reason.is_empty(),
+            StepState::BackingOff { .. } | StepState::Undoing => true,
+            StepState::Waiting
+            | StepState::Done
+            | StepState::Failed
+            | StepState::Skipped
+            | StepState::Undone
+            | StepState::UndoFailed => false,
+        }
+    }
+
+    fn failures(&self, wanted: impl Fn(StepId) -> bool) -> Vec<Cause> {
+        let failures = self.summary.failures().into_iter().filter(|(step, _)| wanted(*step));
+        let cause = |(step, failed): (StepId, &FailedAttempt)| {
+            let what = match (failed.attempt, self.scheduler.state().step(step).state) {
+                (Attempt::LastUndo, _) => "cannot be undone",
+                (_, StepState::Undone) => "failed, and was undone",
+                _ => "failed",
+            };
+            let failure = &failed.failure;
+            let causes = Cause::chain(&failure.message, output(failure));
+            let hint = failed.hint(self.scheduler.state()).to_string();
+            Cause { hint, ..self.named(Kind::Failure, step, what, causes) }
+        };
+        failures.map(cause).collect()
+    }
+
+    fn questions(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
+        let asked = self.scheduler.state().open_approvals.iter().filter(|gate| wanted(gate));
+        let cause = |gate: &Gate| {
+            let question = self.plan().approvals.get(gate).map_or("", String::as_str);
+            let text = format!("{} waits for an answer", self.plan().gate_key(*gate));
+            let mut cause = Cause::new(Kind::Question, text, Cause::chain(question, Vec::new()));
+            let run = &self.saved.recorded.header.run;
+            cause.hint = self.saved.options.complete(&format!("kup approve {run}"));
+            cause
+        };
+        asked.map(cause).collect()
+    }
+
+    fn windows(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
+        let held = self.scheduler.state().awaited_windows.iter().filter(|(gate, _)| wanted(gate));
+        let cause = |(gate, opens): (&Gate, &String)| {
+            let window = self.plan().windows.get(gate).map_or("", String::as_str);
+            let text = format!("{} waits for its window", self.plan().gate_key(*gate));
+            let opens = Cause::new(Kind::Reason, format!("{window} opens {opens}"), Vec::new());
+            Cause::new(Kind::Window, text, vec![opens])
+        };
+        held.map(cause).collect()
+    }
+
+    fn hooks(&self, wanted: impl Fn(&OpenHook) -> bool) -> Vec<Cause> {
+        let open = self.scheduler.state().open_hooks().filter(|open| wanted(open));
+        let cause = |open: &OpenHook| {
+            let event = &self.plan().hooks[open.fired.hook as usize].text;
+            let how = match (open.stopped, self.alive) {
+                (true, _) => "says stop",
+                (false, true) => "has not allowed the run to continue",
+                (false, false) => "had not allowed the run to continue when kup ended",
+            };
+            Cause::new(Kind::Hook, format!("on {event} {how}"), Cause::chain(&open.waits, Vec::new()))
+        };
+        open.map(cause).collect()
+    }
+
+    /// Returns the run that holds the local lock of the cluster, if this prevents the current run from
+    /// continuing.
+    fn lock(&self) -> Option<Cause> {
+        let over = matches!(
+            self.scheduler.state().mode,
+            Mode::Finished(Outcome::Done | Outcome::Compensated | Outcome::Failed)
+        );
+        if self.alive || over || self.saved.is_simulated() {
+            return None;
+        }
+        let root = store_of(&self.saved.folder)?;
+        let holder = lock::holder(root, &self.saved.stored.inventory.cluster)?;
+        let text = format!("run {} has the lock of the cluster since {}", holder.run, holder.since);
+        let mut cause = Cause::new(Kind::Lock, text, Vec::new());
+        let status = self.saved.options.complete(&format!("kup status {}", holder.run));
+        cause.hint = format!("wait for its end: {status}");
+        Some(cause)
+    }
+
+    /// Describes a step. If it has a node, the node comes first.
+    fn named(&self, kind: Kind, id: StepId, what: &str, causes: Vec<Cause>) -> Cause {
+        let step = self.plan().step(id);
+        let about = |text: String, causes| Cause {
+            step: Some(step.key.clone()),
+            node: step.node.clone(),
+            ..Cause::new(kind, text, causes)
+        };
+        match &step.node {
+            Some(node) => about(format!("{node} {what}"), vec![about(step.text.clone(), causes)]),
+            None => about(format!("{} {what}", step.text), causes),
+        }
+    }
+}
+
+/// Returns whether a failure mentions a node.
+fn names(failure: &Failure, node: &str) -> bool {
+    words(failure).any(|word| word == node)
+}
+
+/// Returns the words of a failure that may be names of nodes.
+pub(crate) fn words(failure: &Failure) -> impl Iterator<Item = &str> {
+    let is_of_name = |c: char| c.is_ascii_alphanumeric() || "-.".contains(c);
+    failure.message.split(move |c| !is_of_name(c))
+}
+
+/// Returns the last lines of the output of a failed command.
+fn output(failure: &Failure) -> Vec<Cause> {
+    const LINES: usize = 3;
+    let lines: Vec<&str> = failure.output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    let last = &lines[lines.len().saturating_sub(LINES)..];
+    last.iter().map(|line| Cause::new(Kind::Reason, *line, Vec::new())).collect()
+}

@@ -1,0 +1,188 @@
+//! Asks for the approvals of a playbook during a run. On a terminal, kup asks while the rest of the run
+//! continues. Without a terminal, the run pauses, and `kup approve` continues it. `--yes` does not give these
+//! approvals. With `--approval-codes`, a program can only approve with a code that it got from a person.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Mutex, PoisonError};
+
+use engine::event::Event;
+use engine::hash::Sha256;
+use engine::plan::{Gate, Plan};
+use engine::scheduler::Input;
+use runtime::journal::RunDir;
+use tokio::sync::mpsc;
+
+use crate::cli::config::whoami;
+use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::environment::Environment;
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::run::random_code::random_code;
+use crate::run::signal::Interrupts;
+
+/// The way in which approvals are requested.
+pub(crate) enum Asker {
+    /// There is no terminal, so the run pauses.
+    Nobody,
+    /// The run is simulated, and its clock stops while a question is open.
+    AtOnce(Console, mpsc::Sender<Input>, Interrupts),
+    /// Questions are asked one after another while the run continues.
+    Beside(Sender<(Gate, String)>),
+}
+
+impl Asker {
+    /// Creates the asker for a run.
+    pub(crate) fn new(
+        console: Console,
+        environment: &Environment,
+        inputs: mpsc::Sender<Input>,
+        interrupts: Interrupts,
+    ) -> Asker {
+        if !console.can_ask() {
+            return Asker::Nobody;
+        }
+        if !environment.is_real() {
+            return Asker::AtOnce(console, inputs, interrupts);
+        }
+        let (questions, asked) = channel::<(Gate, String)>();
+        // This is not a task of the runtime, because the runtime would wait for the answer before the process
+        // could exit.
+        std::thread::spawn(move || {
+            for (gate, question) in asked {
+                if !settle(console, gate, &question, &inputs, &interrupts) {
+                    return;
+                }
+            }
+        });
+        Asker::Beside(questions)
+    }
+
+    /// Returns whether a person can answer.
+    pub(crate) fn can_ask(&self) -> bool {
+        match self {
+            Asker::Nobody => false,
+            Asker::AtOnce(..) | Asker::Beside(_) => true,
+        }
+    }
+
+    /// Asks for approval if the event is a request for one.
+    pub(crate) fn hear(&self, event: &Event) {
+        let Event::ApprovalAsked { gate, question } = event else { return };
+        match self {
+            Asker::Nobody => {}
+            Asker::AtOnce(console, inputs, interrupts) => {
+                let (console, inputs, interrupts) = (*console, inputs.clone(), interrupts.clone());
+                let (gate, question) = (*gate, question.clone());
+                // While a blocking task runs, tokio does not advance its paused clock.
+                tokio::task::spawn_blocking(move || settle(console, gate, &question, &inputs, &interrupts));
+            }
+            Asker::Beside(questions) => {
+                // Sending fails only if the thread has ended, and then the run is over.
+                let _ = questions.send((*gate, question.clone()));
+            }
+        }
+    }
+}
+
+/// Asks a question and sends the answer to the run. If the terminal is closed, there is no answer. Returns
+/// whether the run still accepts inputs.
+fn settle(
+    console: Console,
+    gate: Gate,
+    question: &str,
+    inputs: &mpsc::Sender<Input>,
+    interrupts: &Interrupts,
+) -> bool {
+    /// Prevents two questions from using the terminal at the same time.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    match console.ask(question) {
+        Some(yes) => inputs.blocking_send(answer(gate, yes, String::new())).is_ok(),
+        None => {
+            interrupts.hung_up();
+            !inputs.is_closed()
+        }
+    }
+}
+
+/// Creates an approval or a rejection by the current user at the current time.
+pub(crate) fn answer(gate: Gate, yes: bool, why: String) -> Input {
+    let now = jiff::Timestamp::now().round(jiff::Unit::Second).unwrap_or_default();
+    Input::Approval { gate, yes, by: whoami(), when: now.to_string(), why }
+}
+
+/// The file in the folder of a run with the hashes of its codes.
+const CODES: &str = "approval-codes.json";
+/// The length of a code. It prevents an approval by mistake, and not an attack: a user who can write into the folder of a
+/// run can change everything in it.
+const LENGTH: usize = 4;
+
+/// The codes of a run, each for one approval.
+pub(crate) struct Codes {
+    run: String,
+    /// The hashes of the codes, by the key of the step or scope that waits.
+    hashes: BTreeMap<String, String>,
+}
+
+impl Codes {
+    /// Creates a code for each approval that a run needs, and prints it. The codes are not stored.
+    pub(crate) fn create(console: Console, folder: &RunDir, plan: &Plan) -> Result<(), Error> {
+        let mut codes = Codes { run: folder.run().to_string(), hashes: BTreeMap::new() };
+        for (gate, question) in plan.needed_approvals() {
+            let (key, code) = (plan.gate_key(gate), random_code(LENGTH)?);
+            console.alarm(&format!(
+                "{YELLOW}code {code}{RESET} approves: {} ({})",
+                one_line(&question),
+                one_line(key)
+            ));
+            let hash = codes.hash(key, &code);
+            codes.hashes.insert(key.to_string(), hash);
+        }
+        let path = folder.path().join(CODES);
+        let text = serde_json::to_vec(&codes.hashes).map_err(std::io::Error::from);
+        text.and_then(|text| fs::write(&path, text))
+            .map_err(|e| Error::of_file(Exit::Environment, "write", &path, &e))
+    }
+
+    /// Reads the codes of a run. Returns `None` if it was started without codes.
+    pub(crate) fn read(folder: &RunDir) -> Result<Option<Codes>, Error> {
+        let path = folder.path().join(CODES);
+        let hashes = match fs::read(&path) {
+            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+            text => text.and_then(|text| serde_json::from_slice(&text).map_err(std::io::Error::from)),
+        };
+        let hashes = hashes.map_err(|e| Error::of_file(Exit::Environment, "read", &path, &e))?;
+        Ok(Some(Codes { run: folder.run().to_string(), hashes }))
+    }
+
+    /// Returns whether a code gives the approval for which this step or scope waits.
+    pub(crate) fn fits(&self, key: &str, code: &str) -> bool {
+        self.hashes.get(key).is_some_and(|hash| *hash == self.hash(key, &code.trim().to_uppercase()))
+    }
+
+    fn hash(&self, key: &str, code: &str) -> String {
+        let mut hash = Sha256::default();
+        hash.update(format!("{} {key} {code}", self.run));
+        hash.hex()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_gives_only_its_own_approval() {
+        let mut codes = Codes { run: "r1".to_string(), hashes: BTreeMap::new() };
+        for (key, code) in [("restart/each", "7F3K"), ("note", "Q2MX")] {
+            let hash = codes.hash(key, code);
+            codes.hashes.insert(key.to_string(), hash);
+        }
+        assert!(codes.fits("restart/each", " 7f3k"));
+        assert!(!codes.fits("note", "7F3K") && !codes.fits("other", "7F3K") && !codes.fits("note", ""));
+    }
+}

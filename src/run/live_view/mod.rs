@@ -1,0 +1,230 @@
+//! The live view of a run, which stays at the bottom of the terminal while other output scrolls above it. It
+//! is disabled if stdout is not a terminal, if the terminal is too small or has no cursor control, or if kup
+//! runs in the background.
+
+mod progress;
+mod styled_text;
+
+use std::io::{self, IsTerminal, Stdout};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anstream::ColorChoice;
+use engine::event::Event;
+use engine::inventory::Inventory;
+use engine::scheduler::Scheduler;
+use ratatui::backend::{Backend, CrosstermBackend};
+use ratatui::layout::{Position, Size};
+use ratatui::text::Line;
+use ratatui::{Terminal, TerminalOptions, Viewport};
+
+use self::progress::Progress;
+use crate::plan::estimate::Durations;
+
+/// The minimum size of the terminal.
+const SMALLEST: Size = Size { width: 30, height: 8 };
+
+/// The maximum height of the view.
+const HIGHEST: u16 = 16;
+
+/// The minimum time between two frames when events arrive, and the time between frames when there are none.
+const FRAME: Duration = Duration::from_millis(50);
+const TICK: Duration = Duration::from_millis(250);
+
+/// The minimum time between two estimates of the remaining time, which the view shows in minutes.
+const ESTIMATE: Duration = Duration::from_secs(10);
+/// How many times longer this time is than an estimate takes. For a large run, an estimate takes a while.
+const REST: u32 = 100;
+
+/// The maximum number of lines to insert above the view at once.
+const PIECE: usize = 200;
+
+/// The live view is global, because there is only one terminal.
+static SCREEN: Mutex<Option<Screen>> = Mutex::new(None);
+
+struct Screen {
+    terminal: Terminal<CrosstermBackend<Stdout>>,
+    view: Progress,
+    /// The time of the last event in milliseconds of the run, and the time when it was received.
+    at: u64,
+    heard: Instant,
+    /// Whether the time continues between events. In a simulated run it does not.
+    goes_on: bool,
+    drawn: Option<Instant>,
+    /// The estimated end of the run in milliseconds of the run, and when it is estimated again.
+    end: Option<u64>,
+    next_estimate: Instant,
+    /// Whether the view is hidden because of a question.
+    hidden: bool,
+}
+
+/// Closes the view when it is dropped.
+pub(crate) struct LiveView;
+
+impl Drop for LiveView {
+    fn drop(&mut self) {
+        if let Some(mut screen) = screen().take()
+            && !screen.hidden
+        {
+            screen.leave();
+        }
+    }
+}
+
+/// Opens the view of a run, if stdout is a suitable terminal. `durations` returns what is known about the durations of
+/// steps.
+pub(crate) fn open(
+    scheduler: &Scheduler,
+    inventory: &Arc<Inventory>,
+    durations: impl FnOnce() -> Durations,
+    at: u64,
+    simulated: bool,
+) -> Option<LiveView> {
+    if !io::stdout().is_terminal() || std::env::var_os("TERM").is_none_or(|term| term == "dumb") {
+        return None;
+    }
+    let terminal = terminal()?;
+    let opened = Screen {
+        terminal,
+        view: Progress::new(scheduler.clone(), inventory.clone(), durations()),
+        at,
+        heard: Instant::now(),
+        goes_on: !simulated,
+        drawn: None,
+        end: None,
+        next_estimate: Instant::now(),
+        hidden: false,
+    };
+    *screen() = Some(opened);
+    if !simulated {
+        std::thread::spawn(|| {
+            loop {
+                std::thread::sleep(TICK);
+                match &mut *screen() {
+                    Some(screen) => screen.draw(TICK),
+                    None => return,
+                }
+            }
+        });
+    }
+    Some(LiveView)
+}
+
+/// Reserves space for the view at the cursor. Returns `None` if that is not possible.
+fn terminal() -> Option<Terminal<CrosstermBackend<Stdout>>> {
+    let backend = CrosstermBackend::new(io::stdout());
+    let size = backend.size().ok()?;
+    // A background process that reads from the terminal would be stopped.
+    if size.width < SMALLEST.width || size.height < SMALLEST.height || !is_in_front() {
+        return None;
+    }
+    let viewport = Viewport::Inline((size.height / 3).min(HIGHEST));
+    Terminal::with_options(backend, TerminalOptions { viewport }).ok()
+}
+
+/// Updates the view with an event.
+pub(crate) fn add(at: u64, event: &Event) {
+    if let Some(screen) = &mut *screen() {
+        screen.view.add(at, event);
+        (screen.at, screen.heard) = (at, Instant::now());
+        screen.draw(FRAME);
+    }
+}
+
+/// Prints a text above the view. Returns `false` if there is no view, and the caller must print the text
+/// itself.
+pub(crate) fn print_above(text: &str) -> bool {
+    match &mut *screen() {
+        Some(screen) if !screen.hidden && is_in_front() => screen.insert(text).is_ok(),
+        _ => false,
+    }
+}
+
+/// Hides the view while a question is open.
+pub(crate) fn hide() {
+    if let Some(screen) = &mut *screen()
+        && !screen.hidden
+    {
+        screen.hidden = true;
+        screen.leave();
+    }
+}
+
+/// Shows the view again after a question.
+pub(crate) fn show() {
+    let mut screen = screen();
+    let Some(shown) = &mut *screen else { return };
+    match terminal() {
+        Some(terminal) => (shown.terminal, shown.hidden, shown.drawn) = (terminal, false, None),
+        None => *screen = None,
+    }
+}
+
+fn screen() -> MutexGuard<'static, Option<Screen>> {
+    SCREEN.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Screen {
+    /// Draws the view, unless it was already drawn within the time `pause`.
+    fn draw(&mut self, pause: Duration) {
+        if self.hidden || self.drawn.is_some_and(|at| at.elapsed() < pause) || !is_in_front() {
+            return;
+        }
+        self.drawn = Some(Instant::now());
+        let gone = if self.goes_on { self.heard.elapsed().as_millis() } else { 0 };
+        let now = self.at.saturating_add(u64::try_from(gone).unwrap_or(u64::MAX));
+        self.estimate(now);
+        let (view, end) = (&self.view, self.end);
+        // Errors are ignored, because the next frame follows soon.
+        let _ = self.terminal.draw(|frame| {
+            let area = frame.area();
+            for (row, line) in view.lines(now, end, usize::from(area.height)).iter().enumerate() {
+                let line = if is_colored() { line.clone() } else { Line::raw(line.to_string()) };
+                frame.buffer_mut().set_line(area.x, area.y + row as u16, &line, area.width);
+            }
+            // Keep the cursor visible at the bottom, so that the shell prompt appears below the view if kup
+            // is killed.
+            frame.set_cursor_position((area.x, area.bottom().saturating_sub(1)));
+        });
+    }
+
+    /// Estimates the end of the run again, if it is time for that. This must not slow the run down.
+    fn estimate(&mut self, now: u64) {
+        let start = Instant::now();
+        if start < self.next_estimate {
+            return;
+        }
+        // Maintenance windows of a simulated run take no time.
+        let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| self.goes_on);
+        self.end = self.view.estimate(now, time_of_day);
+        self.next_estimate = Instant::now() + (start.elapsed() * REST).max(ESTIMATE);
+    }
+
+    /// Removes the view. The next output starts at its first line.
+    fn leave(&mut self) {
+        let top = Position { x: 0, y: self.terminal.get_frame().area().y };
+        // Errors are ignored, because the terminal may be closed.
+        let _ = self.terminal.clear().and_then(|()| self.terminal.set_cursor_position(top));
+    }
+
+    fn insert(&mut self, text: &str) -> io::Result<()> {
+        let width = self.terminal.size()?.width;
+        for rows in styled_text::rows(text, width, is_colored()).chunks(PIECE) {
+            self.terminal.insert_before(rows.len() as u16, |buffer| {
+                for (row, line) in rows.iter().enumerate() {
+                    buffer.set_line(0, row as u16, line, width);
+                }
+            })?;
+        }
+        Ok(())
+    }
+}
+
+fn is_colored() -> bool {
+    anstream::AutoStream::choice(&io::stdout()) != ColorChoice::Never
+}
+
+/// Returns whether kup is in the foreground of its terminal. A shell can change this at any time.
+fn is_in_front() -> bool {
+    rustix::termios::tcgetpgrp(io::stdout()).is_ok_and(|front| front == rustix::process::getpgrp())
+}

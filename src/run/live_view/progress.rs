@@ -1,0 +1,312 @@
+//! The content of the live view: the progress of the run, and its active stages with the steps that are
+//! running or waiting. Steps that differ only in their node share one row. Like the reporters, it depends
+//! only on the events.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::event::Event;
+use engine::inventory::Inventory;
+use engine::plan::{Gate, Plan, ScopeId, ScopeKind, Step, StepId};
+use engine::scheduler::{Mode, Scheduler, StepState};
+use ratatui::style::{Color, Modifier, Style};
+use ratatui::text::{Line, Span};
+
+use crate::cli::escape::one_line;
+use crate::plan::estimate::{Durations, about, time_left};
+use crate::report::{self, RunSummary, clock, took, without_node};
+
+/// A run that has only been waiting for longer than this is no longer shown as going well.
+const PATIENCE: u64 = 60_000;
+
+/// The state of the live view.
+pub(super) struct Progress {
+    /// The scheduler with all events so far.
+    scheduler: Scheduler,
+    /// The events since this view started.
+    summary: RunSummary,
+    inventory: Arc<Inventory>,
+    /// The durations of steps that were known when this view started.
+    durations: Durations,
+}
+
+impl Progress {
+    /// Creates the view of a run.
+    pub(super) fn new(scheduler: Scheduler, inventory: Arc<Inventory>, durations: Durations) -> Progress {
+        Progress { scheduler, summary: RunSummary::default(), inventory, durations }
+    }
+
+    /// Updates the state with an event.
+    pub(super) fn add(&mut self, at: u64, event: &Event) {
+        self.scheduler.apply(at, event);
+        self.summary.add(self.scheduler.plan(), at, event);
+    }
+
+    fn active_since(&self, step: StepId) -> Option<u64> {
+        self.summary.steps.get(&step)?.active_since
+    }
+
+    /// Returns what a step waits for, and since when.
+    fn waits_for(&self, step: StepId) -> Option<&(String, u64)> {
+        self.summary.steps.get(&step)?.waits_for.as_ref()
+    }
+
+    /// Estimates when the run ends, in milliseconds since its start. Returns `None` if too little is known.
+    pub(super) fn estimate(&self, now: u64, time_of_day: Option<Duration>) -> Option<u64> {
+        let Progress { scheduler, summary, inventory, durations } = self;
+        Some(now + time_left(scheduler, summary, inventory, durations.clone(), now, time_of_day)?)
+    }
+
+    /// Returns at most `height` lines for the time `now`. `end` is the estimated end of the run.
+    pub(super) fn lines(&self, now: u64, end: Option<u64>, height: usize) -> Vec<Line<'static>> {
+        let mut lines = vec![self.header(now, end)];
+        let body = self.body(now);
+        let room = height.saturating_sub(1);
+        let cut = if body.len() > room { room.saturating_sub(1) } else { body.len() };
+        let more = body.len() - cut;
+        lines.extend(body.into_iter().take(cut));
+        if more > 0 && room > 0 {
+            lines.push(Line::styled(format!("  and {more} more"), dim()));
+        }
+        lines
+    }
+
+    /// Returns the first line: the state, the progress, the elapsed time and the estimated remaining time.
+    fn header(&self, now: u64, end: Option<u64>) -> Line<'static> {
+        let state = self.scheduler.state();
+        let plan = self.scheduler.plan();
+        let settled = plan.ids().filter(|id| is_settled(state.step(*id).state)).count();
+        let percent = settled * 100 / plan.steps.len().max(1);
+        let (word, color) = self.assessment(now);
+        let mut text = format!("  {percent}%  {}", clock(now));
+        if let Some(end) = end.filter(|_| state.mode == Mode::Going) {
+            text.push_str(&format!("  {} left", about(end.saturating_sub(now))));
+        }
+        Line::from(vec![
+            Span::styled(word, Style::new().fg(color).add_modifier(Modifier::BOLD)),
+            Span::raw(text),
+            Span::styled(format!("  {}", one_line(&plan.title)), dim()),
+        ])
+    }
+
+    fn assessment(&self, now: u64) -> (&'static str, Color) {
+        let state = self.scheduler.state();
+        match state.mode {
+            Mode::Going => {}
+            Mode::Stopping => return ("stopping", Color::Yellow),
+            Mode::RollingBack => return ("rolls back", Color::Yellow),
+            Mode::Paused => return ("paused", Color::Yellow),
+            Mode::Finished(_) => return ("over", Color::Reset),
+        }
+        let failed = self.scheduler.plan().ids().any(|id| state.step(id).state == StepState::Failed);
+        let waits = state.running > 0
+            && self.under_way().all(|id| self.waits_for(id).is_some_and(|(_, at)| now > at + PATIENCE));
+        match () {
+            () if failed => ("something failed", Color::Red),
+            () if !state.open_approvals.is_empty() => ("asks you", Color::Yellow),
+            () if state.backing_off > 0 => ("tries again", Color::Yellow),
+            () if state.running == 0 && !state.awaited_windows.is_empty() => {
+                ("waits for its window", Color::Yellow)
+            }
+            () if waits => ("waits", Color::Yellow),
+            () => ("goes well", Color::Green),
+        }
+    }
+
+    fn under_way(&self) -> impl Iterator<Item = StepId> {
+        let state = self.scheduler.state();
+        self.scheduler
+            .plan()
+            .ids()
+            .filter(move |id| matches!(state.step(*id).state, StepState::Running { .. }))
+    }
+
+    /// Returns the active stages. Each one lists the waiting steps first, and then the running ones.
+    fn body(&self, now: u64) -> Vec<Line<'static>> {
+        let (plan, state) = (self.scheduler.plan(), self.scheduler.state());
+        let mut stages: Vec<Open> = Vec::new();
+        let scope_of = |gate: &Gate| match *gate {
+            Gate::Step(step) => plan.step(step).scope,
+            Gate::Scope(scope) => scope,
+        };
+        for (gate, opens) in &state.awaited_windows {
+            let row = Row {
+                mark: '…',
+                text: plan.gate_key(*gate).to_string(),
+                why: format!("waits for its window, which opens {opens}"),
+                nodes: Vec::new(),
+                since: self.summary.windows.get(gate).copied().unwrap_or(now),
+            };
+            Open::of(&mut stages, plan, scope_of(gate)).waiting.push(row);
+        }
+        for gate in &state.open_approvals {
+            let scope = scope_of(gate);
+            let question = plan.approvals.get(gate).map_or("may it go on?", String::as_str);
+            let row = Row {
+                mark: '?',
+                text: plan.gate_key(*gate).to_string(),
+                why: format!("asks: {question}"),
+                nodes: Vec::new(),
+                since: self.summary.approvals.get(gate).copied().unwrap_or(now),
+            };
+            Open::of(&mut stages, plan, scope).waiting.push(row);
+        }
+        for hook in state.open_hooks().filter(|hook| !hook.waits.is_empty()) {
+            let row = Row {
+                mark: '…',
+                text: plan.hooks[hook.fired.hook as usize].text.clone(),
+                why: hook.waits.clone(),
+                nodes: Vec::new(),
+                since: now,
+            };
+            Open::of(&mut stages, plan, hook.fired.scope).waiting.push(row);
+        }
+        for id in plan.ids() {
+            let (step, shown) = (plan.step(id), report::step_state(&self.scheduler, id, true));
+            let mark = match shown {
+                StepState::Running { .. } => '▸',
+                StepState::BackingOff { .. } => '!',
+                StepState::Undoing => '↩',
+                _ => continue,
+            };
+            let began = self.active_since(id).unwrap_or(now);
+            let (why, since) = self.waits_for(id).cloned().unwrap_or((String::new(), began));
+            let why = match shown {
+                StepState::BackingOff { until, .. } => {
+                    format!("again in {}: {why}", took(until.saturating_sub(now)))
+                }
+                _ => why,
+            };
+            let node = step.node.clone().unwrap_or_default();
+            let folded = (of_any_node(step), without_node(&why, &node));
+            let open = Open::of(&mut stages, plan, step.scope);
+            let rows = if why.is_empty() { &mut open.running } else { &mut open.waiting };
+            let text = step.text.clone();
+            let same = |row: &&mut Row| {
+                let first = row.nodes.first().filter(|first| !first.is_empty());
+                row.mark == mark
+                    && !node.is_empty()
+                    && first.is_some_and(|first| {
+                        (without_node(&row.text, first), without_node(&row.why, first)) == folded
+                    })
+            };
+            match rows.iter_mut().find(same) {
+                Some(row) => {
+                    row.nodes.push(node);
+                    row.since = row.since.min(since);
+                }
+                None => rows.push(Row { mark, text, why, nodes: vec![node], since }),
+            }
+        }
+        let mut lines = Vec::new();
+        for open in stages {
+            if let Some(id) = open.stage {
+                lines.push(self.stage(id));
+            }
+            lines.extend(open.waiting.iter().chain(&open.running).map(|row| row.line(now)));
+        }
+        lines
+    }
+
+    /// Returns the heading of a stage, with the number of completed nodes.
+    fn stage(&self, stage: ScopeId) -> Line<'static> {
+        let (plan, state) = (self.scheduler.plan(), self.scheduler.state());
+        let (mut all, mut done) = (0, 0);
+        for (at, scope) in plan.scopes.iter().enumerate() {
+            let id = ScopeId(at as u32);
+            let is_lane = matches!(scope.kind, ScopeKind::Lane { is_node: true, .. });
+            if is_lane && stage_of(plan, id) == Some(stage) {
+                all += 1;
+                done += usize::from(state.scope(id).closed);
+            }
+        }
+        let name = report::stage(plan, stage).map(one_line).unwrap_or_default();
+        let count = if all > 1 { format!("  {done} of {all} nodes done") } else { String::new() };
+        Line::from(vec![
+            Span::styled(name, Style::new().add_modifier(Modifier::BOLD)),
+            Span::styled(count, dim()),
+        ])
+    }
+}
+
+/// A row for steps that differ only in their node.
+struct Row {
+    mark: char,
+    text: String,
+    why: String,
+    nodes: Vec<String>,
+    since: u64,
+}
+
+impl Row {
+    fn line(&self, now: u64) -> Line<'static> {
+        let nodes = match self.nodes.as_slice() {
+            [] => String::new(),
+            [one] => one_line(one),
+            [one, two] => format!("{}, {}", one_line(one), one_line(two)),
+            [one, .., last] => format!("{} .. {} ({})", one_line(one), one_line(last), self.nodes.len()),
+        };
+        let text = match self.nodes.as_slice() {
+            [] | [_] => one_line(&self.text),
+            [first, ..] => one_line(&without_node(&self.text, first)),
+        };
+        let age = took(now.saturating_sub(self.since) / 1000 * 1000);
+        let color = if self.why.is_empty() { Color::Reset } else { Color::Yellow };
+        let mut spans = vec![
+            Span::styled(format!("  {} ", self.mark), Style::new().fg(color)),
+            Span::raw(format!("{nodes:<12} ")),
+            Span::styled(format!("{age:>6}"), dim()),
+            Span::raw(format!("  {text}")),
+        ];
+        if !self.why.is_empty() {
+            spans.push(Span::styled(format!("  {}", one_line(&self.why)), Style::new().fg(color)));
+        }
+        Line::from(spans)
+    }
+}
+
+/// A stage with active steps. `None` contains everything outside of stages.
+struct Open {
+    stage: Option<ScopeId>,
+    waiting: Vec<Row>,
+    running: Vec<Row>,
+}
+
+impl Open {
+    /// Returns the rows of the stage that contains a scope.
+    fn of<'s>(stages: &'s mut Vec<Open>, plan: &Plan, scope: ScopeId) -> &'s mut Open {
+        let stage = stage_of(plan, scope);
+        let at = stages.iter().position(|open| open.stage == stage).unwrap_or_else(|| {
+            stages.push(Open { stage, waiting: Vec::new(), running: Vec::new() });
+            stages.len() - 1
+        });
+        &mut stages[at]
+    }
+}
+
+fn stage_of(plan: &Plan, scope: ScopeId) -> Option<ScopeId> {
+    plan.around(scope).find(|id| report::stage(plan, *id).is_some())
+}
+
+/// Returns the text of a step without its node.
+fn of_any_node(step: &Step) -> String {
+    without_node(&step.text, step.node.as_deref().unwrap_or_default())
+}
+
+fn is_settled(state: StepState) -> bool {
+    match state {
+        StepState::Done
+        | StepState::Failed
+        | StepState::Skipped
+        | StepState::Undone
+        | StepState::UndoFailed => true,
+        StepState::Waiting
+        | StepState::Running { .. }
+        | StepState::BackingOff { .. }
+        | StepState::Undoing => false,
+    }
+}
+
+fn dim() -> Style {
+    Style::new().add_modifier(Modifier::DIM)
+}

@@ -1,0 +1,185 @@
+//! Handles Ctrl-C, SIGTERM and SIGHUP. After the first signal, no new steps start. The second signal cancels
+//! the steps that can be cancelled safely. The third one ends kup immediately. This is safe, because the
+//! journal is on disk and detached steps continue on their nodes. SIGHUP can only have the effect of a first
+//! signal.
+//!
+//! The signals are handled on a separate thread, so that they also work while kup waits for a full pipe or
+//! for an answer.
+
+use std::process::exit;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
+use std::time::Duration;
+
+use engine::scheduler::Input;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc::Sender;
+use tokio::sync::mpsc::error::TrySendError;
+
+use crate::cli::console::Console;
+use crate::cli::exit::Exit;
+
+const CTRL_C: &str = "Ctrl-C";
+const SIGTERM: &str = "SIGTERM";
+const HANG_UP: &str = "the terminal's hang-up";
+
+/// Process managers send SIGKILL some time after SIGTERM; Kubernetes does so after 30 seconds. After a
+/// SIGTERM, kup therefore acts as if it received another one each time this period ends.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How long the run has to record its end after the last signal.
+const LAST_WORDS: Duration = Duration::from_secs(2);
+
+/// The number of the part of kup that handles signals now. Earlier parts ignore them.
+static HANDLER: AtomicU32 = AtomicU32::new(0);
+
+/// Returns whether this is how a run names a signal that has interrupted it.
+pub(crate) fn is_signal(by: &str) -> bool {
+    matches!(by, CTRL_C | SIGTERM | HANG_UP)
+}
+
+/// Waits for a signal that asks kup to end, while no run is active.
+pub(crate) async fn wait() -> std::io::Result<()> {
+    HANDLER.fetch_add(1, Ordering::Relaxed);
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut hang_up = if ignores_hang_up() { None } else { signal(SignalKind::hangup()).ok() };
+    tokio::select! {
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+        () = hung_up(&mut hang_up) => {}
+    }
+    Ok(())
+}
+
+/// Passes signals to the run and explains their effect to the user.
+#[derive(Clone)]
+pub(crate) struct Interrupts {
+    console: Console,
+    inputs: Sender<Input>,
+    /// The number of signals so far.
+    count: Arc<AtomicU32>,
+    /// The exit code to use when the run is over, or when kup must exit early.
+    exit: Arc<AtomicU8>,
+}
+
+impl Interrupts {
+    /// Creates the signal handling of a run.
+    pub(crate) fn new(console: Console, inputs: Sender<Input>) -> Interrupts {
+        let exit = Arc::new(AtomicU8::new(Exit::Paused.code()));
+        Interrupts { console, inputs, count: Arc::default(), exit }
+    }
+
+    /// Stores the exit code of the run. From now on, a signal ends kup immediately with this code.
+    pub(crate) fn ended(&self, exit: Exit) {
+        self.exit.store(exit.code(), Ordering::Relaxed);
+    }
+
+    /// Starts to handle signals.
+    pub(crate) fn listen(&self) {
+        let (this, (ready, listens)) = (self.clone(), std::sync::mpsc::channel());
+        let handler = HANDLER.fetch_add(1, Ordering::Relaxed) + 1;
+        std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let Ok(runtime) = runtime else { return };
+            runtime.block_on(async {
+                // Without the handlers, a signal ends kup immediately. The journal is also safe in this case.
+                let (Ok(interrupt), Ok(terminate)) =
+                    (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+                else {
+                    return;
+                };
+                // With `nohup`, the run must continue after the terminal is closed. A handler would prevent
+                // that.
+                let hang_up = if ignores_hang_up() { None } else { signal(SignalKind::hangup()).ok() };
+                let _ = ready.send(());
+                this.take(handler, interrupt, terminate, hang_up).await;
+            });
+        });
+        if listens.recv().is_err() {
+            self.console.alarm("warning: signals cannot be handled; Ctrl-C will end kup at once");
+        }
+    }
+
+    async fn take(
+        &self,
+        handler: u32,
+        mut interrupt: Signal,
+        mut terminate: Signal,
+        mut hang_up: Option<Signal>,
+    ) {
+        let mut terminated = false;
+        loop {
+            let by = tokio::select! {
+                _ = interrupt.recv() => CTRL_C,
+                _ = terminate.recv() => SIGTERM,
+                () = tokio::time::sleep(PATIENCE), if terminated => SIGTERM,
+                () = hung_up(&mut hang_up) => HANG_UP,
+            };
+            if HANDLER.load(Ordering::Relaxed) != handler {
+                return;
+            }
+            if by == HANG_UP {
+                self.hung_up();
+                continue;
+            }
+            terminated |= by == SIGTERM;
+            let before = self.count.fetch_add(1, Ordering::Relaxed);
+            self.send(by);
+            if before >= 2 {
+                let code = self.exit.clone();
+                std::thread::spawn(move || {
+                    std::thread::sleep(LAST_WORDS);
+                    exit(i32::from(code.load(Ordering::Relaxed)));
+                });
+            }
+            self.console.alarm(match (before, terminated) {
+                (0, false) => {
+                    "stopping: no new steps start, and running steps finish. Press Ctrl-C again to cancel running \
+                     steps where that is safe"
+                }
+                (0, true) => {
+                    "stopping: no new steps start. Steps that still run in 10 seconds are cancelled where that is \
+                     safe, and kup ends 10 seconds later"
+                }
+                (1, _) => "cancelling the running steps where that is safe. Press Ctrl-C again to leave at once",
+                _ => "leaving at once; `kup status` shows the next command",
+            });
+        }
+    }
+
+    /// Handles the loss of the terminal: no new steps start. It has no effect after another signal.
+    pub(crate) fn hung_up(&self) {
+        let is_first = self.count.compare_exchange(0, 1, Ordering::Relaxed, Ordering::Relaxed).is_ok();
+        if is_first {
+            self.send(HANG_UP);
+            // If stderr is a file, the message can be read later.
+            self.console.alarm(
+                "the terminal has hung up: no new steps start, and running steps finish; `kup status` shows the next command",
+            );
+        }
+    }
+
+    fn send(&self, by: &str) {
+        match self.inputs.try_send(Input::Interrupt { by: by.to_string(), why: String::new() }) {
+            // If the channel is full, the run has already received enough signals.
+            Ok(()) | Err(TrySendError::Full(_)) => {}
+            // The run is over, and kup only has to release its lock.
+            Err(TrySendError::Closed(_)) => exit(i32::from(self.exit.load(Ordering::Relaxed))),
+        }
+    }
+}
+
+async fn hung_up(signal: &mut Option<Signal>) {
+    match signal {
+        Some(signal) => drop(signal.recv().await),
+        None => std::future::pending().await,
+    }
+}
+
+/// Returns whether SIGHUP was already ignored when kup started, as with `nohup`. This is only known on Linux.
+fn ignores_hang_up() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // SIGHUP is signal 1, which is the lowest bit.
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
+}

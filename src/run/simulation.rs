@@ -1,0 +1,344 @@
+//! The simulated cluster of a run, or the simulated hosts without a cluster. Its parameters are stored next to the
+//! journal, so that another kup process can continue the run: kup creates the cluster again and repeats the steps from the
+//! journal.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use engine::scheduler::{Mode, Scheduler};
+use runtime::driver;
+use runtime::journal::{JournalError, RunDir};
+use runtime::lock::Lock;
+use runtime::port::Ports;
+use runtime::readonly::read_only;
+use runtime::session::Session;
+use serde::{Deserialize, Serialize};
+use sim::faults::FaultKind;
+use stdlib::hosts::{Host, Role};
+
+use crate::cli::args::DEFAULT_SHAPE;
+use crate::cli::config::lock_owner;
+use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::environment::secrets;
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::cli::loader;
+use crate::record::saved_run::{SIMULATED, SavedRun};
+
+/// The file in the folder of the run.
+const FILE: &str = "simulation.jsonl";
+const VERSION: u32 = 1;
+
+/// The maximum cluster size that Kubernetes supports. <https://kubernetes.io/docs/setup/best-practices/cluster-large/>
+const MAX_NODES: usize = 5000;
+const MAX_PODS: usize = 150_000;
+const PODS_PER_NODE: usize = 110;
+
+/// The maximum number of control plane nodes, and of etcd hosts. Each of them knows all others, so many are very slow.
+const MAX_MEMBERS: usize = 100;
+
+/// The maximum number of pods for which the nodes have no room.
+const MAX_PENDING: usize = 5000;
+
+/// The parameters of a simulated cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Simulation {
+    shape: sim::Shape,
+    /// The seed for random events.
+    pub(crate) seed: u64,
+    faults: Vec<sim::Fault>,
+    /// The cluster of the run, after its start.
+    started: OnceLock<sim::Cluster>,
+}
+
+/// The first line of the file. kup 0.1.0 wrote more lines, which are not needed.
+#[derive(Serialize, Deserialize)]
+struct Line {
+    kup: String,
+    v: u32,
+    by: String,
+    shape: sim::Shape,
+    seed: u64,
+    faults: Vec<String>,
+}
+
+impl Simulation {
+    /// Parses the shape and the faults of a cluster.
+    pub(crate) fn parse<'f>(
+        shape: &str,
+        seed: u64,
+        faults: impl IntoIterator<Item = &'f String>,
+    ) -> Result<Simulation, Error> {
+        let shape = parse_shape(shape)?;
+        let faults = faults.into_iter().map(|fault| parse_fault(fault, &shape)).collect::<Result<_, _>>()?;
+        Ok(Simulation { shape, seed, faults, started: OnceLock::new() })
+    }
+
+    /// Adds the answers of commands, and the nodes that join or leave. Fails if a node does not exist.
+    pub(crate) fn with(
+        self,
+        answers: Vec<sim::Answer>,
+        joins: Vec<sim::Join>,
+        leaves: Vec<sim::Leave>,
+    ) -> Result<Simulation, Error> {
+        let shape = self.shape.with(answers, joins, leaves).map_err(|e| Error::usage(e.to_string()))?;
+        Ok(Simulation { shape, ..self })
+    }
+
+    /// Starts the cluster. This must be called inside the runtime of a simulation.
+    pub(crate) fn start(&self) -> sim::Cluster {
+        let cluster = self.cluster(self.seed, self.faults.clone());
+        // With another seed, kup crashes at the same change as in the rehearsal with this seed.
+        if self.seed == 0 {
+            cluster.crash_at_first_change();
+        }
+        cluster
+    }
+
+    /// Starts the cluster of a saved run. If the simulated machine with kup crashes (fault F42), kup ends at once.
+    pub(crate) fn start_for_run(&self, console: Console) -> Ports {
+        let cluster = self.start();
+        // A run connects only once.
+        let _ = self.started.set(cluster.clone());
+        cluster.on_crash(move || {
+            console.alarm("the simulated machine with kup has crashed (F42); continue with `kup resume`");
+            std::process::exit(i32::from(Exit::Paused.code()));
+        });
+        cluster.ports()
+    }
+
+    /// Returns a sentence for each fault that has not occurred in the run.
+    pub(crate) fn missed_faults(&self) -> Vec<String> {
+        self.started().map(sim::Cluster::missed_faults).unwrap_or_default()
+    }
+
+    /// Returns the cluster of the run, after its start.
+    pub(crate) fn started(&self) -> Option<&sim::Cluster> {
+        self.started.get()
+    }
+
+    /// Starts the cluster with another seed and other faults.
+    pub(crate) fn cluster(&self, seed: u64, faults: Vec<sim::Fault>) -> sim::Cluster {
+        sim::Cluster::start(self.shape.clone(), seed, faults)
+    }
+
+    /// Returns the shape of the cluster.
+    pub(crate) fn shape(&self) -> &sim::Shape {
+        &self.shape
+    }
+
+    /// Returns the hosts file. For a cluster, it contains the members of an external etcd. Without a cluster, it contains
+    /// all hosts.
+    pub(crate) fn hosts(&self) -> Vec<Host> {
+        let host = |name: String, roles| Host { ssh: name.clone(), name, roles, sudo_password: None };
+        let etcd = self.shape.etcd_services().into_iter().map(|name| host(name, vec![Role::Etcd]));
+        etcd.chain(self.shape.hosts.iter().map(|name| host(name.clone(), Vec::new()))).collect()
+    }
+
+    /// Stores the parameters in the folder of a new run.
+    pub(crate) fn save(&self, folder: &RunDir) -> Result<(), Error> {
+        let line = Line {
+            kup: "simulation".to_string(),
+            v: VERSION,
+            by: env!("CARGO_PKG_VERSION").to_string(),
+            shape: self.shape.clone(),
+            seed: self.seed,
+            faults: self.faults.iter().map(ToString::to_string).collect(),
+        };
+        let text = serde_json::to_string(&line).map_err(|e| JournalError::Content(e.to_string()))?;
+        let path = folder.path().join(FILE);
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
+        file.and_then(|mut file| file.write_all(format!("{text}\n").as_bytes()))
+            .map_err(|source| JournalError::NotStarted { path, source })?;
+        Ok(())
+    }
+
+    /// Returns whether the folder of a run has the parameters.
+    pub(crate) fn is_saved(folder: &RunDir) -> bool {
+        folder.path().join(FILE).exists()
+    }
+
+    /// Loads the parameters from the folder of a run.
+    pub(crate) fn load(folder: &RunDir) -> Result<Simulation, Error> {
+        let path = folder.path().join(FILE);
+        let unreadable = |why: &str| {
+            Error::environment(format!("cannot read `{}`: {why}", path.display()))
+                .hint("run the playbook again")
+                .in_run(folder)
+        };
+        let text = std::fs::read_to_string(&path).map_err(|e| match e.kind() {
+            std::io::ErrorKind::NotFound => Error::environment("its simulated cluster was not saved")
+                .hint("look at the run with `kup show`, or run the playbook again")
+                .in_run(folder),
+            _ => unreadable(&loader::reason(&e)),
+        })?;
+        let first = text.lines().next().unwrap_or_default();
+        let line: serde_json::Value =
+            serde_json::from_str(first).map_err(|_| unreadable("its first line is damaged"))?;
+        if line["v"] != VERSION {
+            let why = format!("it has version {}, this kup reads version {VERSION}", line["v"]);
+            return Err(unreadable(&why));
+        }
+        let line: Line = serde_json::from_value(line).map_err(|e| unreadable(&e.to_string()))?;
+        let faults = line.faults.iter().map(|fault| sim::Fault::parse(fault)).collect::<Result<_, _>>();
+        let mut faults: Vec<sim::Fault> = faults.map_err(|why| unreadable(&why))?;
+        // This machine crashes only once, and the cluster is rebuilt without this crash.
+        faults.retain(|fault| fault.kind != FaultKind::Crash);
+        Ok(Simulation { shape: line.shape, seed: line.seed, faults, started: OnceLock::new() })
+    }
+
+    /// Brings the new cluster of a saved run to the state at the end of the journal.
+    pub(crate) async fn restore(
+        &self,
+        console: Console,
+        saved: &SavedRun,
+        ports: &Ports,
+    ) -> Result<(), Error> {
+        let SavedRun { folder, stored, recorded, .. } = saved;
+        let plan = Arc::new(stored.plan.clone());
+        // Repeat the planning too, because it took simulated time.
+        let looking = read_only(ports.clone());
+        let (hosts, excluded) = (self.hosts(), &stored.inventory.excluded);
+        // The plan has already accepted the lost nodes.
+        let read = stdlib::inventory::read_with_lost(&looking, Some(&hosts), excluded).await;
+        let (inventory, _) = read.map_err(|e| Error::environment(e.to_string()).in_run(folder))?;
+        let session = Session {
+            run_id: SIMULATED.to_string(),
+            playbook_dir: stored.playbook_dir.clone(),
+            ports: ports.clone(),
+            inventory: Arc::new(inventory),
+            secrets: secrets(&stored.playbook_dir),
+        };
+        driver::probe(&plan, &stdlib::actions(), &session).await;
+        let cluster = &stored.inventory.cluster;
+        let lock = Lock::acquire(ports, folder.path(), cluster, folder.run(), &lock_owner()).await?;
+        let session = Session { inventory: Arc::new(stored.inventory.clone()), ..session };
+        let scheduler = Scheduler::new(plan, recorded.header.seed);
+        let failed = driver::rebuild(session, stdlib::actions(), scheduler, &recorded.events).await;
+        if let Some((step, failure)) = failed.first() {
+            let key = one_line(&stored.plan.step(*step).key);
+            let more =
+                if failed.len() > 1 { format!(", and {} more", failed.len() - 1) } else { String::new() };
+            let why = one_line(&failure.message);
+            console.alarm(&format!(
+                "{YELLOW}warning{RESET}: the simulated cluster was rebuilt from the journal, but `{key}` does not \
+                 succeed again{more}: {why}\n  if you have changed the playbook's files, undo this; if not, run the \
+                 playbook from the start"
+            ));
+        }
+        match saved.scheduler().state().mode {
+            Mode::Finished(_) => lock.release().await,
+            // kup was killed, so the lock was not released.
+            Mode::Going | Mode::Paused | Mode::Stopping | Mode::RollingBack => drop(lock),
+        }
+        Ok(())
+    }
+}
+
+/// Changes the path of a shape file. Any other shape stays as it is.
+pub(crate) fn with_path(shape: &str, change: impl FnOnce(PathBuf) -> PathBuf) -> String {
+    match is_file(shape) {
+        true => change(PathBuf::from(shape)).to_string_lossy().into_owned(),
+        false => shape.to_string(),
+    }
+}
+
+fn is_file(shape: &str) -> bool {
+    shape.to_ascii_lowercase().ends_with(".toml")
+}
+
+fn parse_shape(text: &str) -> Result<sim::Shape, Error> {
+    let shape = match is_file(text) {
+        true => sim::Shape::from_toml(&loader::read(Path::new(text), "shape file")?)
+            .map_err(|e| Error::usage(format!("`{text}`: {}", loader::in_plain_words(&e.to_string()))))?,
+        false => sim::Shape::parse(text).map_err(|e| {
+            Error::usage(format!("`--sim {text}`: {e}"))
+                .hint(format!("a shape looks like `{DEFAULT_SHAPE}`, or is a .toml file"))
+        })?,
+    };
+    let Some((count, what, hint)) = exceeded_limit(&shape) else { return Ok(shape) };
+    Err(Error::usage(format!("`--sim {text}`: {count} {what} are too many")).hint(hint))
+}
+
+/// Returns how many of which things a shape has, if they are too many, and a hint.
+fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
+    let sum = |counts: &mut dyn Iterator<Item = usize>| counts.fold(0, usize::saturating_add);
+    let etcd = shape.external_etcd().map_or(0, |etcd| etcd.hosts);
+    let others = [shape.control_plane, etcd, shape.hosts.len(), shape.joins.len()];
+    let nodes = sum(&mut shape.pools.iter().map(|pool| pool.count).chain(others));
+    if nodes > MAX_NODES {
+        return Some((
+            nodes,
+            "nodes",
+            format!("a cluster has at most {MAX_NODES} nodes, a simulated one too"),
+        ));
+    }
+    for (count, what) in [(shape.control_plane, "control plane nodes"), (etcd, "etcd hosts")] {
+        if count > MAX_MEMBERS {
+            return Some((count, what, format!("kup simulates at most {MAX_MEMBERS}")));
+        }
+    }
+    let pods = sum(&mut shape.workloads.iter().flatten().map(|workload| match workload.kind {
+        sim::WorkloadKind::DaemonSet => {
+            let is_used =
+                |pool: &&sim::Pool| workload.pools.is_empty() || workload.pools.contains(&pool.name);
+            shape.pools.iter().filter(is_used).map(|pool| pool.count).sum()
+        }
+        sim::WorkloadKind::Deployment | sim::WorkloadKind::StatefulSet | sim::WorkloadKind::Pod => {
+            workload.replicas
+        }
+    }));
+    let room =
+        |pool: &sim::Pool| pool.count.saturating_mul(pool.pods.map_or(PODS_PER_NODE, |pods| pods as usize));
+    let most =
+        sum(&mut shape.pools.iter().map(room).chain([shape.control_plane * PODS_PER_NODE, MAX_PENDING]))
+            .min(MAX_PODS);
+    (pods > most).then(|| (pods, "pods", format!("kup simulates at most {most} pods on these nodes")))
+}
+
+fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault, Error> {
+    let fault = sim::Fault::parse(text).map_err(|e| {
+        Error::usage(format!("`--fault {text}`: {e}")).hint("a fault looks like `F26@w2`: number and node")
+    })?;
+    if shape.has_node(&fault.node) {
+        let fits = if shape.has_cluster() { Ok(()) } else { fault.check_host() };
+        return fits.map(|()| fault).map_err(|why| Error::usage(format!("`--fault {text}`: {why}")));
+    }
+    if !shape.has_cluster() {
+        return Err(Error::usage(format!("`--fault {text}`: there is no host `{}`", fault.node))
+            .hint(format!("the hosts are `{}`", shape.hosts.join("`, `"))));
+    }
+    let groups = [shape.control_plane_names(), shape.etcd_hosts()].into_iter();
+    let range = |names: Vec<String>| match names.as_slice() {
+        [] => None,
+        [name] => Some(format!("`{name}`")),
+        [first, .., last] => Some(format!("`{first}` to `{last}`")),
+    };
+    let nodes: Vec<String> =
+        groups.chain(shape.pools.iter().map(sim::Pool::names)).filter_map(range).collect();
+    Err(Error::usage(format!("`--fault {text}`: the cluster has no node `{}`", fault.node))
+        .hint(format!("its nodes are {}", nodes.join(", "))))
+}
+
+#[cfg(test)]
+mod tests {
+    use dsl::value::Secret;
+
+    use super::*;
+
+    #[test]
+    fn a_runtime_without_io_reads_secrets_from_files_and_commands() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("token"), "only-in-this-simulation\n").unwrap();
+        let secrets = secrets(folder.path());
+        sim::runtime_without_io().block_on(async {
+            for secret in [Secret::File("token".into()), Secret::Command("cat token".into())] {
+                assert_eq!(secrets.reveal(&secret).await, Ok("only-in-this-simulation".into()));
+            }
+        });
+    }
+}

@@ -1,0 +1,177 @@
+//! Keeps the process of a paused run until a person answers with `kup resume`, `kup approve` and similar commands (`--stay`).
+//! While it waits, the process has no lock on the cluster and no connections.
+
+use std::time::Duration;
+
+use engine::event::{Event, Outcome};
+use engine::scheduler::{Input, Mode, StepState};
+use tokio::sync::mpsc;
+
+use crate::cli::config::Cli;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+use crate::cli::loader::reason;
+use crate::commands::control::append;
+use crate::record::key::RunKey;
+use crate::record::saved_run::{Place, SavedRun};
+use crate::report::step_state;
+use crate::run::control_socket;
+use crate::run::execute;
+use crate::run::signal;
+
+/// How long to wait for more answers. `kup approve` can give several ones.
+const MORE: Duration = Duration::from_secs(1);
+/// How often to check whether another process has taken over the run.
+const LOOK: Duration = Duration::from_secs(15);
+
+/// Continues a run each time a person answers, until it ends. `exit` is the exit code so far. Returns early if a signal asks
+/// kup to end.
+pub(crate) fn stay(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit, Error> {
+    while exit == Exit::Paused {
+        let saved = key.saved(cli)?;
+        if !waits_for_a_person(&saved) {
+            break;
+        }
+        cli.console.say("kup waits for a command such as `kup approve`, and then continues the run");
+        let Some(inputs) = answers(cli, &saved)? else { break };
+        let carried_out = carry_out(cli, key, &saved, inputs);
+        let is_paused = key.saved(cli)?.is_paused();
+        exit = match carried_out {
+            Ok(exit) => exit,
+            // Nothing has happened, for example because a node does not answer.
+            Err(error) if is_paused => {
+                cli.console.error(&error);
+                Exit::Paused
+            }
+            Err(error) => return Err(error),
+        };
+    }
+    Ok(exit)
+}
+
+/// Returns whether a paused run needs the answer of a person. If a signal has paused it, or if it only waits for a time, the
+/// next process continues it.
+pub(crate) fn waits_for_a_person(saved: &SavedRun) -> bool {
+    let scheduler = saved.scheduler();
+    let is_running = |id| matches!(step_state(&scheduler, id, false), StepState::Running { .. });
+    let events = saved.recorded.events.iter().rev().map(|(_, event)| event);
+    let mut since_start =
+        events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
+    let is_interrupted =
+        since_start.any(|event| matches!(event, Event::Stopping { by, .. } if signal::is_signal(by)));
+    saved.is_paused() && !is_interrupted && !saved.stored.plan.ids().any(is_running)
+}
+
+/// Waits for the answer of a person. Returns `None` if a signal arrives first.
+fn answers(cli: &Cli, saved: &SavedRun) -> Result<Option<Vec<Input>>, Error> {
+    let cannot = |e: std::io::Error| Error::environment(format!("cannot wait: {}", reason(&e)));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
+    runtime.block_on(async {
+        let (sender, mut receiver) = mpsc::channel(64);
+        let plan = std::sync::Arc::new(saved.stored.plan.clone());
+        let _control = control_socket::listen(&saved.folder, &plan, sender.clone(), true)
+            .inspect_err(|why| cli.console.say(&format!("other commands cannot reach this process: {why}")))
+            .ok();
+        if let Place::Owned(owner) = &saved.place {
+            owner.listen(plan, sender.clone(), true, std::sync::Arc::default());
+        }
+        let mut ended = std::pin::pin!(signal::wait());
+        let mut given: Vec<Input> = Vec::new();
+        // kup carries out such a decision at once, so that the next command finds the new state of the run.
+        while !given.last().is_some_and(replaces_earlier) {
+            let pause = if given.is_empty() { LOOK } else { MORE };
+            tokio::select! {
+                // This cannot be `None`, because `sender` exists.
+                input = receiver.recv() => given.extend(input),
+                // kup has taken these answers, so it carries them out even after a signal.
+                ended = &mut ended, if given.is_empty() => {
+                    ended.map_err(cannot)?;
+                    break;
+                }
+                () = tokio::time::sleep(pause) => match &saved.place {
+                    _ if !given.is_empty() => break,
+                    Place::Owned(owner) => owner.must_own()?,
+                    Place::Here | Place::Elsewhere(_) => {}
+                },
+            }
+        }
+        // The commands that sent these answers have already reported success.
+        receiver.close();
+        while let Some(input) = receiver.recv().await {
+            given.push(input);
+        }
+        Ok((!given.is_empty()).then_some(given))
+    })
+}
+
+/// Returns whether a decision replaces earlier ones that would continue the run.
+fn replaces_earlier(input: &Input) -> bool {
+    matches!(input, Input::Interrupt { .. } | Input::Rollback { .. } | Input::Abort { .. })
+}
+
+/// Carries out the answers of people in their order. If they contradict each other, the last one counts. Returns the exit
+/// code for the state of the run after that.
+pub(crate) fn carry_out(
+    cli: &Cli,
+    key: &RunKey,
+    saved: &SavedRun,
+    inputs: Vec<Input>,
+) -> Result<Exit, Error> {
+    let report = |done: Result<(), Error>| match done {
+        // An answer can arrive too late. The others may still have an effect.
+        Err(error) if error.exit == Exit::Usage => {
+            cli.console.error(&error);
+            Ok(())
+        }
+        done => done,
+    };
+    // Writes a decision to the journal without continuing the run.
+    let record = |input: Input| report(append(saved, input, "it is too late for this decision"));
+    let continues = |input: &Input| {
+        matches!(input, Input::StartRun { .. } | Input::Rollback { .. } | Input::Retry { .. })
+    };
+    let mut rest: Vec<Input> = Vec::new();
+    for input in inputs {
+        if replaces_earlier(&input) {
+            rest.retain(|earlier| !continues(earlier));
+        }
+        match input {
+            Input::Skip { .. } | Input::ExcludeNode { .. } => record(input)?,
+            // The run does not continue, but the approvals before this decision stay valid.
+            Input::Interrupt { .. } => rest.drain(..).try_for_each(record)?,
+            Input::Abort { .. } => rest.drain(..).chain([input]).try_for_each(record)?,
+            input => rest.push(input),
+        }
+    }
+    // `kup resume` also retries these steps. After it, the scheduler would ignore the retries, because the steps are running.
+    if rest.iter().any(|input| matches!(input, Input::StartRun { .. })) {
+        rest.extract_if(.., |input| matches!(input, Input::Retry { .. })).try_for_each(record)?;
+    }
+    // A run that continues asks again for the approvals that it does not have.
+    rest.sort_by_key(continues);
+    let approval = rest.iter().find_map(|input| {
+        let Input::Approval { by, .. } = input else { return None };
+        Some(by.clone())
+    });
+    if let Some(by) = approval
+        && !rest.iter().any(continues)
+    {
+        rest.push(Input::StartRun { by, why: String::new() });
+    }
+    if !rest.is_empty() {
+        report(execute::resume(cli, key.saved(cli)?.with_repaired_files(), rest, key.claim()).map(drop))?;
+    }
+    Ok(ended(&key.saved(cli)?).unwrap_or(Exit::Paused))
+}
+
+/// Returns the exit code of a run that has ended, or `None` if it can continue.
+pub(crate) fn ended(saved: &SavedRun) -> Option<Exit> {
+    match saved.scheduler().state().mode {
+        Mode::Finished(outcome @ (Outcome::Done | Outcome::Compensated | Outcome::Failed)) => {
+            Some(Exit::of(outcome, false))
+        }
+        Mode::Finished(Outcome::Paused) | Mode::Going | Mode::Paused | Mode::Stopping | Mode::RollingBack => {
+            None
+        }
+    }
+}
