@@ -143,10 +143,6 @@ struct Idle {
 
 #[async_trait]
 impl Action for Idle {
-    fn name(&self) -> &'static str {
-        "run command"
-    }
-
     async fn check(&self, _: &Context) -> Result<Check, Failure> {
         Ok(needs())
     }
@@ -205,7 +201,7 @@ async fn with_a_journal(plan: &Arc<Plan>, waits: bool, sync: bool) {
     let run = Run {
         scheduler: &mut Scheduler::new(plan.clone(), 1),
         journal: &mut journal,
-        actions: Actions::new([action]),
+        actions: Actions::new([("run command", action)]),
         session: Session {
             run_id: "r".into(),
             playbook_dir: "/".into(),

@@ -20,9 +20,6 @@ use engine::plan::{Plan, StepId};
 /// A verb implemented in Rust. Its types, effect and claims are declared in its header, which is written in kup.
 #[async_trait]
 pub trait Action: Send + Sync {
-    /// Returns the name of the verb, as written in its header.
-    fn name(&self) -> &'static str;
-
     /// Returns the parameters that are shell command lines. Values in them that come from outside the
     /// playbook, such as results of earlier steps, are quoted.
     fn lines(&self) -> &'static [&'static str] {
@@ -70,6 +67,14 @@ pub trait Action: Send + Sync {
     async fn clean(&self, cx: &Context) {
         let _ = cx;
     }
+}
+
+/// The name of a native verb, as written in its header, and its action.
+pub type Verb = (&'static str, Arc<dyn Action>);
+
+/// Returns a native verb.
+pub fn verb(name: &'static str, action: impl Action + 'static) -> Verb {
+    (name, Arc::new(action))
 }
 
 /// The separator between a reason for waiting and its cause.
@@ -208,14 +213,14 @@ pub struct Actions {
 }
 
 impl Actions {
-    /// Creates the collection from a list of actions.
-    pub fn new(actions: impl IntoIterator<Item = Arc<dyn Action>>) -> Actions {
-        Actions { verbs: actions.into_iter().map(|a| (a.name(), a)).collect(), ..Actions::default() }
+    /// Creates the collection from a list of verbs.
+    pub fn new(verbs: impl IntoIterator<Item = Verb>) -> Actions {
+        Actions { verbs: verbs.into_iter().collect(), ..Actions::default() }
     }
 
     /// Adds a verb, or replaces the action of a verb.
-    pub fn with(mut self, action: Arc<dyn Action>) -> Actions {
-        self.verbs.insert(action.name(), action);
+    pub fn with(mut self, (name, action): Verb) -> Actions {
+        self.verbs.insert(name, action);
         self
     }
 

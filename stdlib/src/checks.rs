@@ -1,7 +1,5 @@
 //! The actions of read-only verbs that return a result immediately. Their check does all the work.
 
-use std::sync::Arc;
-
 use engine::finding::Finding;
 use engine::finding::WARNING;
 use futures::future::BoxFuture;
@@ -22,8 +20,8 @@ struct ReadOnlyAction {
 }
 
 /// Returns the action of a read-only verb.
-pub(crate) fn check(name: &'static str, run: CheckFunction) -> Arc<dyn Action> {
-    Arc::new(ReadOnlyAction { name, run })
+pub(crate) fn check(name: &'static str, run: CheckFunction) -> Verb {
+    verb(name, ReadOnlyAction { name, run })
 }
 
 impl ReadOnlyAction {
@@ -34,10 +32,6 @@ impl ReadOnlyAction {
 
 #[async_trait]
 impl Action for ReadOnlyAction {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         self.result(cx).await.map(Check::Done)
     }

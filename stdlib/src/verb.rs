@@ -8,7 +8,7 @@ use jiff::Timestamp;
 pub(crate) use async_trait::async_trait;
 pub(crate) use dsl::value::Value;
 pub(crate) use engine::event::Failure;
-pub(crate) use runtime::action::{Action, Check, Context, Progress};
+pub(crate) use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 pub(crate) use runtime::port::Command;
 
 pub(crate) use crate::host::Host;

@@ -280,10 +280,6 @@ fn without_owners(body: String) -> String {
 
 #[async_trait]
 impl Action for Script {
-    fn name(&self) -> &'static str {
-        "script"
-    }
-
     async fn check(&self, _: &Context) -> Result<Check, Failure> {
         Ok(Check::Needs { current: String::new(), desired: String::new(), undo_state: Value::None })
     }

@@ -60,10 +60,6 @@ impl Scripted {
 
 #[async_trait]
 impl Action for Scripted {
-    fn name(&self) -> &'static str {
-        "work"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         self.note("check", cx);
         let begun = format!("start {}#", cx.key);
@@ -265,7 +261,7 @@ impl Bench {
         let keys = crate::journal::Keys::new(&self.stored.plan);
         let mut told = Vec::new();
         let session = Session { inventory: Arc::new(self.stored.inventory.clone()), ..session(clock) };
-        let run = Run { scheduler, journal, actions: Actions::new([work]), session };
+        let run = Run { scheduler, journal, actions: Actions::new([("work", work)]), session };
         let path = self.folder.path().join("journal.jsonl");
         let mut sink = |at: u64, event: &Event| {
             // The sink receives only events that are on disk.
@@ -391,7 +387,7 @@ async fn a_step_with_work_starts_after_its_announcement() {
     let mut scheduler = Scheduler::new(Arc::new(bench.stored.plan.clone()), 1);
     let mut journal = bench.journal();
     let work: Arc<dyn Action> = Arc::new(Scripted(bench.calls.clone()));
-    let actions = Actions::new([work]).with_announcer(Arc::new(Recorded(bench.calls.clone())));
+    let actions = Actions::new([("work", work)]).with_announcer(Arc::new(Recorded(bench.calls.clone())));
     let session = session(Arc::new(Leaping(tokio::time::Instant::now())));
     let run = Run { scheduler: &mut scheduler, journal: &mut journal, actions, session };
     let outcome = drive(run, inputs, &mut |_: u64, _: &Event| {}).await;

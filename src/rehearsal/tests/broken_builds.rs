@@ -270,10 +270,6 @@ struct Flawed {
 
 #[async_trait]
 impl Action for Flawed {
-    fn name(&self) -> &'static str {
-        self.verb.name()
-    }
-
     fn lines(&self) -> &'static [&'static str] {
         self.verb.lines()
     }
@@ -398,7 +394,7 @@ impl Broken {
         let mut build = Build::default();
         for (name, flaw) in self.flaws {
             let verb = build.actions.get(name).expect("the verb exists").clone();
-            build.actions = build.actions.with(Arc::new(Flawed { verb, flaw: *flaw }));
+            build.actions = build.actions.with((name, Arc::new(Flawed { verb, flaw: *flaw })));
         }
         if self.job.playbook == FAILS_LATE {
             build.journal = |plan, records| {

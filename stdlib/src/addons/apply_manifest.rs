@@ -42,10 +42,6 @@ enum Comparison {
 
 #[async_trait]
 impl Action for ApplyManifest {
-    fn name(&self) -> &'static str {
-        "apply manifest"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let mut objects = of_file(cx).await?;
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);

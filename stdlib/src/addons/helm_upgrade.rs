@@ -13,10 +13,6 @@ pub(crate) struct HelmUpgrade;
 
 #[async_trait]
 impl Action for HelmUpgrade {
-    fn name(&self) -> &'static str {
-        "helm upgrade"
-    }
-
     fn local_sources(&self) -> &'static [&'static str] {
         &["chart"]
     }

@@ -1,8 +1,6 @@
 //! Add-ons: manifests and Helm charts. The verbs are declared in `addon.kup`.
 
-use std::sync::Arc;
-
-use runtime::action::Action;
+use runtime::action::{Verb, verb};
 
 use crate::checks::{check, dry_run};
 
@@ -15,14 +13,14 @@ mod ownership;
 mod wait_rollout;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check manifest", |cx| Box::pin(dry_run(&apply_manifest::ApplyManifest, cx))),
         check("check release", |cx| Box::pin(dry_run(&helm_upgrade::HelmUpgrade, cx))),
-        Arc::new(apply_manifest::ApplyManifest),
-        Arc::new(helm_upgrade::HelmUpgrade),
-        Arc::new(wait_rollout::WaitRollout::One),
-        Arc::new(wait_rollout::WaitRollout::Manifest),
-        Arc::new(wait_rollout::WaitRollout::Release),
+        verb("apply manifest", apply_manifest::ApplyManifest),
+        verb("helm upgrade", helm_upgrade::HelmUpgrade),
+        verb("wait rollout", wait_rollout::WaitRollout::One),
+        verb("wait manifest", wait_rollout::WaitRollout::Manifest),
+        verb("wait release", wait_rollout::WaitRollout::Release),
     ]
 }

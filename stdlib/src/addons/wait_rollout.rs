@@ -33,14 +33,6 @@ pub(crate) enum WaitRollout {
 
 #[async_trait]
 impl Action for WaitRollout {
-    fn name(&self) -> &'static str {
-        match self {
-            WaitRollout::One => "wait rollout",
-            WaitRollout::Manifest => "wait manifest",
-            WaitRollout::Release => "wait release",
-        }
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let then = match self {
             WaitRollout::One => "rolled out".to_string(),

@@ -18,10 +18,6 @@ pub(crate) struct InstallBinaries;
 
 #[async_trait]
 impl Action for InstallBinaries {
-    fn name(&self) -> &'static str {
-        "install binaries"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let wanted = args::version(cx, "version")?;

@@ -20,10 +20,6 @@ pub(crate) struct RestartComponent;
 
 #[async_trait]
 impl Action for RestartComponent {
-    fn name(&self) -> &'static str {
-        "restart component"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let name = args::text(cx, "component")?;

@@ -1,8 +1,6 @@
 //! Commands, scripts and files of the user, and steps that wait. The verbs are declared in `run.kup`.
 
-use std::sync::Arc;
-
-use runtime::action::Action;
+use runtime::action::{Verb, verb};
 use runtime::port::Command;
 
 use crate::host::Host;
@@ -17,14 +15,14 @@ mod wait_until;
 mod write_file;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
-        Arc::new(read_command::ReadCommand),
-        Arc::new(run_command::RunCommand),
-        Arc::new(run_script::RunScript),
-        Arc::new(soak::Soak),
-        Arc::new(wait_until::WaitUntil),
-        Arc::new(write_file::WriteFile),
+        verb("read command", read_command::ReadCommand),
+        verb("run command", run_command::RunCommand),
+        verb("run script", run_script::RunScript),
+        verb("soak", soak::Soak),
+        verb("wait until", wait_until::WaitUntil),
+        verb("write file", write_file::WriteFile),
     ]
 }
 

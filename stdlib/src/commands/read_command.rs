@@ -10,10 +10,6 @@ pub(crate) struct ReadCommand;
 
 #[async_trait]
 impl Action for ReadCommand {
-    fn name(&self) -> &'static str {
-        "read command"
-    }
-
     fn lines(&self) -> &'static [&'static str] {
         &["line"]
     }

@@ -9,10 +9,6 @@ pub(crate) struct RunCommand;
 
 #[async_trait]
 impl Action for RunCommand {
-    fn name(&self) -> &'static str {
-        "run command"
-    }
-
     fn lines(&self) -> &'static [&'static str] {
         &["line", "unless"]
     }

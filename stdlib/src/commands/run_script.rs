@@ -12,10 +12,6 @@ pub(crate) struct RunScript;
 
 #[async_trait]
 impl Action for RunScript {
-    fn name(&self) -> &'static str {
-        "run script"
-    }
-
     fn lines(&self) -> &'static [&'static str] {
         &["unless"]
     }

@@ -14,10 +14,6 @@ pub(crate) struct Soak;
 
 #[async_trait]
 impl Action for Soak {
-    fn name(&self) -> &'static str {
-        "soak"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let time = args::duration(cx, "time")?;
         if cx.timeout <= time {

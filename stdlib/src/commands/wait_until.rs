@@ -20,10 +20,6 @@ pub(crate) struct WaitUntil;
 
 #[async_trait]
 impl Action for WaitUntil {
-    fn name(&self) -> &'static str {
-        "wait until"
-    }
-
     fn lines(&self) -> &'static [&'static str] {
         &["line"]
     }

@@ -17,10 +17,6 @@ pub(crate) struct WriteFile;
 
 #[async_trait]
 impl Action for WriteFile {
-    fn name(&self) -> &'static str {
-        "write file"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let file = File::of(cx)?;
         let content = match content(cx).await {

@@ -9,10 +9,6 @@ pub(crate) struct EtcdBackup;
 
 #[async_trait]
 impl Action for EtcdBackup {
-    fn name(&self) -> &'static str {
-        "etcd backup"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         EtcdSnapshot.check(cx).await
     }

@@ -15,10 +15,6 @@ pub(crate) struct EtcdDefrag;
 
 #[async_trait]
 impl Action for EtcdDefrag {
-    fn name(&self) -> &'static str {
-        "etcd defrag"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let waste = match cx.args.get("waste") {

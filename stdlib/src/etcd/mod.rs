@@ -1,8 +1,6 @@
 //! etcd: snapshots, restores and its members. The verbs are declared in `etcd.kup`.
 
-use std::sync::Arc;
-
-use runtime::action::Action;
+use runtime::action::{Verb, verb};
 
 mod backup;
 pub(crate) mod cluster;
@@ -18,16 +16,16 @@ pub(crate) mod snapshot;
 pub(crate) mod static_pods;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
-        Arc::new(snapshot::EtcdSnapshot),
-        Arc::new(backup::EtcdBackup),
-        Arc::new(defrag::EtcdDefrag),
-        Arc::new(read_member::ReadEtcdMember),
-        Arc::new(read_snapshot::ReadEtcdSnapshot),
-        Arc::new(move_leader::EtcdMoveLeader),
-        Arc::new(restore::EtcdRestore),
-        Arc::new(static_pods::StaticPods::Start),
-        Arc::new(static_pods::StaticPods::Stop),
+        verb("etcd snapshot", snapshot::EtcdSnapshot),
+        verb("etcd backup", backup::EtcdBackup),
+        verb("etcd defrag", defrag::EtcdDefrag),
+        verb("read etcd member", read_member::ReadEtcdMember),
+        verb("read etcd snapshot", read_snapshot::ReadEtcdSnapshot),
+        verb("etcd move leader", move_leader::EtcdMoveLeader),
+        verb("etcd restore", restore::EtcdRestore),
+        verb("start static pods", static_pods::StaticPods::Start),
+        verb("stop static pods", static_pods::StaticPods::Stop),
     ]
 }

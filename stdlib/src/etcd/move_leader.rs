@@ -12,10 +12,6 @@ pub(crate) struct EtcdMoveLeader;
 
 #[async_trait]
 impl Action for EtcdMoveLeader {
-    fn name(&self) -> &'static str {
-        "etcd move leader"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let etcd = Etcd::on(&host).await?;

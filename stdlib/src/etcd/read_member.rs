@@ -7,10 +7,6 @@ pub(crate) struct ReadEtcdMember;
 
 #[async_trait]
 impl Action for ReadEtcdMember {
-    fn name(&self) -> &'static str {
-        "read etcd member"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         Host::of(cx)?;
         Ok(needs("", ""))

@@ -26,10 +26,6 @@ pub(crate) struct ReadEtcdSnapshot;
 
 #[async_trait]
 impl Action for ReadEtcdSnapshot {
-    fn name(&self) -> &'static str {
-        "read etcd snapshot"
-    }
-
     async fn check(&self, _: &Context) -> Result<Check, Failure> {
         Ok(needs("", ""))
     }

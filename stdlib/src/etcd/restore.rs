@@ -38,10 +38,6 @@ struct Peer {
 
 #[async_trait]
 impl Action for EtcdRestore {
-    fn name(&self) -> &'static str {
-        "etcd restore"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         embedded_etcd::refuse(&host)?;

@@ -18,10 +18,6 @@ pub(crate) struct EtcdSnapshot;
 
 #[async_trait]
 impl Action for EtcdSnapshot {
-    fn name(&self) -> &'static str {
-        "etcd snapshot"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         embedded_etcd::refuse(&Host::of(cx)?)?;
         let into = place(cx, Recipients::of(cx)?.as_ref())?;

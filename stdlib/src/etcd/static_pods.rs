@@ -29,10 +29,6 @@ pub(crate) enum StaticPods {
 
 #[async_trait]
 impl Action for StaticPods {
-    fn name(&self) -> &'static str {
-        self.choose("stop static pods", "start static pods")
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let pods = named(cx)?;

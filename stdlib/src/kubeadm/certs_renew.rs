@@ -30,10 +30,6 @@ pub(crate) struct CertsRenew;
 
 #[async_trait]
 impl Action for CertsRenew {
-    fn name(&self) -> &'static str {
-        "certs renew"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let left = args::duration(cx, "left")?;

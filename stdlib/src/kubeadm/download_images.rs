@@ -26,10 +26,6 @@ pub(crate) struct DownloadImages;
 
 #[async_trait]
 impl Action for DownloadImages {
-    fn name(&self) -> &'static str {
-        "download images"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;

@@ -24,10 +24,6 @@ pub(crate) struct DownloadPackages;
 
 #[async_trait]
 impl Action for DownloadPackages {
-    fn name(&self) -> &'static str {
-        "download packages"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let version = args::version(cx, "version")?;
         // The plan has found missing packages, and `start` looks again.

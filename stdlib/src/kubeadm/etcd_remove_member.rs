@@ -9,10 +9,6 @@ pub(crate) struct EtcdRemoveMember;
 
 #[async_trait]
 impl Action for EtcdRemoveMember {
-    fn name(&self) -> &'static str {
-        "etcd remove member"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let node = cordon::node_of(cx)?;
         let host = other(cx, node)?;

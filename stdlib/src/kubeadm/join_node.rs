@@ -29,10 +29,6 @@ pub(crate) struct JoinNode;
 
 #[async_trait]
 impl Action for JoinNode {
-    fn name(&self) -> &'static str {
-        "join node"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let kube = api::client(&cx.ports)?;

@@ -1,9 +1,7 @@
 //! Clusters that kubeadm set up: upgrades (`kubeadm.kup`), configuration changes (`reconfigure.kup`), replaced nodes
 //! (`replace.kup`), and the way back to an older version (`rollback.kup`).
 
-use std::sync::Arc;
-
-use runtime::action::Action;
+use runtime::action::{Verb, verb};
 
 use crate::checks::check;
 
@@ -40,27 +38,27 @@ mod write_kubelet_configuration;
 mod write_static_pods;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check rollback", |cx| Box::pin(check_rollback::check(cx))),
         check("check way back", |cx| Box::pin(check_way_back::check(cx))),
-        Arc::new(download_packages::DownloadPackages),
-        Arc::new(download_images::DownloadImages),
-        Arc::new(upgrade_plan::KubeadmPlan),
-        Arc::new(upgrade_apply::KubeadmApply),
-        Arc::new(upgrade_node::KubeadmNode),
-        Arc::new(certs_renew::CertsRenew),
-        Arc::new(upload_configuration::Upload(&configuration::CLUSTER, "upload cluster configuration")),
-        Arc::new(upload_configuration::Upload(&configuration::KUBELET, "upload kubelet configuration")),
-        Arc::new(write_static_pods::WriteStaticPods),
-        Arc::new(write_kubelet_configuration::WriteKubeletConfiguration),
-        Arc::new(etcd_remove_member::EtcdRemoveMember),
-        Arc::new(remove_node::ResetNode),
-        Arc::new(remove_node::DeleteNode),
-        Arc::new(join_node::JoinNode),
-        Arc::new(restore_kubelet_configuration::RestoreKubeletConfiguration),
-        Arc::new(restore_static_pods::RestoreStaticPods),
-        Arc::new(set_version::SetProxyVersion),
-        Arc::new(set_version::SetClusterVersion),
+        verb("download packages", download_packages::DownloadPackages),
+        verb("download images", download_images::DownloadImages),
+        verb("kubeadm upgrade plan", upgrade_plan::KubeadmPlan),
+        verb("kubeadm upgrade apply", upgrade_apply::KubeadmApply),
+        verb("kubeadm upgrade node", upgrade_node::KubeadmNode),
+        verb("certs renew", certs_renew::CertsRenew),
+        verb("upload cluster configuration", upload_configuration::Upload(&configuration::CLUSTER)),
+        verb("upload kubelet configuration", upload_configuration::Upload(&configuration::KUBELET)),
+        verb("write static pods", write_static_pods::WriteStaticPods),
+        verb("write kubelet configuration", write_kubelet_configuration::WriteKubeletConfiguration),
+        verb("etcd remove member", etcd_remove_member::EtcdRemoveMember),
+        verb("reset node", remove_node::ResetNode),
+        verb("delete node", remove_node::DeleteNode),
+        verb("join node", join_node::JoinNode),
+        verb("restore kubelet configuration", restore_kubelet_configuration::RestoreKubeletConfiguration),
+        verb("restore static pods", restore_static_pods::RestoreStaticPods),
+        verb("set kube-proxy version", set_version::SetProxyVersion),
+        verb("set cluster version", set_version::SetClusterVersion),
     ]
 }

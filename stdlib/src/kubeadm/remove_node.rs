@@ -20,10 +20,6 @@ pub(crate) struct DeleteNode;
 
 #[async_trait]
 impl Action for ResetNode {
-    fn name(&self) -> &'static str {
-        "reset node"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         if host.read(KUBELET).await?.is_none() {
@@ -54,10 +50,6 @@ impl Action for ResetNode {
 
 #[async_trait]
 impl Action for DeleteNode {
-    fn name(&self) -> &'static str {
-        "delete node"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let name = cordon::node_of(cx)?;
         Ok(match api::find_node(&api::client(&cx.ports)?, name).await? {

@@ -13,10 +13,6 @@ pub(crate) struct RestoreKubeletConfiguration;
 
 #[async_trait]
 impl Action for RestoreKubeletConfiguration {
-    fn name(&self) -> &'static str {
-        "restore kubelet configuration"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let to = args::version(cx, "to")?.release();
         let host = Host::of(cx)?;

@@ -24,10 +24,6 @@ pub(crate) struct RestoreStaticPods;
 
 #[async_trait]
 impl Action for RestoreStaticPods {
-    fn name(&self) -> &'static str {
-        "restore static pods"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let to = args::version(cx, "to")?.release();
         let host = Host::of(cx)?;

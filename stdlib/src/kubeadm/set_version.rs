@@ -20,10 +20,6 @@ pub(crate) struct SetClusterVersion;
 
 #[async_trait]
 impl Action for SetProxyVersion {
-    fn name(&self) -> &'static str {
-        "set kube-proxy version"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let to = args::version(cx, "to")?.release();
         let Some(image) = api::proxy_image(&api::client(&cx.ports)?).await? else {
@@ -60,10 +56,6 @@ impl Action for SetProxyVersion {
 
 #[async_trait]
 impl Action for SetClusterVersion {
-    fn name(&self) -> &'static str {
-        "set cluster version"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let to = args::version(cx, "to")?.release();
         let now = upgrade::configured(&api::client(&cx.ports)?).await?;

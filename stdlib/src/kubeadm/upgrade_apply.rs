@@ -15,10 +15,6 @@ pub(crate) struct KubeadmApply;
 
 #[async_trait]
 impl Action for KubeadmApply {
-    fn name(&self) -> &'static str {
-        "kubeadm upgrade apply"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let target = args::version(cx, "to")?;
         let kube = api::client(&cx.ports)?;

@@ -20,10 +20,6 @@ pub(crate) struct KubeadmNode;
 
 #[async_trait]
 impl Action for KubeadmNode {
-    fn name(&self) -> &'static str {
-        "kubeadm upgrade node"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let kube = api::client(&cx.ports)?;
         let host = Host::of_any(cx)?;

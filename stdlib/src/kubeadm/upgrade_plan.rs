@@ -11,10 +11,6 @@ pub(crate) struct KubeadmPlan;
 
 #[async_trait]
 impl Action for KubeadmPlan {
-    fn name(&self) -> &'static str {
-        "kubeadm upgrade plan"
-    }
-
     async fn check(&self, _: &Context) -> Result<Check, Failure> {
         Ok(needs("", ""))
     }

@@ -31,14 +31,10 @@ const KUBELET_MAY_NOT: [(&str, &str); 2] = [
 ];
 
 /// Implements both verbs. The fields are the configuration to change and the name of the verb.
-pub(crate) struct Upload(pub(crate) &'static ConfigurationKind, pub(crate) &'static str);
+pub(crate) struct Upload(pub(crate) &'static ConfigurationKind);
 
 #[async_trait]
 impl Action for Upload {
-    fn name(&self) -> &'static str {
-        self.1
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let kind = self.0;
         let kube = api::client(&cx.ports)?;
@@ -161,7 +157,7 @@ mod tests {
     use crate::kubeadm::configuration::REFLECTED;
     use crate::testing::bench::{Bench, perform};
 
-    const UPLOAD: Upload = Upload(&CLUSTER, "upload cluster configuration");
+    const UPLOAD: Upload = Upload(&CLUSTER);
     const MAP: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
     const NOW: &str = "apiServer:\n  timeoutForControlPlane: 4m0s\netcd:\n  local:\n    dataDir: /var/lib/etcd\nkind: ClusterConfiguration\n\
          kubernetesVersion: v1.33.4\nnetworking:\n  podSubnet: 10.244.0.0/16\n";

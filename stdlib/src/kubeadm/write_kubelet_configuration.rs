@@ -12,10 +12,6 @@ pub(crate) struct WriteKubeletConfiguration;
 
 #[async_trait]
 impl Action for WriteKubeletConfiguration {
-    fn name(&self) -> &'static str {
-        "write kubelet configuration"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let kube = api::client(&cx.ports)?;
         let host = Host::of(cx)?;

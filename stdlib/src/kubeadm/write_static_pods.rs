@@ -27,10 +27,6 @@ pub(crate) struct WriteStaticPods;
 
 #[async_trait]
 impl Action for WriteStaticPods {
-    fn name(&self) -> &'static str {
-        "write static pods"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let kube = api::client(&cx.ports)?;
         let host = Host::of(cx)?;

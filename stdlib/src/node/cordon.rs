@@ -105,10 +105,6 @@ pub(crate) async fn change(
 
 #[async_trait]
 impl Action for Cordon {
-    fn name(&self) -> &'static str {
-        "cordon"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let node = api::live_node(&api::client(&cx.ports)?, node_of(cx)?).await?;
         Ok(match cordon_owner(&node) {

@@ -17,10 +17,6 @@ pub(crate) struct Install;
 
 #[async_trait]
 impl Action for Install {
-    fn name(&self) -> &'static str {
-        "install"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let version = args::version(cx, "version")?;
         let names = names(cx)?;

@@ -1,8 +1,6 @@
 //! What is done to one node: drain, packages, kubelet, reboot. The verbs are declared in `node.kup`.
 
-use std::sync::Arc;
-
-use runtime::action::Action;
+use runtime::action::{Verb, verb};
 
 pub(crate) mod cordon;
 pub(crate) mod drain;
@@ -17,20 +15,20 @@ mod wait_healthy;
 mod wait_pods;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
-        Arc::new(cordon::Cordon),
-        Arc::new(uncordon::Uncordon),
-        Arc::new(drain::Drain),
-        Arc::new(old_workers::MarkOldWorkers),
-        Arc::new(old_workers::UnmarkWorkers),
-        Arc::new(package_repository::PackageRepository),
-        Arc::new(install::Install),
-        Arc::new(restart_kubelet::RestartKubelet),
-        Arc::new(wait_healthy::WaitHealthy),
-        Arc::new(wait_gpus::WaitGpus),
-        Arc::new(wait_pods::NotePods),
-        Arc::new(wait_pods::WaitPods),
-        Arc::new(reboot::Reboot),
+        verb("cordon", cordon::Cordon),
+        verb("uncordon", uncordon::Uncordon),
+        verb("drain", drain::Drain),
+        verb("mark old workers", old_workers::MarkOldWorkers),
+        verb("unmark workers", old_workers::UnmarkWorkers),
+        verb("package repository", package_repository::PackageRepository),
+        verb("install", install::Install),
+        verb("restart kubelet", restart_kubelet::RestartKubelet),
+        verb("wait healthy", wait_healthy::WaitHealthy),
+        verb("wait gpus", wait_gpus::WaitGpus),
+        verb("note pods", wait_pods::NotePods),
+        verb("wait pods", wait_pods::WaitPods),
+        verb("reboot", reboot::Reboot),
     ]
 }

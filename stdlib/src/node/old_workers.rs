@@ -101,10 +101,6 @@ fn open_control_plane(cx: &Context) -> Option<&str> {
 
 #[async_trait]
 impl Action for MarkOldWorkers {
-    fn name(&self) -> &'static str {
-        "mark old workers"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         if let Some(node) = open_control_plane(cx) {
             return Ok(Check::Done(format!("no marks, because {node} would take most of the evicted pods")));
@@ -131,10 +127,6 @@ impl Action for MarkOldWorkers {
 /// Its undo changes nothing, because a rollback needs no marks.
 #[async_trait]
 impl Action for UnmarkWorkers {
-    fn name(&self) -> &'static str {
-        "unmark workers"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let nodes = api::live_nodes(&api::client(&cx.ports)?).await?;
         Ok(match wanting(&nodes, unmark).len() {

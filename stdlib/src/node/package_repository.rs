@@ -20,10 +20,6 @@ pub(crate) struct PackageRepository;
 
 #[async_trait]
 impl Action for PackageRepository {
-    fn name(&self) -> &'static str {
-        "package repository"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let minor = args::minor(cx, "minor")?;
         let host = Host::of(cx)?;

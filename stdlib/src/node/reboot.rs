@@ -30,10 +30,6 @@ pub(crate) struct Reboot;
 
 #[async_trait]
 impl Action for Reboot {
-    fn name(&self) -> &'static str {
-        "reboot"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let boot = boot_id(&host).await?;

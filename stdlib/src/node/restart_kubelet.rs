@@ -38,10 +38,6 @@ pub(crate) struct RestartKubelet;
 
 #[async_trait]
 impl Action for RestartKubelet {
-    fn name(&self) -> &'static str {
-        "restart kubelet"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let installed = installed(&host).await?;

@@ -9,10 +9,6 @@ pub(crate) struct Uncordon;
 
 #[async_trait]
 impl Action for Uncordon {
-    fn name(&self) -> &'static str {
-        "uncordon"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let node = api::live_node(&api::client(&cx.ports)?, cordon::node_of(cx)?).await?;
         let claimed = node.cordoned_by.is_some();

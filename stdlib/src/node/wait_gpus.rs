@@ -27,10 +27,6 @@ pub(crate) struct WaitGpus;
 
 #[async_trait]
 impl Action for WaitGpus {
-    fn name(&self) -> &'static str {
-        "wait gpus"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let wanted = wanted(cx)?;
         if wanted == 0 {

@@ -92,10 +92,6 @@ impl Scope {
 
 #[async_trait]
 impl Action for WaitHealthy {
-    fn name(&self) -> &'static str {
-        "wait healthy"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let scope = Scope::of(cx)?;
         if !matches!(scope, Scope::Etcd | Scope::Host) {

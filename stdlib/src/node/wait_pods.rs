@@ -27,10 +27,6 @@ type Owner = (String, String, String);
 
 #[async_trait]
 impl Action for NotePods {
-    fn name(&self) -> &'static str {
-        "note pods"
-    }
-
     async fn check(&self, _: &Context) -> Result<Check, Failure> {
         Ok(needs("", ""))
     }
@@ -50,10 +46,6 @@ impl Action for NotePods {
 
 #[async_trait]
 impl Action for WaitPods {
-    fn name(&self) -> &'static str {
-        "wait pods"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let owners = owners(cx)?;
         if owners.is_empty() {

@@ -1,8 +1,6 @@
 //! Updates of the operating system. The verbs are declared in `os.kup`.
 
-use std::sync::Arc;
-
-use runtime::action::Action;
+use runtime::action::{Verb, verb};
 
 use crate::checks::check;
 
@@ -12,11 +10,11 @@ mod os_updates;
 mod os_upgrade;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check containerd", |cx| Box::pin(check_containerd::check(cx))),
         check("check os script", |cx| Box::pin(os_upgrade::check_script(cx))),
-        Arc::new(os_updates::OsUpdates),
-        Arc::new(os_upgrade::OsUpgrade),
+        verb("os updates", os_updates::OsUpdates),
+        verb("os upgrade", os_upgrade::OsUpgrade),
     ]
 }

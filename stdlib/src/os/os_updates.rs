@@ -8,10 +8,6 @@ pub(crate) struct OsUpdates;
 
 #[async_trait]
 impl Action for OsUpdates {
-    fn name(&self) -> &'static str {
-        "os updates"
-    }
-
     async fn check(&self, _: &Context) -> Result<Check, Failure> {
         Ok(needs("", ""))
     }

@@ -17,10 +17,6 @@ pub(crate) struct OsUpgrade;
 
 #[async_trait]
 impl Action for OsUpgrade {
-    fn name(&self) -> &'static str {
-        "os upgrade"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let updates = Updates::of(&host, &available_updates::packages(cx, &host).await?).await?;

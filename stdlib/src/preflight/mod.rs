@@ -1,8 +1,6 @@
 //! Checks before an upgrade. The verbs are declared in `preflight.kup`.
 
-use std::sync::Arc;
-
-use runtime::action::Action;
+use runtime::action::Verb;
 
 use crate::checks::check;
 
@@ -33,7 +31,7 @@ pub use self::check_addons::is_addon;
 pub use self::scheduling::{may_take, selects};
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check nodes ready", |cx| Box::pin(check_nodes_ready::check(cx))),
         check("check certificates", |cx| Box::pin(check_certificates::check(cx))),

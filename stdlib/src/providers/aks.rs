@@ -223,13 +223,6 @@ impl Part {
 
 #[async_trait]
 impl Managed for Part {
-    fn name(&self) -> &'static str {
-        match self {
-            Part::ControlPlane => "aks upgrade control plane",
-            Part::NodePool => "aks upgrade node pool",
-        }
-    }
-
     async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure> {
         let place = match self {
             Part::ControlPlane => "/currentKubernetesVersion",

@@ -270,14 +270,6 @@ impl Part {
 
 #[async_trait]
 impl Managed for Part {
-    fn name(&self) -> &'static str {
-        match self {
-            Part::ControlPlane => "eks upgrade control plane",
-            Part::NodeGroup => "eks upgrade node group",
-            Part::Addon => "eks upgrade addon",
-        }
-    }
-
     async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure> {
         let now = match self {
             Part::ControlPlane => text(&describe(cx).await?, "/cluster/version").to_string(),

@@ -231,13 +231,6 @@ impl Part {
 
 #[async_trait]
 impl Managed for Part {
-    fn name(&self) -> &'static str {
-        match self {
-            Part::ControlPlane => "gke upgrade control plane",
-            Part::NodePool => "gke upgrade node pool",
-        }
-    }
-
     async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure> {
         let cluster = describe(cx).await?;
         let part = self.pool(cx)?;

@@ -26,9 +26,6 @@ const SILENCE: Duration = Duration::from_secs(15 * 60);
 /// A part of a cluster that a provider upgrades.
 #[async_trait]
 pub(crate) trait Managed: Send + Sync {
-    /// Returns the name of the verb.
-    fn name(&self) -> &'static str;
-
     /// Returns the current version, in the provider's format, and the target version.
     async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure>;
 
@@ -44,7 +41,7 @@ pub(crate) trait Managed: Send + Sync {
     /// Starts to return the part to its old version, and returns the ID of this operation. It is called only for verbs
     /// whose header says `undo itself`.
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String, Failure> {
-        Err(Failure::last(format!("{}: `{}` cannot go back to {old}", cx.key, self.name())))
+        Err(Failure::last(format!("{}: cannot go back to {old}", cx.key)))
     }
 }
 
@@ -95,10 +92,6 @@ pub(crate) struct Upgrade<M>(pub(crate) M);
 
 #[async_trait]
 impl<M: Managed> Action for Upgrade<M> {
-    fn name(&self) -> &'static str {
-        self.0.name()
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let seen = self.0.versions(cx).await?;
         Ok(match seen.done() {

@@ -1,9 +1,7 @@
 //! Clusters of other makers: managed ones (EKS, GKE, AKS), k3s and RKE2, and Windows workers. These verbs were only tested with
 //! recorded answers and simulated clusters. Each header file has the name of its module.
 
-use std::sync::Arc;
-
-use runtime::action::Action;
+use runtime::action::{Verb, verb};
 
 use crate::checks::check;
 
@@ -17,23 +15,23 @@ mod same_cluster;
 pub(crate) mod windows;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
-    let mut verbs: Vec<Arc<dyn Action>> = vec![
+pub(crate) fn verbs() -> Vec<Verb> {
+    let mut verbs: Vec<Verb> = vec![
         check("check eks", |cx| Box::pin(eks::check(cx))),
-        Arc::new(managed::Upgrade(eks::Part::ControlPlane)),
-        Arc::new(managed::Upgrade(eks::Part::Addon)),
-        Arc::new(managed::Upgrade(eks::Part::NodeGroup)),
-        Arc::new(node_groups::EmptyGroups(eks::Part::NodeGroup, "eks upgrade empty node groups")),
+        verb("eks upgrade control plane", managed::Upgrade(eks::Part::ControlPlane)),
+        verb("eks upgrade addon", managed::Upgrade(eks::Part::Addon)),
+        verb("eks upgrade node group", managed::Upgrade(eks::Part::NodeGroup)),
+        verb("eks upgrade empty node groups", node_groups::EmptyGroups(eks::Part::NodeGroup)),
         check("check eks node groups", |cx| Box::pin(node_groups::check(eks::Part::NodeGroup, cx))),
         check("check gke", |cx| Box::pin(gke::check(cx))),
-        Arc::new(managed::Upgrade(gke::Part::ControlPlane)),
-        Arc::new(managed::Upgrade(gke::Part::NodePool)),
-        Arc::new(node_groups::EmptyGroups(gke::Part::NodePool, "gke upgrade empty node pools")),
+        verb("gke upgrade control plane", managed::Upgrade(gke::Part::ControlPlane)),
+        verb("gke upgrade node pool", managed::Upgrade(gke::Part::NodePool)),
+        verb("gke upgrade empty node pools", node_groups::EmptyGroups(gke::Part::NodePool)),
         check("check gke node pools", |cx| Box::pin(node_groups::check(gke::Part::NodePool, cx))),
         check("check aks", |cx| Box::pin(aks::check(cx))),
-        Arc::new(managed::Upgrade(aks::Part::ControlPlane)),
-        Arc::new(managed::Upgrade(aks::Part::NodePool)),
-        Arc::new(node_groups::EmptyGroups(aks::Part::NodePool, "aks upgrade empty node pools")),
+        verb("aks upgrade control plane", managed::Upgrade(aks::Part::ControlPlane)),
+        verb("aks upgrade node pool", managed::Upgrade(aks::Part::NodePool)),
+        verb("aks upgrade empty node pools", node_groups::EmptyGroups(aks::Part::NodePool)),
         check("check aks node pools", |cx| Box::pin(node_groups::check(aks::Part::NodePool, cx))),
     ];
     verbs.extend(rancher::verbs());

@@ -60,7 +60,7 @@ pub(crate) fn nodes_without_group<'a>(cx: &'a Context, label: &str) -> Vec<&'a s
 }
 
 /// Upgrades the groups that had no nodes when the plan was made, one after another. Otherwise their next node would have the old version.
-pub(crate) struct EmptyGroups<G>(pub(crate) G, pub(crate) &'static str);
+pub(crate) struct EmptyGroups<G>(pub(crate) G);
 
 impl<G: NodeGroups> EmptyGroups<G> {
     /// Returns the groups that still need an upgrade.
@@ -105,10 +105,6 @@ fn named(group: &str, progress: Progress) -> Progress {
 
 #[async_trait]
 impl<G: NodeGroups> Action for EmptyGroups<G> {
-    fn name(&self) -> &'static str {
-        self.1
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let left = self.left(cx).await?;
         let Some((_, first)) = left.first() else {
@@ -243,7 +239,7 @@ mod tests {
                 .says(&show, &state("1.34.2", "Upgrading"))
                 .says(&show, &state("1.34.2", "Succeeded"));
         }
-        let action = EmptyGroups(Part::NodePool, "aks upgrade empty node pools");
+        let action = EmptyGroups(Part::NodePool);
         let Ok(Check::Needs { current: now, .. }) = action.check(&step(&bench)).await else { panic!() };
         assert_eq!(now, "batch 1.33.4, night 1.33.4");
         assert_eq!(perform(&action, &step(&bench)).await, Ok(Value::None));
@@ -263,7 +259,7 @@ mod tests {
         let text = "2 node pools at the target; note: node pool batch was left out; note: node pool old was left out";
         assert_eq!(check(Part::NodePool, &cx).await.unwrap(), text);
         // The pool has nodes, although the inventory does not contain them.
-        let action = EmptyGroups(Part::NodePool, "aks upgrade empty node pools");
+        let action = EmptyGroups(Part::NodePool);
         assert!(matches!(action.check(&cx).await, Ok(Check::Done(_))));
         // The node of `web` is not among the chosen ones.
         let bench = Bench::default().says(SHOW, &pools(["1.33.4", "1.34.2", "1.34.2"]));

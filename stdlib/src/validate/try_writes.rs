@@ -17,10 +17,6 @@ const RUN: &str = "kup.dev/run";
 
 #[async_trait]
 impl Action for TryWrites {
-    fn name(&self) -> &'static str {
-        "try writes"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let then = format!("a ConfigMap in {} can be written", args::text(cx, "namespace")?);
         Ok(needs("", then))

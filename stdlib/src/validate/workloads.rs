@@ -27,7 +27,7 @@ use crate::host::pod_volume::must_outlive_pod;
 use crate::verb::*;
 
 /// Implements `note workloads`, which a later step of the run needs, and `save workloads`, which runs in any case.
-pub(crate) struct SaveWorkloads(pub(crate) &'static str);
+pub(crate) struct SaveWorkloads;
 
 /// Implements `wait workloads`, which uses the file of the same run.
 pub(crate) struct WaitWorkloads;
@@ -81,10 +81,6 @@ impl Workload {
 
 #[async_trait]
 impl Action for SaveWorkloads {
-    fn name(&self) -> &'static str {
-        self.0
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         if matches!(cx.args.get("into"), None | Some(Value::None)) {
             return Ok(Check::Done("no folder is named for it".to_string()));
@@ -123,10 +119,6 @@ impl Action for SaveWorkloads {
 
 #[async_trait]
 impl Action for WaitWorkloads {
-    fn name(&self) -> &'static str {
-        "wait workloads"
-    }
-
     async fn check(&self, _: &Context) -> Result<Check, Failure> {
         Ok(needs("", AS_BEFORE))
     }
@@ -317,7 +309,7 @@ mod tests {
         let bench = Bench::default();
         web(&bench, 3, 2);
         daemon(&bench, 5, 5);
-        let gave = perform(&SaveWorkloads("note workloads"), &step(&bench, "into")).await.unwrap();
+        let gave = perform(&SaveWorkloads, &step(&bench, "into")).await.unwrap();
         assert_eq!(gave.get("workloads"), Some(&Value::Number(2)));
         assert_eq!(gave.get("unready"), Some(&Value::Number(1)));
         bench
@@ -430,7 +422,7 @@ mod tests {
         let bench = saved().await;
         let cx = step(&bench, "into");
         web(&bench, 3, 0);
-        assert!(matches!(SaveWorkloads("note workloads").check(&cx).await, Ok(Check::Done(_))));
+        assert!(matches!(SaveWorkloads.check(&cx).await, Ok(Check::Done(_))));
         assert!(bench.content(FILE).unwrap().contains("\"ready\": 2"));
     }
 }

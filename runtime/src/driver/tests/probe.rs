@@ -6,10 +6,6 @@ struct Crowd(Mutex<(HashMap<String, usize>, usize, usize, usize)>);
 
 #[async_trait]
 impl Action for Crowd {
-    fn name(&self) -> &'static str {
-        "work"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let node = cx.key.split('/').next().unwrap().to_string();
         {
@@ -44,7 +40,7 @@ async fn the_world_is_asked_by_many_but_each_node_by_few() {
     plan.steps[0].effect = Touches::Reads;
     (plan.steps[1].effect, plan.steps[1].preflight) = (Touches::Reads, true);
     let crowd = Arc::new(Crowd::default());
-    let actions = Actions::new([crowd.clone() as Arc<dyn Action>]);
+    let actions = Actions::new([("work", crowd.clone() as Arc<dyn Action>)]);
     let clock = Arc::new(Leaping(tokio::time::Instant::now()));
     let probes = probe(&Arc::new(plan), &actions, &session(clock)).await;
     // All steps except the one that only reads and is not a preflight check.
@@ -65,7 +61,7 @@ async fn the_world_is_asked_by_many_but_each_node_by_few() {
 async fn a_plan_can_have_more_steps_than_probes_can_wait() {
     let keys: Vec<String> = (0..10_100).map(|i| format!("s{i}")).collect();
     let plan = plan(&keys.iter().map(String::as_str).collect::<Vec<_>>(), false, pause());
-    let actions = Actions::new([Arc::new(Crowd::default()) as Arc<dyn Action>]);
+    let actions = Actions::new([("work", Arc::new(Crowd::default()) as Arc<dyn Action>)]);
     let clock = Arc::new(Leaping(tokio::time::Instant::now()));
     assert_eq!(probe(&Arc::new(plan), &actions, &session(clock)).await.len(), keys.len());
 }
@@ -75,10 +71,6 @@ struct Outage(tokio::time::Instant);
 
 #[async_trait]
 impl Action for Outage {
-    fn name(&self) -> &'static str {
-        "work"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let away = Duration::from_secs(if cx.key == "short" { 20 } else { 3600 });
         if self.0.elapsed() < away {
@@ -96,7 +88,7 @@ impl Action for Outage {
 async fn a_probe_waits_for_an_api_that_is_away_for_a_short_time() {
     let plan = plan(&["short", "long"], false, pause());
     let begun = tokio::time::Instant::now();
-    let actions = Actions::new([Arc::new(Outage(begun)) as Arc<dyn Action>]);
+    let actions = Actions::new([("work", Arc::new(Outage(begun)) as Arc<dyn Action>)]);
     let clock = Arc::new(Leaping(begun));
     let probes = probe(&Arc::new(plan), &actions, &session(clock)).await;
     assert!(matches!(probes[&StepId(0)], Ok(Check::Done(_))));

@@ -25,10 +25,6 @@ impl Reads {
 
 #[async_trait]
 impl Action for Reads {
-    fn name(&self) -> &'static str {
-        "work"
-    }
-
     async fn check(&self, _: &Context) -> Result<Check, Failure> {
         let [current, desired] = [CONTENT.to_string(), CONTENT.to_string()];
         Ok(Check::Needs { current, desired, undo_state: Reads::state("old") })
@@ -58,7 +54,7 @@ async fn drive_on(scheduler: &mut Scheduler, journal: &mut Journal, input: Input
     let (people, inputs) = mpsc::channel(8);
     people.send(input).await.unwrap();
     let session = Session { secrets, ..session(Arc::new(Leaping(tokio::time::Instant::now()))) };
-    let actions = Actions::new([Arc::new(Reads) as Arc<dyn Action>]);
+    let actions = Actions::new([("work", Arc::new(Reads) as Arc<dyn Action>)]);
     drive(Run { scheduler, journal, actions, session }, inputs, &mut |_: u64, _: &Event| {}).await.unwrap()
 }
 
@@ -71,7 +67,7 @@ async fn a_plan_masks_the_secrets_that_it_can_read_without_a_command() {
         plan.steps[0].args = Arc::new(IndexMap::from([("token".to_string(), Value::Secret(secret))]));
         let secrets = Arc::new(Secrets::new(Arc::new(Fixed)));
         let session = Session { secrets, ..session(Arc::new(Leaping(tokio::time::Instant::now()))) };
-        let actions = Actions::new([Arc::new(Reads) as Arc<dyn Action>]);
+        let actions = Actions::new([("work", Arc::new(Reads) as Arc<dyn Action>)]);
         let probes = probe(&Arc::new(plan), &actions, &session).await;
         let Ok(Check::Needs { current, .. }) = &probes[&StepId(0)] else { panic!("{probes:?}") };
         assert_eq!(current, expected);

@@ -49,10 +49,6 @@ pub(crate) struct Drain;
 
 #[async_trait]
 impl Action for Drain {
-    fn name(&self) -> &'static str {
-        "drain"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let kube = api::client(&cx.ports)?;
         let name = cordon::node_of(cx)?;

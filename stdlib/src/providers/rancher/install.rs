@@ -8,14 +8,10 @@ use crate::providers::rancher::Distribution;
 use crate::verb::*;
 
 /// Implements `k3s install` and `rke2 install`. The fields are the distribution and the name of the verb.
-pub(crate) struct Install(pub(crate) &'static Distribution, pub(crate) &'static str);
+pub(crate) struct Install(pub(crate) &'static Distribution);
 
 #[async_trait]
 impl Action for Install {
-    fn name(&self) -> &'static str {
-        self.1
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let wanted = self.0.version(cx, "version")?;
         let host = Host::of(cx)?;
@@ -84,7 +80,7 @@ mod tests {
     use crate::providers::rancher::K3S;
     use crate::testing::bench::{Bench, perform};
 
-    const INSTALL: Install = Install(&K3S, "k3s install");
+    const INSTALL: Install = Install(&K3S);
     const BIN: &str = "/usr/local/bin/k3s";
     const HASH: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 

@@ -1,7 +1,5 @@
 //! Shared code for k3s and RKE2. On both, a single binary contains all components of a node and runs as a systemd unit.
 
-use std::sync::Arc;
-
 use dsl::value::Version;
 use engine::inventory::Node;
 
@@ -17,16 +15,16 @@ mod restart;
 mod snapshot;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         checks::check("check k3s", |cx| Box::pin(check::check(&K3S, cx))),
-        Arc::new(snapshot::Snapshot(&K3S, "k3s snapshot")),
-        Arc::new(install::Install(&K3S, "k3s install")),
-        Arc::new(restart::Restart(&K3S, "k3s restart")),
+        verb("k3s snapshot", snapshot::Snapshot(&K3S)),
+        verb("k3s install", install::Install(&K3S)),
+        verb("k3s restart", restart::Restart(&K3S)),
         checks::check("check rke2", |cx| Box::pin(check::check(&RKE2, cx))),
-        Arc::new(snapshot::Snapshot(&RKE2, "rke2 snapshot")),
-        Arc::new(install::Install(&RKE2, "rke2 install")),
-        Arc::new(restart::Restart(&RKE2, "rke2 restart")),
+        verb("rke2 snapshot", snapshot::Snapshot(&RKE2)),
+        verb("rke2 install", install::Install(&RKE2)),
+        verb("rke2 restart", restart::Restart(&RKE2)),
     ]
 }
 

@@ -8,14 +8,10 @@ use crate::providers::rancher::Distribution;
 use crate::verb::*;
 
 /// Implements `k3s restart` and `rke2 restart`. The fields are the distribution and the name of the verb.
-pub(crate) struct Restart(pub(crate) &'static Distribution, pub(crate) &'static str);
+pub(crate) struct Restart(pub(crate) &'static Distribution);
 
 #[async_trait]
 impl Action for Restart {
-    fn name(&self) -> &'static str {
-        self.1
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let installed = version_of(&host, &self.0.binary(&host).await?).await?;

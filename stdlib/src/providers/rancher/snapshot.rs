@@ -7,14 +7,10 @@ use crate::providers::rancher::Distribution;
 use crate::verb::*;
 
 /// Implements `k3s snapshot` and `rke2 snapshot`. The fields are the distribution and the name of the verb.
-pub(crate) struct Snapshot(pub(crate) &'static Distribution, pub(crate) &'static str);
+pub(crate) struct Snapshot(pub(crate) &'static Distribution);
 
 #[async_trait]
 impl Action for Snapshot {
-    fn name(&self) -> &'static str {
-        self.1
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let path = target(cx)?.display().to_string();
         if is_copied(&Host::here(cx), &path).await? {
@@ -102,7 +98,7 @@ mod tests {
             .file(&file, "snapshot")
             .file("/var/lib/rancher/rke2/server/token", "K10::server:x\n");
         let cx = bench.step(&[("into", Value::Path("./snapshots".into()))]);
-        let snapshot = Snapshot(&RKE2, "rke2 snapshot");
+        let snapshot = Snapshot(&RKE2);
         let said = perform(&snapshot, &cx).await.unwrap();
         assert_eq!(said.get("sha256").and_then(Value::as_text), Some(HASH));
         assert_eq!(

@@ -7,10 +7,6 @@ pub(crate) struct InstallKubeadm;
 
 #[async_trait]
 impl Action for InstallKubeadm {
-    fn name(&self) -> &'static str {
-        "windows install kubeadm"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of_any(cx)?;
         let program = Program::of(cx, &host, "kubeadm").await?;

@@ -9,8 +9,6 @@
 //!
 //! <https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/upgrading-windows-nodes/>
 
-use std::sync::Arc;
-
 use dsl::value::Version;
 use runtime::port::Output;
 
@@ -23,11 +21,11 @@ mod install_kubeadm;
 mod upgrade_kubelet;
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Arc<dyn Action>> {
+pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         checks::check("check windows nodes", |cx| Box::pin(check::check(cx))),
-        Arc::new(install_kubeadm::InstallKubeadm),
-        Arc::new(upgrade_kubelet::UpgradeKubelet),
+        verb("windows install kubeadm", install_kubeadm::InstallKubeadm),
+        verb("windows upgrade kubelet", upgrade_kubelet::UpgradeKubelet),
     ]
 }
 

@@ -13,10 +13,6 @@ pub(crate) struct UpgradeKubelet;
 
 #[async_trait]
 impl Action for UpgradeKubelet {
-    fn name(&self) -> &'static str {
-        "windows upgrade kubelet"
-    }
-
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of_any(cx)?;
         let program = Program::of(cx, &host, "kubelet").await?;
