@@ -2,11 +2,13 @@
 
 use dsl::value::Value;
 
+use crate::reason::Note;
+
 /// The answer to the question whether the work of a step is already done.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Check {
     /// The work is done. The text is the evidence, for example `kubelet is v1.34.2`.
-    Done(String),
+    Done(Note),
     /// There is work.
     Needs {
         /// The current state, for example `v1.33.4`; may be empty.
@@ -16,4 +18,25 @@ pub enum Check {
         /// The data that an undo needs.
         undo_state: Value,
     },
+}
+
+/// The end of the work of a step.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Returned {
+    /// The result, or a message for people.
+    pub value: Value,
+    /// The warnings at the end of the message.
+    pub warnings: Vec<String>,
+}
+
+impl From<Value> for Returned {
+    fn from(value: Value) -> Returned {
+        Returned { value, warnings: Vec::new() }
+    }
+}
+
+impl From<Note> for Returned {
+    fn from(note: Note) -> Returned {
+        Returned { value: Value::Text(note.to_string()), warnings: note.warnings().to_vec() }
+    }
 }

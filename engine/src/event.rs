@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::finding::{Accepted, Finding};
 use crate::keys::{known_hook, omits};
 use crate::plan::{Gate, ScopeId, StepId};
+use crate::reason::Reason;
 
 /// Something that happened or is about to happen. An event is on disk before its effect starts.
 ///
@@ -93,14 +94,16 @@ pub enum Event {
     },
     /// The step waits. This event is repeated when the reason changes. An empty reason means that the step continues.
     /// `{"type":"step_waiting","step":"workers/w1/drain","attempt":1,
-    /// "reason":"pod shop/db-1 <- PDB shop/db needs 2 healthy, has 1 <- pod shop/db-0 on w2 is not Ready"}`
+    /// "reason":"pod shop/db-1 <- PDB shop/db needs 2 healthy, has 1 <- pod shop/db-0 on w2 is not Ready",
+    /// "causes":["PDB shop/db needs 2 healthy, has 1","pod shop/db-0 on w2 is not Ready"]}`
     StepWaiting {
         /// The step that waits.
         step: StepId,
         /// The number of the attempt.
         attempt: u32,
-        /// The reason.
-        reason: String,
+        /// The reason. `causes` has the causes at its end as a list, if there are any.
+        #[serde(flatten)]
+        reason: Reason,
     },
     /// An attempt or an undo attempt has used half of its timeout. This event occurs once per attempt.
     /// `{"type":"step_slow","step":"workers/w1/drain","attempt":1,"until":690000}`
@@ -136,6 +139,9 @@ pub enum Event {
         changed: bool,
         /// The result, or a message for people if the work was already done.
         value: Value,
+        /// The warnings at the end of the message, if there are any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        warnings: Option<Vec<String>>,
     },
     /// The step failed for good.
     /// `{"type":"step_failed","step":"workers/w1/drain","attempt":3,
@@ -419,6 +425,9 @@ pub struct Failure {
     pub class: Class,
     /// The cause, as a fragment that can follow "failed:".
     pub message: String,
+    /// The causes at the end of the message. `None` in the journals of older versions. See [`Failure::reason`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub causes: Option<Vec<String>>,
     /// The end of the command's output, if a command was run. Contains only printable text.
     #[serde(default, skip_serializing_if = "omits")]
     pub output: String,
@@ -455,6 +464,7 @@ impl Failure {
         Failure {
             class: Class::Transient,
             message: message.into(),
+            causes: Some(Vec::new()),
             output: String::new(),
             hint: String::new(),
             certain: false,

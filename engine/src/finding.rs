@@ -4,9 +4,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::event::Failure;
+use crate::reason::Note;
 
-/// The prefix of each warning in the message of a passed check. A warning is something that a person should
-/// act on, but that does not block the run.
+/// Transitional.
 pub const WARNING: &str = "; warning: ";
 
 /// A problem that a check has found.
@@ -84,8 +84,8 @@ impl Failure {
     pub fn without<'a>(
         self,
         mut accepted: impl FnMut(&str) -> Option<&'a Accepted>,
-    ) -> Result<String, Failure> {
-        let (mut notes, mut rest) = (String::new(), Vec::new());
+    ) -> Result<Note, Failure> {
+        let (mut notes, mut rest) = (Vec::new(), Vec::new());
         for finding in &self.findings {
             let mut open = Vec::new();
             for place in &finding.places {
@@ -96,7 +96,7 @@ impl Failure {
                     continue;
                 };
                 let here = Finding { places: vec![place.clone()], ..finding.clone() };
-                notes.push_str(&format!("{WARNING}{} ({name} accepted by {by}: {why})", here.message()));
+                notes.push(format!("{} ({name} accepted by {by}: {why})", here.message()));
             }
             if !open.is_empty() {
                 rest.push(Finding { places: open, ..finding.clone() });
@@ -106,7 +106,7 @@ impl Failure {
             return Err(self);
         }
         if rest.is_empty() {
-            return Ok(format!("accepted{notes}"));
+            return Ok(Note::from("accepted").with_warnings(notes));
         }
         let Failure { message, findings, hint, .. } = Failure::of(rest);
         let hint = if hint.is_empty() { self.hint } else { hint };
@@ -124,7 +124,7 @@ mod tests {
         Finding { kind, leads: places != [""], places, text, never: String::new(), hint }
     }
 
-    fn judged(findings: Vec<Finding>, accepted: &[&str]) -> Result<String, String> {
+    fn judged(findings: Vec<Finding>, accepted: &[&str]) -> Result<Note, String> {
         let accepted = accepted.iter().map(|name| Accepted {
             finding: name.to_string(),
             by: "ana".into(),

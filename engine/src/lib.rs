@@ -15,6 +15,7 @@ pub mod law;
 mod local_path;
 pub mod params;
 pub mod plan;
+pub mod reason;
 pub mod retry;
 pub mod scheduler;
 mod shell_template;

@@ -126,7 +126,7 @@ fn drive(plan: &Arc<Plan>) -> usize {
         let answer = match scheduler.poll_operation() {
             Some(scheduler::Operation::Probe(step, attempt)) => Input::Probed(step, attempt, needs()),
             Some(scheduler::Operation::Start { step, attempt, .. }) => {
-                Input::Done(step, attempt, Value::None)
+                Input::Done(step, attempt, Value::None.into())
             }
             Some(other) => panic!("nothing else is asked of this driver: {other:?}"),
             None => return events,

@@ -16,6 +16,7 @@ use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
 use engine::plan::{Plan, StepId};
+use engine::reason::{Note, Reason};
 
 /// A verb implemented in Rust. Its types, effect and claims are declared in its header, which is written in kup.
 #[async_trait]
@@ -80,11 +81,6 @@ pub fn verb(name: &'static str, action: impl Action + 'static) -> Verb {
 /// The separator between a reason for waiting and its cause.
 pub const BECAUSE: &str = " <- ";
 
-/// Returns the reason for waiting while a host does not answer. kup then finds out whether its node has left the cluster.
-pub fn no_answer_from(host: &str) -> String {
-    format!("waiting for {host} to answer")
-}
-
 /// If the next poll is at least this far away, kup need not run until then: the run pauses as soon as nothing else is
 /// left to do, and a resumed run polls again.
 pub const LONG_WAIT: Duration = Duration::from_secs(24 * 3600);
@@ -96,14 +92,15 @@ pub enum Progress {
     Pending {
         /// The handle that identifies the work. It is written to the journal when it first appears.
         handle: Value,
-        /// The reason for waiting, followed by its chain of causes, each after a [`BECAUSE`], for example
-        /// `pod shop/db-1 <- PDB shop/db needs 2 healthy, has 1 <- pod shop/db-0 on w2 is not Ready`.
-        reason: String,
+        /// The reason for waiting, with its causes.
+        reason: Reason,
         /// How long to wait before the next poll. After `start`, kup waits only in a large cluster. See [`LONG_WAIT`].
         again: Duration,
     },
     /// The work is done. The value is its result.
     Done(Value),
+    /// The work is done, and has a message with warnings instead of a result.
+    Noted(Note),
 }
 
 /// The input of an action. It dereferences to the [`Session`], so `cx.ports` and `cx.inventory` are those of the run.

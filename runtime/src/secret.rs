@@ -16,6 +16,7 @@ use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dsl::value::{Secret, Value};
+use engine::check::Returned;
 use indexmap::IndexSet;
 
 use crate::port::Output;
@@ -159,7 +160,7 @@ impl Secrets {
     /// Returns the answer of a check in which all known secrets are masked.
     pub(crate) fn mask_check(&self, check: Check) -> Check {
         match check {
-            Check::Done(note) => Check::Done(self.mask(note)),
+            Check::Done(note) => Check::Done(note.map(|text| self.mask(text.to_string()))),
             Check::Needs { current, desired, undo_state } => Check::Needs {
                 current: self.mask(current),
                 desired: self.mask(desired),
@@ -203,6 +204,15 @@ impl Secrets {
         }
     }
 
+    /// Masks the secrets in the end of a step.
+    pub(crate) fn mask_returned(&self, Returned { value, warnings }: Returned) -> Returned {
+        Returned { value: self.mask_value(value), warnings: self.mask_all(warnings) }
+    }
+
+    fn mask_all(&self, texts: Vec<String>) -> Vec<String> {
+        texts.into_iter().map(|text| self.mask(text)).collect()
+    }
+
     /// Returns a failure in which all known secrets are masked.
     pub(crate) fn mask_failure(&self, mut failure: Failure) -> Failure {
         for finding in &mut failure.findings {
@@ -211,6 +221,7 @@ impl Secrets {
         }
         Failure {
             message: self.mask(failure.message),
+            causes: failure.causes.map(|causes| self.mask_all(causes)),
             output: self.mask_cut(self.mask(failure.output)),
             hint: self.mask(failure.hint),
             ..failure

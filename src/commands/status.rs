@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use engine::event::Outcome;
-use engine::finding::{Accepted, WARNING};
+use engine::finding::Accepted;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::{Mode, Scheduler, StepState};
 
@@ -87,7 +87,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
     }
     let is_over = !alive && !state.can_go_forward();
     for id in plan.ids() {
-        let how = match (step_state(&scheduler, id, alive), state.step(id).reason.as_str()) {
+        let how = match (step_state(&scheduler, id, alive), &*state.step(id).reason) {
             // No kup follows this step any more. The lines above name it if it may have changed something.
             (StepState::Running { .. } | StepState::BackingOff { .. }, _) if is_over => continue,
             (StepState::Undoing, "") => "is being undone".to_string(),
@@ -107,7 +107,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
     }
     // The plan already has the warnings of the checks before the run.
     for (id, step) in summary.steps.iter().filter(|(id, _)| !plan.step(**id).preflight) {
-        for warning in step.outcome.split(WARNING).skip(1) {
+        for warning in step.outcome.warnings() {
             say(&format!("  {YELLOW}!{RESET} {}: {warning}", name(plan, *id)));
         }
     }

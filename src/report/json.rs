@@ -7,7 +7,6 @@ use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::Value;
 use engine::event::Failure;
-use engine::finding::WARNING;
 use engine::law;
 use engine::plan::{Step, StepId, Undo, Work};
 use indexmap::IndexMap;
@@ -36,7 +35,7 @@ pub(super) fn plain(value: &Value) -> serde_json::Value {
         Value::Nodes(names) => names.clone().into(),
         Value::List(items) => items.iter().map(plain).collect(),
         Value::Record(fields) => fields.iter().map(|(k, v)| (k.clone(), plain(v))).collect(),
-        other => other.to_string().into(),
+        other => other.into(),
     }
 }
 
@@ -229,11 +228,11 @@ fn step_line(step: &Step) -> StepLine {
     let (work, now, then) = match &step.work {
         Work::Runs => ("runs", "", ""),
         Work::Change { current: now, desired: then } => ("change", now.as_str(), then.as_str()),
-        Work::Done(why) => ("done", why.as_str(), ""),
+        Work::Done(why) => ("done", &**why, ""),
         Work::NotNeeded(why) => ("not_needed", why.as_str(), ""),
     };
     // For compatibility, `now` still contains the whole text.
-    let warnings = now.split(WARNING).skip(1).map(str::to_string).collect();
+    let warnings = step.work.warnings().to_vec();
     let undo = match &step.undo {
         Undo::Nothing => "nothing",
         Undo::Itself | Undo::Steps(_) => "reversible",

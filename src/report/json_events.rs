@@ -67,8 +67,9 @@ impl Report for JsonEvents {
                 ("gate", _) => put("gate", plan.gate_key(read::<Gate>(value)).into()),
                 ("failure", _) => put("failure", failure(&read(value))),
                 ("value", _) => put("value", plain(&read::<Value>(value))),
+                ("causes" | "warnings", _) if value == json!([]) => {}
                 // Only kup needs these, to continue the work or to undo it.
-                ("before" | "handle", _) => {}
+                ("before" | "handle" | "awaited", _) => {}
                 _ => put(&name, value),
             }
         }
@@ -99,6 +100,11 @@ fn read<T: DeserializeOwned>(value: Json) -> T {
 fn failure(failure: &Failure) -> Json {
     let Failure { class, message, output, hint, findings, .. } = failure;
     let mut object = json!({"class": class, "message": message, "output": output, "hint": hint});
+    if let [_, causes @ ..] = &failure.reason().parts()[..]
+        && !causes.is_empty()
+    {
+        object["causes"] = json!(causes);
+    }
     if !findings.is_empty() {
         object["findings"] = findings.iter().map(|finding| json!(FindingLine::from(finding))).collect();
     }

@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use dsl::value::Value;
 use engine::event::{Event, Failure};
 use engine::finding::Accepted;
 use engine::law;
+use engine::plan::Work;
 use engine::plan::{Gate, Plan, StepId};
+use engine::reason::{Awaited, Note};
 use engine::scheduler::State;
 use indexmap::IndexMap;
 
@@ -61,7 +62,7 @@ pub(crate) struct StepSummary {
     /// Whether the last attempt failed, even if the step was undone later.
     pub(crate) failed: bool,
     /// What the step changed or returned, or why it failed or was skipped.
-    pub(crate) outcome: String,
+    pub(crate) outcome: Note,
     pub(crate) attempts: u32,
     pub(crate) failures: Vec<FailedAttempt>,
     pub(crate) periods: Vec<Period>,
@@ -232,22 +233,25 @@ impl RunSummary {
                 step.end_periods(at);
                 step.begin_period(at, Activity::BackingOff, &failure.message);
             }
-            Event::StepDone { step, changed, value, .. } => {
+            Event::StepDone { step, changed, value, warnings, .. } => {
                 let result = if *changed { StepResult::Changed } else { StepResult::Unchanged };
                 let step = self.end(*step, at, result);
-                step.outcome = match value {
-                    _ if *changed && !step.change.is_empty() => step.change.clone(),
-                    Value::None => String::new(),
-                    value => one_line(&value.to_string()),
+                step.outcome = match *changed && !step.change.is_empty() {
+                    true => step.change.as_str().into(),
+                    false => Note::of_step(value, warnings.as_deref()).map(one_line),
                 };
             }
             Event::StepFailed { step, attempt, failure } => {
                 self.fail(*step, at, Attempt::Last(*attempt), failure);
                 let step = self.end(*step, at, StepResult::Failed);
-                (step.failed, step.outcome) = (true, one_line(&failure.message));
+                (step.failed, step.outcome) = (true, one_line(&failure.message).into());
             }
             Event::StepSkipped { step, reason } => {
-                self.end(*step, at, StepResult::Skipped).outcome = one_line(reason);
+                let note = match &plan.step(*step).work {
+                    Work::Done(note) if **note == **reason => note.map(one_line),
+                    _ => one_line(reason).into(),
+                };
+                self.end(*step, at, StepResult::Skipped).outcome = note;
             }
             Event::UndoStarted { step, .. } => {
                 self.start(*step, at, Activity::Undoing).forget_failed_undos();
@@ -274,7 +278,7 @@ impl RunSummary {
         let (cordoned, returned) = match event {
             Event::WorkFound { step, .. } => (of(step).0, None),
             // These drains are part of other steps, and have no events of their own.
-            Event::StepWaiting { step, reason, .. } if reason.starts_with(law::ANOTHER_DRAIN) => {
+            Event::StepWaiting { step, reason, .. } if reason.awaited == Some(Awaited::AnotherDrain) => {
                 (law::needs_drained(plan.step(*step)), None)
             }
             Event::StepWaiting { step, .. } if of(step).1.is_some() && self.is_undoing(*step) => {

@@ -3,7 +3,7 @@
 
 use dsl::program::Effect;
 use engine::event::{Event, Failure, Fired, HookEnd, Outcome};
-use engine::finding::{Accepted, WARNING};
+use engine::finding::Accepted;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
 
 use super::summary::{RunSummary, change};
@@ -118,14 +118,13 @@ impl Report for Text {
                 of_step(step, (YELLOW, "!"), &painted(YELLOW, &row), "retries", &text)
             }
             Event::StepDone { step, changed, .. } => {
-                let outcome = self.summary.steps.get(step).map_or("", |step| step.outcome.as_str());
+                let outcome =
+                    self.summary.steps.get(step).map(|step| step.outcome.clone()).unwrap_or_default();
                 let time = took(self.summary.time_of(*step));
-                let mut parts = outcome.split(WARNING);
-                let first = parts.next().unwrap_or_default();
-                let warnings: Vec<&str> = parts.collect();
+                let (first, warnings) = (outcome.text(), outcome.warnings());
                 let text = if first.is_empty() { time.clone() } else { format!("{first} ({time})") };
                 let mut row = joined(first, "  ", &painted(DIM, &time));
-                for warning in &warnings {
+                for warning in warnings {
                     row.push_str(&format!("\n      {YELLOW}warning{RESET}: {warning}"));
                 }
                 let mark = if warnings.is_empty() { (GREEN, "✓") } else { (YELLOW, "!") };

@@ -33,7 +33,7 @@ impl ReadOnlyAction {
 #[async_trait]
 impl Action for ReadOnlyAction {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
-        self.result(cx).await.map(Check::Done)
+        self.result(cx).await.map(|text| Check::Done(text.into()))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
@@ -44,7 +44,7 @@ impl Action for ReadOnlyAction {
 /// Runs the check of a verb that changes something as a separate read-only verb. This shows problems before the first step of a run.
 pub(crate) async fn dry_run(action: &impl Action, cx: &Context) -> Result<String, Failure> {
     Ok(match action.check(cx).await? {
-        Check::Done(text) => text,
+        Check::Done(text) => text.to_string(),
         Check::Needs { current, desired, .. } if current.is_empty() => format!("can be applied: {desired}"),
         Check::Needs { current, desired, .. } => format!("can go from {current} to {desired}"),
     })

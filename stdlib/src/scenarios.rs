@@ -62,7 +62,7 @@ impl Scenario {
         let action = actions.get(verb).unwrap();
         let cx = self.context(node, args).await;
         let before = match action.check(&cx).await? {
-            Check::Done(text) => return Ok(Value::Text(text)),
+            Check::Done(text) => return Ok(Value::Text(text.to_string())),
             Check::Needs { undo_state: before, .. } => before,
         };
         let mut progress = action.start(&cx, &before).await?;
@@ -70,9 +70,10 @@ impl Scenario {
         while cx.ports.clock.now() < end {
             match progress {
                 Progress::Done(value) => return Ok(value),
+                Progress::Noted(note) => return Ok(Value::Text(note.to_string())),
                 Progress::Pending { handle, reason, again } => {
-                    if self.reasons.last() != Some(&reason) {
-                        self.reasons.push(reason);
+                    if self.reasons.last() != Some(&reason.to_string()) {
+                        self.reasons.push(reason.to_string());
                     }
                     cx.ports.clock.sleep(again).await;
                     progress = action.poll(&cx, &handle).await?;

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 pub(crate) use async_trait::async_trait;
 pub(crate) use dsl::value::Value;
 pub(crate) use engine::event::Failure;
+pub(crate) use engine::reason::Reason;
 pub(crate) use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 pub(crate) use runtime::port::Command;
 
@@ -27,11 +28,11 @@ pub(crate) fn needs_with(current: impl Into<String>, desired: impl Into<String>,
 /// Returns the answer of a check before a restart, if the service runs the installed version already. It must still restart if
 /// its settings may have changed. `note` says which version runs.
 pub(crate) fn runs_installed(cx: &Context, note: String) -> Check {
-    if cx.has_new_settings { needs("", "new settings") } else { Check::Done(note) }
+    if cx.has_new_settings { needs("", "new settings") } else { Check::Done(note.into()) }
 }
 
 /// Returns the progress of work that is still running.
-pub(crate) fn pending(handle: &Value, reason: impl Into<String>, again: Duration) -> Progress {
+pub(crate) fn pending(handle: &Value, reason: impl Into<Reason>, again: Duration) -> Progress {
     Progress::Pending { handle: handle.clone(), reason: reason.into(), again }
 }
 

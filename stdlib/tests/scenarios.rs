@@ -104,7 +104,7 @@ impl Scenario {
         let deadline = self.ports.clock.now() + Duration::from_secs(1800);
         loop {
             match progress {
-                Progress::Done(_) => return Ok(Some(before)),
+                Progress::Done(_) | Progress::Noted(_) => return Ok(Some(before)),
                 Progress::Pending { reason, .. } if self.ports.clock.now() > deadline => {
                     return Err(Failure::transient(format!("out of time: {reason}")));
                 }

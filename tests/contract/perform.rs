@@ -103,6 +103,7 @@ async fn once(action: &dyn Action, cx: &Context) -> Result<Option<(Value, Value)
     loop {
         match progress {
             Progress::Done(gave) => return Ok(Some((before, gave))),
+            Progress::Noted(note) => return Ok(Some((before, Value::Text(note.to_string())))),
             Progress::Pending { handle, again, .. } => {
                 cx.ports.clock.sleep(again).await;
                 progress = action.poll(cx, &handle).await?;

@@ -139,6 +139,7 @@ impl System {
     async fn perform(&self, verb: &str) -> Result<Value, Failure> {
         match begin(&self.step(verb, &[]), verb).await? {
             Progress::Done(value) => Ok(value),
+            Progress::Noted(note) => Ok(Value::Text(note.to_string())),
             Progress::Pending { reason, .. } => panic!("the verb must not wait: {reason}"),
         }
     }

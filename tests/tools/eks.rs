@@ -272,7 +272,7 @@ async fn perform(world: &Shared, cx: &Context, verb: &str, forget: bool) -> Resu
     assert!(matches!(first, Progress::Pending { .. }), "{verb} finished immediately");
     minute(world, Duration::ZERO);
     match action.poll(cx, &handle).await? {
-        Progress::Done(_) => Ok("upgraded".to_string()),
+        Progress::Done(_) | Progress::Noted(_) => Ok("upgraded".to_string()),
         Progress::Pending { reason, .. } => panic!("{verb} does not end: {reason}"),
     }
 }

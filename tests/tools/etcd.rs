@@ -248,6 +248,7 @@ async fn perform(
     for _ in 0..200 {
         match progress {
             Progress::Done(value) => return Ok(value),
+            Progress::Noted(note) => return Ok(Value::Text(note.to_string())),
             Progress::Pending { handle, .. } => {
                 progress = actions.get(verb).expect("a verb").poll(&cx, &handle).await?;
             }

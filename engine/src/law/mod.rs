@@ -32,7 +32,7 @@ pub use self::live::{
 };
 pub(crate) use self::needs::is_needless_drain;
 use self::order::Order;
-pub use self::out_of_service::{ANOTHER_DRAIN, OutOfService};
+pub use self::out_of_service::OutOfService;
 use self::outages::Outages;
 use self::versions::Versions;
 pub use self::versions::is_combined;

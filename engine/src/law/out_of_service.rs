@@ -6,9 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{kept_out, returned, taken_out, undo_needs_drained};
 use crate::event::Event;
 use crate::plan::{Plan, StepId};
-
-/// The beginning of the reason for waiting while a step, or its undo, drains its node again. Journals contain it.
-pub const ANOTHER_DRAIN: &str = "another drain";
+use crate::reason::Awaited;
 
 /// The nodes that are or were out of service.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -52,7 +50,7 @@ impl OutOfService {
                 // The undo of an `uncordon` drains the node again.
                 self.take_out(returned(plan.step(*step)), at, Cause::AnotherDrain);
             }
-            Event::StepWaiting { step, reason, .. } if reason.starts_with(ANOTHER_DRAIN) => {
+            Event::StepWaiting { step, reason, .. } if reason.awaited == Some(Awaited::AnotherDrain) => {
                 self.take_out(undo_needs_drained(plan.step(*step)), at, Cause::AnotherDrain);
             }
             Event::StepDone { step, .. } => {

@@ -66,7 +66,7 @@ fn planned(cluster: &Inventory, stages: &str, done: &[&str]) -> Plan {
     let program = checked(stages);
     let mut plan = plan::build(&program, cluster, &[]).unwrap_or_else(|found| panic!("{stages}\n{found:#?}"));
     let is_done = |id: &StepId| done.contains(&plan.step(*id).action.as_str());
-    let answer = |id: StepId| (id, Ok(Check::Done("done before".to_string())));
+    let answer = |id: StepId| (id, Ok(Check::Done("done before".into())));
     let probes: HashMap<StepId, ProbeResult> = plan.ids().filter(is_done).map(answer).collect();
     plan::forecast(&mut plan, &probes);
     // So the tests of each law also test this condition.

@@ -164,7 +164,7 @@ fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
         (true, Work::Done(_)) if only_follows(step) => Work::Runs,
         // The note says why there may be no work.
         (true, Work::Done(note)) if may_follow(step, probe) => {
-            Work::Change { current: note, desired: String::new() }
+            Work::Change { current: note.to_string(), desired: String::new() }
         }
         // The probe sees no work yet, but an earlier step will create some.
         (true, Work::Done(_)) => Work::Change { current: String::new(), desired: String::new() },

@@ -307,13 +307,18 @@ pub enum Work {
         desired: String,
     },
     /// The work is already done, for this reason.
-    Done(String),
+    Done(crate::reason::Note),
     /// The step would only prepare or follow another step, and no such step has work. Or the cluster has a newer
     /// version already.
     NotNeeded(String),
 }
 
 impl Work {
+    /// Returns the warnings of a check that found no work.
+    pub fn warnings(&self) -> &[String] {
+        if let Work::Done(note) = self { note.warnings() } else { &[] }
+    }
+
     /// Returns whether the step will run.
     pub fn is_wanted(&self) -> bool {
         matches!(self, Work::Runs | Work::Change { .. })

@@ -9,7 +9,7 @@ use dsl::value::{Value, Version};
 use indexmap::IndexSet;
 
 use super::{Gate, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
-use crate::finding::{Accepted, WARNING};
+use crate::finding::Accepted;
 use crate::inventory::Inventory;
 
 /// Returns the plan as text.
@@ -361,7 +361,7 @@ fn mark(step: &Step) -> &'static str {
         Work::Runs | Work::Change { .. } if step.maybe => "~",
         Work::Runs => "?",
         Work::Change { .. } => "+",
-        Work::Done(note) if note.contains(WARNING) => "!",
+        Work::Done(note) if !note.warnings().is_empty() => "!",
         Work::Done(_) => "=",
         Work::NotNeeded(_) => "-",
     }
@@ -391,11 +391,11 @@ fn step(step: &Step, fails_now: bool) -> Vec<[String; 2]> {
             let arrow = if desired.is_empty() { String::new() } else { format!("-> {desired}") };
             format!("{current} {arrow}").trim().to_string()
         }
-        Work::Done(note) | Work::NotNeeded(note) => note.clone(),
+        Work::Done(note) => note.text().to_string(),
+        Work::NotNeeded(note) => note.clone(),
     };
-    let mut notes = note.split(WARNING);
-    let first = [format!("{} {}", mark(step), step.text), notes.next().unwrap_or_default().to_string()];
-    let warnings = notes.map(|warning| [String::new(), format!("warning: {warning}")]);
+    let first = [format!("{} {}", mark(step), step.text), note];
+    let warnings = step.work.warnings().iter().map(|warning| [String::new(), format!("warning: {warning}")]);
     std::iter::once(first).chain(warnings).collect()
 }
 

@@ -64,6 +64,7 @@ use petgraph::stable_graph::NodeIndex;
 use super::state::{Mode, OpenHook, Phase, ScopeRecord, State, StepRecord, StepState};
 use crate::event::{Event, Fired, HookEnd, Outcome};
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex};
+use crate::reason::Reason;
 use crate::retry::Tries;
 
 impl State {
@@ -130,14 +131,14 @@ impl State {
                 record.undo_state.get_or_insert_with(|| before.clone());
                 if record.tries.outages == 0 {
                     // The step may have waited because of a law.
-                    record.reason.clear();
+                    record.reason = Reason::default();
                 }
             }
             Event::WorkBegan { step, handle, .. } => {
                 self.set(*step, StepState::Running { phase: Phase::Following });
                 let record = self.step_mut(*step);
                 record.handle = Some(handle.clone());
-                record.reason.clear();
+                record.reason = Reason::default();
             }
             Event::StepWaiting { step, reason, .. } => self.step_mut(*step).reason.clone_from(reason),
             Event::AttemptFailed { step, failure, until, .. } => {
@@ -147,7 +148,7 @@ impl State {
                 record.again = false;
                 record.tries = record.tries.after(failure, now);
                 // The next attempt waits for the same reason.
-                record.reason = if failure.is_busy() { failure.message.clone() } else { String::new() };
+                record.reason = if failure.is_busy() { failure.reason() } else { Reason::default() };
             }
             Event::StepDone { step, changed, value, .. } => {
                 // The text of a successful check is a message and not a result, because the work was already done.
@@ -177,27 +178,27 @@ impl State {
                 self.set(*step, StepState::Undoing);
                 let record = self.step_mut(*step);
                 record.undo_attempt = *attempt;
-                record.reason.clear();
+                record.reason = Reason::default();
             }
             Event::UndoDone { step } => {
                 self.set(*step, StepState::Undone);
                 let record = self.step_mut(*step);
                 record.again = false;
                 record.ended_at = Some(now);
-                record.reason.clear();
+                record.reason = Reason::default();
             }
             Event::UndoFailed { step, .. } => {
                 self.set(*step, StepState::UndoFailed);
                 let record = self.step_mut(*step);
                 record.again = false;
                 record.ended_at = Some(now);
-                record.reason.clear();
+                record.reason = Reason::default();
             }
 
             Event::StepWaived { step, by, why } => {
                 if matches!(self.step(*step).state, StepState::Running { .. }) {
                     self.set(*step, StepState::Waiting);
-                    self.step_mut(*step).reason.clear();
+                    self.step_mut(*step).reason = Reason::default();
                 }
                 self.step_mut(*step).skipped_by = Some(format!("skipped by {by}: {why}"));
                 self.forget_failure(plan, *step);
@@ -301,7 +302,7 @@ impl State {
             record.tries = Tries::since(attempt);
         }
         if record.tries.outages == 0 {
-            record.reason.clear();
+            record.reason = Reason::default();
         }
     }
 
@@ -368,7 +369,7 @@ impl State {
         record.end_place = ended;
         record.ended_at = Some(now);
         record.again = false;
-        record.reason.clear();
+        record.reason = Reason::default();
         // The handle is not used again, and that of a drain names all pods of its node.
         record.handle = None;
     }

@@ -22,12 +22,13 @@ use std::sync::Arc;
 
 use dsl::value::Value;
 
-use crate::check::Check;
+use crate::check::{Check, Returned};
 use crate::event::{Event, Failure, Fired, HookEnd};
 use crate::finding::Accepted;
 use crate::inventory::Inventory;
 use crate::law::{self, Guard, LiveCluster};
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, restarts_after_changes};
+use crate::reason::Reason;
 
 pub use self::calls::Call;
 pub use self::decide::CLEANUP_TIMEOUT;
@@ -187,7 +188,7 @@ pub enum Input {
     /// The action has started work that continues in the background; the value is the handle to poll.
     WorkStarted(StepId, u32, Value),
     /// The step now waits for a different reason.
-    Waiting(StepId, u32, String),
+    Waiting(StepId, u32, Reason),
     /// The step waits for a time that is far away, so kup need not run until then. A resumed run continues to wait.
     WaitsLong(StepId, u32),
     /// The drain of a node waits for a pod that only cordoned nodes can take. The driver repeats this while it lasts.
@@ -198,7 +199,7 @@ pub enum Input {
         by: Vec<String>,
     },
     /// The attempt succeeded; the value is its result.
-    Done(StepId, u32, Value),
+    Done(StepId, u32, Returned),
     /// The attempt failed.
     Failed(StepId, u32, Failure),
     /// The attempt failed, and its node is no longer in the cluster.

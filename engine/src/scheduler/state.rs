@@ -11,6 +11,7 @@ use crate::event::{Fired, Outcome};
 use crate::finding::Accepted;
 use crate::law::OutOfService;
 use crate::plan::{Gate, Lanes, Plan, ScopeId, StepId};
+use crate::reason::Reason;
 use crate::retry::Tries;
 
 /// The state of a run.
@@ -154,8 +155,8 @@ pub struct StepRecord {
     pub state: StepState,
     /// The number of the last attempt. Numbers are never reused, not even after a resume.
     pub attempt: u32,
-    /// The reason why the step waits, or an empty string.
-    pub reason: String,
+    /// The reason why the step waits; empty if it does not.
+    pub reason: Reason,
     /// The state before the first change, which an undo needs. From then on the step may have
     /// changed something.
     pub undo_state: Option<Value>,

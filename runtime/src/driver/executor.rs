@@ -7,17 +7,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dsl::value::Value;
+use engine::check::Returned;
+use engine::reason::{Awaited, Reason};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::action::{Action, Actions, BECAUSE, Check, Context, LONG_WAIT, Progress, no_answer_from};
+use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress};
 use crate::script::Placeholders;
 use crate::session::Session;
 use engine::event::{Failure, HookEnd};
 use engine::inventory::{Inventory, Node};
-use engine::law::{ANOTHER_DRAIN, LiveCluster};
+use engine::law::LiveCluster;
 use engine::plan::{Plan, StepId, Undo};
 use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 
@@ -72,8 +74,10 @@ impl Executor {
             Input::WorkStarted(step, attempt, handle) => {
                 Input::WorkStarted(step, attempt, secrets.mask_state(handle))
             }
-            Input::Waiting(step, attempt, why) => Input::Waiting(step, attempt, secrets.mask(why)),
-            Input::Done(step, attempt, value) => Input::Done(step, attempt, secrets.mask_value(value)),
+            Input::Waiting(step, attempt, why) => {
+                Input::Waiting(step, attempt, why.map(|_, part| secrets.mask(part.to_string())))
+            }
+            Input::Done(step, attempt, end) => Input::Done(step, attempt, secrets.mask_returned(end)),
             Input::Failed(step, attempt, why) => Input::Failed(step, attempt, secrets.mask_failure(why)),
             Input::NodeGone(step, attempt, why) => Input::NodeGone(step, attempt, secrets.mask_failure(why)),
             Input::Undone(step, attempt, how) => {
@@ -189,7 +193,8 @@ impl Executor {
                 Box::pin(async move {
                     self.announce(step).await;
                     let input = match guarded(action.start(&cx, &before)).await {
-                        Ok(Progress::Done(value)) => self.done(step, attempt, value),
+                        Ok(Progress::Done(value)) => self.done(step, attempt, value.into()),
+                        Ok(Progress::Noted(note)) => self.done(step, attempt, note.into()),
                         // The scheduler continues with `Follow` once the handle is on disk.
                         Ok(Progress::Pending { handle, reason, again }) => {
                             // A long wait is reported by its first poll.
@@ -214,14 +219,14 @@ impl Executor {
                     }
                     // In a simulation, a long time passes at once.
                     let is_real = self.session.ports.http.is_some();
-                    let waiting = |(reason, again): (String, Duration)| {
+                    let waiting = |reason, again| {
                         self.send(Input::Waiting(step, attempt, reason));
                         if is_real && again >= LONG_WAIT {
                             self.send(Input::WaitsLong(step, attempt));
                         }
                     };
                     let input = match self.follow(&*action, &cx, handle, waiting).await {
-                        Ok(value) => self.done(step, attempt, value),
+                        Ok(returned) => self.done(step, attempt, returned),
                         Err(failure) => self.failed(step, attempt, failure).await,
                     };
                     self.send(input);
@@ -336,15 +341,15 @@ impl Executor {
     }
 
     /// Returns the input for a successful attempt. The result must have the type that the verb declares.
-    fn done(&self, step: StepId, attempt: u32, value: Value) -> Input {
-        let what = self.plan.step(step);
+    fn done(&self, step: StepId, attempt: u32, returned: Returned) -> Input {
+        let (what, value) = (self.plan.step(step), &returned.value);
         match &what.gives {
-            Some(ty) if !ty.holds(&value) => {
+            Some(ty) if !ty.holds(value) => {
                 let text =
                     format!("a bug in kup: `{}` returned `{value}`, which is not a `{ty}`", what.action);
                 Input::Failed(step, attempt, Failure::last(text))
             }
-            Some(_) | None => Input::Done(step, attempt, value),
+            Some(_) | None => Input::Done(step, attempt, returned),
         }
     }
 
@@ -374,7 +379,7 @@ impl Executor {
         let mut calls = calls?;
         let what = self.plan.step(step);
         // An empty reason means that the undo continues.
-        let continues = || self.send(Input::Waiting(step, attempt, String::new()));
+        let continues = || self.send(Input::Waiting(step, attempt, Reason::default()));
         if let Some(drain) = drain {
             self.drain_again(step, attempt, drain, calls.remove(0), is_drained).await?;
             continues();
@@ -393,7 +398,7 @@ impl Executor {
                     let node = undo.node.as_deref();
                     let context = ScriptContext { step: Some(step), node, ..ScriptContext::default() };
                     let action = self.action(&undo.action, &call.args, context)?;
-                    let waiting = |(reason, _): (String, Duration)| {
+                    let waiting = |reason: Reason, _| {
                         self.send(Input::Waiting(step, attempt, reason));
                     };
                     let cx = self.context(call, attempt, node, undo.long);
@@ -424,11 +429,12 @@ impl Executor {
             // The undo may repair the API, so it cannot wait for it.
             Err(failure) if is_drained && failure.is_busy() => return Ok(()),
             Ok(Check::Needs { undo_state, .. }) => {
-                let why = format!("{ANOTHER_DRAIN}, because {node} is not drained any more");
+                let why = format!("another drain, because {node} is not drained any more");
+                let why = Reason::from(why).awaiting(Awaited::AnotherDrain);
                 self.send(Input::Waiting(step, attempt, why.clone()));
                 self.announce(drain).await;
-                let waiting = |(reason, _): (String, Duration)| {
-                    self.send(Input::Waiting(step, attempt, format!("{why}{BECAUSE}{reason}")));
+                let waiting = |reason: Reason, _| {
+                    self.send(Input::Waiting(step, attempt, why.clone().because(reason)));
                 };
                 self.work_to_end(&*action, &cx, &undo_state, waiting).await
             }
@@ -566,7 +572,7 @@ impl Executor {
         &self,
         action: &dyn Action,
         cx: &Context,
-        waiting: impl Fn((String, Duration)),
+        waiting: impl Fn(Reason, Duration),
     ) -> Result<Value, Failure> {
         let Check::Needs { undo_state, .. } = guarded(action.check(cx)).await? else {
             return Ok(Value::None);
@@ -581,13 +587,14 @@ impl Executor {
         action: &dyn Action,
         cx: &Context,
         before: &Value,
-        waiting: impl Fn((String, Duration)),
+        waiting: impl Fn(Reason, Duration),
     ) -> Result<Value, Failure> {
         match guarded(action.start(cx, before)).await? {
             Progress::Done(value) => Ok(value),
+            Progress::Noted(note) => Ok(Returned::from(note).value),
             Progress::Pending { handle, again, .. } => {
                 cx.ports.clock.sleep(again).await;
-                self.follow(action, cx, handle, waiting).await
+                Ok(self.follow(action, cx, handle, waiting).await?.value)
             }
         }
     }
@@ -599,16 +606,17 @@ impl Executor {
         action: &dyn Action,
         cx: &Context,
         mut handle: Value,
-        waiting: impl Fn((String, Duration)),
-    ) -> Result<Value, Failure> {
-        let (clock, mut last) = (&cx.ports.clock, String::new());
+        waiting: impl Fn(Reason, Duration),
+    ) -> Result<Returned, Failure> {
+        let (clock, mut last) = (&cx.ports.clock, Reason::default());
         let (start, mut was_blocked) = (clock.now(), false);
         loop {
             match guarded(action.poll(cx, &handle)).await? {
-                Progress::Done(value) => return Ok(value),
+                Progress::Done(value) => return Ok(value.into()),
+                Progress::Noted(note) => return Ok(note.into()),
                 Progress::Pending { handle: next, reason, again } => {
                     if reason != last {
-                        waiting((reason.clone(), again));
+                        waiting(reason.clone(), again);
                         last = reason;
                     }
                     if let Some(node) = &cx.node {
@@ -618,7 +626,7 @@ impl Executor {
                         }
                         // Some verbs only ask the API, so they do not notice that the host is lost.
                         let is_late = clock.now().saturating_sub(start) >= cx.timeout / 10 * 9;
-                        if (is_late || last == no_answer_from(&node.name))
+                        if (is_late || last.awaited == Some(Awaited::Host))
                             && Box::pin(self.has_left(Some(&node.name))).await
                         {
                             return Err(Failure::transient(format!("{} has left the cluster", node.name)));

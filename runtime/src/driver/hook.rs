@@ -108,7 +108,7 @@ impl Executor {
             let call = Call { key, args: step.args.clone(), ..Call::default() };
             let cx = self.context(call, 1, step.node.as_deref(), step.long);
             let ended = match self.action(&step.action, &step.args, context) {
-                Ok(action) => self.run_to_end(&*action, &cx, drop).await,
+                Ok(action) => self.run_to_end(&*action, &cx, |_, _| ()).await,
                 Err(failure) => Err(failure),
             };
             return ended

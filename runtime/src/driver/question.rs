@@ -45,7 +45,7 @@ impl Executor {
             let limit = clock.sleep(Duration::from_millis(step.timeout));
             let result = tokio::select! {
                 biased;
-                result = self.run_to_end(action, cx, drop) => result,
+                result = self.run_to_end(action, cx, |_, _| ()) => result,
                 () = limit => {
                     Err(Failure::transient(format!("no answer within {}", Value::Duration(step.timeout))))
                 }

@@ -159,9 +159,9 @@ async fn repeat(
             let (action, cx) = executor.step(step, attempt, calls?)?;
             let before = executor.session.secrets.restore_state(before)?;
             match guarded(action.start(&cx, &before)).await? {
-                Progress::Done(_) => Ok(()),
+                Progress::Done(_) | Progress::Noted(_) => Ok(()),
                 Progress::Pending { handle, .. } => {
-                    executor.follow(&*action, &cx, handle, drop).await.map(drop)
+                    executor.follow(&*action, &cx, handle, |_, _| ()).await.map(drop)
                 }
             }
         }

@@ -291,9 +291,11 @@ impl Action for Script {
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         match self.decide(&cx.ports).await.map_err(Failure::last)? {
             Verdict::Go(text) => Ok(Progress::Done(Value::Text(text))),
-            Verdict::Wait { reason, again } => {
-                Ok(Progress::Pending { handle: Value::None, reason, again: Duration::from_millis(again) })
-            }
+            Verdict::Wait { reason, again } => Ok(Progress::Pending {
+                handle: Value::None,
+                reason: reason.into(),
+                again: Duration::from_millis(again),
+            }),
             Verdict::Stop(reason) => Err(Failure::last(reason)),
         }
     }

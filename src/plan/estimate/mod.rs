@@ -265,12 +265,12 @@ impl Estimator<'_> {
                         }
                         Operation::Probe(step, attempt) => {
                             let at = now + self.rest_of(step, &mut estimate);
-                            let passed = Check::Done(String::new());
+                            let passed = Check::Done("".into());
                             answers.insert((at, step), Input::Probed(step, attempt, passed));
                         }
                         Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
                             let at = now + self.rest_of(step, &mut estimate);
-                            answers.insert((at, step), Input::Done(step, attempt, Value::None));
+                            answers.insert((at, step), Input::Done(step, attempt, Value::None.into()));
                         }
                         Operation::DrainAgain { step, attempt, .. } => {
                             inputs.push_back(Input::DrainedAgain(step, attempt));
@@ -467,7 +467,7 @@ stage s { each node in workers { run command "work" } }
         let step = plan.ids().find(|id| plan.step(*id) == of("w1")).unwrap();
         let events = [
             (0, Event::AttemptStarted { step, attempt: 1 }),
-            (MINUTE, Event::StepDone { step, attempt: 1, changed: true, value: Value::None }),
+            (MINUTE, Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: None }),
         ];
         durations.measure(&plan, &inventory, &RunSummary::of(&plan, &events));
         let known = ["w1", "w2", "cp1"].map(|node| durations.of(&inventory, of(node)));

@@ -1,9 +1,8 @@
 //! The verdict of the checks before a run: ready, ready with warnings, or not ready.
 
 use engine::event::Failure;
-use engine::finding::WARNING;
 use engine::law::Violation;
-use engine::plan::{Plan, Step, StepId, Work};
+use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexSet;
 use stdlib::inventory::UnreachableNode;
 
@@ -48,10 +47,7 @@ impl Verdict {
         let broken = |violation: &Violation| reason(format!("law {}", violation.law.name()), &violation.text);
         let (forbidding, other): (Vec<&Violation>, Vec<&Violation>) =
             violations.iter().partition(|violation| laws::forbids_run(violation.law));
-        let passed = plan.ids().filter_map(|id| match &plan.step(id).work {
-            Work::Done(note) => Some((id, note.as_str())),
-            Work::Runs | Work::Change { .. } | Work::NotNeeded(_) => None,
-        });
+        let passed = plan.ids().map(|id| (id, plan.step(id).work.warnings()));
         let mut verdict = Verdict { fails_now: fails_now.len(), ..Verdict::default() };
         verdict.warnings.extend(fails_now.iter().map(runs_again));
         verdict.warnings.extend(warnings(plan, passed));
@@ -72,7 +68,7 @@ impl Verdict {
     /// Returns the verdict of a run that only checks.
     pub(crate) fn of_run(plan: &Plan, run: &RunSummary) -> Verdict {
         let failures = run.failures().into_iter();
-        let outcomes = run.steps.iter().map(|(id, step)| (*id, step.outcome.as_str()));
+        let outcomes = run.steps.iter().map(|(id, step)| (*id, step.outcome.warnings()));
         Verdict {
             blockers: failures.map(|(id, failed)| reason(name(plan, id), &failed.failure.message)).collect(),
             warnings: warnings(plan, outcomes),
@@ -136,10 +132,10 @@ fn reason(about: String, text: &str) -> Reason {
     Reason { about, text: text.to_string() }
 }
 
-/// Returns the warnings in the messages of passed checks.
-fn warnings<'m>(plan: &Plan, passed: impl Iterator<Item = (StepId, &'m str)>) -> Vec<Reason> {
-    let of = |(id, message): (StepId, &'m str)| {
-        message.split(WARNING).skip(1).map(move |warning| reason(name(plan, id), warning))
+/// Returns the warnings of passed checks.
+fn warnings<'m>(plan: &Plan, passed: impl Iterator<Item = (StepId, &'m [String])>) -> Vec<Reason> {
+    let of = |(id, warnings): (StepId, &'m [String])| {
+        warnings.iter().map(move |warning| reason(name(plan, id), warning))
     };
     passed.flat_map(of).collect()
 }

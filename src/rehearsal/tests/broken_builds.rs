@@ -276,7 +276,7 @@ impl Action for Flawed {
 
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         match self.flaw {
-            Flaw::Skips => return Ok(Check::Done("nothing to do".to_string())),
+            Flaw::Skips => return Ok(Check::Done("nothing to do".into())),
             Flaw::Before(extra) => extra(cx).await,
             Flaw::Repeats | Flaw::HidesFailures | Flaw::After(_) => {}
         }

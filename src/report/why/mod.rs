@@ -6,8 +6,8 @@ mod blocked_by;
 
 use engine::event::{Failure, Outcome};
 use engine::plan::{Gate, Plan, StepId};
+use engine::reason::Reason;
 use engine::scheduler::{Mode, OpenHook, Scheduler, StepState};
-use runtime::action::BECAUSE;
 use runtime::lock;
 use serde::{Deserialize, Serialize};
 
@@ -63,18 +63,10 @@ impl Cause {
         Cause { kind, text: text.into(), step: None, node: None, hint: String::new(), causes }
     }
 
-    /// Splits the reason of an action into a chain of causes.
-    fn chain(text: &str, behind: Vec<Cause>) -> Vec<Cause> {
-        // The scheduler uses this wording for a step that reached its timeout. The second one is of kup 0.1.0.
-        let is_timeout =
-            |text: &str| ["timed out after ", "no end after "].iter().any(|start| text.starts_with(start));
-        let (first, rest) = match text.split_once(", waiting for ") {
-            Some((first, rest)) if is_timeout(first) => (Some(first), rest),
-            Some(_) | None => (None, text),
-        };
-        let parts: Vec<&str> = first.into_iter().chain(rest.split(BECAUSE)).collect();
-        let nest = |causes, part: &&str| vec![Cause::new(Kind::Reason, *part, causes)];
-        parts.iter().rev().filter(|part| !part.trim().is_empty()).fold(behind, nest)
+    /// Nests the parts of a reason. `behind` are the causes of the last one.
+    fn chain(reason: &Reason, behind: Vec<Cause>) -> Vec<Cause> {
+        let nest = |causes, part: &str| vec![Cause::new(Kind::Reason, part, causes)];
+        reason.parts().into_iter().rev().filter(|part| !part.trim().is_empty()).fold(behind, nest)
     }
 }
 
@@ -132,7 +124,7 @@ impl<'a> Why<'a> {
         if let (true, Mode::Paused | Mode::Finished(Outcome::Paused), Some(text)) =
             (causes.is_empty(), mode, self.summary.pause())
         {
-            causes = Cause::chain(text, Vec::new());
+            causes = Cause::chain(&text.into(), Vec::new());
         }
         let mut decisions = self.summary.decisions_about_run();
         let by = decisions.find(|decision| decision.what != "resumed");
@@ -209,10 +201,10 @@ impl<'a> Why<'a> {
         let record = self.scheduler.state().step(id);
         let summary = self.summary.steps.get(&id);
         let failure = summary.and_then(|step| step.retried_failure());
-        let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&failure.message, Vec::new()));
+        let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&failure.reason(), Vec::new()));
         let (what, causes) = match self.state(id) {
             StepState::Running { .. } => {
-                let what = match (record.reason.as_str(), self.alive) {
+                let what = match (&*record.reason, self.alive) {
                     ("", true) => "is under way".to_string(),
                     ("", false) => "was under way when kup ended".to_string(),
                     (_, true) => {
@@ -265,7 +257,7 @@ impl<'a> Why<'a> {
                 _ => "failed",
             };
             let failure = &failed.failure;
-            let causes = Cause::chain(&failure.message, output(failure));
+            let causes = Cause::chain(&failure.reason(), output(failure));
             let hint = failed.hint(self.scheduler.state()).to_string();
             Cause { hint, ..self.named(Kind::Failure, step, what, causes) }
         };
@@ -277,7 +269,7 @@ impl<'a> Why<'a> {
         let cause = |gate: &Gate| {
             let question = self.plan().approvals.get(gate).map_or("", String::as_str);
             let text = format!("{} waits for an answer", self.plan().gate_key(*gate));
-            let mut cause = Cause::new(Kind::Question, text, Cause::chain(question, Vec::new()));
+            let mut cause = Cause::new(Kind::Question, text, Cause::chain(&question.into(), Vec::new()));
             let run = &self.saved.recorded.header.run;
             cause.hint = self.saved.options.complete(&format!("kup approve {run}"));
             cause
@@ -305,7 +297,11 @@ impl<'a> Why<'a> {
                 (false, true) => "has not allowed the run to continue",
                 (false, false) => "had not allowed the run to continue when kup ended",
             };
-            Cause::new(Kind::Hook, format!("on {event} {how}"), Cause::chain(&open.waits, Vec::new()))
+            Cause::new(
+                Kind::Hook,
+                format!("on {event} {how}"),
+                Cause::chain(&open.waits.as_str().into(), Vec::new()),
+            )
         };
         open.map(cause).collect()
     }

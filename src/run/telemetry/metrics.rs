@@ -163,7 +163,7 @@ impl Metrics {
         };
         let number = |value: u64, attributes: &[Json]| {
             let mut point = point(attributes);
-            point["asInt"] = value.to_string().into();
+            point["asInt"] = value.into();
             point
         };
         let seconds = |ms: u64, attributes: &[Json]| {
@@ -183,7 +183,7 @@ impl Metrics {
         };
         let durations = self.durations.iter().map(|(verb, histogram)| {
             let mut point = point(&[attribute("kup.verb", verb.as_str())]);
-            point["count"] = histogram.counts.iter().sum::<u64>().to_string().into();
+            point["count"] = histogram.counts.iter().sum::<u64>().into();
             point["sum"] = (histogram.sum as f64 / 1000.0).into();
             point["bucketCounts"] = histogram.counts.iter().map(u64::to_string).collect();
             point["explicitBounds"] = BUCKETS.to_vec().into();
@@ -251,7 +251,13 @@ mod tests {
     fn a_run_that_has_ended_needs_nobody() {
         let text = "playbook \"p\"\nstage s { each node in workers { run command \"true\" } }\n";
         let (plan, ..) = planned(text, 2);
-        let done = Event::StepDone { step: StepId(0), attempt: 1, changed: true, value: Value::None };
+        let done = Event::StepDone {
+            step: StepId(0),
+            attempt: 1,
+            changed: true,
+            value: Value::None,
+            warnings: None,
+        };
         let (by, why) = (String::new(), String::new());
         let finished = |outcome| Event::RunFinished { outcome };
         let aborted = Event::RunAborted { by: by.clone(), why: why.clone() };
@@ -277,7 +283,13 @@ mod tests {
     #[test]
     fn the_dashboard_the_alerts_and_the_documentation_use_the_metrics_that_kup_sends() {
         let (plan, ..) = planned("playbook \"p\"\nstage s { run command \"true\" on=local }\n", 1);
-        let done = Event::StepDone { step: StepId(0), attempt: 1, changed: true, value: Value::None };
+        let done = Event::StepDone {
+            step: StepId(0),
+            attempt: 1,
+            changed: true,
+            value: Value::None,
+            warnings: None,
+        };
         let metrics = Metrics::new(&plan, &[(5, done)], 0, true).json();
         let metrics = metrics.as_array().unwrap();
         let sent: BTreeSet<String> = metrics.iter().flat_map(in_prometheus).collect();

@@ -71,8 +71,8 @@ impl Action for ApplyManifest {
         }
         if titles.is_empty() {
             return Ok(Check::Done(match all.len() {
-                1 => format!("{} is as the file says", all[0].name.title()),
-                many => format!("{many} objects are as the file says"),
+                1 => format!("{} is as the file says", all[0].name.title()).into(),
+                many => format!("{many} objects are as the file says").into(),
             }));
         }
         let before = record([

@@ -35,7 +35,7 @@ impl Action for HelmUpgrade {
             (_, right) => right,
         };
         if kept {
-            return Ok(Check::Done(format!("{release} is at {}", last.chart)));
+            return Ok(Check::Done(format!("{release} is at {}", last.chart).into()));
         }
         let before =
             deployed.map_or(record([]), |deployed| record([("revision", number(deployed.revision))]));

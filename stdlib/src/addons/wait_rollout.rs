@@ -217,7 +217,8 @@ mod tests {
 
     async fn told(bench: &Bench, last: &Value) -> String {
         match WaitRollout::One.poll(&step(bench), last).await {
-            Ok(Progress::Pending { reason, .. }) => reason,
+            Ok(Progress::Noted(note)) => panic!("{note}"),
+            Ok(Progress::Pending { reason, .. }) => reason.to_string(),
             Ok(Progress::Done(value)) => value.to_string(),
             Err(failure) => failure.message,
         }

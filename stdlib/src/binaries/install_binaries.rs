@@ -32,7 +32,7 @@ impl Action for InstallBinaries {
         }
         now.dedup();
         if before.is_empty() {
-            return Ok(Check::Done(format!("{} at {wanted}", names.join(", "))));
+            return Ok(Check::Done(format!("{} at {wanted}", names.join(", ")).into()));
         }
         Ok(needs_with(now.join(", "), wanted.to_string(), Value::Record(before)))
     }

@@ -23,7 +23,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Check, Failure> {
             .for_certain());
         }
         if host.run(reading_line(&host, unless)).await?.ok() {
-            return Ok(Check::Done("`unless` says that it is done".to_string()));
+            return Ok(Check::Done("`unless` says that it is done".into()));
         }
     }
     Ok(needs("", ""))

@@ -36,7 +36,7 @@ impl Action for WriteFile {
         }
         let has_owner = owner.is_none_or(|(user, group)| old.belongs_to(user, group));
         if old.mode == mode && has_owner {
-            return Ok(Check::Done(format!("{} has this content", file.path)));
+            return Ok(Check::Done(format!("{} has this content", file.path).into()));
         }
         let wanted = args::optional_text(cx, "owner").map_or_else(|| old.owner(), str::to_string);
         Ok(needs_with(format!("{:o} {}", old.mode, old.owner()), format!("{mode:o} {wanted}"), before))

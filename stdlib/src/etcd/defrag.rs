@@ -24,7 +24,7 @@ impl Action for EtcdDefrag {
         let status = Etcd::on(&host).await?.status().await?;
         let (size, free) = (Value::Size(status.db_size), Value::Share(status.free()));
         Ok(match status.free() < waste {
-            true => Check::Done(format!("{free} of {size} is free")),
+            true => Check::Done(format!("{free} of {size} is free").into()),
             false => needs(size.to_string(), Value::Size(status.db_size_in_use).to_string()),
         })
     }

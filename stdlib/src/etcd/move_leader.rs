@@ -20,10 +20,10 @@ impl Action for EtcdMoveLeader {
             return Err(Failure::transient("etcd has no leader"));
         }
         if !status.leads() {
-            return Ok(Check::Done(format!("the member of {} does not lead", host.name)));
+            return Ok(Check::Done(format!("the member of {} does not lead", host.name).into()));
         }
         if etcd.statuses().await?.len() < 2 {
-            return Ok(Check::Done(format!("the member of {} is the only one", host.name)));
+            return Ok(Check::Done(format!("the member of {} is the only one", host.name).into()));
         }
         Ok(needs(format!("{} leads", host.name), ""))
     }
@@ -59,7 +59,7 @@ impl Action for EtcdMoveLeader {
 
 fn pending(name: &str) -> Progress {
     let reason = format!("waiting for {name} to lead");
-    Progress::Pending { handle: Value::Text(name.to_string()), reason, again: AGAIN }
+    Progress::Pending { handle: Value::Text(name.to_string()), reason: reason.into(), again: AGAIN }
 }
 
 /// Returns the member ID of the host in the argument `to`.

@@ -48,7 +48,7 @@ impl Action for EtcdRestore {
         }
         let path = args::path(cx, "from")?;
         if host.read(MARK).await?.is_some_and(|run| run.trim() == &*cx.run_id) {
-            return Ok(Check::Done(format!("restored from {}", path.display())));
+            return Ok(Check::Done(format!("restored from {}", path.display()).into()));
         }
         let own = Peer::of(&host).await?;
         let then = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();

@@ -24,7 +24,7 @@ impl Action for EtcdSnapshot {
         let here = Host::here(cx);
         let path = into.display().to_string();
         if is_copied(&here, &path).await? {
-            return Ok(Check::Done(format!("{path} is verified")));
+            return Ok(Check::Done(format!("{path} is verified").into()));
         }
         must_outlive_pod(cx, &into).await?;
         Ok(needs("", path))

@@ -47,7 +47,7 @@ impl Action for StaticPods {
         }
         let waiting: Vec<String> = pods.iter().filter(waits).cloned().collect();
         if waiting.is_empty() && self.late(&host, &pods).await?.is_none() {
-            return Ok(Check::Done(self.done(&pods)));
+            return Ok(Check::Done(self.done(&pods).into()));
         }
         Ok(needs_with(self.choose("runs", "stopped"), self.choose("stopped", "runs"), texts(&waiting)))
     }

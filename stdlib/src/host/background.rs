@@ -181,7 +181,7 @@ pub(crate) fn pending(cx: &Context, handle: &Value, host: &Host, what: &str, uni
         Unit::Runs(line) => line.clone(),
         Unit::Ended(_) => format!("`{what}` has ended"),
     };
-    Progress::Pending { handle: handle.clone(), reason, again: next_poll(cx, AGAIN) }
+    Progress::Pending { handle: handle.clone(), reason: reason.into(), again: next_poll(cx, AGAIN) }
 }
 
 /// Returns the progress of a command that has just started, or that an earlier process has started.

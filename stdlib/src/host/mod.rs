@@ -5,7 +5,6 @@ use std::sync::Arc;
 use dsl::value::LOCAL;
 use engine::inventory::{Node, PackageManager};
 use futures::StreamExt;
-use runtime::action::no_answer_from;
 use runtime::port::{Output, Shell, ShellError};
 
 use crate::verb::*;
@@ -123,7 +122,7 @@ impl Host {
 
     /// Returns the reason for waiting while the host is away.
     pub(crate) fn no_answer(&self) -> String {
-        no_answer_from(&self.name)
+        format!("waiting for {} to answer", self.name)
     }
 
     /// Runs a command and returns its output, regardless of the exit code.

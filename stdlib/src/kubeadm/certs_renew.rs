@@ -40,7 +40,7 @@ impl Action for CertsRenew {
         };
         let half_done = host.read(BEGUN).await?.is_some();
         if first.lasts(left) && !half_done {
-            return Ok(Check::Done(format!("first to end: {}", first.remaining())));
+            return Ok(Check::Done(format!("first to end: {}", first.remaining()).into()));
         }
         Ok(needs(first.remaining(), "renewed"))
     }

@@ -35,10 +35,10 @@ impl Action for DownloadImages {
         }
         Ok(match missing(cx, &host, &version).await? {
             Missing::NoClient => {
-                Check::Done(format!("{} has no crictl: its kubelet pulls what it starts", host.name))
+                Check::Done(format!("{} has no crictl: its kubelet pulls what it starts", host.name).into())
             }
             Missing::Images(images) if images.is_empty() => {
-                Check::Done(format!("{} has the images of {version}", host.name))
+                Check::Done(format!("{} has the images of {version}", host.name).into())
             }
             Missing::Images(_) => needs("", version.to_string()),
             // The step itself fails for it, before anything is changed.

@@ -34,7 +34,7 @@ impl Action for DownloadPackages {
         let packages = Packages::of(&host).await?;
         let missing = missing(&host, &packages, &version).await?;
         Ok(match missing.is_empty() {
-            true => Check::Done(format!("{} has the packages of {version}", host.name)),
+            true => Check::Done(format!("{} has the packages of {version}", host.name).into()),
             false => needs("", version.to_string()),
         })
     }

@@ -14,7 +14,7 @@ impl Action for EtcdRemoveMember {
         let host = other(cx, node)?;
         let etcd = Etcd::on(&host).await?;
         let Some((_, left)) = leaving(&etcd, node).await? else {
-            return Ok(Check::Done(format!("etcd has no member {node}")));
+            return Ok(Check::Done(format!("etcd has no member {node}").into()));
         };
         let (now, then) = (format!("{} members", left + 1), format!("{left} members"));
         Ok(needs(now, then))

@@ -47,7 +47,7 @@ impl Action for JoinNode {
         }
         match found {
             Some(node) if is_whole(known, &node) && lost_settings(known, &node).is_none() => {
-                Ok(Check::Done(format!("{} is a node", host.name)))
+                Ok(Check::Done(format!("{} is a node", host.name).into()))
             }
             _ => Ok(needs("", known.role().replace('_', " "))),
         }

@@ -23,7 +23,7 @@ impl Action for ResetNode {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         if host.read(KUBELET).await?.is_none() {
-            return Ok(Check::Done(format!("{} is in no cluster", host.name)));
+            return Ok(Check::Done(format!("{} is in no cluster", host.name).into()));
         }
         is_not_the_last(cx, &host.name)?;
         Ok(needs("in the cluster", "reset"))
@@ -53,7 +53,7 @@ impl Action for DeleteNode {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let name = cordon::node_of(cx)?;
         Ok(match api::find_node(&api::client(&cx.ports)?, name).await? {
-            None => Check::Done(format!("the cluster has no node {name}")),
+            None => Check::Done(format!("the cluster has no node {name}").into()),
             Some(_) => {
                 is_not_the_last(cx, name)?;
                 needs("", "deleted")

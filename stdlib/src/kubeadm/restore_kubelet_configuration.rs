@@ -19,14 +19,14 @@ impl Action for RestoreKubeletConfiguration {
         let replaced = host.read(&aside(cx)).await?;
         let now = current(&host).await?;
         if replaced.as_ref().is_some_and(|replaced| *replaced != now) {
-            return Ok(Check::Done("it is back".to_string()));
+            return Ok(Check::Done("it is back".into()));
         }
         let node = api::live_node(&api::client(&cx.ports)?, &host.name).await?;
         if running_version(&node).is_some_and(|version| version.release() <= to) {
-            return Ok(Check::Done(format!("the kubelet is not newer than {to}")));
+            return Ok(Check::Done(format!("the kubelet is not newer than {to}").into()));
         }
         Ok(match backup(&host, &now).await? {
-            None => Check::Done("kubeadm has saved no other configuration".to_string()),
+            None => Check::Done("kubeadm has saved no other configuration".into()),
             Some(_) => needs_with("", "as before the upgrade", Value::Text(now)),
         })
     }

@@ -32,7 +32,7 @@ impl Action for RestoreStaticPods {
             now.iter().filter(|(_, text)| image(text).as_ref() != Some(&to)).collect();
         let Some((_, first)) = newer.last() else {
             return Ok(match lacks(cx, &host, &to).await? {
-                None => Check::Done(format!("the control plane of {} is at {to}", host.name)),
+                None => Check::Done(format!("the control plane of {} is at {to}", host.name).into()),
                 Some(now) => needs(now, to.to_string()),
             });
         };

@@ -23,11 +23,11 @@ impl Action for SetProxyVersion {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let to = args::version(cx, "to")?.release();
         let Some(image) = api::proxy_image(&api::client(&cx.ports)?).await? else {
-            return Ok(Check::Done("there is no kube-proxy: a network plugin replaces it".to_string()));
+            return Ok(Check::Done("there is no kube-proxy: a network plugin replaces it".into()));
         };
         let now = api::tag(&image).unwrap_or_default().to_string();
         if now.parse::<Version>().is_ok_and(|version| version.release() == to) {
-            return Ok(Check::Done(format!("kube-proxy is {to}")));
+            return Ok(Check::Done(format!("kube-proxy is {to}").into()));
         }
         Ok(needs_with(now, to.to_string(), Value::Text(image)))
     }
@@ -60,7 +60,7 @@ impl Action for SetClusterVersion {
         let to = args::version(cx, "to")?.release();
         let now = upgrade::configured(&api::client(&cx.ports)?).await?;
         if now == to {
-            return Ok(Check::Done(format!("the cluster's configuration names {to}")));
+            return Ok(Check::Done(format!("the cluster's configuration names {to}").into()));
         }
         Ok(needs_with(now.to_string(), to.to_string(), Value::Version(now)))
     }

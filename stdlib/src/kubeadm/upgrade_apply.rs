@@ -28,7 +28,7 @@ impl Action for KubeadmApply {
                 Some(lacks) => now = lacks,
                 None => {
                     let text = format!("{} and the cluster's configuration are at {target}", host.name);
-                    return Ok(Check::Done(text));
+                    return Ok(Check::Done(text.into()));
                 }
             }
         }

@@ -28,7 +28,7 @@ impl Action for KubeadmNode {
         options.words(Upgrade::Node, target.minor())?;
         if host.is_control_plane() {
             return Ok(match upgrade::lacks(&kube, &host.name, &target, &options).await? {
-                None => Check::Done(format!("the control plane of {} is at {target}", host.name)),
+                None => Check::Done(format!("the control plane of {} is at {target}", host.name).into()),
                 Some(now) if options.emulate => {
                     needs_with(now, target.to_string(), restore_static_pods::saved(&host).await?)
                 }
@@ -39,7 +39,7 @@ impl Action for KubeadmNode {
         // version, kubeadm must have run before. Otherwise kup runs it again, which only takes a second.
         let running = api::live_node(&kube, &host.name).await?.kubelet_version;
         if running.parse().is_ok_and(|version: dsl::value::Version| version == target) {
-            return Ok(Check::Done(format!("the kubelet of {} is {target}", host.name)));
+            return Ok(Check::Done(format!("the kubelet of {} is {target}", host.name).into()));
         }
         let saved = host.read(config(&host)).await?.map_or(Value::None, Value::Text);
         Ok(needs_with(running, target.to_string(), saved))

@@ -40,11 +40,11 @@ impl Action for Upload {
         let kube = api::client(&cx.ports)?;
         let kept = kind.read(&kube).await?;
         let Some(wanted) = wanted(cx, kind, &kept).await? else {
-            return Ok(Check::Done(format!("the file has no {}", kind.name)));
+            return Ok(Check::Done(format!("the file has no {}", kind.name).into()));
         };
         let paths = differences(&kept.value, &wanted);
         if paths.is_empty() {
-            return Ok(Check::Done(format!("the {} already has these values", kind.name)));
+            return Ok(Check::Done(format!("the {} already has these values", kind.name).into()));
         }
         let mut before = record([("text", Value::Text(kept.text.clone()))]);
         if let Some(annotation) = kept.annotation {

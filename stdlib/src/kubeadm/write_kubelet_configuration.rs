@@ -18,7 +18,7 @@ impl Action for WriteKubeletConfiguration {
         let kept = KUBELET.read(&kube).await?;
         let mark = KUBELET.marked(&host).await?;
         if kept.reflected_by(mark.as_deref()) == kept.reflection() {
-            return Ok(Check::Done("the kubelet matches the configuration".to_string()));
+            return Ok(Check::Done("the kubelet matches the configuration".into()));
         }
         let Some(text) = host.read(CONFIG).await? else {
             return Err(Failure::last(format!("{} has no {CONFIG}", host.name))

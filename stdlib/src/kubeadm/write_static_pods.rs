@@ -34,7 +34,7 @@ impl Action for WriteStaticPods {
         let mark = CLUSTER.marked(&host).await?;
         let named = behind(&host, &kept, mark.as_deref());
         if named.is_empty() {
-            return Ok(Check::Done("the static pods match the configuration".to_string()));
+            return Ok(Check::Done("the static pods match the configuration".into()));
         }
         let pods = upgrade::components(&kube, &host.name).await?;
         let mut before = IndexMap::new();
@@ -219,7 +219,7 @@ mod tests {
     async fn todo(annotation: &str) -> String {
         match WriteStaticPods.check(&node(annotation).1).await.unwrap() {
             Check::Needs { desired: then, .. } => then,
-            Check::Done(why) => why,
+            Check::Done(why) => why.to_string(),
         }
     }
 

@@ -26,7 +26,7 @@ impl Action for Install {
         let let_go = host.read(&held_file(cx)).await?;
         let fits = |package: &Package| kubernetes(&package.version).as_ref() == Some(&version);
         if installed.len() == names.len() && installed.iter().all(fits) && let_go.is_none() {
-            return Ok(Check::Done(format!("{} at {version}", names.join(", "))));
+            return Ok(Check::Done(format!("{} at {version}", names.join(", ")).into()));
         }
         let mut held = packages.held(&names).await?;
         for name in let_go.iter().flat_map(|text| text.lines()) {

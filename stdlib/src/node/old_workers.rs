@@ -103,7 +103,9 @@ fn open_control_plane(cx: &Context) -> Option<&str> {
 impl Action for MarkOldWorkers {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         if let Some(node) = open_control_plane(cx) {
-            return Ok(Check::Done(format!("no marks, because {node} would take most of the evicted pods")));
+            return Ok(Check::Done(
+                format!("no marks, because {node} would take most of the evicted pods").into(),
+            ));
         }
         let old = old_workers(cx, &api::client(&cx.ports)?).await?;
         Ok(match wanting(&old, mark).len() {

@@ -28,7 +28,7 @@ impl Action for PackageRepository {
         let file = Repository::expect(&host, packages.manager).await?;
         let stale = fetches(cx) && file.has_old_key(cx, &host).await?;
         if file.pointed_at(minor, base) == file && !stale && has(&packages, minor).await? {
-            return Ok(Check::Done(format!("{} names {minor}", file.path)));
+            return Ok(Check::Done(format!("{} names {minor}", file.path).into()));
         }
         let now = file.minors().iter().map(Minor::to_string).collect::<Vec<_>>().join(", ");
         Ok(needs_with(now, minor.to_string(), file.into_value()))

@@ -35,12 +35,12 @@ impl Action for Reboot {
         let boot = boot_id(&host).await?;
         let asked = host.read(&marker(cx)).await?;
         if asked.as_deref().is_some_and(|before| before.trim() != boot) {
-            return Ok(Check::Done(format!("{} was rebooted", host.name)));
+            return Ok(Check::Done(format!("{} was rebooted", host.name).into()));
         }
         let always = cx.args.get("always") == Some(&Value::Bool(true));
         if asked.is_none() && !always && !is_wanted(&host).await? {
             let note = format!("nothing on {} asks for a reboot; `always=true` reboots it anyway", host.name);
-            return Ok(Check::Done(note));
+            return Ok(Check::Done(note.into()));
         }
         let now = format!("boot {}", boot.split('-').next().unwrap_or_default());
         Ok(needs_with(now, "a new boot", Value::Text(boot)))
@@ -168,7 +168,8 @@ mod tests {
 
     async fn poll(cx: &Context, handle: &Value) -> String {
         match Reboot.poll(cx, handle).await.unwrap() {
-            Progress::Pending { reason, .. } => reason,
+            Progress::Noted(note) => panic!("{note}"),
+            Progress::Pending { reason, .. } => reason.to_string(),
             Progress::Done(value) => format!("done: {value}"),
         }
     }

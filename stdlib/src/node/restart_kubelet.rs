@@ -398,7 +398,8 @@ mod tests {
 
     async fn reason(cx: &Context, handle: &Value) -> String {
         match RestartKubelet.poll(cx, handle).await.unwrap() {
-            Progress::Pending { reason, .. } => reason,
+            Progress::Noted(note) => panic!("{note}"),
+            Progress::Pending { reason, .. } => reason.to_string(),
             Progress::Done(value) => format!("done: {value}"),
         }
     }

@@ -16,7 +16,7 @@ impl Action for Uncordon {
             CordonOwner::None if claimed => needs("uncordoned by hand, still marked by kup", "schedulable"),
             CordonOwner::None => Check::Done("schedulable".into()),
             CordonOwner::Kup => needs("cordoned", "schedulable"),
-            CordonOwner::Other => Check::Done(left_cordoned(cordon::node_of(cx)?)),
+            CordonOwner::Other => Check::Done(left_cordoned(cordon::node_of(cx)?).into()),
         })
     }
 

@@ -30,7 +30,7 @@ impl Action for WaitGpus {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let wanted = wanted(cx)?;
         if wanted == 0 {
-            return Ok(Check::Done("it had no GPU".to_string()));
+            return Ok(Check::Done("it had no GPU".into()));
         }
         Ok(needs("", count(wanted, "GPU")))
     }
@@ -125,7 +125,8 @@ mod tests {
 
     async fn reason(bench: &Bench) -> String {
         match WaitGpus.poll(&step(bench, 4), &Value::Number(0)).await {
-            Ok(Progress::Pending { reason, .. }) => reason,
+            Ok(Progress::Noted(note)) => panic!("{note}"),
+            Ok(Progress::Pending { reason, .. }) => reason.to_string(),
             Ok(Progress::Done(value)) => format!("done: {value}"),
             Err(failure) => failure.message,
         }

@@ -301,9 +301,10 @@ mod tests {
 
     async fn poll(cx: &Context, handle: &mut Value) -> String {
         match WaitHealthy.poll(cx, handle).await.unwrap() {
+            Progress::Noted(note) => panic!("{note}"),
             Progress::Pending { handle: next, reason, .. } => {
                 *handle = next;
-                reason
+                reason.to_string()
             }
             Progress::Done(value) => format!("done: {value}"),
         }

@@ -49,7 +49,7 @@ impl Action for WaitPods {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let owners = owners(cx)?;
         if owners.is_empty() {
-            return Ok(Check::Done("there was no pod that would be recreated".to_string()));
+            return Ok(Check::Done("there was no pod that would be recreated".into()));
         }
         Ok(needs("", ready(owners.len())))
     }

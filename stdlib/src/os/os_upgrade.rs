@@ -25,7 +25,7 @@ impl Action for OsUpgrade {
             findings.warnings.extend(available_updates::newer_release(cx, &host).await?);
             return findings
                 .conclude(format!("no package of {} waits for an update", host.name), "")
-                .map(Check::Done);
+                .map(|text| Check::Done(text.into()));
         }
         if args::optional_text(cx, "script").is_some() {
             run_script::read(cx, "script").await?;

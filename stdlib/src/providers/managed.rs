@@ -95,7 +95,7 @@ impl<M: Managed> Action for Upgrade<M> {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let seen = self.0.versions(cx).await?;
         Ok(match seen.done() {
-            Some(why) => Check::Done(why),
+            Some(why) => Check::Done(why.into()),
             None => needs_with(seen.shown(), seen.wanted, Value::Text(seen.now)),
         })
     }
@@ -156,7 +156,7 @@ impl<M: Managed> Upgrade<M> {
                 Ok(Operation::Runs(_)) => Value::None,
                 Err(failure) => match unanswered(cx, &handle, failure)? {
                     Progress::Pending { handle, .. } => handle,
-                    Progress::Done(value) => value,
+                    Progress::Done(_) | Progress::Noted(_) => Value::None,
                 },
             };
             cx.ports.clock.sleep(AGAIN).await;
@@ -170,7 +170,7 @@ const FOUND: &str = "found";
 fn pending(id: &str, was_found: bool, reason: String) -> Progress {
     let handle = record([("operation", Value::Text(id.to_string()))]);
     let handle = if was_found { with_fields(&handle, [(FOUND, Value::Bool(true))]) } else { handle };
-    Progress::Pending { handle, reason, again: AGAIN }
+    Progress::Pending { handle, reason: reason.into(), again: AGAIN }
 }
 
 /// Continues to wait although the provider did not answer. An upgrade takes hours, so short network errors
@@ -184,7 +184,7 @@ fn unanswered(cx: &Context, handle: &Value, failure: Failure) -> Result<Progress
     }
     let handle = with_fields(handle, [(SINCE, Value::Number(since))]);
     let reason = format!("the provider could not be asked: {}", failure.message);
-    Ok(Progress::Pending { handle, reason, again: AGAIN })
+    Ok(Progress::Pending { handle, reason: reason.into(), again: AGAIN })
 }
 
 /// Returns how long the playbook keeps a way back open. Plans that an older version of kup saved do not have this argument.

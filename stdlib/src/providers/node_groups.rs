@@ -95,10 +95,10 @@ impl<G: NodeGroups> EmptyGroups<G> {
 /// Adds the name of the group to the handle and the reason.
 fn named(group: &str, progress: Progress) -> Progress {
     match progress {
-        Progress::Done(value) => Progress::Done(value),
+        done @ (Progress::Done(_) | Progress::Noted(_)) => done,
         Progress::Pending { handle, reason, again } => {
             let handle = record([("group", Value::Text(group.to_string())), ("upgrade", handle)]);
-            Progress::Pending { handle, reason: format!("{group}: {reason}"), again }
+            Progress::Pending { handle, reason: format!("{group}: {reason}").into(), again }
         }
     }
 }
@@ -108,7 +108,7 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let left = self.left(cx).await?;
         let Some((_, first)) = left.first() else {
-            return Ok(Check::Done(format!("no {} without nodes needs an upgrade", G::WHAT)));
+            return Ok(Check::Done(format!("no {} without nodes needs an upgrade", G::WHAT).into()));
         };
         let now = left.iter().map(|(name, seen)| format!("{name} {}", seen.shown()));
         let now = now.collect::<Vec<_>>().join(", ");

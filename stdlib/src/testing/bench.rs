@@ -190,13 +190,14 @@ impl SecretSource for Token {
 /// Runs an action as the driver does: check, start, and poll until it ends.
 pub(crate) async fn perform(action: &dyn Action, cx: &Context) -> Result<Value, Failure> {
     let before = match action.check(cx).await? {
-        Check::Done(why) => return Ok(Value::Text(why)),
+        Check::Done(why) => return Ok(Value::Text(why.to_string())),
         Check::Needs { undo_state: before, .. } => before,
     };
     let mut progress = action.start(cx, &before).await?;
     for _ in 0..100 {
         match progress {
             Progress::Done(value) => return Ok(value),
+            Progress::Noted(note) => return Ok(Value::Text(note.to_string())),
             Progress::Pending { handle, again, .. } => {
                 cx.ports.clock.sleep(again).await;
                 progress = action.poll(cx, &handle).await?;

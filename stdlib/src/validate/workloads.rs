@@ -83,12 +83,12 @@ impl Workload {
 impl Action for SaveWorkloads {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         if matches!(cx.args.get("into"), None | Some(Value::None)) {
-            return Ok(Check::Done("no folder is named for it".to_string()));
+            return Ok(Check::Done("no folder is named for it".into()));
         }
         let into = place(cx, "into")?;
         let path = into.display().to_string();
         if Host::here(cx).read(&path).await?.is_some() {
-            return Ok(Check::Done(format!("{path} is written")));
+            return Ok(Check::Done(format!("{path} is written").into()));
         }
         must_outlive_pod(cx, &into).await?;
         Ok(needs("", path))
@@ -395,12 +395,13 @@ mod tests {
                 "restartCount": 0, "state": { "waiting": { "reason": "ContainerCreating" } } }]);
         });
         let reason = async || match WaitWorkloads.poll(&cx, &Value::Number(0)).await.unwrap() {
+            Progress::Noted(note) => panic!("{note}"),
             Progress::Pending { reason, .. } => reason,
             Progress::Done(value) => panic!("it does not wait: {value}"),
         };
         let text = "DaemonSet kube-system/cni: 4 of 5 pods are ready, 5 of 5 before";
         let pod = "pod kube-system/cni-2 on w2 is not Ready (ContainerCreating)";
-        assert_eq!(reason().await, format!("{text} <- {pod}"));
+        assert_eq!(*reason().await, format!("{text} <- {pod}"));
         // Without the right to list pods, the reason is shorter.
         let status = json!({ "kind": "Status", "status": "Failure", "code": 403, "reason": "Forbidden", "message": "pods is forbidden" });
         bench.cluster.answer("GET /api/v1/namespaces/kube-system/pods", 403, status);

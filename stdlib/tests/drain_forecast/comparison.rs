@@ -80,7 +80,7 @@ fn pods_left(progress: &Result<Progress, Failure>) -> usize {
             Some(Value::List(pods)) => pods.len(),
             other => panic!("the handle of a drain has no pods: {other:?}"),
         },
-        Ok(Progress::Done(_)) | Err(_) => 0,
+        Ok(Progress::Done(_) | Progress::Noted(_)) | Err(_) => 0,
     }
 }
 
@@ -157,7 +157,7 @@ impl Case {
                     let handle = handle.clone();
                     *progress = drain.poll(cx, &handle).await;
                 }
-                if matches!(progress, Ok(Progress::Done(_))) && !*has_finished {
+                if matches!(progress, Ok(Progress::Done(_) | Progress::Noted(_))) && !*has_finished {
                     drain.undo(cx, &Value::None).await.unwrap();
                     *has_finished = true;
                 }

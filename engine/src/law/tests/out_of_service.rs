@@ -6,6 +6,7 @@ use dsl::value::Value;
 
 use super::*;
 use crate::event::{Event, Failure};
+use crate::reason::{Awaited, Reason};
 
 /// Drains, reboots and uncordons each worker.
 fn reboots() -> Plan {
@@ -35,7 +36,7 @@ fn a_node_is_out_of_service_from_its_drain_until_its_uncordon() {
         let (now, then) = (String::new(), String::new());
         Event::WorkFound { step, attempt: 1, now, then, before: Value::None }
     };
-    let done = |step| Event::StepDone { step, attempt: 1, changed: true, value: Value::None };
+    let done = |step| Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: None };
     let failed = |step| Event::StepFailed { step, attempt: 1, failure: Failure::last("no") };
     let mut out = OutOfService::default();
     let mut after = |at, event: Event| add(&mut out, &plan, at, &event);
@@ -58,7 +59,8 @@ fn a_node_is_out_of_service_from_a_repeated_drain_until_its_uncordon() {
     let plan = reboots();
     let [drain, reboot, uncordon] = ["drain", "reboot", "uncordon"].map(|verb| find(&plan, verb, "w1"));
     let undo = |step| Event::UndoStarted { step, attempt: 1 };
-    let waits = |reason: &str| Event::StepWaiting { step: reboot, attempt: 1, reason: reason.to_string() };
+    let waits = |reason: Reason| Event::StepWaiting { step: reboot, attempt: 1, reason };
+    let drains = || waits(Reason::from("another drain").awaiting(Awaited::AnotherDrain));
     let mut out = OutOfService::default();
     let mut after = |at, event: Event| add(&mut out, &plan, at, &event);
     // The undo of the `uncordon` contains the drain.
@@ -67,13 +69,13 @@ fn a_node_is_out_of_service_from_a_repeated_drain_until_its_uncordon() {
     assert_eq!(after(3, Event::UndoDone { step: uncordon }), "w1 1");
     assert_eq!(after(4, Event::UndoDone { step: drain }), "");
     // kup drains the node before it starts or undoes a step.
-    assert_eq!(after(5, waits("w2 is not ready")), "");
-    assert_eq!(after(6, waits("another drain, because w1 is not drained any more")), "w1 6");
+    assert_eq!(after(5, waits("w2 is not ready".into())), "");
+    assert_eq!(after(6, drains()), "w1 6");
     assert_eq!(after(7, undo(reboot)), "w1 6");
     assert_eq!(after(8, Event::UndoDone { step: reboot }), "w1 6", "only the disruption has ended");
     assert_eq!(after(9, Event::UndoDone { step: drain }), "");
     after(10, undo(reboot));
-    after(11, waits("another drain, because w1 is not drained any more"));
+    after(11, drains());
     assert_eq!(after(12, Event::UndoDone { step: reboot }), "w1 10", "the drain began during the undo");
     assert_eq!(after(13, Event::UndoDone { step: drain }), "");
 }

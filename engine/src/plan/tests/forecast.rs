@@ -81,7 +81,7 @@ fn a_run_over_several_versions_does_not_go_back_to_one_of_them() {
     };
     let lanes = each(set(Set::Workers), [upgrade("v1.33.4"), upgrade("v1.34.2")].concat());
     let program = program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]);
-    let done = || -> ProbeResult { Ok(Check::Done(String::new())) };
+    let done = || -> ProbeResult { Ok(Check::Done("".into())) };
     let refused = || -> ProbeResult { Err(Failure::last("w1 has newer packages")) };
     let at = |current: &str| -> ProbeResult {
         let (current, desired) = (current.to_string(), String::new());

@@ -5,9 +5,10 @@ use dsl::program::{Effect, OnFailure};
 use dsl::value::Value;
 
 use super::lifecycle::AfterStop;
-use crate::check::Check;
+use crate::check::{Check, Returned};
 use crate::event::{Class, Event, Failure};
 use crate::plan::StepId;
+use crate::reason::Reason;
 use crate::retry;
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Operation, Phase, Scheduler, StepState};
@@ -72,7 +73,7 @@ impl Scheduler {
             return;
         }
         match check {
-            Check::Done(note) => self.step_done(now, step, attempt, Value::Text(note)),
+            Check::Done(note) => self.step_done(now, step, attempt, note.into()),
             Check::Needs { .. } if self.state.mode == Mode::Stopping => {
                 // The work has not started, and the run starts nothing new. The step stays as it is, and a
                 // resumed run probes the same attempt again.
@@ -100,25 +101,26 @@ impl Scheduler {
         }
     }
 
-    pub(super) fn waiting(&mut self, now: u64, step: StepId, attempt: u32, reason: String) {
+    pub(super) fn waiting(&mut self, now: u64, step: StepId, attempt: u32, reason: Reason) {
         let is_awaited = self.phase(step, attempt).is_some() || self.is_undoing(step, attempt);
         if is_awaited && self.state.step(step).reason != reason {
             self.emit(now, Event::StepWaiting { step, attempt, reason });
         }
     }
 
-    pub(super) fn done(&mut self, now: u64, step: StepId, attempt: u32, value: Value) {
+    pub(super) fn done(&mut self, now: u64, step: StepId, attempt: u32, returned: Returned) {
         if matches!(self.phase(step, attempt), Some(Phase::Starting | Phase::Following)) {
-            self.step_done(now, step, attempt, value);
+            self.step_done(now, step, attempt, returned);
         }
     }
 
-    fn step_done(&mut self, now: u64, step: StepId, attempt: u32, value: Value) {
+    fn step_done(&mut self, now: u64, step: StepId, attempt: u32, returned: Returned) {
         self.clear_timeout(step);
         // If an earlier probe found work and this one finds none, the step itself made the change. It must
         // count as a change, or a rollback would not undo it.
         let changed = self.has_found_work(step);
-        self.emit(now, Event::StepDone { step, attempt, changed, value });
+        let (value, warnings) = (returned.value, Some(returned.warnings));
+        self.emit(now, Event::StepDone { step, attempt, changed, value, warnings });
         self.note_drain(now, step);
     }
 
@@ -126,7 +128,7 @@ impl Scheduler {
     pub(super) fn failed(&mut self, now: u64, step: StepId, attempt: u32, failure: Failure) {
         if self.phase(step, attempt).is_some() {
             match failure.without(|finding| self.acceptance(finding)) {
-                Ok(note) => self.step_done(now, step, attempt, Value::Text(note)),
+                Ok(note) => self.step_done(now, step, attempt, note.into()),
                 Err(failure) => self.attempt_failed(now, step, attempt, failure),
             }
         }
@@ -232,13 +234,13 @@ impl Scheduler {
         self.run.deadlocks.blocked.remove(&step);
         let record = self.state.step(step);
         let (attempt, state) = (record.attempt, record.state);
-        let text = timeout(self.plan.step(drain.unwrap_or(step)).timeout, &record.reason);
+        let failure = timeout(self.plan.step(drain.unwrap_or(step)).timeout, &record.reason);
         self.operations.push_back(Operation::Cancel(step, attempt));
         if state != (StepState::Running { phase: Phase::Following }) && drain.is_none() {
-            return self.attempt_failed(now, step, attempt, Failure::transient(text));
+            return self.attempt_failed(now, step, attempt, failure);
         }
         // The work ran for its full timeout, so another attempt would take too long again.
-        self.step_failed(now, step, attempt, Failure::last(text));
+        self.step_failed(now, step, attempt, Failure { class: Class::Final, ..failure });
         // A detached command is still running, so the step must not be undone now.
         if !self.plan.step(step).long {
             self.undo_failed_step(now, step);
@@ -246,11 +248,7 @@ impl Scheduler {
     }
 }
 
-/// Returns the message for an attempt that has reached its timeout. `reason` says what it has waited for.
-pub(super) fn timeout(limit: u64, reason: &str) -> String {
-    let limit = Value::Duration(limit);
-    match reason.strip_prefix("waiting for ").unwrap_or(reason) {
-        "" => format!("timed out after {limit}"),
-        reason => format!("timed out after {limit}, waiting for {reason}"),
-    }
+/// Returns the failure of an attempt that has reached its timeout. `reason` says what it has waited for.
+pub(super) fn timeout(limit: u64, reason: &Reason) -> Failure {
+    Failure::transient(format!("timed out after {}", Value::Duration(limit))).waiting_for(reason)
 }

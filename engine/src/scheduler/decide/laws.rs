@@ -109,7 +109,7 @@ impl Scheduler {
                 );
                 continue;
             }
-            self.waiting(now, id, attempt, conflict.reason.clone());
+            self.waiting(now, id, attempt, conflict.reason.as_str().into());
             self.run.cluster.held_undos.insert(id, (since, Some(conflict)));
             self.look_again(now);
         }
@@ -179,7 +179,7 @@ impl Scheduler {
         for (id, mut step) in steps {
             let verdict = self.verdict(now, id, &step);
             if matches!(verdict, Verdict::StartsUnjudged) {
-                self.waiting(now, id, step.attempt, UNJUDGED.to_string());
+                self.waiting(now, id, step.attempt, UNJUDGED.into());
             }
             match verdict {
                 Verdict::Starts if step.conflict.is_some() => {
@@ -198,7 +198,7 @@ impl Scheduler {
                 Verdict::NeedsState => needs_state = true,
                 Verdict::Waits(conflict) => {
                     self.clear_timeout(id);
-                    self.waiting(now, id, step.attempt, conflict.reason.clone());
+                    self.waiting(now, id, step.attempt, conflict.reason.as_str().into());
                     self.look_again(now);
                     if now.saturating_sub(step.since) >= PATIENCE {
                         pause = pause.or(Some((id, conflict.clone())));

@@ -105,7 +105,7 @@ impl Scheduler {
         // A node can be drained before the run, so that it needs no `uncordon`. The run may have drained it again since.
         let may_be_needed = || step.ends.iter().any(|claim| self.plan.holds.contains(claim));
         let reason = match &step.work {
-            Work::Done(reason) if step.effect != Effect::Reads && !may_be_needed() => reason.clone(),
+            Work::Done(reason) if step.effect != Effect::Reads && !may_be_needed() => reason.to_string(),
             Work::NotNeeded(reason) => reason.clone(),
             // The result of a check in the plan says nothing about the current state, so the check runs again.
             Work::Runs | Work::Change { .. } | Work::Done(_) => return self.start_attempt(now, id),

@@ -11,7 +11,7 @@ use dsl::value::Value;
 
 use super::attempt::timeout;
 use super::lifecycle::AfterStop;
-use crate::event::{Event, Failure, Outcome};
+use crate::event::{Class, Event, Failure, Outcome};
 use crate::law;
 use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex};
 use crate::retry::{self, Tries};
@@ -223,11 +223,11 @@ impl Scheduler {
     /// Handles an undo attempt that reached its timeout.
     pub(super) fn undo_timed_out(&mut self, now: u64, step: StepId) {
         let record = self.state.step(step);
-        let (attempt, text) = (record.undo_attempt, timeout(self.undo_timeout(step), &record.reason));
+        let (attempt, failure) = (record.undo_attempt, timeout(self.undo_timeout(step), &record.reason));
         // A drain has waited for its whole time, so another attempt would take too long again. A `retry` in the playbook
         // still counts, because users may rely on it.
         let is_last = !record.reason.is_empty() && !self.plan.step(step).own_retry;
-        let failure = if is_last { Failure::last(text) } else { Failure::transient(text) };
+        let failure = if is_last { Failure { class: Class::Final, ..failure } } else { failure };
         self.operations.push_back(Operation::Cancel(step, attempt));
         self.undo_attempt_failed(now, step, attempt, failure);
     }

@@ -21,7 +21,7 @@ fn a_detached_step_is_cleaned_up_behind_its_end_and_others_never_are() {
     driver.start("a");
     driver.answer("a", |s, a| Input::WorkStarted(s, a, Value::Number(1)));
     assert_eq!(driver.asked(), ["follow a 1"]);
-    driver.answer("a", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("a", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.asked(), ["clean a 1 0", "probe b 1"]);
     driver.operations.clear();
     driver.put(Input::Probed(driver.id("b"), 1, Check::Done("there".into())));

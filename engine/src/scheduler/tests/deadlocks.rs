@@ -58,7 +58,7 @@ fn a_drain_that_gave_way_starts_again_after_the_other_lane_also_after_a_crash() 
         let w2 = driver.id("w2/drain");
         driver.operations.retain(|asked| asked.step() != Some(w2) || matches!(asked, Operation::Undo { .. }));
         driver.back("w2/drain");
-        driver.answer("w1/drain", |step, attempt| Input::Done(step, attempt, Value::None));
+        driver.answer("w1/drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
         if crashes {
             driver = driver.restarted();
             driver.put(Input::StartRun { by: "ana".into(), why: String::new() });

@@ -103,7 +103,7 @@ fn a_hook_that_says_stop_holds_the_run_and_is_asked_again_by_a_resumed_one() {
     driver.start("n2/s");
     driver.hook(1, HookEnd::Stopped("not now".into()));
     assert_eq!(driver.asked(), ["start n2/s 1"]);
-    driver.answer("n2/s", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("n2/s", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.paused(), "`on node started` says stop: not now");
     let mut driver = driver.restarted();
     driver.put(Input::StartRun { by: "ben".into(), why: String::new() });
@@ -182,7 +182,7 @@ fn a_failure_is_told_of_its_attempt_its_step_its_node_and_the_run() {
     let told: Vec<String> = driver.asked().into_iter().filter(|asked| asked.starts_with("hook")).collect();
     assert_eq!(told, ["hook 1 attempt failed", "hook 2 step failed", "hook 3 node failed"]);
     (1..=3).for_each(|n| driver.goes(n));
-    driver.answer("n2/s", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("n2/s", |s, a| Input::Done(s, a, Value::None.into()));
     driver.back("n1/s");
     let Some(Operation::Hook { reason, .. }) = driver.operations.front() else {
         panic!("{:?}", driver.asked())

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::event::Outcome;
-use crate::law::{ANOTHER_DRAIN, LiveCluster, LiveServer};
+use crate::law::{LiveCluster, LiveServer};
+use crate::reason::{Awaited, Reason};
 
 /// Starts a run that enforces the laws.
 fn started(elements: &[Element]) -> TestDriver {
@@ -69,7 +70,7 @@ fn a_control_plane_node_waits_until_the_other_one_is_back() {
     assert_eq!(driver.asked(), ["read cluster"]);
     answer(&mut driver, without(&["cp2"]));
     let reason = "cp2 is not ready (law one-control-plane-at-a-time)";
-    assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if found == reason));
+    assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if **found == *reason));
     assert!(driver.asked().is_empty());
     driver.tick();
     assert_eq!((driver.now, driver.asked()), (15_000, vec!["read cluster".to_string()]));
@@ -87,12 +88,12 @@ fn a_control_plane_node_goes_out_of_service_only_after_a_new_look() {
     driver.start("drain");
     answer(&mut driver, without(&[]));
     driver.now = 15_000;
-    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.start("reboot");
     assert_eq!(driver.asked(), ["read cluster"], "cp1 may not be back yet");
     answer(&mut driver, without(&[]));
     driver.now = 20_000;
-    driver.answer("reboot", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("reboot", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.start("drain worker");
     assert_eq!(driver.asked(), ["start drain worker 1"], "workers share a state");
 }
@@ -203,7 +204,7 @@ fn a_kubelet_that_waits_for_its_api_server_names_the_skipped_upgrade() {
             driver.put(Input::Skip { step: StepId(0), by: "ana".into(), why: "by hand".into() });
         } else {
             answer(&mut driver, old());
-            driver.answer("upgrade", |step, attempt| Input::Done(step, attempt, Value::None));
+            driver.answer("upgrade", |step, attempt| Input::Done(step, attempt, Value::None.into()));
             driver.now = 30_000;
         }
         driver.start("install");
@@ -233,7 +234,7 @@ fn failed_workers_use_places_of_the_batch() {
     answer(&mut driver, without(&["w4"]));
     assert_eq!(driver.asked(), ["start w1/drain 1"], "two workers are out of service: w1 and w4");
     // The first worker is back. The third lane opens, and its worker waits for the second one.
-    driver.answer("w1/drain", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("w1/drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.tick();
     answer(&mut driver, without(&["w4"]));
     assert_eq!(driver.asked(), ["probe w3/drain 1", "probe w2/drain 1"]);
@@ -241,7 +242,7 @@ fn failed_workers_use_places_of_the_batch() {
     driver.start("w3/drain");
     assert!(driver.asked().iter().all(|asked| asked != "start w3/drain 1"));
     // A node that has failed can be drained.
-    driver.answer("w2/drain", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("w2/drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.start("w4/drain");
     assert!(driver.asked().contains(&"start w4/drain 1".to_string()), "{:?}", driver.asked());
 }
@@ -260,8 +261,8 @@ fn a_lane_needs_a_place_each_time_it_takes_its_worker_out_of_service() {
     driver.start("w1/upgrade");
     driver.start("w2/upgrade");
     answer(&mut driver, without(&[]));
-    driver.answer("w1/upgrade", |step, attempt| Input::Done(step, attempt, Value::None));
-    driver.answer("w2/upgrade", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("w1/upgrade", |step, attempt| Input::Done(step, attempt, Value::None.into()));
+    driver.answer("w2/upgrade", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     // w3 fails with the kup on it. Another process continues the run, and both other workers are in service.
     let mut driver = driver.restarted();
     start(&mut driver);
@@ -278,7 +279,7 @@ fn a_failed_worker_counts_if_it_is_in_the_run() {
     let upgraded_before = || {
         Element::Step("reboot w4", |step| {
             takes_out(step, "w4");
-            step.work = Work::Done("it runs the new version".to_string());
+            step.work = Work::Done("it runs the new version".into());
         })
     };
     for (next, key, limit) in [
@@ -289,12 +290,12 @@ fn a_failed_worker_counts_if_it_is_in_the_run() {
         driver.start("drain worker");
         answer(&mut driver, without(&["w4"]));
         assert_eq!(driver.asked(), ["start drain worker 1"], "the run has no work on w4");
-        driver.answer("drain worker", |step, attempt| Input::Done(step, attempt, Value::None));
+        driver.answer("drain worker", |step, attempt| Input::Done(step, attempt, Value::None.into()));
         driver.now = 30_000;
         driver.start(key);
         answer(&mut driver, without(&["w1", "w4"]));
         let reason = format!("w1 is not ready, and {limit} (law budget)");
-        assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if *found == reason));
+        assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if **found == *reason));
     }
 }
 
@@ -308,7 +309,7 @@ fn a_worker_that_has_left_the_cluster_uses_no_place() {
     let mut driver = started(&[Element::Each(lanes, vec![2], 0, 0), drain_w4()]);
     driver.start("w1/drain");
     answer(&mut driver, without(&[]));
-    driver.answer("w1/drain", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("w1/drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.answer("w1/install", |step, attempt| Input::NodeGone(step, attempt, Failure::last("no route")));
     driver.now = 30_000;
     driver.start("w2/drain");
@@ -353,11 +354,11 @@ fn a_node_that_another_tool_has_uncordoned_is_drained_again() {
     driver.start("drain");
     answer(&mut driver, schedulable(&["w1"]));
     driver.now = 10_000;
-    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.start("install");
     assert_eq!(driver.asked(), ["start install 1"], "the state of the cluster is older than the drain");
     driver.now = 60_000;
-    driver.answer("install", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("install", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.start("restart");
     answer(&mut driver, schedulable(&["w1"]));
     assert_eq!(driver.asked(), ["drain again for restart 1"]);
@@ -367,7 +368,7 @@ fn a_node_that_another_tool_has_uncordoned_is_drained_again() {
     driver.answer("restart", Input::DrainedAgain);
     driver.start("restart");
     assert_eq!(driver.asked(), ["start restart 1"]);
-    driver.answer("restart", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("restart", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.ok("uncordon");
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
 }
@@ -382,13 +383,13 @@ fn a_resumed_run_starts_no_step_on_a_node_that_it_cannot_drain_again() {
     let mut driver = started(&[drain, install, uncordon]);
     driver.start("drain");
     answer(&mut driver, schedulable(&[]));
-    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     let mut driver = driver.restarted();
     start(&mut driver);
     driver.start("install");
     answer(&mut driver, schedulable(&[]));
     assert_eq!(driver.asked(), ["drain again for install 1"], "a cordoned node can have pods");
-    driver.put(Input::Waiting(StepId(1), 1, "pod a".to_string()));
+    driver.put(Input::Waiting(StepId(1), 1, "pod a".into()));
     driver.tick();
     assert_eq!(driver.now, 60_000, "the drain has its own timeout");
     assert_eq!(driver.paused(), "`install` failed: timed out after 1m, waiting for pod a");
@@ -409,7 +410,7 @@ fn the_second_interrupt_ends_a_repeated_drain() {
     let mut driver = started(&[drain, install, uncordon]);
     driver.start("drain");
     answer(&mut driver, schedulable(&["w1"]));
-    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.now = 60_000;
     driver.start("install");
     answer(&mut driver, schedulable(&["w1"]));
@@ -429,14 +430,14 @@ fn a_node_that_is_in_service_again_needs_a_place_again() {
     let mut driver = started(&[Element::Each(lanes, vec![1], 0, 0)]);
     driver.start("w1/drain");
     answer(&mut driver, without(&[]));
-    driver.answer("w1/drain", |step, attempt| Input::Done(step, attempt, Value::None));
+    driver.answer("w1/drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
     driver.now = 60_000;
     driver.start("w1/install");
     // w2 has failed, and a person has uncordoned w1 because of this.
     let cluster = LiveCluster { schedulable: ["w1".to_string()].into(), ..without(&["w2"]).unwrap() };
     answer(&mut driver, Some(cluster));
     let reason = "w2 is not ready, and `batch` allows 1 out of service (law budget)";
-    assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if found == reason));
+    assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if **found == *reason));
     driver.tick();
     answer(&mut driver, without(&["w2"]));
     assert_eq!(driver.asked(), ["probe w1/install 1"], "w1 is still drained");
@@ -482,7 +483,7 @@ fn a_node_that_was_drained_before_the_run_and_again_in_it_is_uncordoned() {
     });
     let uncordon = Element::Step("uncordon", |step| {
         step.ends = vec!["drained(w1)".to_string()];
-        step.work = Work::Done("cordoned by another client".to_string());
+        step.work = Work::Done("cordoned by another client".into());
     });
     let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Pause(String::new()), &[drain, install, uncordon]));
     plan.holds = vec!["drained(w1)".to_string()];
@@ -685,7 +686,7 @@ fn a_node_that_a_rollback_drains_again_is_out_of_service_until_it_is_uncordoned(
     driver.put(roll_back());
     driver.back("w2/label");
     assert_eq!(out(&driver), [""; 0]);
-    let reason = format!("{ANOTHER_DRAIN}, because w2 is not drained any more");
+    let reason = Reason::from("another drain").awaiting(Awaited::AnotherDrain);
     driver.put(Input::Waiting(driver.id("w2/install"), 1, reason));
     assert_eq!(out(&driver), ["w2"]);
 
@@ -719,7 +720,7 @@ fn an_undo_gets_the_drain_that_its_step_needed() {
         } else {
             driver.start("uncordon");
             driver.put(Input::Rollback { by: "ana".into(), why: String::new() });
-            driver.answer("uncordon", |step, attempt| Input::Done(step, attempt, Value::None));
+            driver.answer("uncordon", |step, attempt| Input::Done(step, attempt, Value::None.into()));
         }
         let operation = driver.operations.back().unwrap();
         let Operation::Undo { step: StepId(1), is_drained: known, .. } = operation else {

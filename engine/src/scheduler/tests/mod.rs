@@ -330,13 +330,13 @@ impl TestDriver {
     /// Lets the step find work and complete it.
     pub(super) fn ok(&mut self, key: &str) {
         self.start(key);
-        self.answer(key, |s, a| Input::Done(s, a, Value::None));
+        self.answer(key, |s, a| Input::Done(s, a, Value::None.into()));
     }
 
     /// Lets the step find work, complete it and return a result.
     pub(super) fn give(&mut self, key: &str, value: Value) {
         self.start(key);
-        self.answer(key, |s, a| Input::Done(s, a, value));
+        self.answer(key, |s, a| Input::Done(s, a, value.into()));
     }
 
     /// Lets the step find work and fail.

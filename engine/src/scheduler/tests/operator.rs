@@ -181,7 +181,7 @@ fn an_aborted_run_lets_what_runs_end_and_never_goes_forward_again() {
     driver.start("a");
     driver.put(abort());
     assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
-    driver.answer("a", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("a", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Failed });
     let mut driver = driver.restarted();
     let told = driver.journal.len();

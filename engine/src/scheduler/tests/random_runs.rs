@@ -137,8 +137,8 @@ impl World {
                     }
                     // The result is always the same, however many times the step runs.
                     None => match self.plan.step(step).gives {
-                        Some(_) => Input::Done(step, attempt, Value::Bool(step.0.is_multiple_of(2))),
-                        None => Input::Done(step, attempt, Value::None),
+                        Some(_) => Input::Done(step, attempt, Value::Bool(step.0.is_multiple_of(2)).into()),
+                        None => Input::Done(step, attempt, Value::None.into()),
                     },
                 }
             }

@@ -25,7 +25,7 @@ fn a_restart_has_new_settings_if_the_command_before_it_had_work_also_after_a_cra
         if has_work {
             driver.ok("s/w1/run-command");
         } else {
-            let done = Check::Done(String::new());
+            let done = Check::Done("".into());
             driver.answer("s/w1/run-command", |step, attempt| Input::Probed(step, attempt, done));
         }
         assert_eq!(driver.asked(), ["probe s/w1/restart-kubelet 1"]);

@@ -20,7 +20,7 @@ fn an_attempt_that_has_used_half_of_its_time_says_so_once_and_one_that_ended_nev
     assert_eq!(driver.last(), &Event::StepSlow { step: driver.id("b"), attempt: 1, until: 60_000 });
     assert_eq!((driver.now, driver.scheduler.poll_timeout()), (30_000, Some(60_000)));
     driver.now = 40_000;
-    driver.answer("b", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("b", |s, a| Input::Done(s, a, Value::None.into()));
     // The next attempt has a new timeout.
     slow(&mut driver);
     assert_eq!(driver.last(), &Event::StepSlow { step: driver.id("c"), attempt: 1, until: 100_000 });
@@ -54,7 +54,9 @@ fn answer_all(driver: &mut TestDriver, answer: impl Fn(StepId, u32) -> Input) {
     while let Some(operation) = driver.operations.pop_front() {
         match operation {
             Operation::Probe(step, attempt) => driver.put(answer(step, attempt)),
-            Operation::Start { step, attempt, .. } => driver.put(Input::Done(step, attempt, Value::None)),
+            Operation::Start { step, attempt, .. } => {
+                driver.put(Input::Done(step, attempt, Value::None.into()))
+            }
             other => panic!("{other:?} was not expected"),
         }
     }

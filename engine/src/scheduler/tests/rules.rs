@@ -37,6 +37,7 @@ fn a_step_whose_work_is_done_already_changes_nothing() {
     let mut driver = TestDriver::started(&plan);
     driver.answer("a", |s, a| Input::Probed(s, a, Check::Done("kubelet is v1.34.2".into())));
     let done = Event::StepDone {
+        warnings: Some(Vec::new()),
         step: StepId(0),
         attempt: 1,
         changed: false,
@@ -73,7 +74,7 @@ fn work_that_goes_on_by_itself_is_followed_and_its_reasons_are_told_when_they_ch
     }
     let told = driver.journal.iter().filter(|(_, e)| matches!(e, Event::StepWaiting { .. })).count();
     assert_eq!(told, 2);
-    driver.answer("a", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("a", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.last(), &finished(Outcome::Done));
 }
 
@@ -151,13 +152,13 @@ fn an_attempt_without_an_end_is_cancelled_and_its_late_answer_is_dropped() {
     assert_eq!(driver.now, 60_000);
     assert_eq!(driver.asked(), ["cancel a 1"]);
     driver.operations.clear();
-    driver.put(Input::Done(StepId(0), 1, Value::None));
+    driver.put(Input::Done(StepId(0), 1, Value::None.into()));
     assert!(
         matches!(driver.last(), Event::AttemptFailed { failure, .. } if failure.message == "timed out after 1m")
     );
     driver.tick();
     assert_eq!(driver.asked(), ["probe a 2"]);
-    driver.put(Input::Done(StepId(0), 1, Value::None));
+    driver.put(Input::Done(StepId(0), 1, Value::None.into()));
     driver.put(Input::Failed(StepId(0), 1, Failure::last("late")));
     let record = driver.scheduler.state().step(StepId(0));
     assert!(matches!(record.state, StepState::Running { .. }) && record.attempt == 2);
@@ -286,7 +287,7 @@ fn a_pause_lets_running_steps_end_and_begins_nothing_new() {
     driver.fail("a", Failure::last("broken"));
     assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
     driver.back("a");
-    driver.answer("b", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("b", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.last(), &finished(Outcome::Paused));
     assert_eq!(driver.scheduler.state().step(driver.id("c")).state, StepState::Waiting);
 }
@@ -540,7 +541,7 @@ fn a_rollback_after_a_crash_sees_begun_work_to_its_end_first() {
     let mut driver = driver.restarted();
     driver.put(Input::Rollback { by: "ben".into(), why: String::new() });
     assert_eq!(driver.asked(), ["follow a 1"]);
-    driver.answer("a", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("a", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.asked(), ["undo a 1"]);
 }
 
@@ -551,7 +552,7 @@ fn the_first_interrupt_lets_running_steps_end() {
     driver.start("a");
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
     assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
-    driver.answer("a", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("a", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.paused(), "interrupted by ana");
     assert_eq!(driver.last(), &finished(Outcome::Paused));
 }
@@ -742,7 +743,7 @@ fn while_only_a_long_wait_is_left_the_run_pauses_and_a_resumed_run_continues_it(
     let mut driver = driver.restarted();
     driver.put(Input::StartRun { by: "ben".into(), why: String::new() });
     assert_eq!(driver.asked(), ["follow soak 1"]);
-    driver.answer("soak", |s, a| Input::Done(s, a, Value::None));
+    driver.answer("soak", |s, a| Input::Done(s, a, Value::None.into()));
     driver.ok("b");
     assert_eq!(driver.last(), &finished(Outcome::Done));
 }

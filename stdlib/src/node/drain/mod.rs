@@ -96,7 +96,7 @@ impl Action for Drain {
         let volumes = volumes(&kube, &sorted).await?;
         let work = DrainState::new(sorted.evict, volumes);
         let reason = evictions(work.total);
-        Ok(Progress::Pending { handle: work.to_value(), reason, again: Duration::ZERO })
+        Ok(Progress::Pending { handle: work.to_value(), reason: reason.into(), again: Duration::ZERO })
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
@@ -105,13 +105,15 @@ impl Action for Drain {
         let mut work = DrainState::from_value(handle)?;
         match step(cx, &kube, name, &mut work, pod::uid().as_deref()).await {
             Ok(None) => Ok(Progress::Done(Value::Text(work.summary()))),
-            Ok(Some(reason)) => {
-                Ok(Progress::Pending { handle: work.to_value(), reason, again: next_poll(cx, AGAIN) })
-            }
+            Ok(Some(reason)) => Ok(Progress::Pending {
+                handle: work.to_value(),
+                reason: reason.into(),
+                again: next_poll(cx, AGAIN),
+            }),
             // The apiserver may be running on this node, or may be restarting.
             Err(failure) if failure.class == Class::Transient => {
                 let (handle, reason) = (work.to_value(), failure.message);
-                Ok(Progress::Pending { handle, reason, again: next_poll(cx, 2 * AGAIN) })
+                Ok(Progress::Pending { handle, reason: reason.into(), again: next_poll(cx, 2 * AGAIN) })
             }
             Err(failure) => Err(failure),
         }

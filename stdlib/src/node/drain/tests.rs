@@ -44,7 +44,8 @@ async fn begin(cx: &Context) -> Value {
 /// Polls once. Returns the new handle and the reason, or `None` when the drain is done.
 async fn poll(cx: &Context, handle: &Value) -> Option<(Value, String)> {
     match Drain.poll(cx, handle).await.unwrap() {
-        Progress::Pending { handle, reason, .. } => Some((handle, reason)),
+        Progress::Noted(note) => panic!("{note}"),
+        Progress::Pending { handle, reason, .. } => Some((handle, reason.to_string())),
         Progress::Done(_) => None,
     }
 }

@@ -17,7 +17,7 @@ impl Action for Install {
         let host = Host::of(cx)?;
         let now = version_of(&host, &self.0.binary(&host).await?).await?;
         if now == wanted {
-            return Ok(Check::Done(format!("{} at {wanted}", self.0.name)));
+            return Ok(Check::Done(format!("{} at {wanted}", self.0.name).into()));
         }
         let is_server = host.node.as_ref().is_some_and(|node| node.control_plane);
         if is_server && (wanted.major, wanted.minor) < (now.major, now.minor) {

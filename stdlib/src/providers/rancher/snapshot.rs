@@ -14,7 +14,7 @@ impl Action for Snapshot {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let path = target(cx)?.display().to_string();
         if is_copied(&Host::here(cx), &path).await? {
-            return Ok(Check::Done(format!("{path} is verified")));
+            return Ok(Check::Done(format!("{path} is verified").into()));
         }
         Ok(needs("", path))
     }

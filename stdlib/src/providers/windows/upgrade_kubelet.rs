@@ -20,7 +20,7 @@ impl Action for UpgradeKubelet {
         let kube = api::client(&cx.ports)?;
         let running = running_version(&api::live_node(&kube, &host.name).await?);
         if installed == program.version && running.as_ref() == Some(&installed) {
-            return Ok(Check::Done(format!("kubelet is {installed}")));
+            return Ok(Check::Done(format!("kubelet is {installed}").into()));
         }
         let now = running.map_or(String::new(), |version| version.to_string());
         Ok(needs_with(now, program.version.to_string(), Value::Version(installed)))

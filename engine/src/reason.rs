@@ -1,0 +1,303 @@
+//! Reasons with their causes, and notes with their warnings. Each has its parts as data, beside the whole sentence for people.
+//! No code searches in a sentence, because it can contain text from outside. The exception is [`old`], for the files of older
+//! versions.
+
+use std::fmt;
+use std::ops::Deref;
+
+use dsl::value::Value;
+use serde::{Deserialize, Serialize};
+
+use crate::event::Failure;
+
+/// The words before each cause in a sentence.
+const BECAUSE: &str = " <- ";
+
+/// The words between a failure and the reason for which its step has waited.
+const WAITING_FOR: &str = ", waiting for ";
+
+/// The words before each warning in a sentence.
+const WARNING: &str = "; warning: ";
+
+/// Why a step waits, with the chain of causes: `pod shop/db-1 <- PDB shop/db needs 2 healthy, has 1 <- pod shop/db-0 is not Ready`.
+/// It dereferences to this sentence. An empty reason means that the step does not wait.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "old::StoredReason")]
+pub struct Reason {
+    #[serde(rename = "reason")]
+    sentence: String,
+    causes: Vec<String>,
+    /// The thing that the step waits for, if kup acts on it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaited: Option<Awaited>,
+}
+
+/// The things that a step can wait for, and on which kup acts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Awaited {
+    /// The host of the step does not answer. kup finds out whether its node has left the cluster.
+    Host,
+    /// The step, or its undo, drains its node again. So the node is out of service.
+    AnotherDrain,
+}
+
+impl Reason {
+    /// Adds a cause, with its own causes, to the end of the chain. An empty one changes nothing.
+    pub fn because(mut self, cause: impl Into<Reason>) -> Reason {
+        let cause = cause.into();
+        if self.is_empty() {
+            return cause;
+        }
+        for part in cause.parts() {
+            self.sentence = format!("{}{BECAUSE}{part}", self.sentence);
+            self.causes.push(part.to_string());
+        }
+        self
+    }
+
+    /// Says what the step waits for.
+    pub fn awaiting(self, awaited: Awaited) -> Reason {
+        Reason { awaited: Some(awaited), ..self }
+    }
+
+    /// Returns the reason itself, and then its causes, the most direct one first.
+    pub fn parts(&self) -> Vec<&str> {
+        parts(&self.sentence, &self.causes)
+    }
+
+    /// Changes each part. The function also gets the index of the part.
+    pub fn map(&self, change: impl Fn(usize, &str) -> String) -> Reason {
+        let parts = self.parts().into_iter().enumerate().map(|(index, part)| change(index, part));
+        Reason { awaited: self.awaited, ..parts.collect() }
+    }
+}
+
+impl<T: Into<Reason>> FromIterator<T> for Reason {
+    fn from_iter<I: IntoIterator<Item = T>>(chain: I) -> Reason {
+        chain.into_iter().fold(Reason::default(), Reason::because)
+    }
+}
+
+/// Returns the beginning of a sentence, and the causes at its end. A sentence that does not end with them is one part.
+fn parts<'t>(sentence: &'t str, causes: &'t [String]) -> Vec<&'t str> {
+    let start = sentence.strip_suffix(&causes.join(BECAUSE)).filter(|_| !causes.is_empty());
+    match start.and_then(|start| start.strip_suffix(BECAUSE).or(start.strip_suffix(WAITING_FOR))) {
+        Some(first) => std::iter::once(first).chain(causes.iter().map(String::as_str)).collect(),
+        None => [sentence].into_iter().filter(|sentence| !sentence.is_empty()).collect(),
+    }
+}
+
+impl Failure {
+    /// Adds a cause, with its own causes, to the end of the message.
+    pub fn because(self, cause: impl Into<Reason>) -> Failure {
+        self.continued(BECAUSE, &cause.into())
+    }
+
+    /// Adds the reason for which the step has waited to the end of the message.
+    pub fn waiting_for(self, reason: &Reason) -> Failure {
+        let subject = |index, part: &str| match part.strip_prefix("waiting for ") {
+            Some(subject) if index == 0 => subject.to_string(),
+            _ => part.to_string(),
+        };
+        self.continued(WAITING_FOR, &reason.map(subject))
+    }
+
+    fn continued(mut self, words: &str, reason: &Reason) -> Failure {
+        if !reason.is_empty() {
+            self.message = format!("{}{words}{reason}", self.message);
+            self.causes.get_or_insert_default().extend(reason.parts().into_iter().map(str::to_string));
+        }
+        self
+    }
+
+    /// Returns the message as a chain of causes.
+    pub fn reason(&self) -> Reason {
+        let causes = self.causes.clone().unwrap_or_else(|| old::failure_causes(&self.message));
+        Reason { sentence: self.message.clone(), causes, awaited: None }
+    }
+}
+
+/// The message of a step that has succeeded, or has no work, with its warnings. A warning is something that a person should act
+/// on, but that does not block the run. A note dereferences to the whole sentence.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "old::StoredNote", into = "old::StoredNote")]
+pub struct Note {
+    sentence: String,
+    warnings: Vec<String>,
+}
+
+impl Note {
+    /// Returns the note of a finished step. `warnings` is `None` in an older journal.
+    pub fn of_step(value: &Value, warnings: Option<&[String]>) -> Note {
+        let sentence = if *value == Value::None { String::new() } else { value.to_string() };
+        let warnings = warnings.map_or_else(|| old::warnings(&sentence), <[String]>::to_vec);
+        Note { sentence, warnings }
+    }
+
+    /// Adds warnings.
+    pub fn with_warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Note {
+        for warning in warnings {
+            self.sentence = format!("{}{WARNING}{warning}", self.sentence);
+            self.warnings.push(warning);
+        }
+        self
+    }
+
+    /// Returns the message without the warnings.
+    pub fn text(&self) -> &str {
+        let end: String = self.warnings.iter().flat_map(|warning| [WARNING, warning]).collect();
+        self.sentence.strip_suffix(&end).unwrap_or(&self.sentence)
+    }
+
+    /// Returns the warnings.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Changes the message and each warning.
+    pub fn map(&self, change: impl Fn(&str) -> String) -> Note {
+        Note::from(change(self.text())).with_warnings(self.warnings.iter().map(|warning| change(warning)))
+    }
+}
+
+/// Lets a reason and a note be made from a plain text, and be used as one.
+macro_rules! like_text {
+    ($($name:ident),*) => {$(
+        impl From<String> for $name {
+            fn from(sentence: String) -> $name {
+                $name { sentence, ..$name::default() }
+            }
+        }
+
+        impl From<&str> for $name {
+            fn from(sentence: &str) -> $name {
+                sentence.to_string().into()
+            }
+        }
+
+        impl Deref for $name {
+            type Target = str;
+
+            fn deref(&self) -> &str {
+                &self.sentence
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(self)
+            }
+        }
+
+        impl PartialEq<&str> for $name {
+            fn eq(&self, other: &&str) -> bool {
+                self.sentence == *other
+            }
+        }
+    )*};
+}
+
+like_text!(Reason, Note);
+
+/// Finds the parts in the sentences of kup 0.1.0 and 0.2.0, whose journals and plans have nothing else.
+mod old {
+    use super::{Awaited, BECAUSE, Deserialize, Note, Reason, Serialize, WAITING_FOR, WARNING};
+
+    #[derive(Deserialize)]
+    pub(super) struct StoredReason {
+        reason: String,
+        causes: Option<Vec<String>>,
+        awaited: Option<Awaited>,
+    }
+
+    impl From<StoredReason> for Reason {
+        fn from(StoredReason { reason, causes, awaited }: StoredReason) -> Reason {
+            if let Some(causes) = causes {
+                return Reason { sentence: reason, causes, awaited };
+            }
+            let awaited = reason.starts_with("another drain").then_some(Awaited::AnotherDrain);
+            Reason { awaited, ..reason.split(BECAUSE).collect() }
+        }
+    }
+
+    /// A stored plan has only the sentence, unless it needs the list to be read correctly.
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    pub(super) enum StoredNote {
+        Sentence(String),
+        Parts { sentence: String, warnings: Vec<String> },
+    }
+
+    impl From<StoredNote> for Note {
+        fn from(stored: StoredNote) -> Note {
+            match stored {
+                StoredNote::Sentence(sentence) => Note { warnings: warnings(&sentence), sentence },
+                StoredNote::Parts { sentence, warnings } => Note { sentence, warnings },
+            }
+        }
+    }
+
+    impl From<Note> for StoredNote {
+        fn from(note: Note) -> StoredNote {
+            match warnings(&note.sentence) == note.warnings {
+                true => StoredNote::Sentence(note.sentence),
+                false => StoredNote::Parts { sentence: note.sentence, warnings: note.warnings },
+            }
+        }
+    }
+
+    pub(super) fn warnings(sentence: &str) -> Vec<String> {
+        sentence.split(WARNING).skip(1).map(str::to_string).collect()
+    }
+
+    pub(super) fn failure_causes(message: &str) -> Vec<String> {
+        let is_timeout = ["timed out after ", "no end after "].iter().any(|start| message.starts_with(start));
+        let rest = message.split_once(WAITING_FOR).filter(|_| is_timeout).or(message.split_once(BECAUSE));
+        rest.map_or(Vec::new(), |(_, rest)| rest.split(BECAUSE).map(str::to_string).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OUTSIDE: &str = "a <- b; warning: c";
+
+    fn stored<T: Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
+        serde_json::from_value(serde_json::to_value(value).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn text_from_outside_is_one_part() {
+        let reason = stored(&Reason::from("another drain").because(OUTSIDE));
+        assert_eq!((reason.parts(), reason.awaited), (vec!["another drain", OUTSIDE], None));
+        assert_eq!(stored(&Failure::last(OUTSIDE)).reason().parts(), [OUTSIDE]);
+        let note = stored(&Note::from(OUTSIDE));
+        assert_eq!((note.text(), note.warnings().len()), (OUTSIDE, 0));
+        let note = stored(&Note::from("fine").with_warnings([OUTSIDE.to_string()]));
+        assert_eq!((note.text(), note.warnings()), ("fine", &[OUTSIDE.to_string()][..]));
+    }
+
+    #[test]
+    fn a_timeout_keeps_the_causes_of_the_wait() {
+        let waited = Reason::from("waiting for w1").because("it is off");
+        let failure = Failure::last("timed out after 5m").waiting_for(&waited);
+        assert_eq!(failure.message, "timed out after 5m, waiting for w1 <- it is off");
+        assert_eq!(stored(&failure).reason().parts(), ["timed out after 5m", "w1", "it is off"]);
+        let longer = Failure { message: format!("{}; more", failure.message), ..failure };
+        assert_eq!(longer.reason().parts(), [&longer.message]);
+    }
+
+    #[test]
+    fn the_sentences_of_older_versions_are_split() {
+        let reason: Reason = serde_json::from_str(r#"{"reason":"another drain, so <- pod a"}"#).unwrap();
+        assert_eq!(reason.parts(), ["another drain, so", "pod a"]);
+        assert_eq!(reason.awaited, Some(Awaited::AnotherDrain));
+        let failure = r#"{"class":"final","message":"no end after 5m, waiting for a <- b"}"#;
+        let failure: Failure = serde_json::from_str(failure).unwrap();
+        assert_eq!(failure.reason().parts(), ["no end after 5m", "a", "b"]);
+        let note = Note::of_step(&Value::Text("fine; warning: old".into()), None);
+        assert_eq!((note.text(), note.warnings()), ("fine", &["old".to_string()][..]));
+    }
+}
