@@ -15,6 +15,7 @@ use std::process::Command;
 
 use expect_test::expect_file;
 
+use crate::support::tool;
 use crate::support::{Kup, binary, repository, side_by_side, snapshot};
 
 #[test]
@@ -158,7 +159,7 @@ fn has_script() -> bool {
     let version = Command::new("script").arg("--version").output();
     let found = version.is_ok_and(|ran| String::from_utf8_lossy(&ran.stdout).contains("util-linux"));
     if !found {
-        eprintln!("skipped: there is no `script` of util-linux on this machine");
+        tool::missing("`script` of util-linux");
     }
     found
 }

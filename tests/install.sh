@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # tests/install.sh: installs kup from the packages of its crates, outside of the checkout, and runs the main job with it.
-# Then it makes the packages for users, and checks them. About five minutes on two cores after `tests/run.sh`, because
+# Then it makes the packages for users, and checks them. About five minutes on two cores after `tests/all.sh`, because
 # only the crates of kup are compiled again.
 #   KUP_INSTALL_GIT=1          also installs kup with `cargo install --git`, in five more minutes
 set -euo pipefail
@@ -16,7 +16,7 @@ packaging=$PWD/packaging
 main_job=(run std/kubeadm-minor --sim --set target=v1.34.2 --yes --quiet)
 
 echo "cargo package, cargo install"
-# In a new clone, the libraries are missing. After `tests/run.sh`, this downloads nothing.
+# In a new clone, the libraries are missing. After `tests/all.sh`, this downloads nothing.
 cargo fetch --locked --quiet --target "$(rustc -vV | sed -n 's/^host: //p')"
 cargo package --workspace --no-verify --allow-dirty --offline --quiet
 for package in "$CARGO_TARGET_DIR"/package/*.crate; do

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::{run_id, with_playbook};
 use crate::support::sshd::{CLOSED_PORT, Hosts, OPTIONS};
 use crate::support::terminal::Terminal;
+use crate::support::tool;
 use crate::support::{Kup, Ran, binary};
 
 fn run(kup: &Kup, file: &str) -> Ran {
@@ -97,7 +98,7 @@ fn all_unreachable_hosts_are_reported_together() {
         .with("ssh/config", config)
         .with("hosts.toml", "[[host]]\nname = \"a\"\n[[host]]\nname = \"b\"\n");
     if Command::new("ssh").arg("-V").output().is_err() {
-        return eprintln!("skipped: there is no ssh on this machine");
+        return tool::missing("ssh");
     }
     let ran = run(&kup, "marks.kup").exits(8);
     let ran = ran

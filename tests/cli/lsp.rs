@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::support::Kup;
 use crate::support::editor::{Editor, span};
+use crate::support::tool;
 
 fn range(start: (u32, u32), end: (u32, u32)) -> Value {
     let place = |(line, character): (u32, u32)| json!({"line": line, "character": character});
@@ -286,7 +287,7 @@ fn formatting_returns_edits_unless_the_text_has_syntax_errors() {
 fn neovim_works_with_kup_lsp() {
     let has_nvim = Command::new("nvim").arg("--version").output().is_ok_and(|o| o.status.success());
     if !has_nvim {
-        eprintln!("not run: there is no `nvim` on the PATH (Debian: apt-get install neovim)");
+        tool::missing("nvim");
         return;
     }
     let text = "playbook \"p\"\nstage s {\n  each box in workers { name \"😀\"\n    drain box emptydri=refuse\n    reboot box\n    uncordon box\n  }\n}\n";

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use super::{run_id, with_playbook};
 use crate::support::sshd::{Hosts, OPTIONS};
+use crate::support::tool;
 use crate::support::web::Web;
 use crate::support::{Kup, Ran, binary};
 
@@ -76,7 +77,7 @@ fn a_simulated_run_neither_prints_nor_stores_a_secret() {
 #[test]
 fn the_live_view_does_not_show_a_secret() {
     if Command::new("script").arg("--version").output().is_err() {
-        return eprintln!("skipped: there is no `script` on this machine");
+        return tool::missing("`script`");
     }
     let kup = book().env("TERM", "xterm-256color");
     // This is everything that was written to the terminal, including text that was overwritten later.

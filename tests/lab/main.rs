@@ -1,5 +1,5 @@
 //! Tests that need a real cluster: the upgrade with failures, and the contract that the simulator must
-//! fulfil. `tests/run.sh` builds the lab and runs this test binary, one test at a time.
+//! fulfil. `tests/lab/run.sh` builds the lab and runs this test binary, one test at a time.
 
 mod contract;
 mod layouts;

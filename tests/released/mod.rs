@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::{binary, repository};
+use crate::support::{binary, repository, tool};
 
 /// Runs one of the scripts. It exits with 0 only if nothing has changed for users.
 #[track_caller]
@@ -13,7 +13,7 @@ fn check(script: &str) {
     }
     let path = repository().join("tests/released").join(script);
     let ran = Command::new("python3").arg("-B").arg(path).arg(binary()).output();
-    let ran = ran.expect("python3, which tests/run.sh installs");
+    let Ok(ran) = ran else { return tool::missing("python3") };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(ran.status.success(), "{}{}", text(&ran.stdout), text(&ran.stderr));
 }

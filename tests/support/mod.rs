@@ -7,6 +7,7 @@ pub(crate) mod hostile;
 pub(crate) mod simulation;
 pub(crate) mod sshd;
 pub(crate) mod terminal;
+pub(crate) mod tool;
 pub(crate) mod web;
 
 use std::ffi::OsString;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use super::tool;
 use super::{Kup, repository};
 
 /// Running hosts that ssh can reach. Dropping the value stops them.
@@ -71,8 +72,7 @@ impl Hosts {
     }
 
     fn begin(kup: &Kup, logins: &[(&str, Option<&str>)], shell: Option<&str>) -> Option<Hosts> {
-        if let Some(why) = missing() {
-            eprintln!("skipped: {why}");
+        if !can_start() {
             return None;
         }
         // Only a privileged sshd needs this directory.
@@ -129,14 +129,15 @@ impl Drop for Hosts {
     }
 }
 
-/// Returns the reason why hosts cannot be started, or `None`.
-fn missing() -> Option<&'static str> {
+/// Returns whether this user can start hosts on this machine. Otherwise reports the reason.
+fn can_start() -> bool {
     let root = Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout == b"0\n");
     match (Path::new(PROGRAM).exists(), root) {
-        (false, _) => Some("there is no sshd on this machine"),
-        (true, false) => Some("only root has hosts that let root in"),
-        (true, true) => None,
+        (false, _) => tool::missing("sshd"),
+        (true, false) => eprintln!("skipped: only root has hosts that let root in"),
+        (true, true) => return true,
     }
+    false
 }
 
 /// A port that refuses connections. No program gets it when it asks for any free port.

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use super::tool;
 use super::{Kup, binary};
 
 /// A terminal in which kup runs. Dropping the value closes it.
@@ -19,7 +20,7 @@ impl<'k> Terminal<'k> {
     /// returns `None`, so that the test is skipped.
     pub(crate) fn open(kup: &'k Kup, (columns, rows): (u16, u16), line: &str) -> Option<Terminal<'k>> {
         if Command::new("tmux").arg("-V").output().is_err() {
-            eprintln!("skipped: there is no tmux on this machine");
+            tool::missing("tmux");
             return None;
         }
         // Each terminal needs a new socket, because a server that is exiting still has its old one.

@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 use super::{context, kept, kubernetes};
 use crate::support::sshd::free_port;
+use crate::support::tool;
 
 /// The manifests of two releases. Lines with `-` are only in the old release, lines with `+` only in the new one.
 const RELEASES: &str = r#"
@@ -346,14 +347,14 @@ impl Server {
 
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Returns the etcd that `tests/run.sh` installed, or the one of the lab, or the one on the PATH.
+/// Returns the etcd that `tests/all.sh` installed, or the one of the lab, or the one on the PATH.
 fn etcd() -> Option<PathBuf> {
     let lab = super::lab().join("bin/etcd-3.6.5/etcd");
     let places = kept().map(|tools| tools.join("etcd-3.6.5/etcd")).into_iter().chain([lab, "etcd".into()]);
     let answers = |p: &PathBuf| Command::new(p).arg("--version").output().is_ok_and(|o| o.status.success());
     let found = places.into_iter().find(answers);
     if found.is_none() {
-        eprintln!("not run: there is no etcd, which tests/run.sh installs");
+        tool::missing("etcd");
     }
     found
 }

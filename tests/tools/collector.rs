@@ -13,7 +13,7 @@ use crate::support::sshd::free_port;
 fn a_real_collector_accepts_the_traces_and_metrics_of_a_run() {
     let Some(collector) = program("otelcol-0.165.0/otelcol") else {
         eprintln!(
-            "skipped: there is no OpenTelemetry Collector, which tests/run.sh builds if Go is installed"
+            "skipped: there is no OpenTelemetry Collector, which `KUP_COLLECTOR=1 tests/all.sh` builds"
         );
         return;
     };

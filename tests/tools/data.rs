@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::support::Kup;
+use crate::support::tool;
 
 const VERSIONS: &str = "known_until = \"2020-01-01\"\n[[release]]\nminor = \"v1.33\"\nnewest = 4\netcd = \"3.5.21-0\"\ncoredns = \"v1.12.0\"\n\
     [[release]]\nminor = \"v1.34\"\nnewest = 4 # kept: a reason\netcd = \"3.6.4-0\"\ncoredns = \"v1.12.1\"\n";
@@ -42,7 +43,7 @@ fn the_release_tables_are_updated_and_manual_entries_are_kept() {
         .arg(kup.path("tables"))
         .output();
     let Ok(ran) = ran else {
-        eprintln!("skipped: there is no python3 on this machine");
+        tool::missing("python3");
         return;
     };
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));

@@ -16,6 +16,7 @@ use runtime::action::{Check, Context, Progress};
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 
 use super::{begin, context};
+use crate::support::tool;
 
 /// A system in a directory, with its package repository.
 #[derive(Clone)]
@@ -26,7 +27,7 @@ impl System {
     fn new() -> Option<System> {
         for program in ["dnf", "rpmbuild", "createrepo_c"] {
             if Program::new(program).arg("--version").output().is_err() {
-                eprintln!("skipped: there is no {program} on this machine");
+                tool::missing(program);
                 return None;
             }
         }
@@ -45,7 +46,7 @@ impl System {
     fn has_versionlock(&self) -> bool {
         let has = self.dnf(&["-q", "versionlock", "list", "--disablerepo=*"]).code == 0;
         if !has {
-            eprintln!("skipped: there is no dnf-plugins-core on this machine");
+            tool::missing("dnf-plugins-core");
         }
         has
     }
@@ -93,8 +94,8 @@ impl System {
 
     fn dnf(&self, args: &[&str]) -> Output {
         let output = Program::new("dnf")
-            // The plugins of the host would search for their files in the wrong root directory.
-            .arg("--noplugins")
+            // The other plugins of the host would search for their files in the wrong root directory.
+            .args(["--disableplugin=*", "--enableplugin=versionlock"])
             .args(["--releasever=9".to_string(), format!("--installroot={}", self.path("root"))])
             .arg(format!("--setopt=cachedir={}", self.path("cache")))
             .arg(format!("--setopt=reposdir={}", self.path("repos")))

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use super::kept;
 use crate::support::repository;
+use crate::support::tool;
 
 fn json(path: &str) -> Value {
     serde_json::from_str(&fs::read_to_string(repository().join(path)).unwrap()).unwrap()
@@ -46,11 +47,11 @@ fn the_extension_is_valid_javascript() {
     let extension = repository().join("editors/vscode/extension.js");
     match Command::new("node").arg("--check").arg(extension).output() {
         Ok(read) => assert!(read.status.success(), "{}", String::from_utf8_lossy(&read.stderr)),
-        Err(_) => eprintln!("not run: there is no `node` on the PATH"),
+        Err(_) => tool::missing("node"),
     }
 }
 
-/// Returns the directory in which `tests/run.sh` installs the tools that compile and package the extension.
+/// Returns the directory in which `tests/all.sh` installs the tools that compile and package the extension.
 fn packager() -> Option<PathBuf> {
     let modules = kept()?.join("vscode/node_modules");
     modules.join(".bin/vsce").exists().then_some(modules)
@@ -59,7 +60,7 @@ fn packager() -> Option<PathBuf> {
 #[test]
 fn the_extension_can_be_packaged() {
     let Some(modules) = packager() else {
-        eprintln!("not run: there is nothing that packages the extension (npm, and then tests/run.sh)");
+        tool::missing("tool that packages the extension");
         return;
     };
     let folder = TempDir::new().unwrap();

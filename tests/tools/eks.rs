@@ -14,12 +14,14 @@ use serde_json::{Value as Json, json};
 use sim::managed::eks;
 use sim::world::{Shared, lock};
 
+use crate::support::tool;
+
 /// Returns the path of the AWS CLI.
 fn aws() -> Option<PathBuf> {
     static FOUND: OnceLock<Option<PathBuf>> = OnceLock::new();
     let found = FOUND.get_or_init(|| super::program("aws/bin/aws")).clone();
     if found.is_none() {
-        eprintln!("not run: there is no `aws` (tests/run.sh installs one)");
+        tool::missing("aws");
     }
     found
 }
@@ -50,7 +52,7 @@ fn minute(world: &Shared, takes: Duration) {
 #[tokio::test]
 async fn the_simulated_eks_follows_the_model_of_the_real_service() {
     let Some(model) = aws().and_then(|aws| model(&aws)) else {
-        eprintln!("not run: there is no model of EKS in the directory of `aws`");
+        tool::missing("model of EKS in the folder of aws");
         return;
     };
     let cluster = cluster("0+2@v1.33.4-eks");

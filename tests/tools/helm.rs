@@ -1,4 +1,4 @@
-//! Tests `helm upgrade` with the real helm, which `tests/run.sh` builds. It uses a local chart repository,
+//! Tests `helm upgrade` with the real helm, which `tests/all.sh` builds. It uses a local chart repository,
 //! and the simulated API server over HTTP. The chart versions start with a `v`, as those of cert-manager do.
 
 use std::fs;
@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{begin, context, kept};
+use crate::support::tool;
 
 /// The local computer with helm, and a directory for all files that helm writes.
 #[derive(Clone)]
@@ -23,11 +24,11 @@ struct Machine {
 }
 
 impl Machine {
-    /// Finds helm. Returns `None` if `tests/run.sh` could not build it.
+    /// Finds helm. Returns `None` if `tests/all.sh` could not build it.
     fn new() -> Option<Machine> {
         let helm = kept()?.join("helm-3.16.4/helm");
         if !helm.exists() {
-            eprintln!("not run: there is no helm, which tests/run.sh builds if Go is installed");
+            tool::missing("helm");
             return None;
         }
         Some(Machine { helm, folder: Arc::new(tempfile::tempdir().unwrap()) })

@@ -15,6 +15,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{ServerConfig, ServerConnection, SignatureScheme, StreamOwned};
 
 use super::kubernetes;
+use crate::support::tool;
 use crate::support::{Kup, Ran};
 
 /// The recorded data of a request: its first line, the credentials and the connection.
@@ -436,7 +437,7 @@ fn place() -> Option<(Kup, Servers)> {
     let kup = kup.with("plugin", PLUGIN).with("token", "from-file\n");
     Command::new("chmod").arg("+x").arg(kup.path("plugin")).status().ok()?;
     if !certificates(&kup.path(".")) {
-        eprintln!("not run: there is no openssl to make certificates with");
+        tool::missing("openssl");
         return None;
     }
     let servers = Servers::start(&kup.path("."));

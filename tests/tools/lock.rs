@@ -18,6 +18,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::kubeconfigs::{certificates, listen, read_request, tls};
 use crate::support::Kup;
+use crate::support::tool;
 
 /// The number of requests for which the API accepts a token.
 const USES: usize = 3;
@@ -134,7 +135,7 @@ async fn the_lock_is_kept_while_the_credentials_expire_and_are_renewed() {
         let kup = Kup::new().with("plugin", PLUGIN.replace("UNTIL", until));
         assert!(Command::new("chmod").arg("+x").arg(kup.path("plugin")).status().unwrap().success());
         if !certificates(&kup.path(".")) {
-            eprintln!("not run: there is no openssl to make certificates with");
+            tool::missing("openssl");
             return;
         }
         let (api, (tell, mut renewed)) = (Arc::new(Mutex::new(Api::default())), unbounded_channel());

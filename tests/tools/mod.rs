@@ -1,6 +1,5 @@
 //! Tests with real external programs that kup calls or generates files for. They check the accepted input and
-//! the output of these programs. `tests/run.sh` installs them. If one is missing, its test prints a message
-//! and is skipped.
+//! the output of these programs. `tests/all.sh` installs them. If one is missing, its test is skipped, or fails with `KUP_ALL_TOOLS`.
 
 mod alertmanager;
 mod apply;
@@ -33,7 +32,9 @@ use runtime::port::Ports;
 use runtime::secret::Secrets;
 use runtime::session::Session;
 
-/// Returns the directory in which `tests/run.sh` installs the programs.
+use crate::support::tool;
+
+/// Returns the directory in which `tests/all.sh` installs the programs.
 fn kept() -> Option<PathBuf> {
     let cache = std::env::var_os("KUP_CACHE").map(PathBuf::from);
     let home = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/kup"));
@@ -60,7 +61,7 @@ impl Server {
         let child = match command.stdout(Stdio::null()).stderr(Stdio::null()).spawn() {
             Ok(child) => child,
             Err(e) => {
-                eprintln!("skipped: there is no {name} on this machine: {e}");
+                tool::missing(&format!("{name} ({e})"));
                 return None;
             }
         };
@@ -114,7 +115,7 @@ fn kubernetes(name: &str) -> Option<PathBuf> {
     let answers = |p: &PathBuf| Command::new(p).arg("--help").output().is_ok_and(|o| o.status.success());
     let found = places.into_iter().find(answers);
     if found.is_none() {
-        eprintln!("not run: there is no {name}, which tests/run.sh builds if Go is installed");
+        tool::missing(name);
     }
     found
 }

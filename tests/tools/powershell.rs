@@ -11,6 +11,7 @@ use super::kept;
 use crate::support::Kup;
 use crate::support::hostile::strings;
 use crate::support::sshd::Hosts;
+use crate::support::tool;
 
 /// Replaces the shell of the node. It records the syntax tree of each script and always reports success.
 const SHELL: &str = r#"
@@ -32,7 +33,7 @@ sys.stdout.write("eA==\nkup ended with 0\n")
 fn every_powershell_script_is_valid_and_arguments_do_not_change_its_structure() {
     let python = kept().map(|tools| tools.join("powershell/bin/python")).filter(|python| python.exists());
     let Some(python) = python else {
-        eprintln!("skipped: there is no grammar of PowerShell on this machine");
+        tool::missing("grammar of PowerShell");
         return;
     };
     let kup = Kup::new().with("shell.py", format!("#!{}\n{SHELL}", python.display()));

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::{Server, wait_for};
 use crate::support::sshd::{Hosts, OPTIONS, free_port};
+use crate::support::tool;
 use crate::support::{Kup, Ran, repository};
 
 /// Runs a playbook without simulation, on a local host over ssh.
@@ -92,7 +93,7 @@ fn the_alerts_are_raised_when_a_run_needs_a_person() {
     let folder = repository().join("packaging/monitoring");
     for arguments in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts_test.yml"]] {
         let Ok(ran) = Command::new("promtool").args(arguments).current_dir(&folder).output() else {
-            eprintln!("skipped: there is no promtool on this machine");
+            tool::missing("promtool");
             return;
         };
         let text = [ran.stdout, ran.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();

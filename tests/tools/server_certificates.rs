@@ -13,6 +13,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use super::kubeconfigs::{listen, read_request};
 use super::kubernetes;
+use crate::support::tool;
 use crate::support::{Kup, binary};
 
 const CA: &str = "basicConstraints=critical,CA:TRUE\nsubjectAltName=IP:127.0.0.1";
@@ -110,7 +111,7 @@ fn serve(kup: &Kup, chain: &[&str], key: &str) -> (u16, Arc<AtomicBool>) {
 
 #[test]
 fn kup_and_kubectl_accept_the_same_server_certificates() {
-    let Some(kup) = certificates() else { return eprintln!("not run: there is no openssl") };
+    let Some(kup) = certificates() else { return tool::missing("openssl") };
     let kup = kup.with("p.kup", "playbook \"p\"\nstage s { soak 1s }\n").env("KUBECONFIG", "config");
     let kup = kup.env("SSL_CERT_FILE", "system.crt");
     let mut clients = vec![(binary().into(), "plan p.kup")];

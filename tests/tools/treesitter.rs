@@ -1,5 +1,5 @@
 //! Checks the tree-sitter grammar against the language. Generates the parser, and tests it with its own
-//! corpus and with every valid kup file. `tests/run.sh` installs the required program.
+//! corpus and with every valid kup file. `tests/all.sh` installs the required program.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use super::program;
 use crate::support::repository;
+use crate::support::tool;
 
 /// A copy of the grammar in a temporary directory, where the parser can be generated.
 struct Grammar {
@@ -20,7 +21,7 @@ impl Grammar {
     /// Generates the parser. Returns `None` if `tree-sitter` is missing.
     fn generated() -> Option<Grammar> {
         let Some(program) = program("bin/tree-sitter") else {
-            eprintln!("not run: there is no `tree-sitter` (cargo install tree-sitter-cli)");
+            tool::missing("tree-sitter");
             return None;
         };
         let folder = TempDir::new().unwrap();

@@ -1,8 +1,10 @@
-//! Tests the ssh port with a real sshd on the local host. If there is none, the tests print a message and pass.
+//! Tests the ssh port with a real sshd on the local host. If there is none, they are skipped, or fail with `KUP_ALL_TOOLS`.
 
 mod bastion;
 mod sshd;
 mod sudo;
+#[path = "../../../tests/support/tool.rs"]
+mod tool;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

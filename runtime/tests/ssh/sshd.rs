@@ -9,6 +9,8 @@ use std::time::Duration;
 use kup_runtime::live::{Passwords, Ssh, SshOptions};
 use kup_runtime::port::{Shell, Shells};
 
+use crate::tool;
+
 /// An sshd for one test, with its keys and its port. It is stopped when this value is dropped.
 pub(crate) struct Sshd {
     pub(crate) folder: tempfile::TempDir,
@@ -45,7 +47,7 @@ impl Sshd {
         let program =
             ["/usr/sbin/sshd", "/usr/local/sbin/sshd"].into_iter().find(|p| PathBuf::from(p).exists());
         let Some(program) = program else {
-            eprintln!("skipped: there is no sshd on this machine");
+            tool::missing("sshd");
             return None;
         };
         let folder = tempfile::Builder::new().prefix("kup-sshd").tempdir_in("/tmp").unwrap();
@@ -76,7 +78,7 @@ impl Sshd {
                 return Some(sshd);
             }
             if let Ok(Some(status)) = sshd.daemon.try_wait() {
-                eprintln!("skipped: sshd does not start here ({status})");
+                tool::missing(&format!("sshd that starts ({status})"));
                 return None;
             }
             std::thread::sleep(Duration::from_millis(50));

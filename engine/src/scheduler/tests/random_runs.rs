@@ -675,7 +675,7 @@ impl World {
 #[test]
 fn random_runs_keep_every_promise() {
     let mut ends: HashMap<String, usize> = HashMap::new();
-    // tests/run.sh tries ten thousand seeds after the simulated tests. Before a change of the scheduler, try
+    // tests/all.sh tries ten thousand seeds after the simulated tests. Before a change of the scheduler, try
     // a million:
     // KUP_SEEDS=1000000 cargo test --release -p kup-engine random_runs
     let number = |name: &str| std::env::var(name).ok().map(|n| n.parse::<u64>().expect("a number"));
