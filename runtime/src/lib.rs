@@ -11,6 +11,7 @@ pub mod journal;
 pub mod live;
 pub mod local_files;
 pub mod lock;
+pub mod merge_patch;
 pub mod pod;
 pub mod port;
 pub mod readonly;
