@@ -22,13 +22,13 @@ use super::witness::VERSION_LAWS;
 use crate::rehearsal::capture;
 
 /// A cluster with so few workers is rehearsed with all of them.
-const FEW: usize = 8;
+const FEW_WORKERS: usize = 8;
 
 /// How many workers stand for all that have the same steps and the same version.
-const OF_EACH_KIND: usize = 3;
+const WORKERS_PER_KIND: usize = 3;
 
 /// The maximum number of workers.
-const MOST: usize = 24;
+const MAX_WORKERS: usize = 24;
 
 /// The longest soak, in milliseconds. After it, all effects of earlier steps have shown.
 const LONGEST_WAIT: u64 = 10 * 60 * 1000;
@@ -56,6 +56,10 @@ fn is_worker(node: &Node) -> bool {
     node.role() == "worker"
 }
 
+fn count_workers(inventory: &Inventory) -> usize {
+    inventory.nodes.values().filter(|node| is_worker(node)).count()
+}
+
 /// Returns the nodes that stand for all others.
 fn choose(plan: &Plan, inventory: &Inventory) -> Inventory {
     let mut lines: HashMap<&str, Vec<Span>> = HashMap::new();
@@ -64,11 +68,7 @@ fn choose(plan: &Plan, inventory: &Inventory) -> Inventory {
             lines.entry(node).or_default().push(step.span);
         }
     }
-    let of_each_kind = if inventory.nodes.values().filter(|node| is_worker(node)).count() > FEW {
-        OF_EACH_KIND
-    } else {
-        FEW
-    };
+    let of_each_kind = if count_workers(inventory) > FEW_WORKERS { WORKERS_PER_KIND } else { FEW_WORKERS };
     let (mut kinds, mut workers) = (HashMap::new(), 0);
     let is_chosen = |node: &&Node| {
         if !is_worker(node) {
@@ -79,7 +79,7 @@ fn choose(plan: &Plan, inventory: &Inventory) -> Inventory {
         let same: &mut usize = kinds.entry(kind).or_default();
         *same += 1;
         workers += usize::from(*same <= of_each_kind);
-        *same <= of_each_kind && workers <= MOST
+        *same <= of_each_kind && workers <= MAX_WORKERS
     };
     let nodes = inventory.nodes.values().filter(is_chosen).map(|node| (node.name.clone(), node.clone()));
     Inventory { nodes: nodes.collect(), version: inventory.version.clone(), ..Inventory::default() }
@@ -110,15 +110,12 @@ impl<'p> Model<'p> {
         let mut inside = inventory.clone();
         inside.nodes.retain(|_, node| !node.outside_cluster);
         let etcd_hosts = inventory.nodes.len() - inside.nodes.len();
-        let copy = |inside: &Inventory| {
-            capture::shape(inside, &BTreeMap::new(), etcd_hosts, &mut Default::default())
-        };
+        let copy = |nodes: &_| capture::shape(nodes, &BTreeMap::new(), etcd_hosts, &mut Default::default());
         let copied = copy(&inside).or_else(|_| {
             // The control plane is hidden, and kup does not know its provider.
             let (name, apiserver) = ("control-plane".to_string(), inside.version.clone());
-            inside
-                .nodes
-                .insert(name.clone(), Node { name, control_plane: true, apiserver, ..Node::default() });
+            let node = Node { name: name.clone(), control_plane: true, apiserver, ..Node::default() };
+            inside.nodes.insert(name, node);
             copy(&inside)
         });
         let mut shape = copied.map_err(|failure| failure.message)?;
@@ -153,27 +150,23 @@ impl<'p> Model<'p> {
 
     /// Returns the laws that a rehearsal on the model cannot judge.
     pub(super) fn unknown_laws(&self) -> impl Iterator<Item = Law> {
-        let (is_mixed, has_etcd) =
-            (self.has_mixed_servers(), self.inventory.nodes.values().any(|node| node.etcd));
+        let is_mixed = self.has_mixed_servers();
+        let has_etcd = self.inventory.nodes.values().any(|node| node.etcd);
         let snapshot = (is_mixed || !has_etcd).then_some(Law::SnapshotFirst);
         VERSION_LAWS.into_iter().filter(move |_| is_mixed).chain(snapshot)
     }
 
-    /// Returns what the model leaves out.
+    /// Returns sentences about the parts that the model leaves out.
     pub(super) fn notes(&self) -> Vec<String> {
-        let workers = |inventory: &Inventory| inventory.nodes.values().filter(|node| is_worker(node)).count();
-        let (some, all) = (workers(&self.inventory), workers(&self.real.inventory));
+        let (some, all) = (count_workers(&self.inventory), count_workers(&self.real.inventory));
         let left_out = match some {
-            MOST => "the others have other steps or versions",
+            MAX_WORKERS => "the others have other steps or versions",
             _ => "the others have the same steps and versions",
         };
         let fewer = format!("kup has rehearsed this plan with {some} of {all} workers; {left_out}");
         let mixed = "the rehearsal has not compared versions, because the API servers have different ones";
-        (some < all)
-            .then_some(fewer)
-            .into_iter()
-            .chain(self.has_mixed_servers().then(|| mixed.to_string()))
-            .collect()
+        let notes = [(some < all).then_some(fewer), self.has_mixed_servers().then(|| mixed.to_string())];
+        notes.into_iter().flatten().collect()
     }
 
     /// Starts the cluster, and makes the plan for it. This must be called inside the runtime of a simulation.
@@ -235,18 +228,16 @@ impl<'p> Model<'p> {
     /// Gives the cluster what the real one has, as far as kup can tell.
     fn prepare(&self, cluster: &Cluster, plan: &Plan) {
         let mut world = lock(&cluster.world);
-        self.inventory
-            .nodes
-            .values()
-            .filter(|node| node.unschedulable)
-            .for_each(|node| world.drain(&node.name));
-        let text = |value: Option<&Value>| {
-            if let Some(Value::Text(text)) = value { Some(text.clone()) } else { None }
+        let cordoned = self.inventory.nodes.values().filter(|node| node.unschedulable);
+        cordoned.for_each(|node| world.drain(&node.name));
+        let text = |step: &Step, arg: &str| match step.args.get(arg) {
+            Some(Value::Text(text)) => Some(text.clone()),
+            _ => None,
         };
         // The rehearsal continues after a question to a program of the user.
         let questions = plan.steps.iter().filter(|step| step.effect == Effect::Reads);
-        world.trusted_probes = questions.filter_map(|step| text(step.args.get("line"))).collect();
-        let paths = plan.steps.iter().filter_map(|step| text(step.args.get("path")));
+        world.trusted_probes = questions.filter_map(|step| text(step, "line")).collect();
+        let paths = plan.steps.iter().filter_map(|step| text(step, "path"));
         let folders: BTreeSet<String> =
             paths.filter_map(|path| Some(path.rsplit_once('/')?.0.to_string())).collect();
         for node in world.nodes.values_mut() {

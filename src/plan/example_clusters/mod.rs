@@ -64,7 +64,10 @@ const SERVER: &str = "cp";
 const SOURCES: [&str; 2] = ["/etc/apt/sources.list", "/etc/yum.repos.d"];
 
 /// The number of steps after which no further cluster is planned.
-const MOST_STEPS: usize = 20_000;
+const MAX_STEPS: usize = 20_000;
+
+/// The laws that do not compare versions.
+const OUTAGE_LAWS: [Law; 3] = [Law::OneControlPlaneAtATime, Law::DrainFirst, Law::Budget];
 
 /// The code of a plan that is too large. Another cluster would not help.
 const TOO_LARGE: &str = "K0609";
@@ -92,7 +95,7 @@ pub(crate) fn judge(program: &Program) -> Vec<Diagnostic> {
     let mut on_hosts = HashSet::new();
     let named = (!selection.nodes.is_empty()).then_some((&shapes[middle], true));
     for (i, (shape, has_named)) in shapes.iter().map(|shape| (shape, false)).chain(named).enumerate() {
-        if steps > MOST_STEPS {
+        if steps > MAX_STEPS {
             break;
         }
         let mut inventory = shape.inventory(&versions);
@@ -110,9 +113,7 @@ pub(crate) fn judge(program: &Program) -> Vec<Diagnostic> {
         on_hosts.extend(lines_for_hosts(&plan, &inventory, &selection));
         for violation in law::violations(&plan, &inventory) {
             // A playbook that names nodes can name all of them. The other nodes of the example then keep their versions.
-            if has_named
-                && !matches!(violation.law, Law::OneControlPlaneAtATime | Law::DrainFirst | Law::Budget)
-            {
+            if has_named && !OUTAGE_LAWS.contains(&violation.law) {
                 continue;
             }
             let mut broken = laws::diagnostic(&plan, &violation);
@@ -126,10 +127,9 @@ pub(crate) fn judge(program: &Program) -> Vec<Diagnostic> {
     for broken in found.iter_mut().filter(|broken| broken.code == Law::DrainFirst.code()) {
         if broken.span.is_some_and(|line| on_hosts.contains(&line)) {
             broken.severity = Severity::Warning;
-            broken.hints.push(
-                "a host that is not a Kubernetes node needs no drain; `kup plan` knows which hosts are nodes"
-                    .to_string(),
-            );
+            let hint =
+                "a host that is not a Kubernetes node needs no drain; `kup plan` knows which hosts are nodes";
+            broken.hints.push(hint.to_string());
         }
     }
     found

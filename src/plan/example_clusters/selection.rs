@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use dsl::program::{Block, Expr, ExprKind, Func, Op, Program, Set, Stmt, TaskBody};
 use dsl::value::Value;
 use engine::inventory::{Inventory, Node};
+use indexmap::IndexMap;
 
 /// The maximum number of nodes that the conditions add to an example cluster.
 const MOST_NODES: usize = 40;
@@ -13,8 +14,8 @@ const MOST_NODES: usize = 40;
 /// Parts of the usual names of control plane nodes.
 const SERVER_NAMES: [&str; 4] = ["cp", "master", "control", "server"];
 
-/// The facts that come from labels, with these labels.
-const LABELS: [(&str, &str); 2] = [("zone", "topology.kubernetes.io/zone"), ("pool", "pool")];
+/// The facts that a condition can compare, with their labels.
+const KEYS: [(&str, &str); 3] = [("name", NAME), ("zone", "topology.kubernetes.io/zone"), ("pool", "pool")];
 
 /// The key for the name of a node, among those of labels.
 const NAME: &str = "";
@@ -58,22 +59,19 @@ impl Selection {
     /// Adds nodes that match `set where condition`.
     fn add(&mut self, program: &Program, set: &Expr, condition: &Expr) {
         self.has_conditions = true;
-        let mut values: Vec<(String, Vec<String>)> = Vec::new();
+        let mut values: IndexMap<String, Vec<String>> = IndexMap::new();
         condition.any(&mut |part| {
             if let ExprKind::Binary(Op::Eq | Op::In, a, b) = &part.kind
                 && let Some((key, other)) = key(a).map(|key| (key, b)).or_else(|| Some((key(b)?, a)))
             {
-                match values.iter_mut().find(|(known, _)| *known == key) {
-                    Some((_, known)) => known.extend(texts(program, other)),
-                    None => values.push((key, texts(program, other))),
-                }
+                values.entry(key).or_default().extend(texts(program, other));
             }
             false
         });
-        values.retain(|(_, texts)| !texts.is_empty());
-        self.has_roles |= values.is_empty() || values.iter().any(|(key, _)| key != NAME);
+        values.retain(|_, texts| !texts.is_empty());
+        self.has_roles |= values.is_empty() || values.keys().any(|key| key != NAME);
         let has_set = |wanted: Set| set.any(&mut |part| part.kind == ExprKind::Set(wanted));
-        for i in 0..values.iter().map(|(_, texts)| texts.len()).max().unwrap_or(0) {
+        for i in 0..values.values().map(Vec::len).max().unwrap_or(0) {
             let own = values.iter().map(|(key, texts)| (key.clone(), texts[i % texts.len()].clone()));
             let (mut names, labels): (Vec<_>, Vec<_>) = own.partition(|(key, _)| key == NAME);
             let name = names.pop().map(|(_, name)| name);
@@ -97,11 +95,8 @@ impl Selection {
             let role = if *control_plane { "server" } else { "worker" };
             let numbered = || (1..=2).map(|n| format!("{role}{}", 2 * i + n)).collect();
             for name in name.clone().map_or_else(numbered, |name| vec![name]) {
-                inventory.nodes.entry(name.clone()).or_insert_with(|| Node {
-                    ssh: name.clone(),
-                    name,
-                    ..like.clone()
-                });
+                let node = Node { ssh: name.clone(), name: name.clone(), ..like.clone() };
+                inventory.nodes.entry(name).or_insert(node);
             }
         }
     }
@@ -138,10 +133,7 @@ fn expressions(program: &Program) -> Vec<&Expr> {
 /// Returns the label that an expression reads, or [`NAME`].
 fn key(expr: &Expr) -> Option<String> {
     match &expr.kind {
-        ExprKind::Fact(_, fact) if fact == "name" => Some(NAME.to_string()),
-        ExprKind::Fact(_, fact) => {
-            LABELS.iter().find(|(name, _)| name == fact).map(|(_, label)| label.to_string())
-        }
+        ExprKind::Fact(_, fact) => KEYS.iter().find(|(name, _)| name == fact).map(|(_, key)| key.to_string()),
         ExprKind::Call(Func::Label, args) => match &args.first()?.kind {
             ExprKind::Literal(key) => key.as_text().map(String::from),
             _ => None,
