@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -66,19 +66,16 @@ struct Observed {
 impl Availability {
     /// Starts to watch a cluster. Must be called inside [`crate::runtime`].
     pub fn start(cluster: &Cluster) -> Availability {
-        let (availability, shared) = (Availability::default(), cluster.world.clone());
-        let mut changes = {
-            let world = lock(&shared);
-            let mut observed = availability.observed();
-            observed.revision = world.store.revision();
-            world.store.list("nodes").for_each(|node| observed.node_changed(node));
-            world.store.watch()
-        };
-        let watching = availability.clone();
+        let world = lock(&cluster.world);
+        let mut observed = Observed { revision: world.store.revision(), ..Observed::default() };
+        world.store.list("nodes").for_each(|node| observed.node_changed(node, false));
+        let availability = Availability(Arc::new(Mutex::new(observed)));
+        let (shared, observed, mut changes) =
+            (cluster.world.clone(), availability.0.clone(), world.store.watch());
         tokio::spawn(async move {
             while changes.changed().await.is_ok() {
                 let world = lock(&shared);
-                watching.observed().read(&world);
+                lock(&observed).read(&world);
             }
         });
         availability
@@ -86,15 +83,11 @@ impl Availability {
 
     /// Returns the worst shortage so far, or `None` if there was none.
     pub fn worst(&self) -> Option<Shortage> {
-        let observed = self.observed();
+        let observed = lock(&self.0);
         let open = observed.open.values().cloned();
         let open = open.map(|(shortage, cordoned)| (shortage.ended(observed.now), cordoned));
         let (worst, cordoned) = open.chain(observed.worst.clone()).max_by_key(severity)?;
         Some(Shortage { cordoned: cordoned.iter().cloned().collect(), ..worst })
-    }
-
-    fn observed(&self) -> MutexGuard<'_, Observed> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -103,25 +96,19 @@ impl Observed {
     fn read(&mut self, world: &World) {
         self.now = world.now();
         for change in world.store.unread(self.revision) {
+            let is_deleted = change.kind == ChangeKind::Deleted;
             match change.resource.as_str() {
-                "nodes" if change.kind == ChangeKind::Deleted => {
-                    self.cordon(pod::name(&change.object), false)
-                }
-                "nodes" => self.node_changed(&change.object),
-                "deployments" | "statefulsets" => {
-                    self.replicas_changed(&change.object, change.kind == ChangeKind::Deleted);
-                }
+                "nodes" => self.node_changed(&change.object, is_deleted),
+                "deployments" | "statefulsets" => self.replicas_changed(&change.object, is_deleted),
                 _ => {}
             }
         }
         self.revision = world.store.revision();
     }
 
-    fn node_changed(&mut self, node: &Value) {
-        self.cordon(pod::name(node), pod::field_in(node, "spec", "unschedulable") == true);
-    }
-
-    fn cordon(&mut self, node: &str, is_cordoned: bool) {
+    fn node_changed(&mut self, object: &Value, is_deleted: bool) {
+        let node = pod::name(object);
+        let is_cordoned = !is_deleted && pod::field_in(object, "spec", "unschedulable") == true;
         if self.cordoned.contains(node) == is_cordoned {
             return;
         }

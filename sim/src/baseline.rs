@@ -12,7 +12,7 @@ use crate::pod;
 use crate::world::{World, lock};
 
 /// The objects with data that nothing can create again.
-const DATA: [&str; 5] =
+const DATA_RESOURCES: [&str; 5] =
     ["configmaps", "namespaces", "persistentvolumeclaims", "persistentvolumes", "secrets"];
 
 /// The files of a node that nothing can create again: keys, kubeconfigs, patches, and the backups of kubeadm. The manifests
@@ -46,20 +46,18 @@ impl NodeState {
     fn of(world: &World, node: &Node) -> NodeState {
         let object = world.store.get("nodes", "", &node.name);
         let spec = object.map_or(&Value::Null, |object| &object["spec"]);
-        let taints = spec["taints"].as_array().into_iter().flatten();
         // The controllers set and remove these taints.
-        let own = taints
-            .filter(|taint| taint["key"].as_str().is_some_and(|key| !key.starts_with("node.kubernetes.io/")));
+        let is_own = |taint: &&Value| !pod::text(taint, "key").starts_with("node.kubernetes.io/");
         let name = |taint: &Value| {
-            let text = |field: &str| taint[field].as_str().unwrap_or_default();
-            format!("{}={}:{}", text("key"), text("value"), text("effect"))
+            let [key, value, effect] = ["key", "value", "effect"].map(|field| pod::text(taint, field));
+            format!("{key}={value}:{effect}")
         };
         let files = node.files.under(FILES).filter(|path| !path.starts_with(MANIFESTS));
         let member = world.etcd.members.get(&node.name);
         NodeState {
             uid: object.map(|object| pod::uid(object).to_string()),
             is_cordoned: spec["unschedulable"] == true,
-            taints: own.map(name).collect(),
+            taints: pod::items(&spec["taints"]).filter(is_own).map(name).collect(),
             held: node.packages.held.iter().chain(node.packages.locked.keys()).cloned().collect(),
             files: files.map(str::to_string).collect(),
             has_etcd: member.is_some_and(|member| member.data.is_some()),
@@ -72,7 +70,7 @@ impl Baseline {
     pub fn of(cluster: &Cluster) -> Baseline {
         let world = lock(&cluster.world);
         let nodes = world.nodes.values().map(|node| (node.name.clone(), NodeState::of(&world, node)));
-        let data = DATA.into_iter().flat_map(|resource| {
+        let data = DATA_RESOURCES.into_iter().flat_map(|resource| {
             world.store.list(resource).map(move |object| {
                 let (namespace, name) = pod::key(object);
                 (resource, namespace, name, uid(resource, object))
@@ -107,7 +105,7 @@ impl Baseline {
     }
 }
 
-/// Adds what is different on a node.
+/// Adds the differences of a node.
 fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<String>) {
     let name = &node.name;
     let mut differs = |law: &str, what: &str, all: &BTreeSet<String>, others: &BTreeSet<String>| {

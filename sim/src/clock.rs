@@ -18,6 +18,12 @@ pub struct Clock {
     start: Instant,
 }
 
+impl Default for Clock {
+    fn default() -> Clock {
+        Clock::start()
+    }
+}
+
 impl Clock {
     /// Starts the clock. Must be called inside a tokio runtime.
     pub fn start() -> Clock {

@@ -43,32 +43,10 @@ impl Cluster {
     /// same sequence of events.
     pub fn start(shape: Shape, seed: u64, faults: Vec<Fault>) -> Cluster {
         let mut world = World::new(shape, seed, faults);
+        add_hosts(&mut world);
         if !world.shape.has_cluster() {
-            return Cluster::start_hosts(world);
-        }
-        let external = world.shape.external_etcd().cloned();
-        // A managed cluster has a control plane too, but the API does not show it.
-        let hidden = world.shape.managed.map(|_| "cp1".to_string());
-        for (index, name) in (1..).zip(world.shape.control_plane_names().into_iter().chain(hidden)) {
-            let (packages, version) = (world.shape.packages, world.shape.version.clone());
-            let role = Role::ControlPlane { etcd: world.shape.has_stacked_etcd() };
-            add_node(&mut world, name.clone(), role, packages, &version);
-            if let Some(node) = world.nodes.get_mut(&name) {
-                node.packages.updates = node::Packages::usual_updates(packages, index);
-            }
-        }
-        for pool in world.shape.pools.clone() {
-            for name in pool.names() {
-                add_worker(&mut world, &name, None);
-            }
-        }
-        for (index, name) in world.shape.etcd_hosts().into_iter().enumerate() {
-            let Some(etcd) = &external else { continue };
-            let version = world.shape.version.clone();
-            add_node(&mut world, name.clone(), Role::Etcd, etcd.packages, &version);
-            let release = Release::parse(&version).unwrap_or(Release::new(34, 0));
-            let tag = etcd.version.as_deref().unwrap_or(release.etcd().trim_end_matches("-0"));
-            world.etcd.join(&name, tag, format!("10.77.250.{}", 11 + index));
+            faults::activate(&mut world);
+            return Cluster { world: Arc::new(Mutex::new(world)) };
         }
         if world.shape.versionlock {
             let dnf = |node: &&mut Node| node.packages.manager == PackageManager::Dnf;
@@ -86,19 +64,6 @@ impl Cluster {
         tokio::spawn(controllers::run(world.clone(), controllers));
         scenario::start(&world);
         Cluster { world }
-    }
-
-    /// Starts hosts without a cluster.
-    fn start_hosts(mut world: World) -> Cluster {
-        for (index, name) in world.shape.hosts.clone().into_iter().enumerate() {
-            let packages = world.shape.packages;
-            add_node(&mut world, name.clone(), Role::Host, packages, "");
-            if let Some(node) = world.nodes.get_mut(&name) {
-                node.packages.updates = node::Packages::usual_updates(packages, index + 1);
-            }
-        }
-        faults::activate(&mut world);
-        Cluster { world: Arc::new(Mutex::new(world)) }
     }
 
     /// Returns the ports that a run needs to reach the nodes, and the API if there is a cluster.
@@ -123,7 +88,7 @@ impl Cluster {
         lock(&self.world).crashes_at_first_change = true;
     }
 
-    /// Sets what ends kup when fault F42 occurs. Without this, the machine with kup never crashes.
+    /// Sets the function that ends kup when fault F42 occurs. Without this, the machine with kup never crashes.
     pub fn on_crash(&self, crash: impl Fn() + Send + Sync + 'static) {
         lock(&self.world).on_crash = Some(Arc::new(crash));
     }
@@ -145,17 +110,40 @@ impl fmt::Debug for Cluster {
     }
 }
 
+/// Adds the hosts without a cluster, or the control plane, the workers and the hosts of an external etcd.
+fn add_hosts(world: &mut World) {
+    let (packages, version) = (world.shape.packages, world.shape.version.clone());
+    let (role, mut names) = match world.shape.has_cluster() {
+        true => {
+            (Role::ControlPlane { etcd: world.shape.has_stacked_etcd() }, world.shape.control_plane_names())
+        }
+        false => (Role::Host, world.shape.hosts.clone()),
+    };
+    // A managed cluster has a control plane too, but the API does not show it.
+    names.extend(world.shape.managed.map(|_| "cp1".to_string()));
+    for (number, name) in (1..).zip(names) {
+        let node = add_node(world, &name, role, packages, &version);
+        node.packages.updates = node::Packages::usual_updates(packages, number);
+    }
+    world.shape.worker_names().iter().for_each(|name| add_worker(world, name, None));
+    let Some(etcd) = world.shape.external_etcd().cloned() else { return };
+    let release = Release::parse(&version).unwrap_or(Release::new(34, 0));
+    let tag = etcd.version.as_deref().unwrap_or(release.etcd().trim_end_matches("-0"));
+    for (number, name) in (11..).zip(world.shape.etcd_hosts()) {
+        add_node(world, &name, Role::Etcd, etcd.packages, &version);
+        world.etcd.join(&name, tag, format!("10.77.250.{number}"));
+    }
+}
+
 /// Adds a worker with the settings of its pool. `version` is that of its kubelet, if it differs from the pool's.
 pub(crate) fn add_worker(world: &mut World, name: &str, version: Option<&str>) {
-    let Some((pool, place)) = world.shape.pool_of(name).map(|(pool, place)| (pool.clone(), place)) else {
-        return;
-    };
+    let Some((pool, index)) = world.shape.pool_of(name) else { return };
+    let pool = pool.clone();
     let version = version.or(pool.version.as_deref()).unwrap_or(&world.shape.version).to_string();
     let version = world.shape.managed.map_or(version.clone(), |provider| provider.version(&version));
-    add_node(world, name.to_string(), Role::Worker, pool.packages, &version);
     let first = world.nodes.get(&pool.node(0)).map(|node| node.machine_id.clone());
-    let Some(node) = world.nodes.get_mut(name) else { return };
-    let usual = || node::Packages::usual_updates(pool.packages, place + 1);
+    let node = add_node(world, name, Role::Worker, pool.packages, &version);
+    let usual = || node::Packages::usual_updates(pool.packages, index + 1);
     node.packages.updates = pool.updates.clone().unwrap_or_else(usual);
     if pool.os == System::Windows {
         node::windows::set_up(node, &version);
@@ -163,16 +151,22 @@ pub(crate) fn add_worker(world: &mut World, name: &str, version: Option<&str>) {
     if pool.reboot_wanted {
         node.require_reboot();
     }
-    if let Some(id) = first.filter(|_| pool.cloned && place > 0) {
+    if let Some(id) = first.filter(|_| pool.cloned && index > 0) {
         node.files.write("/etc/machine-id", format!("{id}\n"), 0o444);
         node.machine_id = id;
     }
 }
 
-fn add_node(world: &mut World, name: String, role: Role, package_manager: PackageManager, version: &str) {
+fn add_node<'w>(
+    world: &'w mut World,
+    name: &str,
+    role: Role,
+    packages: PackageManager,
+    version: &str,
+) -> &'w mut Node {
     let seed = world.random.bits();
-    let place = world.nodes.get_index_of(&name).unwrap_or(world.nodes.len());
-    let mut node = Node::new(&name, place, role, package_manager, version, seed);
+    let index = world.nodes.get_index_of(name).unwrap_or(world.nodes.len());
+    let mut node = Node::new(name, index, role, packages, version, seed);
     if let Some(release) = world.shape.upgraded_from.as_deref().and_then(Release::parse) {
         node.add_upgrade_backups(release);
     }
@@ -199,11 +193,12 @@ fn add_node(world: &mut World, name: String, role: Role, package_manager: Packag
             node.files.write(&Data::path(node::ETCD_DATA_DIR), Data::FIRST.to_string(), 0o600);
         }
         if node.etcd || node.etcd_service {
-            world.etcd.join(&name, release.etcd().trim_end_matches("-0"), node.address.clone());
+            world.etcd.join(name, release.etcd().trim_end_matches("-0"), node.address.clone());
         }
         world.static_pods.extend(first_static_pods(&node, release));
     }
-    world.nodes.insert(name, node);
+    world.nodes.insert(name.to_string(), node);
+    world.nodes.at_mut(index)
 }
 
 #[cfg(test)]

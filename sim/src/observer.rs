@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use crate::api::{Change, ChangeKind};
@@ -55,12 +56,12 @@ impl fmt::Display for Breach {
 struct Findings {
     /// The time since the start of the cluster.
     now: Duration,
-    /// The version of the objects at the last look.
+    /// The version of the objects at the last check.
     revision: u64,
-    /// The number of accesses to hosts at the last look at them.
+    /// The number of accesses to hosts at their last check.
     accesses: u64,
-    /// The last known state of each host, in the order of the cluster.
-    hosts: Vec<Option<LastState>>,
+    /// The last known state of each host, by its index in the cluster.
+    hosts: FxHashMap<usize, LastState>,
     /// The last known static pods.
     static_pods: BTreeMap<(String, String), StaticPod>,
     /// The minor versions of the running API servers, by node.
@@ -111,16 +112,10 @@ impl LastState {
 impl Observer {
     /// Starts to watch a cluster. Must be called inside [`crate::runtime`].
     pub fn start(cluster: &Cluster) -> Observer {
-        let (observer, shared) = (Observer::default(), cluster.world.clone());
-        let (mut nodes, mut objects) = {
-            let world = lock(&shared);
-            let mut findings = observer.findings();
-            findings.look(&world, true);
-            findings.before = std::mem::take(&mut findings.broken).into_keys().collect();
-            findings.idle = findings.out.clone();
-            (world.watch_nodes(), world.store.watch())
-        };
-        let watching = observer.clone();
+        let world = lock(&cluster.world);
+        let (mut nodes, mut objects) = (world.watch_nodes(), world.store.watch());
+        let observer = Observer(Arc::new(Mutex::new(Findings::at_start(&world))));
+        let (shared, findings) = (cluster.world.clone(), observer.0.clone());
         tokio::spawn(async move {
             loop {
                 let changed = tokio::select! {
@@ -130,7 +125,7 @@ impl Observer {
                 };
                 let Ok(hosts_changed) = changed else { return };
                 let world = lock(&shared);
-                watching.findings().look(&world, hosts_changed);
+                lock(&findings).check_changes(&world, hosts_changed);
             }
         });
         observer
@@ -138,7 +133,7 @@ impl Observer {
 
     /// Returns the laws that the cluster has broken, in their order.
     pub fn breaches(&self) -> Vec<Breach> {
-        self.findings().broken.values().cloned().collect()
+        lock(&self.0).broken.values().cloned().collect()
     }
 
     /// Returns the same as sentences.
@@ -148,28 +143,31 @@ impl Observer {
 
     /// Returns the largest number of workers that were cordoned or down at the same time.
     pub fn most_workers_out(&self) -> usize {
-        self.findings().most_out
-    }
-
-    fn findings(&self) -> MutexGuard<'_, Findings> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).most_out
     }
 }
 
 impl Findings {
-    /// Looks at everything that has changed since the last look. Most changes are those of pods, and need no more than a look
+    /// Checks the whole cluster. A run has not caused what is wrong now.
+    fn at_start(world: &World) -> Findings {
+        let mut findings = Findings { revision: world.store.revision(), ..Findings::default() };
+        world.store.read_in("pods", "kube-system").for_each(|pod| findings.proxy_changed(&pod, true));
+        world.store.list("poddisruptionbudgets").for_each(|budget| findings.check_budget(world, budget));
+        findings.check_changes(world, true);
+        findings.before = std::mem::take(&mut findings.broken).into_keys().collect();
+        findings.idle = findings.out.clone();
+        findings
+    }
+
+    /// Checks everything that has changed since the last check. Most changes are those of pods, and need no more than a look
     /// at the log.
-    fn look(&mut self, world: &World, hosts_changed: bool) {
+    fn check_changes(&mut self, world: &World, hosts_changed: bool) {
         self.now = world.now();
         let (mut nodes, mut budgets) = (BTreeSet::new(), Vec::new());
-        // At the first look, everything may have changed.
-        let is_new = self.revision == 0;
-        for change in world.store.unread(if is_new { world.store.revision() } else { self.revision }) {
+        for change in world.store.unread(self.revision) {
             let object = &change.object;
             match change.resource.as_str() {
-                "nodes" if changes_spec(&change) => {
-                    nodes.insert(pod::name(object).to_string());
-                }
+                "nodes" if changes_spec(&change) => _ = nodes.insert(pod::name(object).to_string()),
                 "pods" if pod::name(object).starts_with("kube-proxy") => {
                     nodes.insert(pod::node(object).to_string());
                     self.proxy_changed(object, change.kind != ChangeKind::Deleted);
@@ -178,17 +176,12 @@ impl Findings {
                 _ => {}
             }
         }
-        if is_new {
-            budgets.extend(world.store.list("poddisruptionbudgets").cloned());
-            world.store.read_in("pods", "kube-system").for_each(|pod| self.proxy_changed(&pod, true));
-        }
-        if hosts_changed || is_new {
-            let is_other = |(place, node): &(usize, &Node)| {
-                let last = self.hosts.get(*place).and_then(Option::as_ref);
-                is_new || last.is_none_or(|last| !last.is_same(node))
-            };
-            let hosts = world.nodes.changed_since(if is_new { 0 } else { self.accesses });
-            nodes.extend(hosts.filter(is_other).map(|(_, node)| node.name.clone()));
+        if hosts_changed {
+            for (index, node) in world.nodes.changed_since(self.accesses) {
+                if self.hosts.get(&index).is_none_or(|last| !last.is_same(node)) {
+                    nodes.insert(node.name.clone());
+                }
+            }
             self.accesses = world.nodes.accesses();
             if world.static_pods != self.static_pods {
                 nodes.extend(world.control_plane().map(str::to_string));
@@ -199,7 +192,7 @@ impl Findings {
             self.check_nodes(world, nodes);
             self.check_outages(world);
         }
-        budgets.iter().filter(|_| !world.has_own_drains).for_each(|budget| self.check_budget(budget));
+        budgets.iter().for_each(|budget| self.check_budget(world, budget));
         self.revision = world.store.revision();
     }
 
@@ -207,7 +200,7 @@ impl Findings {
     fn proxy_changed(&mut self, pod: &Value, exists: bool) {
         let image = pod::field(&pod::field_in(pod, "spec", "containers")[0], "image").as_str();
         let Some(image) = image.filter(|image| image.contains("/kube-proxy:")) else { return };
-        match minor_of_image(image).filter(|_| exists) {
+        match image.rsplit(':').next().and_then(minor).filter(|_| exists) {
             Some(version) => self.proxies.insert(pod::node(pod).to_string(), version),
             None => self.proxies.remove(pod::node(pod)),
         };
@@ -233,8 +226,8 @@ impl Findings {
             world.nodes.values().for_each(|node| self.check_versions(world, node));
         }
         for name in nodes {
-            let Some((place, _, node)) = world.nodes.get_full(&name) else { continue };
-            self.check_restart(world, place, node);
+            let Some((index, _, node)) = world.nodes.get_full(&name) else { continue };
+            self.check_restart(world, index, node);
             self.check_worker(world, node);
         }
     }
@@ -288,20 +281,18 @@ impl Findings {
     }
 
     /// Compares a node with its last state, to find new versions and reboots.
-    fn check_restart(&mut self, world: &World, place: usize, node: &Node) {
-        if self.hosts.len() <= place {
-            self.hosts.resize_with(place + 1, || None);
-        }
-        let last = self.hosts[place].take();
+    fn check_restart(&mut self, world: &World, index: usize, node: &Node) {
+        let last = self.hosts.remove(&index);
         let api_server = self.servers.get(&node.name).copied().or_else(|| last.as_ref()?.api_server);
-        self.hosts[place] = Some(LastState {
+        let state = LastState {
             up: node.up,
             boots: node.boots,
             kubelet: node.kubelet_running.clone(),
             kubelet_active: node.kubelet_active,
             proxy: node.proxy_running.clone(),
             api_server,
-        });
+        };
+        self.hosts.insert(index, state);
         let Some(last) = last.filter(|_| !node.outside_cluster) else { return };
         let has_new_kubelet = minor(&last.kubelet) != minor(&node.kubelet_running);
         let has_rebooted = last.boots != node.boots;
@@ -319,11 +310,8 @@ impl Findings {
             return;
         }
         if has_new_kubelet {
-            self.breaks(
-                "drain-first",
-                &node.name,
-                format!("{} got a new kubelet and was not drained", node.name),
-            );
+            let reason = format!("{} got a new kubelet and was not drained", node.name);
+            self.breaks("drain-first", &node.name, reason);
         }
         if has_rebooted && !self.lost.contains(&node.name) {
             self.breaks("drain-first", &node.name, format!("{} went down and was not drained", node.name));
@@ -350,7 +338,7 @@ impl Findings {
         if node.control_plane || node.outside_cluster {
             return;
         }
-        let is_deleted = world.store.get("nodes", "", &node.name).is_none();
+        let is_deleted = !world.store.has("nodes", "", &node.name);
         let is_out = !node.up || !node.kubelet_active || is_deleted || is_cordoned(world, &node.name);
         if !is_out {
             self.out.remove(&node.name);
@@ -359,7 +347,7 @@ impl Findings {
             // the run has deleted still counts.
             let counts = |node: &&Node| {
                 let is_worker = !node.control_plane && !node.outside_cluster;
-                let has_left = || !node.up && world.store.get("nodes", "", &node.name).is_none();
+                let has_left = || !node.up && !world.store.has("nodes", "", &node.name);
                 is_worker && !self.idle.contains(&node.name) && !has_left()
             };
             let mut workers = world.nodes.values().filter(counts);
@@ -377,9 +365,8 @@ impl Findings {
         let members = world.etcd.members.iter();
         let stopped = members.filter(|(_, member)| !member.up).map(|(name, _)| name.as_str());
         // A node that has left the cluster is not out of service. The laws of the plan count these nodes.
-        let is_down = |name: &&str| {
-            !world.component_up(name, "kube-apiserver") && world.store.get("nodes", "", name).is_some()
-        };
+        let is_down =
+            |name: &&str| !world.component_up(name, "kube-apiserver") && world.store.has("nodes", "", name);
         let without_server = world.control_plane().filter(is_down);
         let down: BTreeSet<String> = stopped.chain(without_server).map(str::to_string).collect();
         // A host that fails by itself breaks no law. A run that then takes down another one does.
@@ -412,11 +399,10 @@ impl Findings {
     }
 
     /// Checks that a disruption budget has enough healthy pods.
-    fn check_budget(&mut self, budget: &Value) {
-        let count = |field: &str| budget["status"][field].as_i64().unwrap_or_default();
-        let (healthy, desired) = (count("currentHealthy"), count("desiredHealthy"));
+    fn check_budget(&mut self, world: &World, budget: &Value) {
+        let [healthy, desired] = ["currentHealthy", "desiredHealthy"].map(|field| pod::count(budget, field));
         // The pods of a lost host are missing, and the run did not evict them.
-        if healthy < desired && self.lost.is_empty() {
+        if healthy < desired && self.lost.is_empty() && !world.has_own_drains {
             let reason = format!("{} needs {desired} healthy pods and has {healthy}", pod::name(budget));
             self.breaks("budget", "", reason);
         }
@@ -441,17 +427,10 @@ fn minor(version: &str) -> Option<u16> {
     Release::parse(version).map(|release| release.minor)
 }
 
-/// Returns the minor version in the tag of an image.
-fn minor_of_image(image: &str) -> Option<u16> {
-    minor(image.rsplit(':').next()?)
-}
-
 /// Returns the minor version that a running control plane component on a node behaves like.
 fn running(world: &World, node: &str, component: &str) -> Option<u16> {
-    if !world.component_up(node, component) {
-        return None;
-    }
-    emulation::behaves_like(world.static_pod(node, component)?)
+    let pod = world.static_pod(node, component).filter(|_| world.component_up(node, component))?;
+    emulation::behaves_like(pod)
 }
 
 fn is_cordoned(world: &World, node: &str) -> bool {
@@ -461,8 +440,7 @@ fn is_cordoned(world: &World, node: &str) -> bool {
 /// Returns whether a node is cordoned and has only pods that a drain leaves there. A node that is not in the API has
 /// no pods.
 fn is_drained(world: &World, node: &str) -> bool {
-    let is_empty = || is_cordoned(world, node) && world.pods_to_evict(node).is_empty();
-    world.store.get("nodes", "", node).is_none() || is_empty()
+    !world.store.has("nodes", "", node) || (is_cordoned(world, node) && world.pods_to_evict(node).is_empty())
 }
 
 #[cfg(test)]

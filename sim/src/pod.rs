@@ -46,6 +46,26 @@ pub(crate) fn field_in<'a>(object: &'a Value, part: &str, name: &str) -> &'a Val
     field(field(object, part), name)
 }
 
+/// Returns a text field of an object. It is empty if the object does not have it.
+pub(crate) fn text<'a>(object: &'a Value, name: &str) -> &'a str {
+    field(object, name).as_str().unwrap_or("")
+}
+
+/// Returns a number in the status of an object. It is 0 if the status does not have it.
+pub(crate) fn count(object: &Value, name: &str) -> i64 {
+    field_in(object, "status", name).as_i64().unwrap_or(0)
+}
+
+/// Returns the items of a list. Any other value has none.
+pub(crate) fn items(list: &Value) -> std::slice::Iter<'_, Value> {
+    list.as_array().map_or(&[][..], Vec::as_slice).iter()
+}
+
+/// Returns the names and values of an object. Any other value has none.
+pub(crate) fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
 /// Returns whether two values are equal. Equal objects mostly have the same order of fields, so this is faster than `==`, which
 /// calculates a hash for each field.
 pub(crate) fn same(one: &Value, other: &Value) -> bool {
@@ -71,8 +91,8 @@ pub(crate) fn ready(pod: &Value) -> bool {
 
 /// Returns whether a condition of an object is `True`.
 pub(crate) fn condition(object: &Value, name: &str) -> bool {
-    let conditions = field_in(object, "status", "conditions").as_array();
-    conditions.into_iter().flatten().any(|c| field(c, "type") == name && field(c, "status") == "True")
+    let mut conditions = items(field_in(object, "status", "conditions"));
+    conditions.any(|c| field(c, "type") == name && field(c, "status") == "True")
 }
 
 /// Sets a condition of an object. `lastTransitionTime` changes only if the status changes.
@@ -96,14 +116,9 @@ pub(crate) fn set_condition_in(
     message: &str,
     now: &str,
 ) {
-    let texts = [
-        ("type", name),
-        ("status", status),
-        ("lastTransitionTime", now),
-        ("reason", reason),
-        ("message", message),
-    ];
-    let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
+    let names = ["type", "status", "lastTransitionTime", "reason", "message"];
+    let texts = names.into_iter().zip([name, status, now, reason, message]);
+    let texts = texts.filter(|(_, text)| !text.is_empty());
     let list = &mut of["conditions"];
     if !list.is_array() {
         *list = json!([]);
@@ -122,9 +137,7 @@ pub(crate) fn set_condition_in(
         return;
     }
     let mut condition = Map::with_capacity(texts.clone().count());
-    for (field, text) in texts {
-        condition.insert(field.to_string(), Value::String(text.to_string()));
-    }
+    condition.extend(texts.map(|(field, text)| (field.to_string(), Value::from(text))));
     match old {
         Some(old) => {
             if field(old, "status") == status {
@@ -153,10 +166,7 @@ pub(crate) fn finished(pod: &Value) -> bool {
 
 /// Returns the owner that controls the object.
 pub(crate) fn controller(object: &Value) -> Option<&Value> {
-    field_in(object, "metadata", "ownerReferences")
-        .as_array()?
-        .iter()
-        .find(|o| field(o, "controller") == true)
+    items(field_in(object, "metadata", "ownerReferences")).find(|owner| field(owner, "controller") == true)
 }
 
 /// Returns `metadata.name`.
@@ -191,7 +201,7 @@ pub(crate) fn node(pod: &Value) -> &str {
 
 /// Returns the initial delay of the startup probes. A container that loads a model can need a long one.
 pub(crate) fn startup_delay(pod: &Value) -> Duration {
-    let containers = field_in(pod, "spec", "containers").as_array().into_iter().flatten();
+    let containers = items(field_in(pod, "spec", "containers"));
     let delay = containers.filter_map(|c| field_in(c, "startupProbe", "initialDelaySeconds").as_u64()).max();
     Duration::from_secs(delay.unwrap_or_default())
 }
@@ -214,21 +224,16 @@ fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
 
 /// Creates a pod from the template of a workload. It has no `kind` and no `apiVersion`, because the API adds them to each answer.
 pub(crate) fn from_template(owner: &Value, template: &Value, name: &str) -> Value {
-    let (mut metadata, mut spec) = (field(template, "metadata").clone(), field(template, "spec").clone());
-    if !metadata.is_object() {
-        metadata = object([]);
-    }
+    let mut metadata = Value::Object(field(template, "metadata").as_object().cloned().unwrap_or_default());
+    let mut spec = field(template, "spec").clone();
     metadata["name"] = name.into();
     metadata["namespace"] = field_in(owner, "metadata", "namespace").clone();
     metadata["ownerReferences"] = Value::Array(vec![owner_reference(owner)]);
     if field(&spec, "terminationGracePeriodSeconds").is_null() {
         spec["terminationGracePeriodSeconds"] = 30.into();
     }
-    object([
-        ("metadata", metadata),
-        ("spec", spec),
-        ("status", object([("phase", "Pending".into()), ("qosClass", "BestEffort".into())])),
-    ])
+    let status = object([("phase", "Pending".into()), ("qosClass", "BestEffort".into())]);
+    object([("metadata", metadata), ("spec", spec), ("status", status)])
 }
 
 /// Creates the owner reference to a controlling object.
@@ -243,7 +248,7 @@ pub(crate) fn owner_reference(owner: &Value) -> Value {
     ])
 }
 
-/// Returns what sets the status of a pod whose containers are running and ready, and have never restarted.
+/// Returns the function that sets the status of a pod whose containers are running and ready, and have never restarted.
 pub(crate) fn ready_setter(store: &Store) -> fn(&mut Value, &str) {
     if store.has_many_pods() { set_ready_briefly } else { |pod, now| set_ready(pod, now, 0) }
 }
@@ -278,7 +283,7 @@ pub(crate) fn set_ready(pod: &mut Value, now: &str, restarts: u32) {
             ("lastState", object([])),
         ])
     };
-    let containers = field_in(pod, "spec", "containers").as_array().into_iter().flatten();
+    let containers = items(field_in(pod, "spec", "containers"));
     let statuses: Vec<Value> = containers.map(status_of).collect();
     let status = &mut pod["status"];
     status["phase"] = json!("Running");

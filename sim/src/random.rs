@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// A stream of random numbers (splitmix64).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Random(u64);
 
 impl Random {

@@ -1,4 +1,4 @@
-//! What a test or a shape file says about the course of a simulation: the answers of commands that the simulator does not
+//! The course of a simulation, as a test or a shape file describes it: the answers of commands that the simulator does not
 //! know, and the nodes that join or leave the cluster.
 
 use std::time::Duration;
@@ -72,8 +72,8 @@ impl Join {
         self.pool.as_deref().unwrap_or(named)
     }
 
-    /// Returns the place of the node in its pool, starting at 0.
-    pub(crate) fn place(&self) -> usize {
+    /// Returns the index of the node in its pool, starting at 0.
+    pub(crate) fn index(&self) -> usize {
         let number = self.host().trim_start_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(1_usize);
         number.saturating_sub(1)
     }
@@ -140,10 +140,8 @@ pub(crate) fn answer(world: &World, node: &str, line: &str) -> Option<Output> {
 
 /// Lets the nodes of the shape join and leave at their times.
 pub(crate) fn start(shared: &Shared) {
-    let (joins, leaves) = {
-        let world = lock(shared);
-        (world.shape.joins.clone(), world.shape.leaves.clone())
-    };
+    let joins = lock(shared).shape.joins.clone();
+    let leaves = lock(shared).shape.leaves.clone();
     for Join { node, version, after, .. } in joins {
         at(shared, after, move |world| {
             let boots = world.nodes.get(&node).map_or(0, |old| old.boots);

@@ -2,7 +2,6 @@
 //! or as a TOML file with pools. A shape can also be a list of hosts without a cluster: `hosts:db1,db2`.
 
 use std::collections::HashSet;
-use std::fmt;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -135,7 +134,7 @@ pub struct Pool {
     /// The number of nodes.
     pub count: usize,
     /// The names of the nodes, if they are not `NAME1`, `NAME2`, ... The list is shared, because it can be long.
-    #[serde(default, skip_serializing_if = "has_default_names")]
+    #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
     pub nodes: Arc<[String]>,
     /// The CPU of each node that pods can use, such as `8` or `7500m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -163,14 +162,12 @@ pub struct Pool {
     pub os: System,
     /// The version of the kubelets, if it differs from the cluster's version. Workers can be older than the
     /// control plane.
-    #[serde(default)]
     pub version: Option<String>,
     /// Whether the nodes require a reboot, as after a kernel update.
     #[serde(default)]
     pub reboot_wanted: bool,
     /// The operating system packages that have an update. By default each node has a few, and every second
     /// node has a kernel update.
-    #[serde(default)]
     pub updates: Option<Vec<String>>,
     /// Whether the nodes are clones that have the machine ID of the first one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -186,12 +183,12 @@ pub struct Pool {
 impl Pool {
     /// Returns the names of the nodes.
     pub fn names(&self) -> Vec<String> {
-        (0..self.count).map(|place| self.node(place)).collect()
+        (0..self.count).map(|index| self.node(index)).collect()
     }
 
-    /// Returns the name of a node by its place in the pool, starting at 0.
-    pub(crate) fn node(&self, place: usize) -> String {
-        self.nodes.get(place).cloned().unwrap_or_else(|| format!("{}{}", self.name, place + 1))
+    /// Returns the name of a node by its index in the pool, starting at 0.
+    pub(crate) fn node(&self, index: usize) -> String {
+        self.nodes.get(index).cloned().unwrap_or_else(|| format!("{}{}", self.name, index + 1))
     }
 
     /// Returns whether the provider lists this pool as a node group. Karpenter creates nodes without one.
@@ -302,18 +299,6 @@ impl Provider {
             Provider::Aks => "kubernetes.azure.com/agentpool",
         }
     }
-
-    /// Parses the provider suffix in the short form of a shape, such as `v1.33.4-eks`.
-    fn of(version: &str) -> Option<(&str, Provider)> {
-        let (plain, end) = version.rsplit_once('-')?;
-        let provider = match end {
-            "eks" => Provider::Eks,
-            "gke" => Provider::Gke,
-            "aks" => Provider::Aks,
-            _ => return None,
-        };
-        Some((plain, provider))
-    }
 }
 
 /// A package manager.
@@ -352,16 +337,9 @@ impl Distribution {
 }
 
 /// The reason why a shape is invalid.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct ShapeError(String);
-
-impl fmt::Display for ShapeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for ShapeError {}
 
 impl Shape {
     /// Parses `3+5@v1.33.4`: three control plane nodes and five workers with that version. Also parses `hosts:db1,db2`: two
@@ -376,9 +354,11 @@ impl Shape {
         let (control_plane, workers) = nodes.split_once('+').unwrap_or((nodes, "0"));
         let workers = workers.parse().map_err(|_| wrong())?;
         let pool = Pool { name: "w".to_string(), count: workers, ..Pool::default() };
-        let (version, managed) = match Provider::of(version) {
-            Some((plain, provider)) => (plain, Some(provider)),
-            None => (version, None),
+        let (version, managed) = match version.rsplit_once('-') {
+            Some((plain, "eks")) => (plain, Some(Provider::Eks)),
+            Some((plain, "gke")) => (plain, Some(Provider::Gke)),
+            Some((plain, "aks")) => (plain, Some(Provider::Aks)),
+            Some(_) | None => (version, None),
         };
         let shape = Shape {
             version: version.to_string(),
@@ -466,36 +446,26 @@ impl Shape {
     pub fn pool_of(&self, node: &str) -> Option<(&Pool, usize)> {
         self.first_pool_of(node).or_else(|| {
             let join = self.joins.iter().find(|join| join.node == node)?;
-            Some((self.pools.iter().find(|pool| pool.name == join.pool())?, join.place()))
+            Some((self.pools.iter().find(|pool| pool.name == join.pool())?, join.index()))
         })
     }
 
     /// Does the same as [`Self::pool_of`], but only for the nodes that exist at the start.
     pub(crate) fn first_pool_of(&self, node: &str) -> Option<(&Pool, usize)> {
-        self.pools.iter().find_map(|pool| {
-            if !pool.nodes.is_empty() {
-                let place = pool.nodes.iter().position(|name| name == node)?;
-                return Some((pool, place));
-            }
-            place_of(node, &pool.name, pool.count).map(|place| (pool, place))
-        })
+        self.pools.iter().find_map(|pool| Some((pool, index_of(node, &pool.nodes, &pool.name, pool.count)?)))
     }
 
     /// Returns whether a node or host exists at the start.
     pub fn has_node(&self, name: &str) -> bool {
-        let is_etcd = self.external_etcd().is_some_and(|etcd| place_of(name, "e", etcd.hosts).is_some());
+        let is_etcd = self.external_etcd().is_some_and(|etcd| index_of(name, &[], "e", etcd.hosts).is_some());
         is_etcd
             || self.is_control_plane(name)
             || self.first_pool_of(name).is_some()
             || self.hosts.iter().any(|host| host == name)
     }
 
-    /// This needs no list of all names, because a shape can have any number of nodes before its size is checked.
     fn is_control_plane(&self, name: &str) -> bool {
-        match self.control_plane_nodes.as_slice() {
-            [] => place_of(name, "cp", self.control_plane).is_some(),
-            names => names.iter().any(|known| known == name),
-        }
+        index_of(name, &self.control_plane_nodes, "cp", self.control_plane).is_some()
     }
 
     /// Adds answers of commands, and nodes that join or leave.
@@ -514,55 +484,62 @@ impl Shape {
     fn validated(mut self) -> Result<Shape, ShapeError> {
         scenario::check(&mut self)?;
         if !self.has_cluster() {
-            return self.validated_hosts();
+            return self.check_hosts().map(|()| self);
         }
+        self.check_versions()?;
+        self.check_control_plane()?;
+        self.check_pools()?;
+        workload::check(&self)?;
+        Ok(self)
+    }
+
+    fn check_versions(&self) -> Result<(), ShapeError> {
         if self.version.is_empty() {
             return invalid("a cluster needs a version: write it like `version = \"v1.33.4\"`");
         }
-        let versions = self.pools.iter().filter_map(|pool| pool.version.as_ref());
-        let kept = self.upgraded_from.iter().chain(&self.downloaded);
-        for version in std::iter::once(&self.version).chain(versions).chain(kept) {
-            if minor(version).is_none() {
-                return invalid(format!("`{version}` is not a version: write it like `v1.33.4`"));
-            }
+        let pools = self.pools.iter().filter_map(|pool| pool.version.as_ref());
+        let others = pools.chain(&self.upgraded_from).chain(&self.downloaded);
+        match std::iter::once(&self.version).chain(others).find(|version| minor(version).is_none()) {
+            Some(version) => invalid(format!("`{version}` is not a version: write it like `v1.33.4`")),
+            None => Ok(()),
         }
-        if self.components == Components::Systemd && Distribution::of(&self.version) != Distribution::Kubeadm
-        {
+    }
+
+    /// Checks that the control plane fits the distribution and the provider.
+    fn check_control_plane(&self) -> Result<(), ShapeError> {
+        let (is_managed, has_nodes) = (self.managed.is_some(), self.control_plane > 0);
+        if !self.components.is_kubeadm() && Distribution::of(&self.version) != Distribution::Kubeadm {
             return invalid(format!("`components = \"systemd\"` cannot be used with {}", self.version));
         }
-        let is_kubeadm = self.distribution() == Distribution::Kubeadm && self.managed.is_none();
-        if !is_kubeadm && self.pools.iter().any(|pool| pool.os == System::Windows) {
-            return invalid("`os = \"windows\"` is simulated for workers of kubeadm only");
-        }
-        if self.managed.is_some() && self.control_plane > 0 {
+        let is_kubeadm = self.distribution() == Distribution::Kubeadm && !is_managed;
+        let has_windows = self.pools.iter().any(|pool| pool.os == System::Windows);
+        require(is_kubeadm || !has_windows, "`os = \"windows\"` is simulated for workers of kubeadm only")?;
+        if is_managed && has_nodes {
             return invalid("the control plane of a provider has no nodes: write it like `0+3@v1.33.4-eks`");
         }
-        if self.autopilot && self.managed != Some(Provider::Gke) {
-            return invalid("`autopilot` is for `managed = \"gke\"` only");
+        let is_gke = self.managed == Some(Provider::Gke);
+        require(is_gke || !self.autopilot, "`autopilot` is for `managed = \"gke\"` only")?;
+        require(has_nodes || is_managed, "a cluster needs a control plane node")?;
+        let has_service = self.etcd == EtcdPlace::ControlPlane(Member::Service);
+        require(is_kubeadm || !has_service, "`etcd = \"service\"` is simulated for kubeadm only")?;
+        match self.unlabelled.iter().find(|name| !self.is_control_plane(name)) {
+            Some(name) => invalid(format!("`unlabelled`: there is no control plane node `{name}`")),
+            None => Ok(()),
         }
-        if self.control_plane == 0 && self.managed.is_none() {
-            return invalid("a cluster needs a control plane node");
-        }
-        if !is_kubeadm && self.etcd == EtcdPlace::ControlPlane(Member::Service) {
-            return invalid("`etcd = \"service\"` is simulated for kubeadm only");
-        }
-        if let Some(name) = self.unlabelled.iter().find(|name| !self.is_control_plane(name)) {
-            return invalid(format!("`unlabelled`: there is no control plane node `{name}`"));
-        }
-        if let Some(pool) = self.pools.iter().find(|pool| !is_pool_name(&pool.name)) {
-            return invalid(format!(
-                "`{}` cannot be the name of a pool: write lowercase letters, digits and `-`",
-                pool.name.escape_debug()
-            ));
+    }
+
+    /// Checks the pools, the hosts of an external etcd, and the names of the nodes.
+    fn check_pools(&self) -> Result<(), ShapeError> {
+        let mut names: Vec<&str> = self.pools.iter().map(|pool| pool.name.as_str()).collect();
+        if let Some(name) = names.iter().find(|name| !is_pool_name(name)) {
+            let hint = "write lowercase letters, digits and `-`";
+            return invalid(format!("`{}` cannot be the name of a pool: {hint}", name.escape_debug()));
         }
         // The nodes of a pool `cp` or `e` would have the names of control plane nodes or of etcd hosts.
-        let mut names: Vec<&str> = self.pools.iter().map(|p| p.name.as_str()).collect();
         names.push("cp");
         if let Some(etcd) = self.external_etcd() {
             names.push("e");
-            if etcd.hosts == 0 {
-                return invalid("an external etcd needs a host");
-            }
+            require(etcd.hosts > 0, "an external etcd needs a host")?;
             if let Some(version) = etcd.version.as_ref().filter(|v| !is_etcd_version(v)) {
                 return invalid(format!("`{version}` is not a version of etcd: write it like `3.5.24`"));
             }
@@ -572,41 +549,56 @@ impl Shape {
             return invalid(format!("the pool name `{}` is already in use", pair[0]));
         }
         for taint in self.pools.iter().flat_map(|p| &p.taints) {
-            let effect = taint.rsplit_once(':').map(|(_, effect)| effect);
-            if !matches!(effect, Some("NoSchedule" | "PreferNoSchedule" | "NoExecute")) {
+            if !matches!(taint.rsplit_once(':'), Some((_, "NoSchedule" | "PreferNoSchedule" | "NoExecute"))) {
                 return invalid(format!("`{taint}` is not a taint: write it like `key=value:NoSchedule`"));
             }
         }
-        workload::check(&self)?;
-        Ok(self)
+        let pools = self.pools.iter().map(|pool| (pool.count, &*pool.nodes));
+        check_names("node", std::iter::once((self.control_plane, &*self.control_plane_nodes)).chain(pools))
     }
 
     /// Checks a list of hosts without a cluster.
-    fn validated_hosts(self) -> Result<Shape, ShapeError> {
+    fn check_hosts(&self) -> Result<(), ShapeError> {
         let (hosts, packages, answers) = (self.hosts.clone(), self.packages, self.answers.clone());
-        if self != (Shape { hosts, packages, answers, ..Shape::default() }) {
+        if *self != (Shape { hosts, packages, answers, ..Shape::default() }) {
             return invalid("`hosts` have no cluster: only `packages` and `answer` can be used with them");
         }
-        let mut known = HashSet::new();
-        for name in &self.hosts {
-            if !is_node_name(name) {
-                return invalid(format!(
-                    "`{}` cannot be the name of a host: write lowercase letters, digits, `-` and `.`",
-                    name.escape_debug()
-                ));
-            }
-            if !known.insert(name) {
-                return invalid(format!("two hosts are named `{name}`"));
-            }
-        }
-        Ok(self)
+        check_names("host", std::iter::once((self.hosts.len(), &*self.hosts)))
     }
 }
 
-/// Returns the place of a name among `PREFIX1`, `PREFIX2`, ..., starting at 0.
-fn place_of(name: &str, prefix: &str, count: usize) -> Option<usize> {
+/// Checks lists of names of nodes or hosts. Each list comes with the length that it must have, unless it is empty.
+fn check_names<'n>(what: &str, lists: impl Iterator<Item = (usize, &'n [String])>) -> Result<(), ShapeError> {
+    let mut known = HashSet::new();
+    for (count, names) in lists {
+        if !names.is_empty() && names.len() != count {
+            return invalid(format!("{count} {what}s cannot have {} names", names.len()));
+        }
+        for name in names {
+            if !is_node_name(name) {
+                let hint = "write lowercase letters, digits, `-` and `.`";
+                return invalid(format!("`{}` cannot be the name of a {what}: {hint}", name.escape_debug()));
+            }
+            if !known.insert(name) {
+                return invalid(format!("two {what}s are named `{name}`"));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn require(is_true: bool, why: &str) -> Result<(), ShapeError> {
+    if is_true { Ok(()) } else { invalid(why) }
+}
+
+/// Returns the index of a name among `names`, or if there are none, among `PREFIX1`, `PREFIX2`, ... This needs no list of these
+/// names, because a shape can have any number of nodes before its size is checked.
+fn index_of(name: &str, names: &[String], prefix: &str, count: usize) -> Option<usize> {
+    if !names.is_empty() {
+        return names.iter().position(|known| known == name);
+    }
     let number = name.strip_prefix(prefix).filter(|number| !number.starts_with(['0', '+']))?;
-    number.parse::<usize>().ok().filter(|place| (1..=count).contains(place)).map(|place| place - 1)
+    number.parse::<usize>().ok().filter(|number| (1..=count).contains(number)).map(|number| number - 1)
 }
 
 pub(crate) fn invalid<T>(why: impl Into<String>) -> Result<T, ShapeError> {
@@ -637,10 +629,6 @@ pub(crate) fn minor(version: &str) -> Option<u32> {
 fn is_etcd_version(text: &str) -> bool {
     let numbers: Vec<&str> = text.split('.').collect();
     numbers.len() == 3 && numbers[0] == "3" && numbers.iter().all(|number| number.parse::<u16>().is_ok())
-}
-
-fn has_default_names(names: &Arc<[String]>) -> bool {
-    names.is_empty()
 }
 
 fn default_namespace() -> String {

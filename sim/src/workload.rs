@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::faults::operator_budget::MANAGED;
-use crate::initial_objects::{system_workloads, workload};
+use crate::initial_objects::{budget, namespace, system_workloads, workload};
 use crate::pod;
 use crate::quantity::thousandths;
-use crate::shape::{Provider, Shape, ShapeError, System, invalid, is_node_name};
+use crate::shape::{Provider, Shape, ShapeError, System, invalid};
 
 /// Pods that are alike.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,36 +134,37 @@ impl Budget {
     fn object(&self) -> Value {
         let names = json!([{"key": "app", "operator": "In", "values": self.selected()}]);
         let mut spec = json!({"selector": {"matchExpressions": names}});
-        for (field, count) in
-            [("minAvailable", &self.min_available), ("maxUnavailable", &self.max_unavailable)]
-        {
-            if let Some(count) = count {
-                spec[field] = json!(count);
-            }
-        }
-        let mut metadata = json!({"name": self.name, "namespace": self.namespace});
+        // The merge leaves out the limit that the budget does not have.
+        let limits = json!({"minAvailable": self.min_available, "maxUnavailable": self.max_unavailable});
+        json_patch::merge(&mut spec, &limits);
+        let mut object = budget(&self.namespace, &self.name, spec);
         if let Some(domain) = &self.operator {
-            metadata["labels"][format!("{domain}{MANAGED}")] = json!("true");
+            object["metadata"]["labels"][format!("{domain}{MANAGED}")] = json!("true");
         }
-        json!({
-            "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
-            "metadata": metadata, "spec": spec,
-            "status": {"currentHealthy": 0, "desiredHealthy": 0, "disruptionsAllowed": 0, "expectedPods": 0},
-        })
+        object
     }
 }
 
 impl Workload {
     fn object(&self, shape: &Shape) -> Value {
-        let kind = match self.kind {
-            WorkloadKind::Deployment => "Deployment",
-            WorkloadKind::StatefulSet => "StatefulSet",
-            WorkloadKind::DaemonSet => "DaemonSet",
-            WorkloadKind::Pod => "Pod",
-        };
         let image = self.image.clone().unwrap_or_else(|| format!("{}:1", self.name));
-        let mut object = workload(kind, &self.namespace, &self.name, "app", &image);
+        let mut object = workload(&format!("{:?}", self.kind), &self.namespace, &self.name, "app", &image);
+        if matches!(self.kind, WorkloadKind::Deployment | WorkloadKind::StatefulSet) {
+            object["spec"]["replicas"] = json!(self.replicas);
+        }
+        if self.kind == WorkloadKind::StatefulSet {
+            object["spec"]["serviceName"] = json!(self.name);
+        }
         let spec = &mut object["spec"]["template"]["spec"];
+        self.add_pod_settings(shape, spec);
+        if self.kind == WorkloadKind::Pod {
+            let (spec, status) = (spec.take(), json!({"phase": "Pending"}));
+            return json!({"apiVersion": "v1", "kind": "Pod", "metadata": object["metadata"], "spec": spec, "status": status});
+        }
+        object
+    }
+
+    fn add_pod_settings(&self, shape: &Shape, spec: &mut Value) {
         spec["terminationGracePeriodSeconds"] = json!(self.grace_period.as_secs());
         if self.emptydir {
             spec["volumes"] = json!([{"name": "data", "emptyDir": {}}]);
@@ -186,21 +187,6 @@ impl Workload {
         if !self.startup.is_zero() {
             container["startupProbe"]["initialDelaySeconds"] = json!(self.startup.as_secs());
         }
-        match self.kind {
-            WorkloadKind::Deployment => object["spec"]["replicas"] = json!(self.replicas),
-            WorkloadKind::StatefulSet => {
-                object["spec"]["replicas"] = json!(self.replicas);
-                object["spec"]["serviceName"] = json!(self.name);
-            }
-            WorkloadKind::DaemonSet => {}
-            WorkloadKind::Pod => {
-                return json!({
-                    "apiVersion": "v1", "kind": "Pod", "metadata": object["metadata"],
-                    "spec": object["spec"]["template"]["spec"], "status": {"phase": "Pending"},
-                });
-            }
-        }
-        object
     }
 
     /// Lets the pods run on the nodes of their pools only, and tolerate the taints there.
@@ -229,98 +215,59 @@ impl Workload {
 }
 
 impl Shape {
-    /// Returns whether this workload belongs to Kubernetes, so that the simulated cluster has it anyway.
-    pub fn has_system_workload(&self, namespace: &str, name: &str) -> bool {
-        let is_it = |object: &Value| pod::namespace(object) == namespace && pod::name(object) == name;
-        system_workloads(self).iter().any(is_it)
+    /// Returns the namespaces and names of the workloads that belong to Kubernetes. The simulated cluster has them anyway.
+    pub fn system_workloads(&self) -> BTreeSet<(String, String)> {
+        system_workloads(self).iter().map(pod::key).collect()
     }
 }
 
 /// Returns the objects of some workloads and of the budgets of a shape, with their namespaces.
 pub(crate) fn objects(shape: &Shape, workloads: &[Workload]) -> Vec<Value> {
     let namespaces: BTreeSet<&str> = workloads.iter().map(|workload| workload.namespace.as_str()).collect();
-    let namespace = |name: &str| {
-        json!({
-            "apiVersion": "v1", "kind": "Namespace",
-            "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
-            "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"},
-        })
-    };
     let objects = namespaces.into_iter().map(namespace);
     let objects = objects.chain(workloads.iter().map(|workload| workload.object(shape)));
     objects.chain(shape.budgets.iter().map(Budget::object)).collect()
 }
 
-/// Checks the names of the nodes, if the shape has them.
-fn check_names(shape: &Shape) -> Result<(), ShapeError> {
-    let planes = (shape.control_plane, shape.control_plane_nodes.as_slice());
-    let pools = shape.pools.iter().map(|pool| (pool.count, &*pool.nodes));
-    let mut known = BTreeSet::new();
-    for (count, names) in std::iter::once(planes).chain(pools).filter(|(_, names)| !names.is_empty()) {
-        if names.len() != count {
-            return invalid(format!("{count} nodes cannot have {} names", names.len()));
-        }
-        for name in names {
-            let shown = name.escape_debug();
-            if !is_node_name(name) {
-                return invalid(format!(
-                    "`{shown}` cannot be the name of a node: write lowercase letters, digits, `-` and `.`"
-                ));
-            }
-            if !known.insert(name) {
-                return invalid(format!("two nodes are named `{shown}`"));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Checks the names and the capacity of the nodes, the workloads and the budgets.
+/// Checks the capacity of the nodes, the workloads and the budgets.
 pub(crate) fn check(shape: &Shape) -> Result<(), ShapeError> {
-    check_names(shape)?;
     check_quantities(shape.pools.iter().flat_map(|pool| pool.cpu.iter().chain(&pool.memory)))?;
     let mut known = BTreeSet::new();
-    for workload in shape.workloads.iter().flatten() {
-        let Workload { name, namespace, cpu, memory, pools, .. } = workload;
+    for Workload { name, namespace, kind, replicas, cpu, memory, pools, .. } in
+        shape.workloads.iter().flatten()
+    {
         if name.is_empty() {
             return invalid("a `[[workload]]` needs a `name`");
         }
         if !known.insert((namespace.as_str(), name.as_str())) {
             return invalid(format!("two workloads are named `{namespace}/{name}`"));
         }
-        if workload.kind == WorkloadKind::Pod && workload.replicas != 1 {
-            return invalid(format!(
-                "workload `{namespace}/{name}` is a single pod: write a `[[workload]]` without `replicas` \
-                 for each pod"
-            ));
+        if *kind == WorkloadKind::Pod && *replicas != 1 {
+            let hint = "write a `[[workload]]` without `replicas` for each pod";
+            return invalid(format!("workload `{namespace}/{name}` is a single pod: {hint}"));
         }
         check_quantities(cpu.iter().chain(memory))?;
         if let Some(pool) = pools.iter().find(|name| shape.pools.iter().all(|pool| pool.name != **name)) {
             return invalid(format!("workload `{namespace}/{name}`: there is no pool `{pool}`"));
         }
     }
-    for budget in &shape.budgets {
-        let Budget { name, namespace, min_available, max_unavailable, .. } = budget;
-        if let Some(other) =
-            budget.selected().into_iter().find(|name| !known.contains(&(namespace.as_str(), *name)))
-        {
-            return invalid(format!(
-                "budget `{namespace}/{name}`: there is no workload `{namespace}/{other}`"
-            ));
-        }
-        let counts: Vec<&PodCount> = min_available.iter().chain(max_unavailable).collect();
-        let is_count = |count: &PodCount| match count {
-            PodCount::Number(_) => true,
-            PodCount::Share(text) => text.strip_suffix('%').is_some_and(|share| share.parse::<u32>().is_ok()),
-        };
-        if counts.len() != 1 || !is_count(counts[0]) {
-            return invalid(format!(
-                "budget `{namespace}/{name}` needs either `min_available` or `max_unavailable`: a number, or a share such as \
-                 \"25%\""
-            ));
-        }
+    shape.budgets.iter().try_for_each(|budget| check_budget(budget, &known))
+}
+
+/// Checks a budget. `workloads` has the namespaces and names of all workloads.
+fn check_budget(budget: &Budget, workloads: &BTreeSet<(&str, &str)>) -> Result<(), ShapeError> {
+    let (namespace, name) = (budget.namespace.as_str(), &budget.name);
+    if let Some(other) = budget.selected().into_iter().find(|name| !workloads.contains(&(namespace, name))) {
+        return invalid(format!("budget `{namespace}/{name}`: there is no workload `{namespace}/{other}`"));
     }
-    Ok(())
+    let is_share = |text: &str| text.strip_suffix('%').is_some_and(|share| share.parse::<u32>().is_ok());
+    match budget.min_available.as_ref().xor(budget.max_unavailable.as_ref()) {
+        Some(PodCount::Number(_)) => Ok(()),
+        Some(PodCount::Share(text)) if is_share(text) => Ok(()),
+        Some(PodCount::Share(_)) | None => invalid(format!(
+            "budget `{namespace}/{name}` needs either `min_available` or `max_unavailable`: a number, or a share such as \"25%\""
+        )),
+    }
 }
 
 /// Checks that texts are quantities of a resource.

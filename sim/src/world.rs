@@ -21,6 +21,7 @@ use crate::random::Random;
 use crate::shape::Shape;
 
 /// The state of the whole simulation.
+#[derive(Default)]
 pub struct World {
     /// The shape from which the cluster was created.
     pub shape: Shape,
@@ -87,8 +88,8 @@ pub struct StaticPod {
 /// The shared state. Its lock is never held across an await.
 pub type Shared = Arc<Mutex<World>>;
 
-/// Locks the state. Ignores a poisoned lock, because a panic in a task already fails the whole simulation.
-pub fn lock(shared: &Shared) -> MutexGuard<'_, World> {
+/// Locks a shared state. Ignores a poisoned lock, because a panic in a task already fails the whole simulation.
+pub fn lock<T>(shared: &Arc<Mutex<T>>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -96,30 +97,8 @@ impl World {
     /// Creates the state without nodes.
     pub fn new(shape: Shape, seed: u64, faults: Vec<Fault>) -> World {
         let clock = Clock::start();
-        World {
-            shape,
-            store: Store::new(clock, seed),
-            nodes: Nodes::default(),
-            static_pods: BTreeMap::new(),
-            local_files: Files::default(),
-            managed: None,
-            etcd: Etcd::default(),
-            initial_objects: Snapshot::default(),
-            snapshots: BTreeMap::new(),
-            releases: Releases::new(),
-            tokens: Vec::new(),
-            certificate_key: None,
-            faults,
-            random: Random::new(seed),
-            clock,
-            on_crash: None,
-            crashes_at_first_change: false,
-            unknown_commands: BTreeSet::new(),
-            trusted_probes: BTreeSet::new(),
-            has_own_snapshot: false,
-            has_own_drains: false,
-            node_changes: watch::Sender::new(0),
-        }
+        let (store, random) = (Store::new(clock, seed), Random::new(seed));
+        World { shape, store, faults, random, clock, ..World::default() }
     }
 
     /// Returns the time since the start of the cluster.
@@ -210,7 +189,7 @@ pub struct Nodes {
     nodes: IndexMap<String, Node>,
     /// How often code has got access to change a node.
     accesses: u64,
-    /// The number of the last such access to each node, by its place.
+    /// The number of the last such access to each node, by its index.
     last: Vec<u64>,
     /// The number of the last such access to all nodes.
     last_of_all: u64,
@@ -219,18 +198,18 @@ pub struct Nodes {
 impl Nodes {
     /// Returns a node to change it.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Node> {
-        let place = self.nodes.get_index_of(name)?;
-        Some(self.at_mut(place))
+        let index = self.nodes.get_index_of(name)?;
+        Some(self.at_mut(index))
     }
 
-    /// Returns the node at a place to change it. The place must exist.
-    pub(crate) fn at_mut(&mut self, place: usize) -> &mut Node {
-        if self.last.len() <= place {
-            self.last.resize(place + 1, 0);
+    /// Returns the node at an index to change it. The index must exist.
+    pub(crate) fn at_mut(&mut self, index: usize) -> &mut Node {
+        if self.last.len() <= index {
+            self.last.resize(index + 1, 0);
         }
         self.accesses += 1;
-        self.last[place] = self.accesses;
-        &mut self.nodes[place]
+        self.last[index] = self.accesses;
+        &mut self.nodes[index]
     }
 
     /// Returns the number of accesses so far, for a later [`Nodes::changed_since`].
@@ -238,10 +217,10 @@ impl Nodes {
         self.accesses
     }
 
-    /// Returns the nodes that can have changed after an access, with their places.
+    /// Returns the nodes that can have changed after an access, with their indexes.
     pub(crate) fn changed_since(&self, access: u64) -> impl Iterator<Item = (usize, &Node)> {
-        let last = move |place: usize| self.last.get(place).copied().unwrap_or(0).max(self.last_of_all);
-        self.nodes.values().enumerate().filter(move |(place, _)| last(*place) > access)
+        let last = move |index: usize| self.last.get(index).copied().unwrap_or(0).max(self.last_of_all);
+        self.nodes.values().enumerate().filter(move |(index, _)| last(*index) > access)
     }
 }
 
@@ -271,12 +250,12 @@ mod tests {
     #[test]
     fn nodes_remember_which_of_them_can_have_changed() {
         let mut nodes = Nodes::default();
-        for (place, name) in ["w1", "w2", "w3"].into_iter().enumerate() {
-            let node = Node::new(name, place, Role::Worker, PackageManager::Apt, "v1.33.4", 7);
+        for (index, name) in ["w1", "w2", "w3"].into_iter().enumerate() {
+            let node = Node::new(name, index, Role::Worker, PackageManager::Apt, "v1.33.4", 7);
             nodes.insert(name.to_string(), node);
         }
         let changed = |nodes: &Nodes, access| {
-            nodes.changed_since(access).map(|(place, node)| (place, node.name.clone())).collect::<Vec<_>>()
+            nodes.changed_since(access).map(|(index, node)| (index, node.name.clone())).collect::<Vec<_>>()
         };
         let start = nodes.accesses();
         assert_eq!((changed(&nodes, 0).len(), changed(&nodes, start).len()), (3, 0));

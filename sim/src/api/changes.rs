@@ -27,9 +27,10 @@ const FRESH: Duration = Duration::from_secs(75);
 
 /// How many pods can keep their JSON trees. The trees of all pods of a larger cluster would need some gigabytes, so most of its pods
 /// have only a text.
-pub(super) const MANY: usize = 10_000;
+pub(super) const MANY_PODS: usize = 10_000;
 
 /// The log, and the data that follows from each change.
+#[derive(Default)]
 pub(super) struct Changes {
     pub(super) log: VecDeque<Change>,
     revision: u64,
@@ -161,15 +162,7 @@ impl Store {
 impl Changes {
     /// Creates the log of a new cluster.
     pub(super) fn new(clock: Clock) -> Changes {
-        Changes {
-            log: VecDeque::new(),
-            revision: 1,
-            read: 0,
-            is_new: true,
-            changed: watch::Sender::new(1),
-            clock,
-            pods: PodIndex::default(),
-        }
+        Changes { revision: 1, is_new: true, clock, ..Changes::default() }
     }
 
     /// Begins the log for watches, because the cluster is complete. The controllers must have read all changes.
@@ -180,7 +173,7 @@ impl Changes {
 
     /// Returns whether the cluster is so large that the simulation saves time and memory.
     pub(super) fn has_many_pods(&self) -> bool {
-        self.pods.count > MANY
+        self.pods.count > MANY_PODS
     }
 
     /// Records a new object, or one that replaces an old version. Returns it with its new version.
@@ -248,9 +241,9 @@ impl Changes {
         self.forget(|oldest, now| if is_short || oldest.at + FRESH < now { SHORT_LOG } else { LOG });
         // A restore can make hundreds of thousands of changes before anything reads them.
         if self.has_many_pods()
-            && let Some(place) = self.log.len().checked_sub(MANY + 1)
+            && let Some(index) = self.log.len().checked_sub(MANY_PODS + 1)
         {
-            self.log[place].rest();
+            self.log[index].rest();
         }
         self.changed.send_replace(self.revision);
         new
@@ -377,7 +370,7 @@ mod tests {
     fn a_pod_of_a_large_cluster_is_changed_without_a_copy() {
         crate::runtime().block_on(async {
             let mut store = Store::new(Clock::start(), 1);
-            (0..MANY).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
+            (0..MANY_PODS).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
             store.mark_read();
             store.begin_log();
             let created = Arc::as_ptr(&store.insert("pods", pod("new", "w1")).unwrap());
@@ -410,14 +403,14 @@ mod tests {
             store.mark_read();
             tokio::time::sleep(Duration::from_millis(1)).await;
             let last = store.remove("pods", "shop", "new").unwrap();
-            assert_eq!((Arc::as_ptr(&last), store.count_on("w1")), (started, MANY));
+            assert_eq!((Arc::as_ptr(&last), store.count_on("w1")), (started, MANY_PODS));
         });
     }
 
     #[test]
     fn a_watch_knows_the_object_before_each_change() {
         crate::runtime().block_on(async {
-            for others in [0, MANY] {
+            for others in [0, MANY_PODS] {
                 let mut store = Store::new(Clock::start(), 1);
                 (0..others).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
                 store.mark_read();

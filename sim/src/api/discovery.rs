@@ -1,107 +1,94 @@
 //! The discovery endpoints of the API, as far as clients use them.
 
-use axum::http::StatusCode;
-use axum::response::Response;
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 
+use super::Server;
 use super::error::ApiError;
 use super::kind::{KINDS, Kind, custom, not_served};
-use super::{Server, error_response, json as answer};
 use crate::world::lock;
 
-/// Serves `/api`.
-pub(super) fn root() -> Response {
-    answer(
-        StatusCode::OK,
-        &json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}),
-    )
+/// Answers a request with these parts of a path. Returns `None` if it is not a path of the discovery.
+pub(super) fn answer(server: &Server, path: &[&str]) -> Option<Result<Value, ApiError>> {
+    Some(match path {
+        ["api"] => Ok(json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []})),
+        ["apis"] => Ok(groups(server)),
+        ["api", "v1"] => resources(server, "", "v1"),
+        ["apis", group, version] => resources(server, group, version),
+        ["openapi", "v3"] => Ok(documents(server)),
+        ["openapi", "v3", rest @ ..] => document(server, rest),
+        _ => return None,
+    })
 }
 
-/// Serves `/apis`.
-pub(super) fn groups(server: &Server) -> Response {
+/// Returns the built-in kinds that this apiserver serves, and those of CustomResourceDefinitions.
+fn kinds(server: &Server) -> impl Iterator<Item = Arc<Kind>> {
+    let minor = server.minor();
+    KINDS.iter().filter(move |kind| kind.since <= minor).cloned().chain(custom(&lock(&server.world)))
+}
+
+fn groups(server: &Server) -> Value {
     let mut groups: Vec<Value> = Vec::new();
-    for kind in all(server).into_iter().filter(|k| !k.group.is_empty()) {
+    for kind in kinds(server).filter(|kind| !kind.group.is_empty()) {
         let version = json!({"groupVersion": kind.api_version(), "version": kind.version});
         let group = json!({"name": kind.group, "versions": [version], "preferredVersion": version});
         if !groups.contains(&group) {
             groups.push(group);
         }
     }
-    answer(StatusCode::OK, &json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}))
+    json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
 }
 
-/// Serves `/openapi/v3`, which lists the path of each group's document.
-pub(super) fn documents(server: &Server) -> Response {
-    let place = |kind: &Kind| match kind.group {
-        "" => format!("api/{}", kind.version),
-        group => format!("apis/{group}/{}", kind.version),
-    };
-    let paths = all(server).into_iter().map(|kind| {
-        let place = place(kind);
-        let url = json!({ "serverRelativeURL": format!("/openapi/v3/{place}") });
-        (place, url)
+/// Lists the path of each group's OpenAPI document.
+fn documents(server: &Server) -> Value {
+    let paths = kinds(server).map(|kind| {
+        let path = format!("{}/{}", if kind.group.is_empty() { "api" } else { "apis" }, kind.api_version());
+        (path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}")}))
     });
-    answer(StatusCode::OK, &json!({ "paths": paths.collect::<serde_json::Map<_, _>>() }))
+    json!({"paths": paths.collect::<Value>()})
 }
 
-/// Serves `/openapi/v3/api/v1` and `/openapi/v3/apis/GROUP/VERSION`. The document has only what clients read before they send
-/// an object: whether the server validates fields.
-pub(super) fn document(server: &Server, place: &[&str]) -> Response {
-    let (group, version) = match place {
+/// Returns the OpenAPI document of `api/v1` or `apis/GROUP/VERSION`. It has only what clients read before they send an object:
+/// whether the server validates fields.
+fn document(server: &Server, path: &[&str]) -> Result<Value, ApiError> {
+    let (group, version) = match path {
         [_, group, version, ..] => (*group, *version),
         [_, version] => ("", *version),
         _ => ("", ""),
     };
-    let place = place.join("/");
-    let mut kinds = all(server);
-    kinds.retain(|kind| kind.group == group && kind.version == version);
-    if kinds.is_empty() {
-        return error_response(&ApiError::no_such_path());
-    }
-    let paths = kinds.into_iter().map(|kind| {
-        let patch = json!({
-            "parameters": [{ "name": "fieldValidation", "in": "query", "schema": { "type": "string" } }],
+    let mut paths = Value::Null;
+    for kind in kinds(server).filter(|kind| kind.group == group && kind.version == version) {
+        paths[format!("/{}/{}/{{name}}", path.join("/"), kind.plural())]["patch"] = json!({
+            "parameters": [{"name": "fieldValidation", "in": "query", "schema": {"type": "string"}}],
             "responses": {},
-            "x-kubernetes-group-version-kind": { "group": group, "version": version, "kind": kind.name },
+            "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": kind.name},
         });
-        (format!("/{place}/{}/{{name}}", kind.plural()), json!({ "patch": patch }))
-    });
-    let info = json!({ "title": "Kubernetes", "version": "v1" });
-    let paths = paths.collect::<serde_json::Map<_, _>>();
-    answer(StatusCode::OK, &json!({ "openapi": "3.0.0", "info": info, "paths": paths }))
+    }
+    if paths.is_null() {
+        return Err(ApiError::no_such_path());
+    }
+    Ok(json!({"openapi": "3.0.0", "info": {"title": "Kubernetes", "version": "v1"}, "paths": paths}))
 }
 
-/// Returns the built-in kinds that this apiserver serves, and those of CustomResourceDefinitions.
-fn all(server: &Server) -> Vec<&'static Kind> {
-    let minor = server.minor();
-    KINDS.iter().filter(|kind| kind.is_served(minor)).chain(custom(&lock(&server.world))).collect()
-}
-
-/// Serves `/api/v1`, which has no group, and `/apis/GROUP/VERSION`.
-pub(super) fn resources(server: &Server, group: &str, version: &str) -> Response {
-    let mut kinds = all(server);
-    kinds.retain(|k| k.group == group && k.version == version);
-    let Some(first) = kinds.first() else {
-        return error_response(&not_served(&format!("/apis/{group}"), server.minor()));
-    };
-    let verbs = ["create", "delete", "get", "list", "patch", "update", "watch"];
-    let mut resources: Vec<Value> = kinds
-        .iter()
-        .map(|k| {
-            json!({
-                "name": k.plural(), "singularName": k.name.to_lowercase(), "namespaced": k.namespaced,
-                "kind": k.name, "verbs": verbs,
-            })
+fn resources(server: &Server, group: &str, version: &str) -> Result<Value, ApiError> {
+    let kinds: Vec<_> = kinds(server).filter(|kind| kind.group == group && kind.version == version).collect();
+    let first = kinds.first().ok_or_else(|| not_served(&format!("/apis/{group}"), server.minor()))?;
+    let resource = |kind: &Arc<Kind>| {
+        json!({
+            "name": kind.plural(), "singularName": kind.name.to_lowercase(), "namespaced": kind.namespaced,
+            "kind": kind.name, "verbs": ["create", "delete", "get", "list", "patch", "update", "watch"],
         })
-        .collect();
+    };
+    let mut resources: Vec<Value> = kinds.iter().map(resource).collect();
     if group.is_empty() {
         resources.push(json!({
             "name": "pods/eviction", "singularName": "", "namespaced": true, "group": "policy", "version": "v1",
             "kind": "Eviction", "verbs": ["create"],
         }));
     }
-    let list = json!({
-        "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": first.api_version(), "resources": resources,
-    });
-    answer(StatusCode::OK, &list)
+    let version = first.api_version();
+    Ok(
+        json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": resources}),
+    )
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use k8s_openapi::api::policy::v1::Eviction;
 use serde_json::{Value, json};
 
@@ -9,23 +10,19 @@ use super::error::ApiError;
 use super::kind::{Kind, Target};
 use super::selector::selects;
 use super::verbs::{asks_for_dry_run, find, has_finalizers, mark_deleted, preconditions};
+use super::{Answer, respond};
 use crate::faults::{FaultKind, operator_budget};
 use crate::pod;
 use crate::world::World;
 
 /// The maximum number of disrupted pods that a budget records.
-const DISRUPTED: usize = 2000;
+const MAX_DISRUPTED: usize = 2000;
 
 /// The answer if a pod is evicted.
 const SUCCESS: &str = r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success","code":201}"#;
 
-/// Evicts a pod and returns the `Status` of success, or returns the reason for the refusal.
-pub(super) fn evict(
-    world: &mut World,
-    target: &Target,
-    eviction: Eviction,
-    dry: bool,
-) -> Result<&'static str, ApiError> {
+/// Evicts a pod, or returns the reason for the refusal.
+pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry: bool) -> Answer {
     let object = find(world, target)?;
     let named = eviction.metadata.name.unwrap_or_default();
     if !named.is_empty() && named != target.name {
@@ -35,7 +32,7 @@ pub(super) fn evict(
     }
     let options = eviction.delete_options.unwrap_or_default();
     let dry = dry || asks_for_dry_run(&options);
-    preconditions(target.kind, &object, &options)?;
+    preconditions(&target.kind, &object, &options)?;
     check_admission(world, &object)?;
     operator_budget::lift(world, &object);
     let free = pod::finished(&object) || pod::phase(&object) == "Pending" || pod::terminating(&object);
@@ -53,14 +50,14 @@ pub(super) fn evict(
         // Nothing reads this condition, so a large cluster saves the time for it.
         let shows_reason = !free && !world.store.has_many_pods();
         // The real server writes the condition first, but no request can see a pod that has only the condition.
-        mark_deleted(world, target.kind, object, options.grace_period_seconds, |p| {
+        mark_deleted(world, "pods", object, options.grace_period_seconds, |p| {
             if shows_reason {
                 let message = "Eviction API: evicting";
                 pod::set_condition(p, "DisruptionTarget", "True", "EvictionByEvictionAPI", message, &now);
             }
         });
     }
-    Ok(SUCCESS)
+    respond(StatusCode::CREATED, SUCCESS)
 }
 
 /// Returns the error of the webhook that denies the eviction of a pod if fault F51 is set.
@@ -76,11 +73,9 @@ fn check_admission(world: &mut World, object: &Value) -> Result<(), ApiError> {
 
 /// Returns the PodDisruptionBudget of a pod. More than one is an error.
 fn budget_of(world: &World, object: &Value) -> Result<Option<Arc<Value>>, ApiError> {
-    let labels = &object["metadata"]["labels"];
-    let mut budgets = world
-        .store
-        .list_in("poddisruptionbudgets", pod::namespace(object))
-        .filter(|b| selects(pod::field_in(b, "spec", "selector"), labels));
+    let labels = pod::labels(object);
+    let budgets = world.store.list_in("poddisruptionbudgets", pod::namespace(object));
+    let mut budgets = budgets.filter(|budget| selects(pod::field_in(budget, "spec", "selector"), labels));
     let first = budgets.next().cloned();
     if budgets.next().is_some() {
         let message = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
@@ -93,52 +88,37 @@ fn budget_of(world: &World, object: &Value) -> Result<Option<Arc<Value>>, ApiErr
 /// Returns whether the budget must allow the eviction. An unready pod can be evicted without it if enough
 /// pods are healthy.
 fn needs_permission(budget: &Value, object: &Value) -> bool {
-    let count = |field: &str| budget["status"][field].as_i64().unwrap_or(0);
-    let enough = count("currentHealthy") >= count("desiredHealthy") && count("desiredHealthy") > 0;
+    let enough = (1..=pod::count(budget, "currentHealthy")).contains(&pod::count(budget, "desiredHealthy"));
     pod::ready(object) || !(enough || budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow")
 }
 
 /// Returns the error of the real server if a budget does not allow an eviction now.
 fn check_allowed(budget: &Value) -> Result<(), ApiError> {
-    let name = pod::name(budget);
-    let status = &budget["status"];
-    if status["observedGeneration"].as_u64().unwrap_or(0)
-        < budget["metadata"]["generation"].as_u64().unwrap_or(0)
-    {
-        let cause = json!({"reason": "DisruptionBudget", "message": format!("The disruption budget {name} is still being processed by the server.")});
-        return Err(too_many(json!({"causes": [cause], "retryAfterSeconds": 10})));
+    let (name, count) = (pod::name(budget), |field: &str| pod::count(budget, field));
+    let forbidden = |why: &str| Err(ApiError::forbidden(Kind::built_in("poddisruptionbudgets"), name, why));
+    if count("observedGeneration") < budget["metadata"]["generation"].as_i64().unwrap_or(0) {
+        let mut refusal = too_many(name, "is still being processed by the server.");
+        refusal.details["retryAfterSeconds"] = json!(10);
+        return Err(refusal);
     }
-    let allowed = status["disruptionsAllowed"].as_i64().unwrap_or(0);
-    if allowed < 0 {
-        return Err(forbidden(name, "pdb disruptions allowed is negative"));
+    if count("disruptionsAllowed") < 0 {
+        return forbidden("pdb disruptions allowed is negative");
     }
-    if status["disruptedPods"].as_object().is_some_and(|d| d.len() > DISRUPTED) {
-        return Err(forbidden(
-            name,
-            "DisruptedPods map too big - too many evictions not confirmed by PDB controller",
-        ));
+    if budget["status"]["disruptedPods"].as_object().is_some_and(|pods| pods.len() > MAX_DISRUPTED) {
+        return forbidden("DisruptedPods map too big - too many evictions not confirmed by PDB controller");
     }
-    if allowed == 0 {
-        let count = |field: &str| status[field].as_i64().unwrap_or(0);
-        let message = format!(
-            "The disruption budget {name} needs {} healthy pods and has {} currently",
-            count("desiredHealthy"),
-            count("currentHealthy")
-        );
-        return Err(too_many(json!({"causes": [{"reason": "DisruptionBudget", "message": message}]})));
+    if count("disruptionsAllowed") == 0 {
+        let (desired, healthy) = (count("desiredHealthy"), count("currentHealthy"));
+        return Err(too_many(name, &format!("needs {desired} healthy pods and has {healthy} currently")));
     }
     Ok(())
 }
 
-fn too_many(details: Value) -> ApiError {
+fn too_many(budget: &str, why: &str) -> ApiError {
+    let cause =
+        json!({"reason": "DisruptionBudget", "message": format!("The disruption budget {budget} {why}")});
     let message = "Cannot evict pod as it would violate the pod's disruption budget.";
-    ApiError::new(429, "TooManyRequests", message).with(details)
-}
-
-fn forbidden(budget: &str, why: &str) -> ApiError {
-    let message = format!("poddisruptionbudgets.policy \"{budget}\" is forbidden: {why}");
-    ApiError::new(403, "Forbidden", message)
-        .with(json!({"name": budget, "group": "policy", "kind": "poddisruptionbudgets"}))
+    ApiError::new(429, "TooManyRequests", message).with(json!({"causes": [cause]}))
 }
 
 fn record_disruption(world: &mut World, budget: &Value, name: &str) {
@@ -155,9 +135,8 @@ fn record_disruption(world: &mut World, budget: &Value, name: &str) {
 
 /// Deletes a pod as a controller does, without checking budgets.
 pub(crate) fn delete_pod(world: &mut World, namespace: &str, name: &str) {
-    if let (Some(object), Some(kind)) = (world.store.get("pods", namespace, name).cloned(), Kind::of("pods"))
-    {
-        mark_deleted(world, kind, object, None, |_| ());
+    if let Some(object) = world.store.get("pods", namespace, name).cloned() {
+        mark_deleted(world, "pods", object, None, |_| ());
     }
 }
 

@@ -29,24 +29,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::Value;
+use axum::{Json, Router};
+use serde_json::{Value, json};
 use tower::{BoxError, service_fn};
 
 pub use changes::{Before, Change, ChangeKind};
-pub use error::ApiError;
 pub(crate) use evict::{delete_pod, remove_stopped_pod};
-pub use kind::{KINDS, Kind, Target};
-pub(crate) use selector::selects;
+pub(crate) use selector::{required_labels, selects};
 pub(crate) use server_side_apply::{applied_by_kubectl, set_manager};
 pub use store::{Key, Snapshot, Store};
 pub use version::Tree;
 
-use crate::clock::epoch;
+use self::error::ApiError;
+use crate::clock::{Clock, epoch};
 use crate::emulation;
 use crate::faults::FaultKind;
 use crate::world::{Shared, World, lock};
@@ -55,10 +54,13 @@ use crate::world::{Shared, World, lock};
 const LATENCY: Duration = Duration::from_millis(3);
 
 /// The largest request body that an apiserver accepts.
-const BODY: usize = 3 * 1024 * 1024;
+const MAX_BODY: usize = 3 * 1024 * 1024;
 
 /// How long an apiserver waits for an etcd without quorum before it returns an error.
 const ETCD_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// The answer to a request.
+type Answer = Result<Response, ApiError>;
 
 /// An apiserver: the world, and the control plane node on which it runs.
 #[derive(Clone)]
@@ -79,46 +81,44 @@ impl Server {
 /// Creates a client of the simulated cluster. Requests go to the running apiservers in turn, as a load
 /// balancer would send them.
 pub fn client(world: &Shared) -> kube::Client {
-    let servers: Vec<Server> = lock(world)
-        .control_plane()
-        .map(|node| Server { world: world.clone(), node: node.to_string() })
-        .collect();
-    let (world, servers) = (world.clone(), Arc::new(servers));
-    let turn = Arc::new(AtomicUsize::new(0));
-    let service = service_fn(move |request: http::Request<kube::client::Body>| {
-        let (world, turn, servers) = (world.clone(), turn.clone(), servers.clone());
-        async move {
-            tokio::time::sleep(LATENCY).await;
-            let (clock, server, refusal) = {
-                let world = lock(&world);
-                let is_live = |server: &&Server| world.component_up(&server.node, "kube-apiserver");
-                let live: Vec<&Server> = servers.iter().filter(is_live).collect();
-                let turn = turn.fetch_add(1, Ordering::Relaxed);
-                let server = live.get(turn % live.len().max(1)).copied();
-                (world.clock, server, server.and_then(|server| certificate_error(&world, &server.node)))
-            };
-            let Some(server) = server else {
-                let error = io::Error::new(
-                    io::ErrorKind::ConnectionRefused,
-                    "tcp connect error: Connection refused (os error 111)",
-                );
-                return Err(BoxError::from(error));
-            };
-            if let Some(error) = refusal {
-                return Err(BoxError::from(error));
-            }
-            let mut answer = match about_server(server, request.uri()) {
-                Some(answer) => answer,
-                None => objects(server, request).await,
-            };
-            // Clients compare the times in leases with the server's time, not with their own.
-            if let Ok(date) = HeaderValue::try_from(clock.date()) {
-                answer.headers_mut().insert(header::DATE, date);
-            }
-            Ok(answer)
-        }
-    });
-    kube::Client::new(service, "default")
+    let server = |node: &str| Server { world: world.clone(), node: node.to_string() };
+    let servers = lock(world).control_plane().map(server).collect();
+    let balancer = Arc::new(Balancer { world: world.clone(), servers, turn: AtomicUsize::new(0) });
+    kube::Client::new(service_fn(move |request| balancer.clone().send(request)), "default")
+}
+
+/// The load balancer in front of the apiservers.
+struct Balancer {
+    world: Shared,
+    servers: Vec<Server>,
+    turn: AtomicUsize,
+}
+
+impl Balancer {
+    async fn send(self: Arc<Self>, request: Request<kube::client::Body>) -> Result<Response, BoxError> {
+        tokio::time::sleep(LATENCY).await;
+        let (server, clock) = self.connect()?;
+        let mut answer = match about_server(server, request.uri()) {
+            Some(answer) => answer,
+            None => objects(server, request).await.into_response(),
+        };
+        // Clients compare the times in leases with the server's time, not with their own.
+        answer.headers_mut().insert(header::DATE, HeaderValue::try_from(clock.date())?);
+        Ok(answer)
+    }
+
+    /// Returns the next running apiserver, and its clock.
+    fn connect(&self) -> io::Result<(&Server, Clock)> {
+        let world = lock(&self.world);
+        let is_live = |server: &&Server| world.component_up(&server.node, "kube-apiserver");
+        let live: Vec<&Server> = self.servers.iter().filter(is_live).collect();
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let Some(server) = live.get(turn % live.len().max(1)).copied() else {
+            let message = "tcp connect error: Connection refused (os error 111)";
+            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, message));
+        };
+        certificate_error(&world, &server.node).map_or(Ok((server, world.clock)), Err)
+    }
 }
 
 /// Returns why a client refuses the certificate of an apiserver, in the words of rustls (rustls/src/error.rs).
@@ -150,8 +150,7 @@ pub async fn serve(world: Shared, listener: tokio::net::TcpListener) {
             }
         }
     });
-    let served = axum::serve(listener, router).await;
-    drop(served);
+    drop(axum::serve(listener, router).await);
 }
 
 /// Answers a request about the apiserver itself. Returns `None` for the paths of objects.
@@ -162,22 +161,16 @@ fn about_server(server: &Server, uri: &Uri) -> Option<Response> {
     }
     let parts: Vec<&str> = uri.path().split('/').skip(1).collect();
     Some(match parts.as_slice() {
-        ["version"] => version(server),
+        ["version"] => Json(version(server)).into_response(),
         // A running process answers `ok` even without etcd. On a real apiserver, `livez` fails without etcd only
         // after a while.
         ["livez", ..] => "ok".into_response(),
         [path @ "readyz", ..] | [path @ "healthz"] => health(server, path, uri.query().unwrap_or_default()),
-        ["api"] => discovery::root(),
-        ["apis"] => discovery::groups(server),
-        ["api", "v1"] => discovery::resources(server, "", "v1"),
-        ["apis", group, version] => discovery::resources(server, group, version),
-        ["openapi", "v3"] => discovery::documents(server),
-        ["openapi", "v3", place @ ..] => discovery::document(server, place),
-        _ => return None,
+        parts => discovery::answer(server, parts)?.map(Json).into_response(),
     })
 }
 
-fn version(server: &Server) -> Response {
+fn version(server: &Server) -> Value {
     let world = lock(&server.world);
     let image = world.static_pod(&server.node, "kube-apiserver");
     let version = image.and_then(|p| p.image.rsplit_once(':')).map_or("", |(_, tag)| tag);
@@ -186,15 +179,12 @@ fn version(server: &Server) -> Response {
     let minor = crate::shape::minor(&version).and_then(|minor| u16::try_from(minor).ok()).unwrap_or_default();
     let emulated = image.and_then(|pod| pod.emulates).unwrap_or(minor);
     let compatible = emulation::min_compatibility(minor, emulated);
-    json(
-        StatusCode::OK,
-        &serde_json::json!({
-            "major": "1", "minor": minor.to_string(), "gitVersion": version, "gitCommit": "0000000000000000000000000000000000000000",
-            "gitTreeState": "clean", "buildDate": "2025-08-13T14:15:20Z", "goVersion": "go1.24.5", "compiler": "gc",
-            "platform": "linux/amd64", "emulationMajor": "1", "emulationMinor": emulated.to_string(),
-            "minCompatibilityMajor": "1", "minCompatibilityMinor": compatible.to_string(),
-        }),
-    )
+    json!({
+        "major": "1", "minor": minor.to_string(), "gitVersion": version, "gitCommit": "0000000000000000000000000000000000000000",
+        "gitTreeState": "clean", "buildDate": "2025-08-13T14:15:20Z", "goVersion": "go1.24.5", "compiler": "gc",
+        "platform": "linux/amd64", "emulationMajor": "1", "emulationMinor": emulated.to_string(),
+        "minCompatibilityMajor": "1", "minCompatibilityMinor": compatible.to_string(),
+    })
 }
 
 /// The checks are listed for `?verbose`, and whenever one fails.
@@ -204,12 +194,10 @@ fn health(server: &Server, path: &str, query: &str) -> Response {
     if etcd && !verbose {
         return "ok".into_response();
     }
-    let store = |name: &str| {
-        if etcd { format!("[+]{name} ok") } else { format!("[-]{name} failed: reason withheld") }
-    };
     let (code, end) =
         if etcd { (StatusCode::OK, "passed") } else { (StatusCode::INTERNAL_SERVER_ERROR, "failed") };
-    let checks = [store("etcd"), store("etcd-readiness")].join("\n");
+    let (sign, result) = if etcd { ('+', "ok") } else { ('-', "failed: reason withheld") };
+    let checks = format!("[{sign}]etcd {result}\n[{sign}]etcd-readiness {result}");
     let text =
         format!("[+]ping ok\n[+]log ok\n{checks}\n[+]informer-sync ok\n[+]shutdown ok\n{path} check {end}\n");
     (code, text).into_response()
@@ -232,45 +220,27 @@ async fn hangs(server: &Server) -> bool {
     true
 }
 
-async fn objects(server: &Server, request: http::Request<kube::client::Body>) -> Response {
+async fn objects(server: &Server, request: Request<kube::client::Body>) -> Answer {
     if hangs(server).await {
         let message =
             "Timeout: request did not complete within requested timeout - context deadline exceeded";
-        return error_response(&ApiError::new(504, "Timeout", message));
+        return Err(ApiError::new(504, "Timeout", message));
     }
     if !lock(&server.world).etcd.quorum() {
         tokio::time::sleep(ETCD_TIMEOUT).await;
-        return error_response(&ApiError::etcd_timeout());
+        return Err(ApiError::new(500, "", "etcdserver: request timed out"));
     }
     let (request, body) = request.into_parts();
-    let answer = match body.collect_bytes().await {
-        Ok(body) if body.len() <= BODY => verbs::answer(server, &request, &body),
+    match body.collect_bytes().await {
+        Ok(body) if body.len() <= MAX_BODY => verbs::answer(server, &request, &body),
         _ => Err(ApiError::new(413, "RequestEntityTooLarge", "request body too large")),
-    };
-    answer.unwrap_or_else(|refusal| error_response(&refusal))
-}
-
-fn error_response(refusal: &ApiError) -> Response {
-    let code = StatusCode::from_u16(refusal.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    if *refusal == ApiError::no_such_page() {
-        return (code, format!("{}\n", refusal.message)).into_response();
     }
-    let mut response = json(code, &refusal.body());
-    if let Some(seconds) = refusal.details["retryAfterSeconds"].as_u64() {
-        response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
-    }
-    response
 }
 
-fn json(code: StatusCode, value: &Value) -> Response {
-    bytes(code, value.to_string().into_bytes())
-}
-
-fn bytes(code: StatusCode, body: Vec<u8>) -> Response {
-    let mut response = Response::new(Body::from(body));
-    *response.status_mut() = code;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+/// Answers with a JSON text.
+fn respond(code: StatusCode, json: impl Into<Body>) -> Answer {
+    let content_type = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+    Ok((code, content_type, json.into()).into_response())
 }
 
 #[cfg(test)]

@@ -73,6 +73,5 @@ impl PodIndex {
 
 /// Returns the texts of labels in the form `tier=control-plane`.
 fn labels(labels: &Value) -> impl Iterator<Item = String> {
-    let labels = labels.as_object().into_iter().flatten();
-    labels.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)))
+    pod::fields(labels).filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)))
 }

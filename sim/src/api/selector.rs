@@ -12,12 +12,26 @@ pub(super) struct Selector {
     fields: Vec<(String, bool, String)>,
 }
 
+/// The fields that a selector can compare.
+const FIELDS: [&str; 8] = [
+    "metadata.name",
+    "metadata.namespace",
+    "spec.nodeName",
+    "spec.unschedulable",
+    "status.phase",
+    "involvedObject.name",
+    "involvedObject.namespace",
+    "involvedObject.kind",
+];
+
+/// A requirement for a label.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Label {
-    In(String, Vec<String>),
-    NotIn(String, Vec<String>),
-    Exists(String),
-    Missing(String),
+struct Label {
+    key: String,
+    /// The values that match. If there are none, each value matches.
+    values: Vec<String>,
+    /// Whether the label must match, or must not.
+    must_match: bool,
 }
 
 impl Selector {
@@ -45,54 +59,53 @@ impl Selector {
 
     /// Takes out the node name, if the selector asks for the pods of one node only.
     pub(super) fn take_node(&mut self) -> Option<String> {
-        let place = self.fields.iter().position(|(path, equal, _)| path == "spec.nodeName" && *equal)?;
-        Some(self.fields.remove(place).2)
+        let index = self.fields.iter().position(|(path, equal, _)| path == "spec.nodeName" && *equal)?;
+        Some(self.fields.remove(index).2)
     }
 
     /// Takes out a label that all selected objects have, such as `tier=control-plane`.
     pub(super) fn take_label(&mut self) -> Option<String> {
-        let text = |label: &Label| match label {
-            Label::In(key, values) if values.len() == 1 => Some(format!("{key}={}", values[0])),
-            Label::In(..) | Label::NotIn(..) | Label::Exists(_) | Label::Missing(_) => None,
-        };
-        let (place, text) = self.labels.iter().map(text).enumerate().find(|(_, text)| text.is_some())?;
-        self.labels.remove(place);
-        text
+        let index = self.labels.iter().position(|label| label.must_match && label.values.len() == 1)?;
+        let Label { key, values, .. } = self.labels.remove(index);
+        Some(format!("{key}={}", values[0]))
     }
 }
 
 impl Label {
     fn wants(&self, labels: &Value) -> bool {
-        let value = |key: &str| pod::field(labels, key).as_str();
-        match self {
-            Label::In(key, values) => value(key).is_some_and(|v| values.iter().any(|w| w == v)),
-            Label::NotIn(key, values) => !value(key).is_some_and(|v| values.iter().any(|w| w == v)),
-            Label::Exists(key) => value(key).is_some(),
-            Label::Missing(key) => value(key).is_none(),
-        }
+        let is_listed = |value: &str| self.values.is_empty() || self.values.iter().any(|one| one == value);
+        pod::field(labels, &self.key).as_str().is_some_and(is_listed) == self.must_match
     }
 }
 
 /// Returns whether a `LabelSelector` object matches these labels. An empty selector matches all, a missing
 /// one matches none.
 pub(crate) fn selects(selector: &Value, labels: &Value) -> bool {
-    let Some(selector) = selector.as_object() else { return false };
-    let equal = selector.get("matchLabels").and_then(Value::as_object);
-    let equal = equal.is_none_or(|wanted| wanted.iter().all(|(k, v)| pod::field(labels, k) == v));
-    let expressions = selector.get("matchExpressions").and_then(Value::as_array);
-    equal
-        && expressions.into_iter().flatten().all(|e| {
-            let label = pod::field(labels, pod::field(e, "key").as_str().unwrap_or("")).as_str();
-            let mut values = pod::field(e, "values").as_array().into_iter().flatten();
-            let mut is_listed = || label.is_some_and(|label| values.any(|value| value == label));
-            match pod::field(e, "operator").as_str() {
-                Some("In") => is_listed(),
-                Some("NotIn") => !is_listed(),
-                Some("Exists") => label.is_some(),
-                Some("DoesNotExist") => label.is_none(),
-                _ => false,
-            }
-        })
+    let holds = |rule: &Value| {
+        let label = pod::field(labels, pod::text(rule, "key")).as_str();
+        let is_listed = || pod::items(&rule["values"]).any(|value| label.is_some_and(|label| value == label));
+        match pod::text(rule, "operator") {
+            "In" => is_listed(),
+            "NotIn" => !is_listed(),
+            "Exists" => label.is_some(),
+            "DoesNotExist" => label.is_none(),
+            _ => false,
+        }
+    };
+    let mut equal = pod::fields(pod::field(selector, "matchLabels"));
+    selector.is_object()
+        && equal.all(|(key, value)| pod::field(labels, key) == value)
+        && pod::items(pod::field(selector, "matchExpressions")).all(holds)
+}
+
+/// Returns the keys and values of some labels, of which each object that a `LabelSelector` selects has at least one. The list is
+/// empty if the selector requires no value.
+pub(crate) fn required_labels(selector: &Value) -> Vec<(&str, &str)> {
+    let equal = pod::fields(&selector["matchLabels"]).map(|(key, value)| (key.as_str(), value));
+    let lists = pod::items(&selector["matchExpressions"]).filter(|rule| rule["operator"] == "In");
+    let listed =
+        lists.flat_map(|rule| pod::items(&rule["values"]).map(|value| (pod::text(rule, "key"), value)));
+    equal.chain(listed).filter_map(|(key, value)| Some((key, value.as_str()?))).collect()
 }
 
 /// Splits the text at commas that are outside parentheses.
@@ -113,23 +126,19 @@ fn split(text: &str) -> Vec<&str> {
 
 fn label(text: &str) -> Result<Label, ApiError> {
     let wrong = || ApiError::bad_request(format!("unable to parse requirement: `{text}`"));
-    if let Some((head, values)) = text.split_once('(') {
-        let values = values.strip_suffix(')').ok_or_else(wrong)?;
-        let values = values.split(',').map(|v| v.trim().to_string()).collect();
-        return match head.split_whitespace().collect::<Vec<_>>()[..] {
-            [key, "in"] => Ok(Label::In(key.to_string(), values)),
-            [key, "notin"] => Ok(Label::NotIn(key.to_string(), values)),
-            _ => Err(wrong()),
-        };
-    }
-    if let Some((key, equal, value)) = equality(text) {
-        let (key, values) = (key.trim().to_string(), vec![value.trim().to_string()]);
-        return Ok(if equal { Label::In(key, values) } else { Label::NotIn(key, values) });
-    }
-    match text.strip_prefix('!') {
-        Some(key) => Ok(Label::Missing(key.trim().to_string())),
-        None => Ok(Label::Exists(text.to_string())),
-    }
+    let (key, must_match, values) = if let Some((head, values)) = text.split_once('(') {
+        let values = values.strip_suffix(')').ok_or_else(wrong)?.split(',').collect();
+        match head.split_whitespace().collect::<Vec<_>>()[..] {
+            [key, operator @ ("in" | "notin")] => (key, operator == "in", values),
+            _ => return Err(wrong()),
+        }
+    } else if let Some((key, equal, value)) = equality(text) {
+        (key, equal, vec![value])
+    } else {
+        (text.strip_prefix('!').unwrap_or(text), !text.starts_with('!'), Vec::new())
+    };
+    let values = values.into_iter().map(|value| value.trim().to_string()).collect();
+    Ok(Label { key: key.trim().to_string(), values, must_match })
 }
 
 /// Splits `key=value`, `key==value` or `key!=value`, and returns whether both must be equal.
@@ -142,20 +151,9 @@ fn equality(text: &str) -> Option<(&str, bool, &str)> {
 }
 
 fn field(text: &str) -> Result<(String, bool, String), ApiError> {
-    let (path, equal, value) = equality(text).ok_or_else(|| {
-        ApiError::bad_request(format!("invalid selector: '{text}'; can't understand '{text}'"))
-    })?;
-    const KNOWN: [&str; 8] = [
-        "metadata.name",
-        "metadata.namespace",
-        "spec.nodeName",
-        "spec.unschedulable",
-        "status.phase",
-        "involvedObject.name",
-        "involvedObject.namespace",
-        "involvedObject.kind",
-    ];
-    if !KNOWN.contains(&path) {
+    let wrong = || ApiError::bad_request(format!("invalid selector: '{text}'; can't understand '{text}'"));
+    let (path, equal, value) = equality(text).ok_or_else(wrong)?;
+    if !FIELDS.contains(&path) {
         return Err(ApiError::bad_request(format!("field label not supported: {path}")));
     }
     Ok((path.to_string(), equal, value.to_string()))

@@ -8,12 +8,14 @@
 //!                 -> merged, without the fields that only this manager had set before -> live, managedFields
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
 use super::error::ApiError;
 use super::kind::Kind;
+use super::params::Params;
+use crate::pod;
 
 /// The path of a field. Each part is written as in `FieldsV1`: `f:spec`, `k:{"name":"main"}`.
 type Path = Vec<String>;
@@ -26,6 +28,9 @@ const ITEM: &str = ".";
 
 /// The owner of all fields that were set before the first apply.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
+
+/// The parts of an object that no manager owns. The status belongs to another endpoint.
+const UNOWNED: [&str; 3] = ["apiVersion", "kind", "status"];
 
 /// Metadata fields that no manager owns, because they identify the object or the server sets them.
 const UNOWNED_METADATA: [&str; 8] = [
@@ -40,13 +45,45 @@ const UNOWNED_METADATA: [&str; 8] = [
 ];
 
 /// An entry of `managedFields`: a manager and the fields that it owns.
-#[derive(Clone, Debug, PartialEq)]
 struct Manager {
     name: String,
-    operation: &'static str,
+    /// Whether it uses server-side apply, or updates.
+    applies: bool,
     version: String,
     time: String,
     fields: Fields,
+}
+
+impl Manager {
+    /// Creates a manager that uses updates.
+    fn new(name: &str, version: &str, time: &str, fields: Fields) -> Manager {
+        Manager { name: name.into(), applies: false, version: version.into(), time: time.into(), fields }
+    }
+
+    /// Creates a manager that has set all fields of an object.
+    fn of_all(name: &str, object: &Value, schema: Schema, time: &str) -> Manager {
+        Manager::new(name, object["apiVersion"].as_str().unwrap_or("v1"), time, schema.fields(object))
+    }
+
+    fn parse(entry: &Value) -> Manager {
+        let mut fields = Fields::new();
+        flatten(&entry["fieldsV1"], Path::new(), &mut fields);
+        let [name, version, time] = ["manager", "apiVersion", "time"].map(|field| pod::text(entry, field));
+        Manager { applies: entry["operation"] == "Apply", ..Manager::new(name, version, time, fields) }
+    }
+
+    fn entry(&self) -> Value {
+        let mut fields = json!({});
+        for path in &self.fields {
+            let leaf = path.iter().fold(&mut fields, |parent, part| &mut parent[part]);
+            // Paths are sorted, so this comes before the fields below it.
+            *leaf = json!({});
+        }
+        json!({
+            "manager": self.name, "operation": if self.applies { "Apply" } else { "Update" },
+            "apiVersion": self.version, "time": self.time, "fieldsType": "FieldsV1", "fieldsV1": fields,
+        })
+    }
 }
 
 /// The server's knowledge about the schema of an object. It knows no list keys for the kinds that a
@@ -61,56 +98,32 @@ pub(super) fn apply(
     kind: &Kind,
     live: Option<&Value>,
     wanted: &Value,
-    manager: &str,
-    force: bool,
+    params: &Params,
     now: &str,
 ) -> Result<Value, ApiError> {
     let schema = Schema { known: !kind.is_custom() };
-    let mut others = live.map(|live| managers(live, schema)).unwrap_or_default();
-    let own = |m: &Manager| m.name == manager && m.operation == "Apply";
-    let before = others.iter().position(own).map(|at| others.remove(at));
-    let named = schema.fields(wanted);
+    let (name, fields) = (params.manager(), schema.fields(wanted));
     let mut object = live.cloned().unwrap_or_else(|| json!({}));
-    let contested: BTreeMap<usize, Vec<&Path>> = others
-        .iter()
-        .enumerate()
-        .map(|(at, other)| {
-            let differs = |path: &&Path| get(&object, path) != get(wanted, path);
-            (at, other.fields.intersection(&named).filter(differs).collect::<Vec<_>>())
-        })
-        .filter(|(_, paths)| !paths.is_empty())
-        .collect();
-    if !contested.is_empty() && !force {
-        return Err(conflict(&others, &contested));
+    let mut others = live.map(|live| managers(live, schema)).unwrap_or_default();
+    let before = others.iter().position(|m| m.name == name && m.applies).map(|index| others.remove(index));
+    let changed = changed_fields(&fields, &object, wanted);
+    if !params.force {
+        check_conflicts(&others, &changed)?;
     }
-    let lost: Vec<(usize, Vec<Path>)> =
-        contested.into_iter().map(|(at, paths)| (at, paths.into_iter().cloned().collect())).collect();
-    for (at, paths) in lost {
-        others[at].fields.retain(|path| !paths.contains(path));
-    }
+    others.iter_mut().for_each(|other| other.fields.retain(|path| !changed.contains(path)));
+    others.retain(|other| !other.fields.is_empty());
     schema.merge(&mut object, wanted, "");
-    let was = before.as_ref().map(|m| m.fields.clone()).unwrap_or_default();
     // Paths are sorted, so a list item comes before its fields. It must be removed first, because its key
     // fields identify it.
-    for path in was.difference(&named) {
+    for path in before.iter().flat_map(|before| before.fields.difference(&fields)) {
         if !others.iter().any(|other| other.fields.contains(path)) {
             remove(&mut object, path);
         }
     }
-    others.retain(|other| !other.fields.is_empty());
-    let same = before.as_ref().is_some_and(|m| m.fields == named);
-    let time = match before.filter(|_| same && live.is_some_and(|live| without(live) == without(&object))) {
-        // The object did not change, so the old time stays too.
-        Some(before) => before.time,
-        None => now.to_string(),
-    };
-    others.push(Manager {
-        name: manager.to_string(),
-        operation: "Apply",
-        version: kind.api_version(),
-        time,
-        fields: named,
-    });
+    // If the object does not change, the old time stays too.
+    let is_same = live.is_some_and(|live| content(live) == content(&object));
+    let time = before.as_ref().filter(|before| is_same && before.fields == fields).map_or(now, |m| &m.time);
+    others.push(Manager { applies: true, ..Manager::new(name, &kind.api_version(), time, fields) });
     write(&mut object, &others);
     Ok(object)
 }
@@ -121,8 +134,7 @@ pub(super) fn apply(
 /// `decodeLiveOrNew`, and skipnonapplied.go.
 pub(super) fn updated(kind: &Kind, before: &Value, after: &mut Value, manager: &str, now: &str) {
     let sent = after["metadata"]["managedFields"].take();
-    let is_reset =
-        sent.as_array().is_some_and(|all| all.iter().all(|one| one.as_object().is_some_and(Map::is_empty)));
+    let is_reset = sent.is_array() && pod::items(&sent).all(|entry| *entry == json!({}));
     let owners = if sent.is_null() { before["metadata"]["managedFields"].clone() } else { sent };
     if is_reset || owners.is_null() {
         after["metadata"].as_object_mut().map(|metadata| metadata.shift_remove("managedFields"));
@@ -130,28 +142,21 @@ pub(super) fn updated(kind: &Kind, before: &Value, after: &mut Value, manager: &
     }
     after["metadata"]["managedFields"] = owners;
     let schema = Schema { known: !kind.is_custom() };
-    let (was, is) = (schema.fields(before), schema.fields(after));
-    let changed: Fields = is.iter().filter(|path| get(before, path) != get(after, path)).cloned().collect();
-    if changed.is_empty() && was == is {
+    let fields = schema.fields(after);
+    let changed = changed_fields(&fields, before, after);
+    if changed.is_empty() && schema.fields(before) == fields {
         return;
     }
     let mut all = managers(after, schema);
     for other in &mut all {
-        other.fields.retain(|path| is.contains(path) && !changed.contains(path));
+        other.fields.retain(|path| fields.contains(path) && !changed.contains(path));
     }
-    let own = |m: &&mut Manager| m.name == manager && m.operation == "Update";
-    match all.iter_mut().find(own) {
+    match all.iter_mut().find(|m| m.name == manager && !m.applies) {
         Some(own) => {
             own.fields.extend(changed);
             own.time = now.to_string();
         }
-        None => all.push(Manager {
-            name: manager.to_string(),
-            operation: "Update",
-            version: kind.api_version(),
-            time: now.to_string(),
-            fields: changed,
-        }),
+        None => all.push(Manager::new(manager, &kind.api_version(), now, changed)),
     }
     all.retain(|m| !m.fields.is_empty());
     write(after, &all);
@@ -159,10 +164,7 @@ pub(super) fn updated(kind: &Kind, before: &Value, after: &mut Value, manager: &
 
 /// Makes one manager the owner of all fields of an initial object.
 pub(crate) fn set_manager(object: &mut Value, manager: &str, now: &str) {
-    let version = object["apiVersion"].as_str().unwrap_or("v1").to_string();
-    let fields = Schema { known: true }.fields(object);
-    let owner =
-        Manager { name: manager.to_string(), operation: "Update", version, time: now.to_string(), fields };
+    let owner = Manager::of_all(manager, object, Schema { known: true }, now);
     write(object, &[owner]);
 }
 
@@ -175,15 +177,20 @@ pub(crate) fn applied_by_kubectl(object: &mut Value, now: &str) {
     set_manager(object, "kubectl-client-side-apply", now);
 }
 
-/// Returns the error for a conflict, with the message of apimachinery:
+/// Returns those of some fields that have different values in two objects.
+fn changed_fields(fields: &Fields, before: &Value, after: &Value) -> Fields {
+    fields.iter().filter(|path| get(before, path) != get(after, path)).cloned().collect()
+}
+
+/// Returns an error if other managers own changed fields. It has the message of apimachinery:
 /// pkg/util/managedfields/internal/conflict.go.
-fn conflict(others: &[Manager], contested: &BTreeMap<usize, Vec<&Path>>) -> ApiError {
-    let mut texts = Vec::new();
-    let mut causes = Vec::new();
-    for (at, paths) in contested {
-        let by = format!("\"{}\" using {}", others[*at].name, others[*at].version);
-        let fields: Vec<String> = paths.iter().map(|path| written(path)).collect();
+fn check_conflicts(others: &[Manager], changed: &Fields) -> Result<(), ApiError> {
+    let (mut texts, mut causes) = (Vec::new(), Vec::new());
+    for other in others {
+        let by = format!("\"{}\" using {}", other.name, other.version);
+        let fields: Vec<String> = other.fields.intersection(changed).map(|path| path_text(path)).collect();
         texts.push(match fields.as_slice() {
+            [] => continue,
             [one] => format!("conflict with {by}: {one}"),
             many => format!("conflicts with {by}:\n- {}", many.join("\n- ")),
         });
@@ -191,14 +198,17 @@ fn conflict(others: &[Manager], contested: &BTreeMap<usize, Vec<&Path>>) -> ApiE
             json!({"reason": "FieldManagerConflict", "message": format!("conflict with {by}"), "field": field})
         }));
     }
-    let count = causes.len();
-    let s = if count == 1 { "" } else { "s" };
-    let message = format!("Apply failed with {count} conflict{s}: {}", texts.join("\n"));
-    ApiError::new(409, "Conflict", message).with(json!({"causes": causes}))
+    let count = match causes.len() {
+        0 => return Ok(()),
+        1 => "1 conflict".to_string(),
+        count => format!("{count} conflicts"),
+    };
+    let message = format!("Apply failed with {count}: {}", texts.join("\n"));
+    Err(ApiError::new(409, "Conflict", message).with(json!({"causes": causes})))
 }
 
 /// Formats a path as error messages do: `.spec.template.spec.containers[name="main"].image`.
-fn written(path: &[String]) -> String {
+fn path_text(path: &[String]) -> String {
     path.iter()
         .map(|part| match part.split_once(':') {
             Some(("f", field)) => format!(".{field}"),
@@ -216,49 +226,29 @@ impl Schema {
     /// Returns the fields that an object sets.
     fn fields(self, object: &Value) -> Fields {
         let mut all = Fields::new();
-        for (name, value) in object.as_object().into_iter().flatten() {
-            match name.as_str() {
-                // The status belongs to another endpoint.
-                "apiVersion" | "kind" | "status" => {}
-                "metadata" => {
-                    for (name, value) in value.as_object().into_iter().flatten() {
-                        if !UNOWNED_METADATA.contains(&name.as_str()) {
-                            self.leaves(
-                                name,
-                                value,
-                                vec!["f:metadata".into(), format!("f:{name}")],
-                                &mut all,
-                            );
-                        }
-                    }
-                }
-                name => self.leaves(name, value, vec![format!("f:{name}")], &mut all),
+        for (name, value) in pod::fields(object).filter(|(name, _)| !UNOWNED.contains(&name.as_str())) {
+            if name == "metadata" {
+                let owned = pod::fields(value).filter(|(name, _)| !UNOWNED_METADATA.contains(&name.as_str()));
+                owned.for_each(|(name, value)| self.add(&["f:metadata".to_string()], name, value, &mut all));
+            } else {
+                self.add(&[], name, value, &mut all);
             }
         }
         all
     }
 
-    fn leaves(self, field: &str, value: &Value, path: Path, all: &mut Fields) {
+    /// Adds the path of a field, or the paths of its parts if they can have different owners.
+    fn add(self, parent: &[String], field: &str, value: &Value, all: &mut Fields) {
+        let path = child(parent, format!("f:{field}"));
         match value {
             Value::Object(map) if !map.is_empty() && !is_atomic(field) => {
-                for (name, value) in map {
-                    let mut path = path.clone();
-                    path.push(format!("f:{name}"));
-                    self.leaves(name, value, path, all);
-                }
+                map.iter().for_each(|(name, value)| self.add(&path, name, value, all));
             }
             Value::Array(items) if !items.is_empty() && self.is_keyed(field, items) => {
                 for item in items {
-                    let mut path = path.clone();
-                    path.push(key_of(field, item));
-                    let mut itself = path.clone();
-                    itself.push(ITEM.to_string());
-                    all.insert(itself);
-                    for (name, value) in item.as_object().into_iter().flatten() {
-                        let mut path = path.clone();
-                        path.push(format!("f:{name}"));
-                        self.leaves(name, value, path, all);
-                    }
+                    let path = child(&path, format!("k:{}", keys(field, item).unwrap_or_default()));
+                    all.insert(child(&path, ITEM.to_string()));
+                    pod::fields(item).for_each(|(name, value)| self.add(&path, name, value, all));
                 }
             }
             _ => drop(all.insert(path)),
@@ -276,29 +266,28 @@ impl Schema {
                 if !into.is_object() {
                     *into = json!({});
                 }
-                for (name, value) in map {
-                    match (name.as_str(), field) {
-                        ("status", "") => {}
-                        _ => self.merge(&mut into[name.as_str()], value, name),
-                    }
+                for (name, value) in map.iter().filter(|(name, _)| (field, name.as_str()) != ("", "status")) {
+                    self.merge(&mut into[name], value, name);
                 }
             }
             Value::Array(items) if self.is_keyed(field, items) => {
-                if !into.is_array() {
-                    *into = json!([]);
-                }
-                let Value::Array(list) = into else { return };
+                let mut list = if let Value::Array(list) = into.take() { list } else { Vec::new() };
                 for item in items {
-                    let key = key_of(field, item);
-                    match list.iter_mut().find(|old| key_of(field, old) == key) {
+                    let key = keys(field, item);
+                    match list.iter_mut().find(|old| keys(field, old) == key) {
                         Some(old) => self.merge(old, item, "item"),
                         None => list.push(item.clone()),
                     }
                 }
+                *into = Value::Array(list);
             }
             plain => *into = plain.clone(),
         }
     }
+}
+
+fn child(parent: &[String], part: String) -> Path {
+    parent.iter().cloned().chain([part]).collect()
 }
 
 /// Returns whether a map is one value, as selectors are (`x-kubernetes-map-type: atomic`).
@@ -306,52 +295,37 @@ fn is_atomic(field: &str) -> bool {
     field == "nodeSelector" || field.eq_ignore_ascii_case("selector") || field.ends_with("Selector")
 }
 
-/// Returns the keys that identify a list item (`x-kubernetes-list-map-keys`), with the default for a key that is not set.
-fn keys(field: &str, item: &Value) -> Option<Vec<(&'static str, Value)>> {
-    let names: &[(&str, Option<&str>)] = match field {
-        "containers"
-        | "initContainers"
-        | "ephemeralContainers"
-        | "volumes"
-        | "env"
-        | "imagePullSecrets"
-        | "webhooks"
-        | "secrets" => &[("name", None)],
-        "volumeMounts" => &[("mountPath", None)],
-        "volumeDevices" => &[("devicePath", None)],
-        "conditions" => &[("type", None)],
-        "ownerReferences" => &[("uid", None)],
-        "hostAliases" => &[("ip", None)],
-        "topologySpreadConstraints" => &[("topologyKey", None), ("whenUnsatisfiable", None)],
-        "ports" if !item["containerPort"].is_null() => &[("containerPort", None), ("protocol", Some("TCP"))],
-        "ports" => &[("port", None), ("protocol", Some("TCP"))],
+/// Returns the keys that identify a list item (`x-kubernetes-list-map-keys`), with their values.
+fn keys(field: &str, item: &Value) -> Option<Value> {
+    let names: &[&str] = match field {
+        "containers" | "initContainers" | "ephemeralContainers" | "env" => &["name"],
+        "volumes" | "imagePullSecrets" | "webhooks" | "secrets" => &["name"],
+        "volumeMounts" => &["mountPath"],
+        "volumeDevices" => &["devicePath"],
+        "conditions" => &["type"],
+        "ownerReferences" => &["uid"],
+        "hostAliases" => &["ip"],
+        "topologySpreadConstraints" => &["topologyKey", "whenUnsatisfiable"],
+        "ports" if !item["containerPort"].is_null() => &["containerPort", "protocol"],
+        "ports" => &["port", "protocol"],
         _ => return None,
     };
-    names
-        .iter()
-        .map(|(name, default)| match (&item[*name], default) {
-            (Value::Null, Some(default)) => Some((*name, json!(default))),
-            (Value::Null, None) => None,
-            (value, _) => Some((*name, value.clone())),
-        })
-        .collect()
+    names.iter().map(|name| Some((*name, key_value(item, name)?))).collect()
 }
 
-fn key_of(field: &str, item: &Value) -> String {
-    let keys: Map<String, Value> =
-        keys(field, item).unwrap_or_default().into_iter().map(|(name, value)| (name.into(), value)).collect();
-    format!("k:{}", Value::Object(keys))
+/// Returns the value of a key in a list item, or its default.
+fn key_value(item: &Value, name: &str) -> Option<Value> {
+    match &item[name] {
+        Value::Null => (name == "protocol").then(|| json!("TCP")),
+        value => Some(value.clone()),
+    }
 }
 
 /// Returns the index of a list item, found by its keys.
-fn place(list: &[Value], keys: &str) -> Option<usize> {
+fn index_of(list: &Value, keys: &str) -> Option<usize> {
     let keys: Map<String, Value> = serde_json::from_str(keys).ok()?;
-    list.iter().position(|item| {
-        keys.iter().all(|(name, value)| {
-            item[name.as_str()] == *value
-                || (item[name.as_str()].is_null() && name == "protocol" && value == "TCP")
-        })
-    })
+    pod::items(list)
+        .position(|item| keys.iter().all(|(key, value)| key_value(item, key).as_ref() == Some(value)))
 }
 
 fn get<'a>(object: &'a Value, path: &[String]) -> Option<&'a Value> {
@@ -360,10 +334,7 @@ fn get<'a>(object: &'a Value, path: &[String]) -> Option<&'a Value> {
     for part in path {
         at = match part.split_once(':') {
             Some(("f", field)) => at.get(field)?,
-            Some(("k", keys)) => {
-                let list = at.as_array()?;
-                &list[place(list, keys)?]
-            }
+            Some(("k", keys)) => &at[index_of(at, keys)?],
             // This part is the item itself, which has no separate value. Its fields have their own paths.
             _ => &THERE,
         };
@@ -381,13 +352,12 @@ fn remove(object: &mut Value, path: &[String]) {
             if !rest.is_empty() {
                 remove(inner, rest);
             }
-            if rest.is_empty() || is_empty(inner) {
+            if rest.is_empty() || *inner == json!({}) || *inner == json!([]) {
                 map.shift_remove(field);
             }
         }
         Some(("k", keys)) => {
-            let Some(list) = object.as_array_mut() else { return };
-            let Some(at) = place(list, keys) else { return };
+            let (Some(at), Value::Array(list)) = (index_of(object, keys), object) else { return };
             if rest == [ITEM] {
                 list.remove(at);
             } else {
@@ -398,95 +368,45 @@ fn remove(object: &mut Value, path: &[String]) {
     }
 }
 
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Object(map) => map.is_empty(),
-        Value::Array(list) => list.is_empty(),
-        _ => false,
+/// Returns the managers of an object and their fields. An object without `managedFields` has one manager for all fields.
+fn managers(object: &Value, schema: Schema) -> Vec<Manager> {
+    let metadata = &object["metadata"];
+    match metadata["managedFields"].as_array() {
+        Some(entries) => entries.iter().map(Manager::parse).collect(),
+        None => vec![Manager::of_all(
+            BEFORE_FIRST_APPLY,
+            object,
+            schema,
+            pod::text(metadata, "creationTimestamp"),
+        )],
     }
 }
 
-/// Returns the managers of an object and their fields. An object without `managedFields` has one manager for all fields.
-fn managers(object: &Value, schema: Schema) -> Vec<Manager> {
-    let Some(entries) = object["metadata"]["managedFields"].as_array() else {
-        let version = object["apiVersion"].as_str().unwrap_or("v1").to_string();
-        let (fields, time) = (schema.fields(object), text(&object["metadata"]["creationTimestamp"]));
-        return vec![Manager {
-            name: BEFORE_FIRST_APPLY.to_string(),
-            operation: "Update",
-            version,
-            time,
-            fields,
-        }];
-    };
-    let read = |entry: &Value| {
-        let mut fields = Fields::new();
-        flatten(&entry["fieldsV1"], &mut Vec::new(), &mut fields);
-        Manager {
-            name: text(&entry["manager"]),
-            operation: if entry["operation"] == "Apply" { "Apply" } else { "Update" },
-            version: text(&entry["apiVersion"]),
-            time: text(&entry["time"]),
-            fields,
-        }
-    };
-    entries.iter().map(read).collect()
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_string()
-}
-
-fn flatten(fields: &Value, path: &mut Path, all: &mut Fields) {
-    match fields.as_object() {
-        Some(map) if !map.is_empty() => {
-            for (part, inner) in map {
-                path.push(part.clone());
-                flatten(inner, path, all);
-                path.pop();
-            }
-        }
-        _ => drop(all.insert(path.clone())),
+/// Adds the paths in a part of `fieldsV1`.
+fn flatten(fields: &Value, path: Path, all: &mut Fields) {
+    match fields.as_object().filter(|map| !map.is_empty()) {
+        Some(map) => map.iter().for_each(|(part, inner)| flatten(inner, child(&path, part.clone()), all)),
+        None => drop(all.insert(path)),
     }
 }
 
 fn write(object: &mut Value, managers: &[Manager]) {
-    let entry = |m: &Manager| {
-        let mut fields = json!({});
-        for path in &m.fields {
-            path.iter().fold(&mut fields, |at, part| {
-                if at[part.as_str()].is_null() {
-                    at[part.as_str()] = json!({});
-                }
-                &mut at[part.as_str()]
-            });
-        }
-        json!({
-            "manager": m.name, "operation": m.operation, "apiVersion": m.version, "time": m.time,
-            "fieldsType": "FieldsV1", "fieldsV1": fields,
-        })
-    };
-    object["metadata"]["managedFields"] = managers.iter().map(entry).collect();
+    object["metadata"]["managedFields"] = managers.iter().map(Manager::entry).collect();
 }
 
-fn without(object: &Value) -> Value {
+/// Returns an object without its managers. It has no type either, because some pods are stored without it.
+fn content(object: &Value) -> Value {
     let mut object = object.clone();
-    if let Some(fields) = object.as_object_mut() {
-        // Some pods are stored without these two.
-        fields.retain(|name, _| !matches!(name.as_str(), "kind" | "apiVersion"));
-    }
-    if let Some(metadata) = object["metadata"].as_object_mut() {
-        metadata.shift_remove("managedFields");
-    }
+    json_patch::merge(
+        &mut object,
+        &json!({"kind": null, "apiVersion": null, "metadata": {"managedFields": null}}),
+    );
     object
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const DEPLOYMENTS: Kind =
-        Kind { group: "apps", version: "v1", resource: "deployments", name: "Deployment", namespaced: true };
 
     fn deployment(image: &str) -> Value {
         json!({
@@ -499,7 +419,8 @@ mod tests {
     }
 
     fn applied(live: Option<&Value>, wanted: &Value, by: &str, force: bool) -> Result<Value, ApiError> {
-        apply(&DEPLOYMENTS, live, wanted, by, force, "2026-01-01T00:00:00Z")
+        let params = Params { field_manager: by.to_string(), force, ..Params::default() };
+        apply(Kind::built_in("deployments"), live, wanted, &params, "2026-01-01T00:00:00Z")
     }
 
     fn owners(object: &Value) -> Vec<(String, usize)> {
@@ -551,12 +472,13 @@ mod tests {
     #[test]
     fn the_same_again_writes_nothing_and_an_update_takes_what_it_changes() {
         let live = applied(None, &deployment("web:1"), "kup", false).unwrap();
-        let again =
-            apply(&DEPLOYMENTS, Some(&live), &deployment("web:1"), "kup", false, "2027-01-01T00:00:00Z");
+        let params = Params { field_manager: "kup".to_string(), ..Params::default() };
+        let kind = Kind::built_in("deployments");
+        let again = apply(kind, Some(&live), &deployment("web:1"), &params, "2027-01-01T00:00:00Z");
         assert_eq!(again.unwrap(), live);
         let mut scaled = live.clone();
         scaled["spec"]["replicas"] = json!(5);
-        updated(&DEPLOYMENTS, &live, &mut scaled, "kubectl-scale", "2026-02-01T00:00:00Z");
+        updated(kind, &live, &mut scaled, "kubectl-scale", "2026-02-01T00:00:00Z");
         let refusal = applied(Some(&scaled), &deployment("web:1"), "kup", false).unwrap_err();
         assert!(refusal.message.ends_with("conflict with \"kubectl-scale\" using apps/v1: .spec.replicas"));
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::changes::{Changes, MANY};
+use super::changes::{Changes, MANY_PODS};
 use super::kind::KINDS;
 use super::named::Named;
 use super::version::Version;
@@ -16,12 +16,13 @@ use crate::pod;
 use crate::random::Random;
 
 /// If there are many pods, how many of those that have settled can have a tree, because they were read last.
-const IN_USE: usize = 500;
+const MAX_IN_USE: usize = 500;
 
 /// The namespace (empty for cluster-wide objects) and the name.
 pub type Key = (String, String);
 
 /// All objects of the API.
+#[derive(Default)]
 pub struct Store {
     objects: Objects,
     pub(super) changes: Changes,
@@ -43,12 +44,7 @@ pub(super) type Listed<'s> = (&'s str, &'s str, &'s Version);
 impl Store {
     /// Creates an empty store.
     pub fn new(clock: Clock, seed: u64) -> Store {
-        Store {
-            objects: BTreeMap::new(),
-            changes: Changes::new(clock),
-            random: Random::new(seed ^ 0x75_6964),
-            in_use: RefCell::default(),
-        }
+        Store { changes: Changes::new(clock), random: Random::new(seed ^ 0x75_6964), ..Store::default() }
     }
 
     /// Returns an object. For cluster-wide objects the namespace is empty.
@@ -74,6 +70,12 @@ impl Store {
     /// Returns the same objects for a look at each of them. The trees of thousands of pods do not stay in memory.
     pub fn read_in(&self, resource: &str, namespace: &str) -> impl Iterator<Item = Arc<Value>> {
         self.versions_in(resource, namespace).map(Version::read)
+    }
+
+    /// Returns the pods with a label such as `app=web` in one namespace, in the same way.
+    pub(crate) fn read_pods_with(&self, namespace: &str, label: &str) -> impl Iterator<Item = Arc<Value>> {
+        let pods = self.versions_with(label).filter(move |(other, ..)| *other == namespace);
+        pods.map(|(.., version)| version.read())
     }
 
     /// Returns the pods of a node, sorted by namespace and name. For an empty node name, returns the
@@ -104,9 +106,9 @@ impl Store {
         let all = self.objects.get(resource).into_iter();
         let first: (Bound<&str>, Bound<&str>) = (Bound::Included(namespace), Bound::Unbounded);
         let all = all.flat_map(move |all| all.range::<str, _>(first));
-        all.flat_map(move |(place, named)| {
-            let rest = named.after(if place == namespace { name } else { "" });
-            rest.map(move |(name, version)| (place.as_str(), name, version))
+        all.flat_map(move |(other, named)| {
+            let rest = named.after(if other == namespace { name } else { "" });
+            rest.map(move |(name, version)| (other.as_str(), name, version))
         })
     }
 
@@ -179,7 +181,7 @@ impl Store {
     /// Stores a new object of a built-in kind. Returns `None` if the name is already used.
     pub fn create(&mut self, object: Value) -> Option<Arc<Value>> {
         let kind = KINDS.iter().find(|kind| object["kind"] == kind.name)?;
-        self.insert(kind.resource, object)
+        self.insert(&kind.resource, object)
     }
 
     /// Stores a new object, but only its text. The caller can make the next object from the same tree, and that one gets another UID.
@@ -215,17 +217,14 @@ impl Store {
         self.replace(resource, namespace, name, |before| {
             let mut object = before.clone();
             change(&mut object);
-            // Most changes are in the status, so it is compared first.
-            let is_same = |part: &str| pod::same(pod::field(&object, part), pod::field(before, part));
-            if is_same("status") && pod::same(&object, before) {
-                return None;
-            }
-            if has_generation(resource) && !is_same("spec") {
-                let generation = before["metadata"]["generation"].as_u64().unwrap_or(0);
-                object["metadata"]["generation"] = json!(generation + 1);
-            }
-            Some(object)
+            changed(resource, before, object)
         })
+    }
+
+    /// Replaces an object, in the same way.
+    pub(super) fn put(&mut self, resource: &str, object: Value) -> Option<Arc<Value>> {
+        let (namespace, name) = pod::key(&object);
+        self.replace(resource, &namespace, &name, |before| changed(resource, before, object))
     }
 
     /// Changes the status of an object. `change` gets the object and its status. Most controllers write a status that is already
@@ -255,9 +254,7 @@ impl Store {
         change: impl FnOnce(&mut Value) -> bool,
     ) -> Option<Arc<Value>> {
         if resource != "pods" || !self.has_many_pods() {
-            return self.update(resource, namespace, name, |object| {
-                change(object);
-            });
+            return self.update(resource, namespace, name, |object| _ = change(object));
         }
         let stored = self.objects.get_mut(resource)?.get_mut(namespace)?.get_mut(name)?;
         self.changes.change_pod(stored, change);
@@ -331,7 +328,7 @@ impl Store {
     /// Removes the trees of pods that have settled and were not read last.
     fn rest_others(&mut self) {
         let in_use = self.in_use.get_mut();
-        while in_use.len() > IN_USE
+        while in_use.len() > MAX_IN_USE
             && let Some((namespace, name)) = in_use.pop_front()
         {
             let pods = self.objects.get_mut("pods").and_then(|all| all.get_mut(&namespace));
@@ -351,9 +348,22 @@ impl Store {
     }
 }
 
+/// Returns the next version of an object, or `None` if it has not changed. A new `spec` begins a new generation.
+fn changed(resource: &str, before: &Value, mut object: Value) -> Option<Value> {
+    // Most changes are in the status, so it is compared first.
+    let is_same = |part: &str| pod::same(pod::field(&object, part), pod::field(before, part));
+    if is_same("status") && pod::same(&object, before) {
+        return None;
+    }
+    if has_generation(resource) && !is_same("spec") {
+        object["metadata"]["generation"] = json!(before["metadata"]["generation"].as_u64().unwrap_or(0) + 1);
+    }
+    Some(object)
+}
+
 /// Removes the trees of the objects of a resource, if there are many.
 fn rest_many(resource: &str, all: &mut BTreeMap<String, Named>) {
-    if all.values().map(Named::len).sum::<usize>() > MANY {
+    if all.values().map(Named::len).sum::<usize>() > MANY_PODS {
         all.values_mut().flat_map(Named::all_mut).for_each(|version| version.rest(resource));
     }
 }
@@ -362,11 +372,9 @@ fn rest_many(resource: &str, all: &mut BTreeMap<String, Named>) {
 /// has no node, is Ready or has finished, and is not being deleted.
 fn settle(stored: &mut Version, resource: &str, has_many_pods: bool) -> Arc<Value> {
     let object = stored.read();
-    if has_many_pods && resource == "pods" && !pod::terminating(&object) {
-        let is_idle = pod::node(&object).is_empty() || pod::ready(&object) || pod::finished(&object);
-        if is_idle {
-            stored.rest(resource);
-        }
+    let is_idle = || pod::node(&object).is_empty() || pod::ready(&object) || pod::finished(&object);
+    if has_many_pods && resource == "pods" && !pod::terminating(&object) && is_idle() {
+        stored.rest(resource);
     }
     object
 }
@@ -375,7 +383,7 @@ fn settle(stored: &mut Version, resource: &str, has_many_pods: bool) -> Arc<Valu
 fn with_status(object: &Value, status: Value) -> Value {
     let mut status = Some(status);
     let mut copy = Map::with_capacity(object.as_object().map_or(0, Map::len));
-    for (name, value) in object.as_object().into_iter().flatten() {
+    for (name, value) in pod::fields(object) {
         let new = if name == "status" { status.take() } else { None };
         copy.insert(name.clone(), new.unwrap_or_else(|| value.clone()));
     }
@@ -514,7 +522,7 @@ mod tests {
     fn a_snapshot_of_many_objects_has_all_their_fields() {
         crate::runtime().block_on(async {
             let mut store = Store::new(Clock::start(), 1);
-            for number in 0..=MANY {
+            for number in 0..=MANY_PODS {
                 store.insert("pods", pod(&number.to_string(), "w1"));
             }
             let (snapshot, revision) = (store.snapshot(), store.revision());
@@ -533,7 +541,7 @@ mod tests {
             let mut store = Store::new(Clock::start(), 1);
             let start = store.revision();
             let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
-            let pods: Vec<Arc<Value>> = (0..=MANY)
+            let pods: Vec<Arc<Value>> = (0..=MANY_PODS)
                 .map(|number| {
                     let mut pod = pod(&number.to_string(), "w1");
                     pod["status"] = ready.clone();
@@ -543,7 +551,7 @@ mod tests {
             let rests = |store: &Store, number: usize| {
                 store.version("pods", "shop", &number.to_string()).unwrap().is_at_rest()
             };
-            assert!(!rests(&store, 0) && rests(&store, MANY));
+            assert!(!rests(&store, 0) && rests(&store, MANY_PODS));
             let first = store.changes_after(start).unwrap().next().unwrap();
             assert!(first.new.is_at_rest());
             assert_eq!((&first.object, store.unread(start).count()), (&pods[0], pods.len()));
@@ -560,7 +568,7 @@ mod tests {
             assert_eq!(store.pods_on("w2").collect::<Vec<_>>(), [&moved.object]);
 
             // The pod on w2 was read first, so it rests again after many others were read.
-            for (number, pod) in pods.iter().enumerate().skip(2).take(IN_USE) {
+            for (number, pod) in pods.iter().enumerate().skip(2).take(MAX_IN_USE) {
                 assert_eq!(store.get("pods", "shop", &number.to_string()), Some(pod));
             }
             assert!(!rests(&store, 1) && !rests(&store, 2));

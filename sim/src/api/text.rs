@@ -7,19 +7,20 @@ use std::ops::Range;
 use serde_json::Value;
 
 use super::kind::Kind;
+use super::store::Listed;
 use super::version::Version;
 use crate::kubelet_sync;
 use crate::pod;
 use crate::world::World;
 
 /// Most texts are not much longer.
-pub(super) const TYPICAL_LENGTH: usize = 2048;
+const TYPICAL_LENGTH: usize = 2048;
 
 /// An object as JSON. It begins with `kind` and `apiVersion`.
 #[derive(Debug)]
 pub(super) struct Text {
     json: String,
-    /// The place of the first field after `kind` and `apiVersion`. The objects in a list do not have these two.
+    /// The offset of the first field after `kind` and `apiVersion`. The objects in a list do not have these two.
     start: usize,
     gaps: Vec<Gap>,
 }
@@ -28,8 +29,8 @@ pub(super) struct Text {
 #[derive(Debug)]
 struct Gap {
     field: &'static str,
-    /// The place of the stored field. It is empty if the object does not have the field.
-    place: Range<usize>,
+    /// The range of the stored field. It is empty if the object does not have the field.
+    range: Range<usize>,
 }
 
 /// A part of an object: its field that the simulation calculates, and the parts that have such a field.
@@ -52,34 +53,28 @@ struct Calculated {
     time: String,
 }
 
-/// Adds an object to the items of a list. The real server sets `kind` and `apiVersion` only on the list.
-pub(super) fn add_item(world: &World, kind: &Kind, version: &Version, answer: &mut String) {
-    answer.push('{');
-    add(world, kind, version, answer);
-}
-
 /// Returns a version of an object as an answer.
 pub(super) fn object(world: &World, kind: &Kind, version: &Version) -> String {
-    let mut answer = start(kind);
+    let mut answer = format!(r#"{{"kind":"{}","apiVersion":"{}","#, kind.name, kind.api_version());
     add(world, kind, version, &mut answer);
     answer
 }
 
-/// Returns an object that is not stored.
-pub(super) fn other_object(world: &World, kind: &Kind, object: &Value) -> String {
-    let mut answer = start(kind);
-    Text::new(kind.resource, object).copy(&Calculated::new(world, kind, object), &mut answer);
-    answer
+/// Returns a list of objects as an answer. The real server sets `kind` and `apiVersion` only on the list.
+pub(super) fn list(world: &World, kind: &Kind, metadata: &Value, items: &[Listed]) -> String {
+    let mut answer = String::with_capacity(TYPICAL_LENGTH * (1 + items.len()));
+    answer += &format!(r#"{{"kind":"{}List","apiVersion":"{}","#, kind.name, kind.api_version());
+    answer += &format!(r#""metadata":{metadata},"items":["#);
+    for (index, (.., version)) in items.iter().enumerate() {
+        answer += if index == 0 { "{" } else { ",{" };
+        add(world, kind, version, &mut answer);
+    }
+    answer + "]}"
 }
 
-/// Returns the start of an object. The rest is a text without its own `kind` and `apiVersion`.
-fn start(kind: &Kind) -> String {
-    format!(r#"{{"kind":"{}","apiVersion":"{}","#, kind.name, kind.api_version())
-}
-
-/// Adds the text of a version, without `kind` and `apiVersion`.
+/// Adds the text of a version, without its first bracket, `kind` and `apiVersion`.
 fn add(world: &World, kind: &Kind, version: &Version, answer: &mut String) {
-    let text = version.text(kind.resource);
+    let text = version.text(&kind.resource);
     // A pod has no gaps, so it can stay at rest.
     let calculated = match text.gaps.is_empty() {
         true => Calculated::default(),
@@ -90,7 +85,7 @@ fn add(world: &World, kind: &Kind, version: &Version, answer: &mut String) {
 
 impl Calculated {
     fn new(world: &World, kind: &Kind, object: &Value) -> Calculated {
-        let (time, images) = match kind.resource {
+        let (time, images) = match kind.resource.as_str() {
             "nodes" => {
                 let host = world.nodes.get(pod::name(object));
                 (kubelet_sync::last_heartbeat(world, object), host.map(|host| images(&host.images)))
@@ -124,16 +119,13 @@ impl Text {
             "leases" => &LEASE,
             _ => &PLAIN,
         };
-        let fields = |is_first: bool| {
-            let fields = object.as_object().into_iter().flatten();
-            fields.filter(move |(name, _)| matches!(name.as_str(), "kind" | "apiVersion") == is_first)
-        };
+        let is_type = |(name, _): &(&String, &Value)| matches!(name.as_str(), "kind" | "apiVersion");
         let mut text = Text { json: String::with_capacity(TYPICAL_LENGTH), start: 0, gaps: Vec::new() };
         text.json.push('{');
-        text.add_fields(fields(true), part);
+        text.add_fields(pod::fields(object).filter(is_type), part);
         let has_comma = text.json.len() > 1;
         text.start = text.json.len() + usize::from(has_comma);
-        text.add_fields(fields(false), part);
+        text.add_fields(pod::fields(object).filter(|field| !is_type(field)), part);
         text.json.push('}');
         // Many texts are kept, so the spare room must go.
         text.json = text.json.as_str().to_string();
@@ -154,11 +146,11 @@ impl Text {
             add_name(name, &mut self.json);
             self.add_value(value, inner.map_or(&PLAIN, |(_, inner)| inner));
             if let Some(field) = missing.take_if(|field| *field == name.as_str()) {
-                self.gaps.push(Gap { field, place: start..self.json.len() });
+                self.gaps.push(Gap { field, range: start..self.json.len() });
             }
         }
         if let Some(field) = missing {
-            self.gaps.push(Gap { field, place: self.json.len()..self.json.len() });
+            self.gaps.push(Gap { field, range: self.json.len()..self.json.len() });
         }
     }
 
@@ -170,8 +162,8 @@ impl Text {
             Value::String(string) => add_string(string, &mut self.json),
             Value::Array(items) => {
                 self.json.push('[');
-                for (place, item) in items.iter().enumerate() {
-                    if place > 0 {
+                for (index, item) in items.iter().enumerate() {
+                    if index > 0 {
                         self.json.push(',');
                     }
                     self.add_value(item, part);
@@ -195,10 +187,10 @@ impl Text {
         for gap in &self.gaps {
             let value = if gap.field == "images" { &calculated.images } else { &calculated.time };
             if !value.is_empty() {
-                answer.push_str(&self.json[from..gap.place.start]);
+                answer.push_str(&self.json[from..gap.range.start]);
                 add_name(gap.field, answer);
                 answer.push_str(value);
-                from = gap.place.end;
+                from = gap.range.end;
             }
         }
         answer.push_str(&self.json[from..]);

@@ -5,107 +5,99 @@ use std::time::Duration;
 
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
-use axum::response::Response;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::kind::{self, Kind, Target};
+use super::kind::{self, KINDS, Kind, Target};
 use super::params::Params;
 use super::selector::Selector;
 use super::store::Listed;
-use super::{Server, bytes, evict, json as answer_json, patch, server_side_apply, text, watch};
-use crate::clock::{Clock, stamp};
+use super::version::Version;
+use super::{Answer, Server, evict, patch, respond, server_side_apply, text, watch};
+use crate::clock::stamp;
 use crate::pod;
 use crate::world::{Shared, World, lock};
 
 /// How long an apiserver takes until it serves the kind of a new CustomResourceDefinition.
-const ESTABLISHES: Duration = Duration::from_secs(2);
+const ESTABLISH_TIME: Duration = Duration::from_secs(2);
+
+/// The fields of `metadata` that an update cannot change.
+const FIXED_METADATA: [&str; 7] =
+    ["name", "namespace", "uid", "creationTimestamp", "generation", "deletionTimestamp", "resourceVersion"];
 
 /// Answers a request for objects.
-pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Result<Response, ApiError> {
-    let (path, method, minor) = (request.uri.path(), request.method.clone(), server.minor());
+pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
+    let (path, minor) = (request.uri.path(), server.minor());
+    let world = &mut *lock(&server.world);
     // The CustomResourceDefinitions are read only if the path names no built-in kind.
-    let target = Target::parse(path)
-        .or_else(|_| Target::among(path, kind::custom(&lock(&server.world)).into_iter()))
-        .ok()
-        .filter(|target| target.kind.is_served(minor))
-        .ok_or_else(|| kind::not_served(path, minor))?;
-    let params = Params { minor, ..Params::parse(request.uri.query().unwrap_or_default())? };
-    let header = request.headers.get(header::CONTENT_TYPE);
-    let content_type = header.and_then(|v| v.to_str().ok()).unwrap_or("");
-
-    let mut guard = lock(&server.world);
-    let world = &mut *guard;
-    if world.etcd.is_full() && method != Method::GET {
+    let target = Target::parse(path, &KINDS).or_else(|| Target::parse(path, &kind::custom(world)));
+    let target = target.filter(|t| t.kind.since <= minor).ok_or_else(|| kind::not_served(path, minor))?;
+    let params = Params::parse(&request.uri, minor)?;
+    if request.method == Method::GET {
+        return match (target.name.is_empty(), target.sub.as_str()) {
+            (true, "") if params.watch => watch::watch(server, world, target, &params),
+            (true, "") => list(world, &target, &params),
+            (false, "" | "status" | "scale") => get(world, &target),
+            (false, "proxy") if target.kind.resource == "pods" => proxy(world, &target, path),
+            _ => Err(ApiError::no_such_method()),
+        };
+    }
+    if world.etcd.is_full() {
         return Err(ApiError::new(500, "", "etcdserver: mvcc: database space exceeded"));
     }
-    let (kind, dry) = (target.kind, params.is_dry);
-    let defines = kind.resource == "customresourcedefinitions" && !dry && method != Method::GET;
-    let answered = match (method, target.name.is_empty(), target.sub.as_str()) {
-        (Method::GET, true, "") if params.watch => watch::watch(server, world, &target, &params),
-        (Method::GET, true, "") => list(world, &target, &params),
-        (Method::GET, false, "" | "status" | "scale") => get(world, &target),
-        (Method::GET, false, "proxy") if kind.resource == "pods" => {
-            let path = path.split_once("/proxy/").map_or("", |(_, path)| path);
-            proxy(world, &target, path)
-        }
+    let answer = write(world, &target, &params, request, body)?;
+    if target.kind.resource == "customresourcedefinitions" && !params.is_dry {
+        tokio::spawn(establish(server.world.clone()));
+    }
+    Ok(answer)
+}
+
+/// Answers a request that creates, changes or deletes an object.
+fn write(world: &mut World, target: &Target, params: &Params, request: &Parts, body: &[u8]) -> Answer {
+    let content_type = request.headers.get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or("");
+    match (request.method.clone(), target.name.is_empty(), target.sub.as_str()) {
         (Method::POST, true, "") => {
             let mut object: Value = parse(body)?;
             if object["metadata"].is_object() {
                 server_side_apply::set_manager(&mut object, params.manager(), &world.clock.stamp());
             }
-            create(world, &target, object, minor, dry)
+            create(world, target, params, object)
         }
-        (Method::POST, false, "eviction") if kind.resource == "pods" => {
-            let status = evict::evict(world, &target, parse(body)?, dry)?;
-            Ok(bytes(StatusCode::CREATED, status.into()))
+        (Method::POST, false, "eviction") if target.kind.resource == "pods" => {
+            evict::evict(world, target, parse(body)?, params.is_dry)
         }
         (Method::PATCH, false, "") if content_type.starts_with("application/apply-patch") => {
-            apply_wanted(world, &target, body, &params, dry)
+            apply(world, target, params, parse(body)?)
         }
         (Method::PATCH, false, "" | "status") => {
-            change(world, &target, &params, dry, |object| patch::apply(object, content_type, body))
+            let mut object = Arc::unwrap_or_clone(find(world, target)?);
+            patch::apply(&mut object, content_type, body)?;
+            replace(world, target, params, object)
         }
-        (Method::PUT, false, "" | "status") => {
-            let wanted: Value = parse(body)?;
-            change(world, &target, &params, dry, |object| {
-                *object = wanted;
-                Ok(())
-            })
-        }
+        (Method::PUT, false, "" | "status") => replace(world, target, params, parse(body)?),
         (Method::DELETE, false, "") => {
             let options = if body.is_empty() { DeleteOptions::default() } else { parse(body)? };
-            delete(world, &target, &options, dry)
+            delete(world, target, &options, params.is_dry)
         }
         _ => Err(ApiError::no_such_method()),
-    };
-    drop(guard);
-    if defines && answered.is_ok() {
-        establish(server.world.clone());
     }
-    answered
 }
 
 /// Marks new CustomResourceDefinitions as established after a delay.
-fn establish(world: Shared) {
-    tokio::spawn(async move {
-        tokio::time::sleep(ESTABLISHES).await;
-        let mut world = lock(&world);
-        let now = world.clock.stamp();
-        let names: Vec<String> =
-            world.store.list("customresourcedefinitions").map(|crd| pod::name(crd).to_string()).collect();
-        for name in names {
-            world.store.update("customresourcedefinitions", "", &name, |crd| {
-                let accepted = "no conflicts found";
-                pod::set_condition(crd, "NamesAccepted", "True", "NoConflicts", accepted, &now);
-                let message = "the initial names have been accepted";
-                pod::set_condition(crd, "Established", "True", "InitialNamesAccepted", message, &now);
-                crd["status"]["acceptedNames"] = crd["spec"]["names"].clone();
-            });
-        }
-    });
+async fn establish(world: Shared) {
+    tokio::time::sleep(ESTABLISH_TIME).await;
+    let mut world = lock(&world);
+    let now = world.clock.stamp();
+    for crd in world.store.list("customresourcedefinitions").cloned().collect::<Vec<_>>() {
+        world.store.update("customresourcedefinitions", "", pod::name(&crd), |crd| {
+            pod::set_condition(crd, "NamesAccepted", "True", "NoConflicts", "no conflicts found", &now);
+            let message = "the initial names have been accepted";
+            pod::set_condition(crd, "Established", "True", "InitialNamesAccepted", message, &now);
+            crd["status"]["acceptedNames"] = crd["spec"]["names"].clone();
+        });
+    }
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
@@ -114,22 +106,21 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
 }
 
 /// Proxies a request to a pod, addressed as `https:NAME:PORT`. Only apiserver pods answer.
-fn proxy(world: &World, target: &Target, path: &str) -> Result<Response, ApiError> {
-    let name = match target.name.split(':').collect::<Vec<_>>().as_slice() {
-        [name] | [name, _] | [_, name, _] => name.to_string(),
-        _ => String::new(),
+fn proxy(world: &World, target: &Target, path: &str) -> Answer {
+    let name = match target.name.split(':').collect::<Vec<_>>()[..] {
+        [name] | [name, _] | [_, name, _] => name,
+        _ => "",
     };
-    let pod = world.store.get("pods", &target.namespace, &name);
-    let pod = pod.ok_or_else(|| ApiError::not_found(target.kind, &name))?;
-    let node = pod["spec"]["nodeName"].as_str().unwrap_or("");
-    let apiserver = pod["metadata"]["labels"]["component"] == "kube-apiserver";
-    if !(apiserver && world.component_up(node, "kube-apiserver")) {
+    let pod = world.store.get("pods", &target.namespace, name);
+    let pod = pod.ok_or_else(|| ApiError::not_found(&target.kind, name))?;
+    let node = pod::node(pod);
+    if pod::labels(pod)["component"] != "kube-apiserver" || !world.component_up(node, "kube-apiserver") {
         let dial = "error trying to reach service: dial tcp: connect: connection refused";
         return Err(ApiError::new(503, "ServiceUnavailable", dial));
     }
-    match path {
+    match path.split_once("/proxy/").map_or("", |(_, path)| path) {
         // An apiserver checks the etcd member on its own node.
-        "readyz" if world.etcd.answers(node) => Ok(bytes(StatusCode::OK, b"ok".to_vec())),
+        "readyz" if world.etcd.answers(node) => respond(StatusCode::OK, "ok"),
         "readyz" => Err(ApiError::new(500, "InternalError", "[-]etcd failed: reason withheld")),
         _ => Err(ApiError::no_such_path()),
     }
@@ -137,19 +128,19 @@ fn proxy(world: &World, target: &Target, path: &str) -> Result<Response, ApiErro
 
 /// Returns the object that a request names.
 pub(super) fn find(world: &World, target: &Target) -> Result<Arc<Value>, ApiError> {
-    let object = world.store.get(target.kind.resource, &target.namespace, &target.name);
-    object.cloned().ok_or_else(|| ApiError::not_found(target.kind, &target.name))
+    let object = world.store.get(&target.kind.resource, &target.namespace, &target.name);
+    object.cloned().ok_or_else(|| ApiError::not_found(&target.kind, &target.name))
 }
 
 /// Answers with the object that a request names.
-fn get(world: &World, target: &Target) -> Result<Response, ApiError> {
-    let version = world.store.version(target.kind.resource, &target.namespace, &target.name);
-    let version = version.ok_or_else(|| ApiError::not_found(target.kind, &target.name))?;
-    Ok(bytes(StatusCode::OK, text::object(world, target.kind, version).into_bytes()))
+fn get(world: &World, target: &Target) -> Answer {
+    let version = world.store.version(&target.kind.resource, &target.namespace, &target.name);
+    let version = version.ok_or_else(|| ApiError::not_found(&target.kind, &target.name))?;
+    respond(StatusCode::OK, text::object(world, &target.kind, version))
 }
 
-fn list(world: &World, target: &Target, params: &Params) -> Result<Response, ApiError> {
-    let kind = target.kind;
+fn list(world: &World, target: &Target, params: &Params) -> Answer {
+    let kind = &target.kind;
     let mut select = Selector::parse(&params.label_selector, &params.field_selector)?;
     let has_selector = select != Selector::default();
     // The store finds the pods of a node or with a label. Mostly no other selector is left, and then no pod is parsed.
@@ -166,16 +157,16 @@ fn list(world: &World, target: &Target, params: &Params) -> Result<Response, Api
     let objects: Box<dyn Iterator<Item = Listed> + '_> = match (&node, &label) {
         (Some(node), _) => Box::new(world.store.versions_on(node).filter(is_there).filter(is_next)),
         (None, Some(label)) => Box::new(world.store.versions_with(label).filter(is_there).filter(is_next)),
-        // A large cluster has hundreds of pages, so each of them starts at its place.
+        // A large cluster has hundreds of pages, so each of them starts at its position.
         (None, None) => {
             let (namespace, name) = after.unwrap_or((target.namespace.as_str(), ""));
-            Box::new(world.store.versions_after(kind.resource, namespace, name).take_while(is_there))
+            Box::new(world.store.versions_after(&kind.resource, namespace, name).take_while(is_there))
         }
     };
     let mut objects = objects.filter(|(.., version)| selects_all || select.wants(&version.read()));
     let limit = if params.limit == 0 { usize::MAX } else { params.limit };
     let page: Vec<Listed> = objects.by_ref().take(limit).collect();
-    let mut metadata = format!(r#""resourceVersion":"{}""#, world.store.revision());
+    let mut metadata = json!({"resourceVersion": world.store.revision().to_string()});
     if let Some((namespace, name, _)) = page.last()
         && objects.next().is_some()
     {
@@ -185,252 +176,144 @@ fn list(world: &World, target: &Target, params: &Params) -> Result<Response, Api
             Some(left) => left.saturating_sub(page.len()),
             None => 1 + objects.count(),
         };
-        let token = json!(format!("{left}/{namespace}/{name}"));
-        metadata += &format!(r#","continue":{token}"#);
+        metadata["continue"] = json!(format!("{left}/{namespace}/{name}"));
         if left > 0 {
-            metadata += &format!(r#","remainingItemCount":{left}"#);
+            metadata["remainingItemCount"] = json!(left);
         }
     }
-    let mut answer = String::with_capacity(text::TYPICAL_LENGTH * (1 + page.len()));
-    answer += &format!(r#"{{"kind":"{}List","apiVersion":"{}","#, kind.name, kind.api_version());
-    answer += &format!(r#""metadata":{{{metadata}}},"items":["#);
-    for (place, (.., version)) in page.into_iter().enumerate() {
-        if place > 0 {
-            answer.push(',');
-        }
-        text::add_item(world, kind, version, &mut answer);
-    }
-    answer.push_str("]}");
-    Ok(bytes(StatusCode::OK, answer.into_bytes()))
+    respond(StatusCode::OK, text::list(world, kind, &metadata, &page))
 }
 
-fn create(
-    world: &mut World,
-    target: &Target,
-    mut object: Value,
-    minor: u16,
-    dry: bool,
-) -> Result<Response, ApiError> {
-    let kind = target.kind;
+fn create(world: &mut World, target: &Target, params: &Params, mut object: Value) -> Answer {
+    let kind = &target.kind;
     if !object["metadata"].is_object() {
         object["metadata"] = json!({});
     }
     if object["metadata"]["name"].is_null() {
         let Some(prefix) = object["metadata"]["generateName"].as_str() else {
-            let message = format!(
-                "{} \"\" is invalid: metadata.name: Required value: name or generateName is required",
-                kind.name
-            );
-            return Err(ApiError::unprocessable(message));
+            let why = "metadata.name: Required value: name or generateName is required";
+            return Err(invalid(&kind.name, "", why));
         };
-        let name = format!("{prefix}{}", world.random.suffix(5));
-        object["metadata"]["name"] = json!(name);
+        object["metadata"]["name"] = json!(format!("{prefix}{}", world.random.suffix(5)));
     }
     if kind.namespaced {
-        if world.store.get("namespaces", "", &target.namespace).is_none() {
-            let namespaces = Kind::of("namespaces").unwrap_or(kind);
-            return Err(ApiError::not_found(namespaces, &target.namespace));
+        if !world.store.has("namespaces", "", &target.namespace) {
+            return Err(ApiError::not_found(Kind::built_in("namespaces"), &target.namespace));
         }
         object["metadata"]["namespace"] = json!(target.namespace);
     }
     object["kind"] = json!(kind.name);
     object["apiVersion"] = json!(kind.api_version());
-    let name = pod::name(&object).to_string();
-    if world.store.get(kind.resource, &target.namespace, &name).is_some() {
-        return Err(ApiError::already_exists(kind, &name));
+    let exists = ApiError::already_exists(kind, pod::name(&object));
+    if world.store.has(&kind.resource, &target.namespace, pod::name(&object)) {
+        return Err(exists);
     }
-    kind.drop_new_field(minor, None, &mut object);
-    if dry {
-        return Ok(answer_json(StatusCode::CREATED, &object));
+    kind.drop_new_field(params.minor, &Value::Null, &mut object);
+    if params.is_dry {
+        return respond(StatusCode::CREATED, object.to_string());
     }
-    let stored =
-        world.store.insert(kind.resource, object).ok_or_else(|| ApiError::already_exists(kind, &name))?;
-    Ok(answer_json(StatusCode::CREATED, &stored))
+    respond(StatusCode::CREATED, world.store.insert(&kind.resource, object).ok_or(exists)?.to_string())
 }
 
-/// Changes an object and applies the rules that all updates share.
-fn change(
-    world: &mut World,
-    target: &Target,
-    params: &Params,
-    dry: bool,
-    change: impl FnOnce(&mut Value) -> Result<(), ApiError>,
-) -> Result<Response, ApiError> {
-    let (kind, before, clock) = (target.kind, find(world, target)?, world.clock);
-    let change = |object: &mut Value| {
-        change(object)?;
-        check_update(target, params, &before, object, clock)
-    };
-    if dry {
-        let mut object = (*before).clone();
-        change(&mut object)?;
-        return Ok(answer_object(world, kind, &object));
+/// Returns the error for an object with a wrong field.
+fn invalid(kind: &str, name: &str, why: &str) -> ApiError {
+    ApiError::unprocessable(format!("{kind} \"{name}\" is invalid: {why}"))
+}
+
+/// Replaces an object and applies the rules that all updates share.
+fn replace(world: &mut World, target: &Target, params: &Params, mut object: Value) -> Answer {
+    let (kind, before) = (&target.kind, find(world, target)?);
+    check_update(target, &before, &mut object)?;
+    if target.sub.is_empty() && !params.applies {
+        server_side_apply::updated(kind, &before, &mut object, params.manager(), &world.clock.stamp());
     }
-    let mut changed = Ok(());
-    let object = world.store.update(kind.resource, &target.namespace, &target.name, |object| {
-        changed = change(object);
-        if changed.is_err() {
-            *object = (*before).clone();
-        }
-    });
-    changed?;
-    let object = object.ok_or_else(|| ApiError::not_found(kind, &target.name))?;
+    kind.drop_new_field(params.minor, &before, &mut object);
+    if params.is_dry {
+        return answer_object(world, kind, Arc::new(object));
+    }
+    let stored = world.store.put(&kind.resource, object).unwrap_or(before);
     let answer = get(world, target);
-    remove_if_free(world, kind, &object);
+    remove_if_free(world, &kind.resource, &stored);
     answer
 }
 
 /// Answers with an object that is not stored.
-fn answer_object(world: &World, kind: &Kind, object: &Value) -> Response {
-    bytes(StatusCode::OK, text::other_object(world, kind, object).into_bytes())
+fn answer_object(world: &World, kind: &Kind, object: Arc<Value>) -> Answer {
+    respond(StatusCode::OK, text::object(world, kind, &Version::new(object)))
 }
 
 /// Restores a field that a request cannot change.
 fn restore(object: &mut Value, before: &Value, field: &str) {
     match before.get(field) {
         Some(value) => object[field] = value.clone(),
-        None => {
-            object.as_object_mut().map(|fields| fields.shift_remove(field));
-        }
+        None => drop(object.as_object_mut().map(|fields| fields.shift_remove(field))),
     }
 }
 
 /// Checks the new state of an object, and restores the parts that this request cannot change.
-fn check_update(
-    target: &Target,
-    params: &Params,
-    before: &Value,
-    object: &mut Value,
-    clock: Clock,
-) -> Result<(), ApiError> {
-    let kind = target.kind;
+fn check_update(target: &Target, before: &Value, object: &mut Value) -> Result<(), ApiError> {
+    let (kind, name) = (&target.kind, &target.name);
     if !object["metadata"].is_object() {
-        return Err(ApiError::unprocessable(format!(
-            "{} \"{}\" is invalid: metadata: Required value",
-            kind.name, target.name
-        )));
+        return Err(invalid(&kind.name, name, "metadata: Required value"));
     }
     let version = &object["metadata"]["resourceVersion"];
     if !version.is_null() && *version != before["metadata"]["resourceVersion"] {
-        return Err(ApiError::modified(kind, &target.name));
+        return Err(ApiError::modified(kind, name));
     }
-    let uid = object["metadata"]["uid"].as_str();
-    if uid.is_some_and(|uid| uid != pod::uid(before)) {
-        let why = format!(
-            "Precondition failed: UID in precondition: {}, UID in object meta: {}",
-            uid.unwrap_or(""),
-            pod::uid(before)
-        );
-        return Err(ApiError::conflict(kind, &target.name, &why));
+    let stored = pod::uid(before);
+    if let Some(uid) = object["metadata"]["uid"].as_str().filter(|uid| *uid != stored) {
+        let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {stored}");
+        return Err(ApiError::conflict(kind, name, &why));
     }
-    for field in [
-        "name",
-        "namespace",
-        "uid",
-        "creationTimestamp",
-        "generation",
-        "deletionTimestamp",
-        "resourceVersion",
-    ] {
+    for field in FIXED_METADATA {
         restore(&mut object["metadata"], &before["metadata"], field);
     }
     restore(object, before, "kind");
     restore(object, before, "apiVersion");
     // The object and its status are separate endpoints. Neither changes the part of the other.
-    if has_status(kind) {
+    if kind.has_status {
         restore(object, before, if target.sub == "status" { "spec" } else { "status" });
     }
-    if has_template(kind) && object["spec"]["selector"] != before["spec"]["selector"] {
-        let selector = &object["spec"]["selector"];
-        return Err(ApiError::unprocessable(format!(
-            "{}.{} \"{}\" is invalid: spec.selector: Invalid value: {selector}: field is immutable",
-            kind.name, kind.group, target.name
-        )));
+    let selector = &object["spec"]["selector"];
+    if kind.has_fixed_selector && *selector != before["spec"]["selector"] {
+        let why = format!("spec.selector: Invalid value: {selector}: field is immutable");
+        return Err(invalid(&format!("{}.{}", kind.name, kind.group), name, &why));
     }
-    if target.sub.is_empty() && !params.applies {
-        server_side_apply::updated(kind, before, object, params.manager(), &clock.stamp());
-    }
-    kind.drop_new_field(params.minor, Some(before), object);
     Ok(())
 }
 
-fn has_status(kind: &Kind) -> bool {
-    matches!(
-        kind.resource,
-        "nodes"
-            | "pods"
-            | "namespaces"
-            | "daemonsets"
-            | "deployments"
-            | "replicasets"
-            | "statefulsets"
-            | "jobs"
-            | "poddisruptionbudgets"
-            | "apiservices"
-            | "customresourcedefinitions"
-            | "volumeattachments"
-            | "persistentvolumes"
-            | "persistentvolumeclaims"
-            | "resourceclaims"
-    )
-}
-
-/// Returns whether a kind is a workload with a pod template. The selector of such an object is immutable.
-fn has_template(kind: &Kind) -> bool {
-    matches!(kind.resource, "daemonsets" | "deployments" | "statefulsets")
-}
-
 /// Applies a manager's configuration with server-side apply, and creates the object if it does not exist.
-fn apply_wanted(
-    world: &mut World,
-    target: &Target,
-    body: &[u8],
-    params: &Params,
-    dry: bool,
-) -> Result<Response, ApiError> {
-    let (kind, mut wanted) = (target.kind, parse::<Value>(body)?);
+fn apply(world: &mut World, target: &Target, params: &Params, mut wanted: Value) -> Answer {
     if params.field_manager.is_empty() {
-        return Err(ApiError::unprocessable(
-            "PatchOptions.meta.k8s.io \"\" is invalid: fieldManager: Required value: is required for apply patch",
-        ));
+        let why = "fieldManager: Required value: is required for apply patch";
+        return Err(invalid("PatchOptions.meta.k8s.io", "", why));
     }
     if !wanted["metadata"]["managedFields"].is_null() {
         return Err(ApiError::bad_request("metadata.managedFields must be nil"));
     }
     wanted["metadata"]["name"] = json!(target.name);
-    let live = world.store.get(kind.resource, &target.namespace, &target.name).cloned();
-    let now = world.clock.stamp();
-    let object =
-        server_side_apply::apply(kind, live.as_deref(), &wanted, &params.field_manager, params.force, &now)?;
-    if live.is_none() {
-        return create(world, target, object, params.minor, dry);
+    let (live, now) = (find(world, target).ok(), world.clock.stamp());
+    let object = server_side_apply::apply(&target.kind, live.as_deref(), &wanted, params, &now)?;
+    match live {
+        Some(_) => replace(world, target, &Params { applies: true, ..params.clone() }, object),
+        None => create(world, target, params, object),
     }
-    let params = Params { applies: true, minor: params.minor, ..Params::default() };
-    change(world, target, &params, dry, |live| {
-        *live = object;
-        Ok(())
-    })
 }
 
-fn delete(
-    world: &mut World,
-    target: &Target,
-    options: &DeleteOptions,
-    dry: bool,
-) -> Result<Response, ApiError> {
-    let (kind, object) = (target.kind, find(world, target)?);
+fn delete(world: &mut World, target: &Target, options: &DeleteOptions, dry: bool) -> Answer {
+    let (kind, object) = (&target.kind, find(world, target)?);
     preconditions(kind, &object, options)?;
     if dry || asks_for_dry_run(options) {
-        return Ok(answer_object(world, kind, &object));
+        return answer_object(world, kind, object);
     }
-    let last = mark_deleted(world, kind, object.clone(), options.grace_period_seconds, |_| ());
+    let last = mark_deleted(world, &kind.resource, object, options.grace_period_seconds, |_| ());
     if kind.resource == "pods" {
-        return Ok(answer_object(world, kind, &last));
+        return answer_object(world, kind, last);
     }
     let details =
-        json!({"name": target.name, "group": kind.group, "kind": kind.resource, "uid": pod::uid(&object)});
+        json!({"name": target.name, "group": kind.group, "kind": kind.resource, "uid": pod::uid(&last)});
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
-    Ok(answer_json(StatusCode::OK, &status))
+    respond(StatusCode::OK, status.to_string())
 }
 
 /// Returns whether the delete options ask the server to delete nothing.
@@ -457,24 +340,20 @@ pub(super) fn preconditions(kind: &Kind, object: &Value, options: &DeleteOptions
 /// object in the same version.
 pub(super) fn mark_deleted(
     world: &mut World,
-    kind: &Kind,
+    resource: &str,
     object: Arc<Value>,
     asked: Option<i64>,
     also: impl FnOnce(&mut Value),
 ) -> Arc<Value> {
     let (namespace, name) = pod::key(&object);
-    let runs = kind.resource == "pods" && !pod::node(&object).is_empty();
+    let runs = resource == "pods" && !pod::node(&object).is_empty() && !pod::finished(&object);
     let asked = asked.and_then(|seconds| u64::try_from(seconds).ok());
-    let grace = if runs {
-        asked.or(object["spec"]["terminationGracePeriodSeconds"].as_u64()).unwrap_or(30)
-    } else {
-        0
-    };
-    let grace = if pod::finished(&object) { 0 } else { grace };
+    let usual = object["spec"]["terminationGracePeriodSeconds"].as_u64();
+    let grace = if runs { asked.or(usual).unwrap_or(30) } else { 0 };
     let deadline = stamp(world.now() + Duration::from_secs(grace));
     // The store would have to copy an object that something else still has.
     drop(object);
-    let marked = world.store.update_in_place(kind.resource, &namespace, &name, |o| {
+    let marked = world.store.update_in_place(resource, &namespace, &name, |o| {
         let is_new = !pod::terminating(o);
         also(o);
         let sooner = o["metadata"]["deletionGracePeriodSeconds"].as_u64().is_none_or(|old| grace < old);
@@ -486,15 +365,15 @@ pub(super) fn mark_deleted(
     });
     // The caller has just read the object, so it exists.
     let marked = marked.unwrap_or_default();
-    remove_if_free(world, kind, &marked);
+    remove_if_free(world, resource, &marked);
     marked
 }
 
 /// Removes an object that is being deleted, once its grace period is over and it has no finalizers.
-fn remove_if_free(world: &mut World, kind: &Kind, object: &Value) {
+fn remove_if_free(world: &mut World, resource: &str, object: &Value) {
     let is_over = object["metadata"]["deletionGracePeriodSeconds"] == 0;
     if pod::terminating(object) && !has_finalizers(object) && is_over {
-        world.store.remove(kind.resource, pod::namespace(object), pod::name(object));
+        world.store.remove(resource, pod::namespace(object), pod::name(object));
     }
 }
 

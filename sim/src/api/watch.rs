@@ -5,9 +5,8 @@ use std::fmt::Display;
 use std::io;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::body::Body;
+use axum::http::StatusCode;
 use futures::stream;
 use serde_json::{Value, json};
 use tokio::sync::watch::Receiver;
@@ -15,23 +14,23 @@ use tokio::time::Instant;
 
 use super::changes::{Change, ChangeKind};
 use super::error::ApiError;
-use super::kind::{Kind, Target};
+use super::kind::Target;
 use super::params::Params;
 use super::selector::Selector;
-use super::{Server, text};
+use super::{Answer, Server, respond, text};
 use crate::pod;
 use crate::world::{World, lock};
 
 /// How long the server keeps a watch open if the caller sets no timeout.
-const LIMIT: Duration = Duration::from_secs(30 * 60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 struct Watch {
     server: Server,
-    kind: &'static Kind,
-    namespace: String,
+    target: Target,
     select: Selector,
     revision: u64,
-    ready: VecDeque<Bytes>,
+    /// The lines that are not sent yet.
+    ready: VecDeque<io::Result<String>>,
     changes: Receiver<u64>,
     node_changes: Receiver<u64>,
     deadline: Instant,
@@ -39,104 +38,76 @@ struct Watch {
 }
 
 /// Starts a watch.
-pub(super) fn watch(
-    server: &Server,
-    world: &World,
-    target: &Target,
-    params: &Params,
-) -> Result<Response, ApiError> {
-    let asked = params.resource_version.parse::<u64>().unwrap_or(0);
+pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Params) -> Answer {
     let mut watch = Watch {
         server: server.clone(),
-        kind: target.kind,
-        namespace: target.namespace.clone(),
+        target,
         select: Selector::parse(&params.label_selector, &params.field_selector)?,
-        revision: asked,
+        revision: params.resource_version.parse().unwrap_or(0),
         ready: VecDeque::new(),
         changes: world.store.watch(),
         node_changes: world.watch_nodes(),
-        deadline: Instant::now() + params.timeout_seconds.map_or(LIMIT, Duration::from_secs),
+        deadline: Instant::now() + params.timeout_seconds.map_or(DEFAULT_TIMEOUT, Duration::from_secs),
         ended: false,
     };
-    if asked == 0 || params.send_initial_events {
+    if watch.revision == 0 || params.send_initial_events {
         watch.revision = world.store.revision();
-        let versions = world.store.versions_after(target.kind.resource, "", "").map(|(.., version)| version);
+        let kind = &watch.target.kind;
+        let versions = world.store.versions_after(&kind.resource, "", "").map(|(.., version)| version);
         let versions = versions.filter(|version| watch.wants(&version.read()));
-        let events: VecDeque<Bytes> =
-            versions.map(|version| event("ADDED", text::object(world, target.kind, version))).collect();
-        watch.ready = events;
-        if params.send_initial_events {
-            watch.ready.push_back(watch.bookmark());
-        }
-    } else if world.store.changes_after(asked).is_none() {
-        let refusal = ApiError::expired(asked, world.store.oldest());
-        watch.ready.push_back(event("ERROR", refusal.body()));
-        watch.ended = true;
+        watch.ready = versions.map(|version| event("ADDED", text::object(world, kind, version))).collect();
     }
-    let events =
-        stream::unfold(watch, |mut watch| async move { watch.next().await.map(|event| (event, watch)) });
-    Ok((StatusCode::OK, [(header::CONTENT_TYPE, "application/json")], Body::from_stream(events))
-        .into_response())
+    if params.send_initial_events {
+        watch.ready.push_back(event("BOOKMARK", watch.bookmark()));
+    }
+    respond(StatusCode::OK, Body::from_stream(stream::unfold(watch, Watch::next)))
 }
 
 impl Watch {
     fn wants(&self, object: &Value) -> bool {
-        (self.namespace.is_empty() || pod::namespace(object) == self.namespace) && self.select.wants(object)
+        let namespace = &self.target.namespace;
+        (namespace.is_empty() || pod::namespace(object) == namespace) && self.select.wants(object)
     }
 
     /// Returns the next line, or `None` at the end of the watch.
-    async fn next(&mut self) -> Option<Result<Bytes, io::Error>> {
-        loop {
-            if let Some(event) = self.ready.pop_front() {
-                return Some(Ok(event));
-            }
-            if self.ended {
-                return None;
-            }
-            if let Some(error) = self.collect() {
-                self.ended = true;
-                return Some(Err(error));
-            }
-            if !self.ready.is_empty() || self.ended {
-                continue;
-            }
-            tokio::select! {
-                biased;
-                _ = self.changes.changed() => (),
-                _ = self.node_changes.changed() => (),
-                () = tokio::time::sleep_until(self.deadline) => self.ended = true,
+    async fn next(mut self) -> Option<(io::Result<String>, Watch)> {
+        while self.ready.is_empty() && !self.ended {
+            self.collect();
+            if self.ready.is_empty() {
+                tokio::select! {
+                    biased;
+                    _ = self.changes.changed() => (),
+                    _ = self.node_changes.changed() => (),
+                    () = tokio::time::sleep_until(self.deadline) => self.ended = true,
+                }
             }
         }
+        Some((self.ready.pop_front()?, self))
     }
 
-    /// Moves new changes into `ready`. Returns an error if the apiserver has stopped, because that closes its watches.
-    fn collect(&mut self) -> Option<io::Error> {
-        let shared = self.server.world.clone();
-        let world = lock(&shared);
+    /// Moves new changes into `ready`. Adds an error if the apiserver has stopped, because that closes its watches.
+    fn collect(&mut self) {
+        let world = lock(&self.server.world);
         self.changes.mark_unchanged();
         self.node_changes.mark_unchanged();
-        if !world.component_up(&self.server.node, "kube-apiserver") {
-            return Some(io::Error::new(io::ErrorKind::ConnectionReset, "connection reset by peer"));
-        }
-        let Some(changes) = world.store.changes_after(self.revision) else {
-            let refusal = ApiError::expired(self.revision, world.store.oldest());
-            self.ready.push_back(event("ERROR", refusal.body()));
-            self.ended = true;
-            return None;
+        let last = if !world.component_up(&self.server.node, "kube-apiserver") {
+            Err(io::Error::new(io::ErrorKind::ConnectionReset, "connection reset by peer"))
+        } else if let Some(changes) = world.store.changes_after(self.revision) {
+            self.ready = changes.filter_map(|change| self.event_of(&world, change)).collect();
+            self.revision = world.store.revision();
+            return;
+        } else {
+            let message = format!("too old resource version: {} ({})", self.revision, world.store.oldest());
+            event("ERROR", ApiError::new(410, "Expired", message).body())
         };
-        let events: Vec<Bytes> = changes.filter_map(|c| self.event_of(&world, c)).collect();
-        self.ready.extend(events);
-        self.revision = world.store.revision();
-        None
+        self.ready.push_back(last);
+        self.ended = true;
     }
 
     /// Converts a change to the event of this watch. If an object no longer matches the selectors, the event
     /// is a deletion.
-    fn event_of(&self, world: &World, change: &Change) -> Option<Bytes> {
-        if change.resource != self.kind.resource {
-            return None;
-        }
-        let change = change.read();
+    fn event_of(&self, world: &World, change: &Change) -> Option<io::Result<String>> {
+        let change = (change.resource == self.target.kind.resource).then(|| change.read())?;
         let now = change.kind != ChangeKind::Deleted && self.wants(&change.object);
         let before = change.old().is_some_and(|object| self.wants(&object));
         let name = match (before, now) {
@@ -145,23 +116,20 @@ impl Watch {
             (true, false) => "DELETED",
             (false, false) => return None,
         };
-        Some(event(name, text::object(world, self.kind, &change.new)))
+        Some(event(name, text::object(world, &self.target.kind, &change.new)))
     }
 
-    fn bookmark(&self) -> Bytes {
-        let object = json!({
-            "kind": self.kind.name, "apiVersion": self.kind.api_version(),
+    fn bookmark(&self) -> Value {
+        json!({
+            "kind": self.target.kind.name, "apiVersion": self.target.kind.api_version(),
             "metadata": {
                 "resourceVersion": self.revision.to_string(), "creationTimestamp": null,
                 "annotations": {"k8s.io/initial-events-end": "true"},
             },
-        });
-        event("BOOKMARK", object)
+        })
     }
 }
 
-fn event(name: &str, object: impl Display) -> Bytes {
-    let mut line = format!("{{\"type\":\"{name}\",\"object\":{object}}}");
-    line.push('\n');
-    Bytes::from(line)
+fn event(name: &str, object: impl Display) -> io::Result<String> {
+    Ok(format!("{{\"type\":\"{name}\",\"object\":{object}}}\n"))
 }

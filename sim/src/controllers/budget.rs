@@ -1,22 +1,28 @@
 //! The disruption controller, which updates the status of every PodDisruptionBudget.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::cache::Cache;
-use super::workload::is_observed;
-use super::{NewPod, WorkQueue};
-use crate::api::{Change, ChangeKind, selects};
+use super::workload::{is_observed, resource_of};
+use super::{NewPod, Round};
+use crate::api::{Change, ChangeKind, Key, Store, required_labels, selects};
 use crate::pod;
 use crate::world::World;
 
-/// The pods that each budget selects. They are counted incrementally, because a budget can select thousands
+/// The pods that each budget selects, by namespace. They are counted incrementally, because a budget can select thousands
 /// of pods and is updated after each of them changes.
 #[derive(Default)]
-pub(super) struct BudgetIndex {
-    /// By namespace and name.
-    budgets: BTreeMap<String, BTreeMap<String, SelectedPods>>,
+pub(super) struct BudgetIndex(BTreeMap<String, Budgets>);
+
+/// The budgets of a namespace. There can be thousands, so a pod is compared only with those for its labels.
+#[derive(Default)]
+struct Budgets {
+    /// A budget keeps its index. A deleted one selects nothing.
+    by_name: IndexMap<String, SelectedPods>,
+    /// The indexes of the budgets by the values of their [`required_labels`]. Budgets without any have the empty value.
+    by_label: HashMap<String, BTreeSet<usize>>,
 }
 
 /// The pods that one budget selects.
@@ -26,66 +32,79 @@ struct SelectedPods {
     pods: HashMap<String, Member>,
     healthy: i64,
     /// The number of pods of each workload, by resource and name.
-    owners: BTreeMap<(String, String), i64>,
+    owners: BTreeMap<(&'static str, String), i64>,
 }
 
 struct Member {
     healthy: bool,
-    owner: Option<(String, String)>,
+    owner: Option<(&'static str, String)>,
 }
 
 impl BudgetIndex {
     /// Applies a change of a pod. If the change matters, adds the budgets that select the pod to `queue`.
-    pub(super) fn pod_changed(&mut self, change: &Change, matters: bool, queue: &mut WorkQueue) {
-        let object = &change.object;
-        let namespace = pod::namespace(object);
-        let Some(budgets) = self.budgets.get_mut(namespace) else { return };
+    pub(super) fn pod_changed(&mut self, change: &Change, matters: bool, queue: &mut BTreeSet<Key>) {
+        let (object, namespace) = (&change.object, pod::namespace(&change.object));
         let has_new_labels = change.before.is_none_or(|before| !before.had_same_labels);
-        if !matters && !has_new_labels {
-            return;
-        }
-        for (name, selected) in budgets {
+        let Some(budgets) = self.0.get_mut(namespace).filter(|_| matters || has_new_labels) else { return };
+        let candidates = match has_new_labels && change.before.is_some() {
+            // The old labels are not known, but they rarely change.
+            true => (0..budgets.by_name.len()).collect(),
+            false => budgets.candidates(pod::labels(object)),
+        };
+        for index in candidates {
+            let Some((name, selected)) = budgets.by_name.get_index_mut(index) else { continue };
             if selected.take(object, change.kind != ChangeKind::Deleted, has_new_labels) && matters {
-                queue.insert(("poddisruptionbudgets".to_string(), namespace.to_string(), name.clone()));
+                queue.insert((namespace.to_string(), name.clone()));
             }
         }
     }
 
     /// Applies the creation of a pod, in the same way.
-    pub(super) fn pod_created(&mut self, new: &NewPod, queue: &mut WorkQueue) {
+    pub(super) fn pod_created(&mut self, new: &NewPod, queue: &mut BTreeSet<Key>) {
         let (namespace, owner) = (pod::namespace(&new.owner), pod::name(&new.owner));
         let labels = pod::labels(pod::field_in(&new.owner, "spec", "template"));
-        for (name, selected) in self.budgets.get_mut(namespace).into_iter().flatten() {
+        let Some(budgets) = self.0.get_mut(namespace) else { return };
+        for index in budgets.candidates(labels) {
+            let Some((name, selected)) = budgets.by_name.get_index_mut(index) else { continue };
             if selects(&selected.selector, labels) {
-                let owner = Some(("replicasets".to_string(), owner.to_string()));
+                let owner = Some(("replicasets", owner.to_string()));
                 selected.insert(&new.name, Member { healthy: new.pod.ready, owner });
-                queue.insert(("poddisruptionbudgets".to_string(), namespace.to_string(), name.clone()));
+                queue.insert((namespace.to_string(), name.clone()));
             }
         }
     }
 
     /// Applies a change of a budget. The stored pods can be newer than this change. That is safe, because
     /// counting them again later gives the same result.
-    pub(super) fn budget_changed(&mut self, world: &World, change: &Change) {
-        let object = &change.object;
-        let key = pod::key(object);
-        if change.kind == ChangeKind::Deleted {
-            self.budgets.get_mut(&key.0).map(|budgets| budgets.remove(&key.1));
+    pub(super) fn budget_changed(&mut self, store: &Store, change: &Change) {
+        let (namespace, name) = pod::key(&change.object);
+        let exists = change.kind != ChangeKind::Deleted;
+        let selector = if exists { &change.object["spec"]["selector"] } else { &Value::Null };
+        let budgets = self.0.entry(namespace.clone()).or_default();
+        let entry = budgets.by_name.entry(name);
+        let (index, selected) = (entry.index(), entry.or_default());
+        if selected.selector == *selector {
             return;
         }
-        let selector = &object["spec"]["selector"];
-        if self.find(&key.0, &key.1).is_some_and(|selected| selected.selector == *selector) {
-            return;
+        *selected = SelectedPods { selector: selector.clone(), ..SelectedPods::default() };
+        let labels = required_labels(selector);
+        if labels.is_empty() && exists {
+            budgets.by_label.entry(String::new()).or_default().insert(index);
+            store.read_in("pods", &namespace).for_each(|pod| _ = selected.take(&pod, true, true));
         }
-        let mut selected = SelectedPods { selector: selector.clone(), ..SelectedPods::default() };
-        for pod in world.store.read_in("pods", &key.0) {
-            selected.take(&pod, true, true);
+        for (key, value) in labels {
+            budgets.by_label.entry(value.to_string()).or_default().insert(index);
+            let label = format!("{key}={value}");
+            store.read_pods_with(&namespace, &label).for_each(|pod| _ = selected.take(&pod, true, true));
         }
-        self.budgets.entry(key.0).or_default().insert(key.1, selected);
     }
+}
 
-    fn find(&self, namespace: &str, name: &str) -> Option<&SelectedPods> {
-        self.budgets.get(namespace)?.get(name)
+impl Budgets {
+    /// Returns the indexes of the budgets that can select a pod with these labels. An index can occur twice.
+    fn candidates(&self, labels: &Value) -> Vec<usize> {
+        let values = pod::fields(labels).filter_map(|(_, value)| value.as_str()).chain([""]);
+        values.filter_map(|value| self.by_label.get(value)).flatten().copied().collect()
     }
 }
 
@@ -93,19 +112,15 @@ impl SelectedPods {
     /// Counts a pod in its current state. Returns whether the budget selects the pod now or did before.
     fn take(&mut self, object: &Value, exists: bool, has_new_labels: bool) -> bool {
         let old = self.pods.remove(pod::name(object));
-        let selected = match has_new_labels {
-            true => selects(&self.selector, pod::labels(object)),
-            false => old.is_some(),
-        };
+        let selected =
+            if has_new_labels { selects(&self.selector, pod::labels(object)) } else { old.is_some() };
         if let Some(old) = &old {
             self.count(old, -1);
         }
         if selected && exists {
             let healthy = pod::ready(object) && !pod::terminating(object) && !pod::finished(object);
-            let owner = pod::controller(object).and_then(|o| {
-                let resource = super::workload::resource_of(o["kind"].as_str()?)?;
-                Some((resource.to_string(), o["name"].as_str()?.to_string()))
-            });
+            let owner = pod::controller(object).unwrap_or(&Value::Null);
+            let owner = resource_of(pod::text(owner, "kind")).zip(owner["name"].as_str().map(str::to_string));
             self.insert(pod::name(object), Member { healthy, owner });
         }
         selected || old.is_some()
@@ -140,7 +155,7 @@ impl SelectedPods {
         if spec["maxUnavailable"].is_null() && spec["minAvailable"].is_number() {
             return self.pods.len() as i64;
         }
-        let scale = |(resource, name): &(String, String)| {
+        let scale = |(resource, name): &(&str, String)| {
             let owner = world.store.get(resource, namespace, name);
             owner.map_or(0, |o| o["spec"]["replicas"].as_i64().unwrap_or(1))
         };
@@ -149,26 +164,20 @@ impl SelectedPods {
 }
 
 /// Updates the status of a budget. Returns whether it is late.
-pub(super) fn reconcile(
-    world: &mut World,
-    cache: &Cache,
-    budget_index: &BudgetIndex,
-    namespace: &str,
-    name: &str,
-    can_be_late: bool,
-) -> bool {
+pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, key: &Key) -> bool {
+    let (namespace, name) = key;
+    let selected = index.0.get(namespace).and_then(|budgets| budgets.by_name.get(name));
     let budget = world.store.get("poddisruptionbudgets", namespace, name).cloned();
-    let (Some(budget), Some(selected)) = (budget, budget_index.find(namespace, name)) else { return false };
+    let (Some(budget), Some(selected)) = (budget, selected) else { return false };
     let expected = selected.expected(&budget["spec"], world, namespace);
     let healthy = selected.healthy;
     let desired = desired(&budget["spec"], expected);
     // The real controller allows no eviction if it expects no pods.
     let allowed = if expected > 0 { (healthy - desired).max(0) } else { 0 };
-    if can_be_late && is_safe(&budget, allowed) {
+    if round.can_be_late && is_safe(&budget, allowed) {
         return true;
     }
     let now = world.clock.stamp();
-    let fact = |name: &str| cache.pod(namespace, name);
     world.store.update_status("poddisruptionbudgets", namespace, name, |budget, state| {
         state["observedGeneration"] = budget["metadata"]["generation"].clone();
         state["currentHealthy"] = json!(healthy);
@@ -177,7 +186,7 @@ pub(super) fn reconcile(
         state["disruptionsAllowed"] = json!(allowed);
         // Pods that are terminating or deleted are already counted, so they leave the list of disrupted pods.
         if let Some(disrupted) = state["disruptedPods"].as_object_mut() {
-            disrupted.retain(|pod, _| fact(pod).is_some_and(|f| f.active()));
+            disrupted.retain(|pod, _| round.cache.pod(namespace, pod).is_some_and(|pod| pod.active()));
         }
         let (status, reason) =
             if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
@@ -189,7 +198,7 @@ pub(super) fn reconcile(
 /// Returns whether the status of a budget can be written later. Each eviction lowers the number of allowed disruptions itself, so
 /// the old number is mostly too low. It must never be too high, and there must be enough left for other evictions.
 fn is_safe(budget: &Value, allowed: i64) -> bool {
-    let old = pod::field_in(budget, "status", "disruptionsAllowed").as_i64().unwrap_or(0);
+    let old = pod::count(budget, "disruptionsAllowed");
     // Each eviction also adds its pod to this list, which the real server limits.
     let disrupted = pod::field_in(budget, "status", "disruptedPods").as_object().map_or(0, |all| all.len());
     is_observed(budget) && old > 0 && (old..=2 * old).contains(&allowed) && disrupted < 20
@@ -241,6 +250,35 @@ mod tests {
                 let found = fields.map(|field| budget["status"][field].as_i64().unwrap());
                 assert_eq!(found, counts, "{workloads}: {limit}");
             }
+        });
+    }
+
+    #[test]
+    fn budgets_follow_new_labels_and_selectors() {
+        runtime().block_on(async {
+            let cluster = Cluster::start(Shape::parse("1+2@v1.33.4").unwrap(), 7, Vec::new());
+            let healthy = async || {
+                tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+                let world = lock(&cluster.world);
+                let budget = |name| world.store.get("poddisruptionbudgets", "shop", name).unwrap();
+                ["db", "web"].map(|name| pod::count(budget(name), "currentHealthy"))
+            };
+            let select = |selector: Value| {
+                let change = |budget: &mut Value| budget["spec"]["selector"] = selector;
+                lock(&cluster.world).store.update("poddisruptionbudgets", "shop", "db", change);
+            };
+            assert_eq!(healthy().await, [3, 4]);
+            lock(&cluster.world).store.update("pods", "shop", "db-0", |pod| {
+                pod["metadata"]["labels"]["app"] = json!("web");
+                pod["metadata"]["labels"]["controller-revision-hash"] = json!("");
+            });
+            assert_eq!(healthy().await, [2, 5]);
+            select(json!({"matchExpressions": [{"key": "app", "operator": "In", "values": ["db", "api"]}]}));
+            assert_eq!(healthy().await, [4, 5]);
+            select(json!({}));
+            assert_eq!(healthy().await, [10, 5]);
+            crate::api::delete_pod(&mut lock(&cluster.world), "shop", "db-1");
+            assert_eq!(healthy().await, [9, 5]);
         });
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use indexmap::IndexMap;
 use serde_json::Value;
 
+use super::Workload;
 use super::workload::{resource_of, template_hash};
 use crate::api::{Change, ChangeKind, Key};
 use crate::pod;
@@ -15,17 +16,17 @@ use crate::quantity::thousandths;
 pub(super) struct Cache {
     /// Pods by namespace and name.
     pods: BTreeMap<String, HashMap<String, Pod>>,
-    /// The same pods by the UID of the owner that controls them. The UID is empty for pods without one. An owner keeps its place.
-    owned: IndexMap<String, OwnedPods>,
-    /// The places of the owners whose pods have changed.
+    /// The same pods by the UID of the owner that controls them. The UID is empty for pods without one. An owner keeps its index.
+    pub(super) owned: IndexMap<String, OwnedPods>,
+    /// The indexes of the owners whose pods have changed.
     changed: BTreeSet<usize>,
     /// The revisions of templates by the UID of their workload.
     revisions: HashMap<String, String>,
     /// ReplicaSets by the UID of their Deployment.
     pub(super) replica_sets: BTreeMap<String, BTreeSet<Key>>,
-    /// Nodes by name, or `None` for a name that only pods mention. A node keeps its place, by which the data below is found.
-    nodes: IndexMap<String, Option<Node>>,
-    /// The places of the nodes that exist, sorted by their names.
+    /// Nodes by name, or `None` for a name that only pods mention. A node keeps its index, by which the data below is found.
+    pub(super) nodes: IndexMap<String, Option<Node>>,
+    /// The indexes of the nodes that exist, sorted by their names.
     pub(super) sorted: Vec<usize>,
     /// The number of pods on each node.
     pub(super) on_nodes: Vec<i64>,
@@ -41,15 +42,15 @@ pub(super) struct Cache {
 pub(super) struct OwnedPods {
     /// The resource of the owner, if it is a workload.
     pub(super) resource: Option<&'static str>,
-    namespace: String,
-    name: String,
+    /// The namespace and the name of the owner.
+    key: Key,
     /// The names of the pods.
     pods: HashSet<String>,
     /// The number of pods that count as replicas.
     pub(super) active: i64,
     /// The number of these replicas that are ready.
     pub(super) ready: i64,
-    /// The number of all pods on each node, by its place.
+    /// The number of all pods on each node, by its index.
     pub(super) on_nodes: HashMap<usize, i64>,
 }
 
@@ -60,9 +61,9 @@ pub(super) struct Pod {
     pub(super) ready: bool,
     pub(super) terminating: bool,
     pub(super) finished: bool,
-    /// The place of its node, if it has one.
+    /// The index of its node, if it has one.
     pub(super) node: Option<usize>,
-    /// The place of its owner.
+    /// The index of its owner.
     pub(super) owner: usize,
     /// The revision of the pod template that created it, if its owner is a StatefulSet or a DaemonSet.
     pub(super) revision: String,
@@ -97,7 +98,7 @@ impl Resources {
 
     /// Returns what the containers of a pod request.
     pub(super) fn needed_by(pod: &Value) -> Resources {
-        let containers = pod::field_in(pod, "spec", "containers").as_array().into_iter().flatten();
+        let containers = pod::items(pod::field_in(pod, "spec", "containers"));
         containers.map(Resources::requested_by).fold(Resources::default(), Resources::plus)
     }
 
@@ -108,21 +109,12 @@ impl Resources {
     }
 
     pub(super) fn plus(self, other: Resources) -> Resources {
-        let Resources { cpu, memory, gpu } = other;
-        Resources {
-            cpu: self.cpu.saturating_add(cpu),
-            memory: self.memory.saturating_add(memory),
-            gpu: self.gpu.saturating_add(gpu),
-        }
+        self.combine(other, u64::saturating_add)
     }
 
-    fn minus(self, other: Resources) -> Resources {
+    fn combine(self, other: Resources, with: impl Fn(u64, u64) -> u64) -> Resources {
         let Resources { cpu, memory, gpu } = other;
-        Resources {
-            cpu: self.cpu.saturating_sub(cpu),
-            memory: self.memory.saturating_sub(memory),
-            gpu: self.gpu.saturating_sub(gpu),
-        }
+        Resources { cpu: with(self.cpu, cpu), memory: with(self.memory, memory), gpu: with(self.gpu, gpu) }
     }
 
     /// Returns whether a node that offers these resources has room for a pod.
@@ -135,12 +127,12 @@ impl Resources {
 }
 
 impl Cache {
-    /// Applies a change of a pod. Returns the place of its owner if its summary has changed.
+    /// Applies a change of a pod. Returns the index of its owner if its summary has changed.
     pub(super) fn pod_changed(&mut self, change: &Change) -> Option<usize> {
         let object = &change.object;
         let new = (change.kind != ChangeKind::Deleted).then(|| {
             let node = Some(pod::node(object)).filter(|node| !node.is_empty());
-            Pod::of(object, node.map(|node| self.place(node)), self.place_of_controller(object))
+            Pod::of(object, node.map(|node| self.index_of_node(node)), self.index_of_controller(object))
         });
         self.replace(pod::namespace(object), pod::name(object), new)
     }
@@ -169,9 +161,9 @@ impl Cache {
             },
         };
         let (old, new) = (old.as_ref(), new.as_ref());
-        // Most changes are those of a status, and leave a pod in its place.
-        let place = |pod: &Pod| (pod.owner, pod.node, pod.finished, pod.needs);
-        let has_moved = old.map(place) != new.map(place);
+        // Most changes are those of a status, and leave a pod where it is.
+        let position = |pod: &Pod| (pod.owner, pod.node, pod.finished, pod.needs);
+        let has_moved = old.map(position) != new.map(position);
         old.into_iter().for_each(|old| self.count(old, -1, has_moved));
         new.into_iter().for_each(|new| self.count(new, 1, has_moved));
         let (old_owner, new_owner) = (old.map(|pod| pod.owner), new.map(|pod| pod.owner));
@@ -184,11 +176,9 @@ impl Cache {
             }
         }
         let is_unbound = |pod: &Pod| pod.node.is_none() && pod.active();
-        let key = || (namespace.to_string(), name.to_string());
-        if new.is_some_and(is_unbound) {
-            self.unbound.insert(key());
-        } else if old.is_some_and(is_unbound) {
-            self.unbound.remove(&key());
+        if old.into_iter().chain(new).any(is_unbound) {
+            let key = (namespace.to_string(), name.to_string());
+            set_member(&mut self.unbound, &key, new.is_some_and(is_unbound));
         }
         Some(owner)
     }
@@ -202,8 +192,8 @@ impl Cache {
         *owned.on_nodes.entry(node).or_default() += by;
         self.on_nodes[node] += by;
         if !pod.finished {
-            let used = self.used[node];
-            self.used[node] = if by > 0 { used.plus(pod.needs) } else { used.minus(pod.needs) };
+            let change = if by > 0 { u64::saturating_add } else { u64::saturating_sub };
+            self.used[node] = self.used[node].combine(pod.needs, change);
         }
     }
 
@@ -212,32 +202,28 @@ impl Cache {
         self.pods.get(namespace)?.get(name)
     }
 
-    /// Returns the place of the owner that controls a pod, and gives it one if it is new.
-    fn place_of_controller(&mut self, object: &Value) -> usize {
+    /// Returns the index of the owner that controls a pod, and gives it one if it is new.
+    fn index_of_controller(&mut self, object: &Value) -> usize {
         let owner = pod::controller(object).unwrap_or(&Value::Null);
-        let text = |name: &str| pod::field(owner, name).as_str().unwrap_or("");
-        if let Some(place) = self.owned.get_index_of(text("uid")) {
-            return place;
+        let text = |name: &str| pod::text(owner, name);
+        if let Some(index) = self.owned.get_index_of(text("uid")) {
+            return index;
         }
-        let (namespace, name) = (pod::namespace(object).to_string(), text("name").to_string());
-        let resource = resource_of(text("kind"));
-        let owned = OwnedPods { resource, namespace, name, ..OwnedPods::default() };
+        let key = (pod::namespace(object).to_string(), text("name").to_string());
+        let owned = OwnedPods { resource: resource_of(text("kind")), key, ..OwnedPods::default() };
         self.owned.insert_full(text("uid").to_string(), owned).0
     }
 
     /// Returns the resources, namespaces and names of the workloads whose pods have changed since the last call.
-    pub(super) fn take_changed(&mut self) -> Vec<(String, String, String)> {
+    pub(super) fn take_changed(&mut self) -> Vec<Workload> {
         let owners = std::mem::take(&mut self.changed).into_iter().map(|owner| &self.owned[owner]);
-        let workload = |owned: &OwnedPods| {
-            Some((owned.resource?.to_string(), owned.namespace.clone(), owned.name.clone()))
-        };
-        owners.filter_map(workload).collect()
+        owners.filter_map(|owned| Some((owned.resource?.to_string(), owned.key.clone()))).collect()
     }
 
-    /// Returns the place of a node, and gives it one if it is new.
-    fn place(&mut self, node: &str) -> usize {
-        if let Some(place) = self.nodes.get_index_of(node) {
-            return place;
+    /// Returns the index of a node, and gives it one if it is new.
+    fn index_of_node(&mut self, node: &str) -> usize {
+        if let Some(index) = self.nodes.get_index_of(node) {
+            return index;
         }
         self.on_nodes.push(0);
         self.used.push(Resources::default());
@@ -255,78 +241,42 @@ impl Cache {
         self.revisions.get(pod::uid(owner)).map_or("", String::as_str)
     }
 
-    /// Applies a change of a ReplicaSet. It gets a place before it has pods, because the scheduler needs the place for the first ones.
+    /// Applies a change of a ReplicaSet. It gets an index before it has pods, because the scheduler needs it for the first ones.
     pub(super) fn replica_set_changed(&mut self, change: &Change) {
-        let (namespace, name) = pod::key(&change.object);
-        let new = OwnedPods { resource: Some("replicasets"), namespace, name, ..OwnedPods::default() };
+        let key = pod::key(&change.object);
+        let new = OwnedPods { resource: Some("replicasets"), key: key.clone(), ..OwnedPods::default() };
         self.owned.entry(pod::uid(&change.object).to_string()).or_insert(new);
-        let Some(owner) = pod::controller(&change.object).and_then(|owner| owner["uid"].as_str()) else {
-            return;
-        };
-        let sets = self.replica_sets.entry(owner.to_string()).or_default();
-        if change.kind == ChangeKind::Deleted {
-            sets.remove(&pod::key(&change.object));
-        } else {
-            sets.insert(pod::key(&change.object));
-        }
+        let Some(owner) = pod::controller(&change.object) else { return };
+        let sets = self.replica_sets.entry(pod::text(owner, "uid").to_string()).or_default();
+        set_member(sets, &key, change.kind != ChangeKind::Deleted);
     }
 
-    /// Applies a change of a node. Returns its place if the change can affect a controller.
+    /// Applies a change of a node. Returns its index if the change can affect a controller.
     pub(super) fn node_changed(&mut self, change: &Change) -> Option<usize> {
         let name = pod::name(&change.object);
         let new = (change.kind != ChangeKind::Deleted).then(|| Node::of(&change.object));
-        let place = self.place(name);
-        if self.nodes[place] == new {
+        let index = self.index_of_node(name);
+        if self.nodes[index] == new {
             return None;
         }
         let exists = new.is_some();
-        let existed = std::mem::replace(&mut self.nodes[place], new).is_some();
+        let existed = std::mem::replace(&mut self.nodes[index], new).is_some();
         if exists != existed {
-            let name_at = |place: &usize| self.nodes.get_index(*place).map_or("", |(name, _)| name.as_str());
-            let at = self.sorted.partition_point(|place| name_at(place) < name);
+            let name_at = |index: &usize| self.nodes.get_index(*index).map_or("", |(name, _)| name.as_str());
+            let at = self.sorted.partition_point(|index| name_at(index) < name);
             if exists {
-                self.sorted.insert(at, place);
+                self.sorted.insert(at, index);
             } else {
                 self.sorted.remove(at);
             }
         }
-        Some(place)
+        Some(index)
     }
 
-    /// Returns the names of all nodes, and of some that do not exist any more.
-    pub(super) fn node_names(&self) -> impl Iterator<Item = &String> {
-        self.nodes.keys()
-    }
-
-    /// Returns a node, if it exists.
-    pub(super) fn node(&self, name: &str) -> Option<&Node> {
-        self.nodes.get(name)?.as_ref()
-    }
-
-    /// Returns the place of a node.
-    pub(super) fn place_of(&self, name: &str) -> Option<usize> {
-        self.nodes.get_index_of(name)
-    }
-
-    /// Returns the name and the summary of the node at a place, if it exists.
-    pub(super) fn node_at(&self, place: usize) -> Option<(&String, &Node)> {
-        let (name, node) = self.nodes.get_index(place)?;
+    /// Returns the name and the summary of the node at an index, if it exists.
+    pub(super) fn node_at(&self, index: usize) -> Option<(&String, &Node)> {
+        let (name, node) = self.nodes.get_index(index)?;
         Some((name, node.as_ref()?))
-    }
-
-    /// Returns the counts of the pods that an owner controls, or `None` if it never had one.
-    pub(super) fn owned(&self, uid: &str) -> Option<&OwnedPods> {
-        self.owned.get(uid)
-    }
-
-    /// Returns the place of an owner, if it has one.
-    pub(super) fn place_of_owner(&self, uid: &str) -> Option<usize> {
-        self.owned.get_index_of(uid)
-    }
-
-    /// Returns the counts of the pods of the owner at a place.
-    pub(super) fn owned_at(&self, place: usize) -> &OwnedPods {
-        &self.owned[place]
     }
 
     /// Returns the pods that an owner controls, sorted by name.
@@ -335,15 +285,14 @@ impl Cache {
     }
 
     /// Returns the pods of all owners with a name, sorted. The owners can be deleted already.
-    pub(super) fn pods_of_name(&self, resource: &str, namespace: &str, name: &str) -> Vec<(&str, &Pod)> {
-        let wanted = (Some(resource), namespace, name);
-        let is_it = |owned: &&OwnedPods| (owned.resource, &*owned.namespace, &*owned.name) == wanted;
+    pub(super) fn pods_of_name(&self, resource: &str, key: &Key) -> Vec<(&str, &Pod)> {
+        let is_it = |owned: &&OwnedPods| owned.resource == Some(resource) && owned.key == *key;
         self.sorted_pods(self.owned.values().filter(is_it))
     }
 
     fn sorted_pods<'a>(&'a self, owners: impl Iterator<Item = &'a OwnedPods>) -> Vec<(&'a str, &'a Pod)> {
         let pods_of = |owned: &'a OwnedPods| {
-            let known = self.pods.get(&owned.namespace);
+            let known = self.pods.get(&owned.key.0);
             owned.pods.iter().filter_map(move |name| Some((name.as_str(), known?.get(name)?)))
         };
         let mut pods: Vec<(&str, &Pod)> = owners.flat_map(pods_of).collect();
@@ -352,17 +301,25 @@ impl Cache {
     }
 }
 
+/// Adds an item to a set, or removes it.
+pub(super) fn set_member<T: Clone + Ord>(set: &mut BTreeSet<T>, item: &T, belongs: bool) {
+    if !belongs {
+        set.remove(item);
+    } else if !set.contains(item) {
+        set.insert(item.clone());
+    }
+}
+
 impl Pod {
     pub(super) fn of(object: &Value, node: Option<usize>, owner: usize) -> Pod {
         let terminating = pod::terminating(object);
-        let revision = pod::field(pod::labels(object), "controller-revision-hash").as_str();
         Pod {
             ready: !terminating && pod::ready(object),
             terminating,
             finished: pod::finished(object),
             node,
             owner,
-            revision: revision.unwrap_or("").to_string(),
+            revision: pod::text(pod::labels(object), "controller-revision-hash").to_string(),
             needs: Resources::needed_by(object),
         }
     }

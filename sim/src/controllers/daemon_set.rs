@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::cache::Cache;
+use super::cache::{Cache, set_member};
 use super::workload::{is_almost_right, unless_zero};
 use super::{Round, scheduler};
 use crate::api::{Change, ChangeKind, Key, delete_pod};
@@ -52,15 +52,12 @@ impl DaemonSets {
     pub(super) fn pod_changed(&mut self, change: &Change) {
         let object = &change.object;
         let Some(owner) = pod::controller(object) else { return };
-        let uid = pod::field(owner, "uid").as_str().unwrap_or("");
-        let daemon_set = self.0.entry(uid.to_string()).or_default();
+        let daemon_set = self.0.entry(pod::text(owner, "uid").to_string()).or_default();
         let (node, key) = (pod::node(object).to_string(), pod::key(object));
         let pods = daemon_set.pods.entry(node.clone()).or_default();
         if change.kind != ChangeKind::Deleted {
-            pods.entry(key).or_insert_with(|| {
-                daemon_set.counts.all += 1;
-                PodState::default()
-            });
+            daemon_set.counts.all += usize::from(!pods.contains_key(&key));
+            pods.entry(key).or_default();
         } else if let Some(state) = pods.remove(&key) {
             daemon_set.counts.all -= 1;
             daemon_set.counts.change(&key, state, PodState::default());
@@ -81,12 +78,11 @@ impl DaemonSet {
     fn refresh(&mut self, cache: &Cache, template: &Value, revision: &str) {
         if self.revision != revision {
             self.revision = revision.to_string();
-            self.changed.extend(cache.node_names().chain(self.pods.keys()).cloned());
+            self.changed.extend(cache.nodes.keys().chain(self.pods.keys()).cloned());
         }
         for name in std::mem::take(&mut self.changed) {
-            let node = cache.node(&name);
-            let fits =
-                node.is_some_and(|n| scheduler::selects(template, n) && scheduler::tolerates(template, n));
+            let node = cache.nodes.get(&name).and_then(Option::as_ref);
+            let fits = node.is_some_and(|node| scheduler::allows(template, node));
             // A real node controller also sets the pods of a dead node to not ready. The simulation keeps their status.
             let is_alive = node.is_none_or(|n| n.ready);
             let mut is_empty = true;
@@ -101,8 +97,8 @@ impl DaemonSet {
                 };
                 self.counts.change(key, std::mem::replace(state, new), new);
             }
-            keep(&mut self.missing, &name, fits && is_empty);
-            keep(&mut self.desired, &name, fits);
+            set_member(&mut self.missing, &name, fits && is_empty);
+            set_member(&mut self.desired, &name, fits);
             if is_empty {
                 self.pods.remove(&name);
             }
@@ -118,17 +114,8 @@ impl Counts {
         }
         self.available = self.available + usize::from(new.is_available) - usize::from(old.is_available);
         self.updated = self.updated + usize::from(new.is_updated) - usize::from(old.is_updated);
-        keep(&mut self.old_available, pod, new.is_old && new.is_available);
-        keep(&mut self.old_unavailable, pod, new.is_old && !new.is_available);
-    }
-}
-
-/// Adds an item to a set, or removes it.
-fn keep<T: Clone + Ord>(set: &mut BTreeSet<T>, item: &T, belongs: bool) {
-    if !belongs {
-        set.remove(item);
-    } else if !set.contains(item) {
-        set.insert(item.clone());
+        set_member(&mut self.old_available, pod, new.is_old && new.is_available);
+        set_member(&mut self.old_unavailable, pod, new.is_old && !new.is_available);
     }
 }
 
@@ -149,16 +136,14 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
     let Counts { all, available, updated, old_available, old_unavailable } = &state.counts;
     let (available, updated) = (*available, *updated);
     let unavailable = desired.saturating_sub(available);
-    let allowed = match &owner["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] {
-        Value::String(percent) => {
-            let percent = percent.trim_end_matches('%').parse().unwrap_or(0);
-            (desired * percent).div_ceil(100).max(1)
+    let strategy = &owner["spec"]["updateStrategy"];
+    let allowed = match &strategy["rollingUpdate"]["maxUnavailable"] {
+        Value::String(share) => {
+            (desired * share.trim_end_matches('%').parse().unwrap_or(0_usize)).div_ceil(100).max(1)
         }
-        Value::Number(number) => number.as_u64().unwrap_or(1) as usize,
-        _ => 1,
+        number => number.as_u64().unwrap_or(1) as usize,
     };
-    let rolls = owner["spec"]["updateStrategy"]["type"] != "OnDelete";
-    if rolls && updated < desired {
+    if strategy["type"] != "OnDelete" && updated < desired {
         // Old pods that are not available are always replaced, but since 1.31 they count as unavailable. The pod
         // of a dead node stays Terminating, so it blocks the rollout until its node returns or is deleted
         // (kubernetes: pkg/controller/daemon/update.go, `rollingUpdate`).
@@ -171,15 +156,14 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
     if round.can_be_late && is_almost_right(owner, counts, desired as i64) {
         return true;
     }
-    let scheduled = desired.min(*all);
     world.store.update_status("daemonsets", &namespace, &name, |set, status| {
         status["observedGeneration"] = set["metadata"]["generation"].clone();
         status["desiredNumberScheduled"] = json!(desired);
-        status["currentNumberScheduled"] = json!(scheduled);
+        status["currentNumberScheduled"] = json!(desired.min(*all));
         status["updatedNumberScheduled"] = json!(updated);
         status["numberReady"] = json!(available);
         status["numberAvailable"] = json!(available);
-        unless_zero(status, "numberUnavailable", unavailable as u64);
+        unless_zero(status, "numberUnavailable", unavailable as i64);
         status["numberMisscheduled"] = json!(0);
     });
     false

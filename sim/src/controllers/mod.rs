@@ -10,8 +10,6 @@
 mod budget;
 mod cache;
 mod daemon_set;
-#[cfg(test)]
-mod large_clusters;
 mod scheduler;
 mod workload;
 
@@ -22,7 +20,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::api::{Change, ChangeKind};
+use crate::api::{Change, ChangeKind, Key};
 use crate::kubelet_sync;
 use crate::pod;
 use crate::world::{Shared, World, lock};
@@ -39,14 +37,20 @@ const BATCH_TIME: Duration = Duration::from_millis(50);
 /// How late the status of a workload or budget can be in a large cluster. Each controller can send 20 requests per second
 /// (`--kube-api-qps`), so a change of 200 ReplicaSets takes 10 seconds.
 /// Source: kubernetes, staging/src/k8s.io/controller-manager/config/v1alpha1/defaults.go
-const LATE: Duration = Duration::from_secs(10);
+const MAX_STATUS_DELAY: Duration = Duration::from_secs(10);
 
 /// How many changes a round makes in a large cluster before the next one reads them. The store removes the trees of later changes,
 /// and to parse them again takes time.
-const CHANGES: u64 = 5000;
+const MAX_CHANGES: u64 = 5000;
 
-/// The resource, namespace and name of the objects that must be updated.
-type WorkQueue = BTreeSet<(String, String, String)>;
+/// The resource, namespace and name of a workload.
+type Workload = (String, Key);
+
+#[derive(Default)]
+struct Queue {
+    workloads: BTreeSet<Workload>,
+    budgets: BTreeSet<Key>,
+}
 
 /// A new pod of a ReplicaSet. The next round does not read its tree, which takes time if there are thousands.
 struct NewPod {
@@ -69,6 +73,7 @@ struct Round<'a> {
 }
 
 /// The state that the controllers keep between two rounds.
+#[derive(Default)]
 pub(crate) struct Controllers {
     revision: u64,
     /// The versions that the last round has created.
@@ -77,38 +82,24 @@ pub(crate) struct Controllers {
     created: BTreeMap<u64, NewPod>,
     cache: Cache,
     budget_index: BudgetIndex,
-    workloads: WorkQueue,
     daemon_sets: DaemonSets,
     rollouts: Rollouts,
-    budgets: WorkQueue,
+    /// The workloads and budgets that must be updated.
+    queue: Queue,
     /// The workloads and budgets whose status is late, and the time at which they get it.
-    late: WorkQueue,
+    late: Queue,
     due: Option<Duration>,
     placements: Placements,
+    /// Whether the scheduler has work.
     schedule: bool,
     /// Deleted nodes whose pods still exist.
-    gone: Vec<String>,
+    deleted_nodes: Vec<String>,
 }
 
 impl Controllers {
     /// Creates controllers that read the log from its beginning.
     pub(crate) fn new(world: &World) -> Controllers {
-        Controllers {
-            revision: world.store.oldest(),
-            own: 0..0,
-            created: BTreeMap::new(),
-            cache: Cache::default(),
-            budget_index: BudgetIndex::default(),
-            workloads: WorkQueue::new(),
-            daemon_sets: DaemonSets::default(),
-            rollouts: Rollouts::default(),
-            budgets: WorkQueue::new(),
-            late: WorkQueue::new(),
-            due: None,
-            placements: Placements::default(),
-            schedule: false,
-            gone: Vec::new(),
-        }
+        Controllers { revision: world.store.oldest(), ..Controllers::default() }
     }
 
     /// Reads the log and acts on the changes once. Returns whether it changed anything. `is_new` is whether the cluster is still
@@ -116,15 +107,11 @@ impl Controllers {
     pub(crate) fn step(&mut self, world: &mut World, is_new: bool) -> bool {
         self.read(world);
         let now = world.now();
-        let overdue = self.rollouts.overdue(now).into_iter();
-        self.workloads.extend(overdue.map(|(namespace, name)| ("deployments".to_string(), namespace, name)));
+        self.queue.workloads.extend(self.rollouts.overdue(now).map(|key| ("deployments".to_string(), key)));
         let is_due = self.due.take_if(|due| *due <= now).is_some();
         if is_due {
-            let late = std::mem::take(&mut self.late).into_iter();
-            let (budgets, workloads): (WorkQueue, WorkQueue) =
-                late.partition(|(resource, ..)| resource == "poddisruptionbudgets");
-            self.budgets.extend(budgets);
-            self.workloads.extend(workloads);
+            self.queue.workloads.append(&mut self.late.workloads);
+            self.queue.budgets.append(&mut self.late.budgets);
         }
         let before = world.store.revision();
         let (cache, placements) = (&self.cache, &mut self.placements);
@@ -138,28 +125,23 @@ impl Controllers {
             can_be_late: world.store.has_many_pods() && !is_new && !is_due,
         };
         if world.first_up("kube-controller-manager").is_some() {
-            for node in std::mem::take(&mut self.gone) {
-                delete_pods_of(world, &node);
-            }
-            while let Some(key) = self.workloads.pop_first() {
-                if workload::reconcile(world, &mut round, &key.0, &key.1, &key.2) {
-                    self.late.insert(key);
+            self.deleted_nodes.drain(..).for_each(|node| delete_pods_of(world, &node));
+            while let Some(key) = self.queue.workloads.pop_first() {
+                if workload::reconcile(world, &mut round, &key) {
+                    self.late.workloads.insert(key);
                 }
-                if world.store.has_many_pods() && world.store.revision() > before + CHANGES {
+                if world.store.has_many_pods() && world.store.revision() > before + MAX_CHANGES {
                     break;
                 }
             }
-            for key in std::mem::take(&mut self.budgets) {
-                if budget::reconcile(world, cache, &self.budget_index, &key.1, &key.2, round.can_be_late) {
-                    self.late.insert(key);
-                }
-            }
+            let is_late = |key: &Key| budget::reconcile(world, &round, &self.budget_index, key);
+            self.late.budgets.extend(std::mem::take(&mut self.queue.budgets).into_iter().filter(is_late));
         }
         if round.scheduler.is_up && std::mem::take(&mut self.schedule) {
             round.scheduler.bind_all(world);
         }
-        if !self.late.is_empty() {
-            self.due = self.due.or(Some(now + LATE));
+        if !self.late.workloads.is_empty() || !self.late.budgets.is_empty() {
+            self.due = self.due.or(Some(now + MAX_STATUS_DELAY));
         }
         self.own = before + 1..world.store.revision() + 1;
         !self.own.is_empty()
@@ -172,66 +154,60 @@ impl Controllers {
 
     fn read(&mut self, world: &mut World) {
         for change in world.store.unread(self.revision) {
-            let change = &*change;
-            if change.resource == "pods" {
-                self.pod_changed(change);
-                continue;
-            }
-            let (object, resource) = (&change.object, change.resource.as_str());
-            let (namespace, name) = (pod::namespace(object), pod::name(object));
-            let key = || (resource.to_string(), namespace.to_string(), name.to_string());
-            match resource {
-                "nodes" => {
-                    let Some(place) = self.cache.node_changed(change) else { continue };
-                    self.placements.node_changed(place);
-                    self.daemon_sets.node_changed(name);
-                    if change.kind == ChangeKind::Deleted {
-                        self.gone.push(name.to_string());
-                    }
-                    self.schedule = true;
-                    let daemons = world.store.list("daemonsets");
-                    self.workloads.extend(daemons.map(|d| {
-                        ("daemonsets".to_string(), pod::namespace(d).to_string(), pod::name(d).to_string())
-                    }));
-                }
-                "replicasets" => {
-                    if let Some(owner) = pod::controller(object) {
-                        let owner = pod::field(owner, "name").as_str().unwrap_or("").to_string();
-                        self.workloads.insert(("deployments".to_string(), namespace.to_string(), owner));
-                    }
-                    if !self.is_own_status(change) {
-                        self.cache.replica_set_changed(change);
-                        self.workloads.insert(key());
-                    }
-                }
-                "deployments" | "daemonsets" if self.is_own_status(change) => (),
+            match change.resource.as_str() {
+                "pods" => self.pod_changed(&change),
+                "nodes" => self.node_changed(world, &change),
+                "replicasets" => self.replica_set_changed(&change),
+                "deployments" | "daemonsets" if self.is_own_status(&change) => (),
                 "deployments" | "daemonsets" | "statefulsets" => {
-                    self.cache.workload_changed(object);
-                    self.workloads.insert(key());
+                    self.cache.workload_changed(&change.object);
+                    self.queue.workloads.insert((change.resource.clone(), pod::key(&change.object)));
                 }
                 "poddisruptionbudgets" => {
-                    self.budget_index.budget_changed(world, change);
-                    self.budgets.insert(key());
+                    self.budget_index.budget_changed(&world.store, &change);
+                    self.queue.budgets.insert(pod::key(&change.object));
                 }
                 _ => (),
             }
         }
-        self.workloads.extend(self.cache.take_changed());
+        self.queue.workloads.extend(self.cache.take_changed());
         self.revision = world.store.revision();
         world.store.mark_read();
     }
 
+    fn node_changed(&mut self, world: &World, change: &Change) {
+        let Some(index) = self.cache.node_changed(change) else { return };
+        let name = pod::name(&change.object);
+        self.placements.node_changed(index);
+        self.daemon_sets.node_changed(name);
+        self.deleted_nodes.extend((change.kind == ChangeKind::Deleted).then(|| name.to_string()));
+        self.schedule = true;
+        let daemon_sets = world.store.list("daemonsets");
+        self.queue.workloads.extend(daemon_sets.map(|set| ("daemonsets".to_string(), pod::key(set))));
+    }
+
+    fn replica_set_changed(&mut self, change: &Change) {
+        if let Some(owner) = pod::controller(&change.object) {
+            let key = (pod::namespace(&change.object).to_string(), pod::text(owner, "name").to_string());
+            self.queue.workloads.insert(("deployments".to_string(), key));
+        }
+        if !self.is_own_status(change) {
+            self.cache.replica_set_changed(change);
+            self.queue.workloads.insert((change.resource.clone(), pod::key(&change.object)));
+        }
+    }
+
     fn pod_changed(&mut self, change: &Change) {
         if let Some(new) = self.created.remove(&change.revision) {
-            self.budget_index.pod_created(&new, &mut self.budgets);
+            self.budget_index.pod_created(&new, &mut self.queue.budgets);
             self.cache.replace(pod::namespace(&new.owner), &new.name, Some(new.pod));
             self.schedule = true;
             return;
         }
         let owner = self.cache.pod_changed(change);
-        self.budget_index.pod_changed(change, owner.is_some(), &mut self.budgets);
+        self.budget_index.pod_changed(change, owner.is_some(), &mut self.queue.budgets);
         if let Some(owner) = owner {
-            if self.cache.owned_at(owner).resource == Some("daemonsets") {
+            if self.cache.owned[owner].resource == Some("daemonsets") {
                 self.daemon_sets.pod_changed(change);
             }
             self.schedule = true;
@@ -253,21 +229,18 @@ impl Controllers {
 
 /// Force-deletes the pods of a node that no longer exists (kubernetes: pkg/controller/podgc).
 fn delete_pods_of(world: &mut World, node: &str) {
-    if world.store.get("nodes", "", node).is_some() {
+    if world.store.has("nodes", "", node) {
         return;
     }
-    let pods: Vec<(String, String)> = world.store.pods_on(node).map(|p| pod::key(p)).collect();
-    for (namespace, name) in pods {
+    for (namespace, name) in world.store.pods_on(node).map(|pod| pod::key(pod)).collect::<Vec<_>>() {
         world.store.remove("pods", &namespace, &name);
     }
 }
 
 /// Runs the controllers for as long as the runtime lives.
 pub(crate) async fn run(shared: Shared, mut controllers: Controllers) {
-    let (mut changes, mut nodes) = {
-        let world = lock(&shared);
-        (world.store.watch(), world.watch_nodes())
-    };
+    let mut changes = lock(&shared).store.watch();
+    let mut nodes = lock(&shared).watch_nodes();
     // The channel does not report changes made between the first round and the start of this task.
     changes.mark_changed();
     loop {
@@ -291,24 +264,4 @@ pub(crate) async fn run(shared: Shared, mut controllers: Controllers) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Cluster, Shape, runtime};
-
-    #[test]
-    fn the_pods_of_a_deleted_workload_are_deleted() {
-        runtime().block_on(async {
-            let cluster = Cluster::start(Shape::parse("1+2@v1.33.4").unwrap(), 7, Vec::new());
-            let count = |app: &str| {
-                let world = lock(&cluster.world);
-                let pods = world.store.list_in("pods", "shop");
-                pods.filter(|pod| pod::name(pod).starts_with(app)).count()
-            };
-            assert_eq!(["db-", "web-", "api-"].map(count), [3, 4, 2]);
-            lock(&cluster.world).store.remove("statefulsets", "shop", "db");
-            lock(&cluster.world).store.remove("deployments", "shop", "web");
-            tokio::time::sleep(Duration::from_secs(60)).await;
-            assert_eq!(["db-", "web-", "api-"].map(count), [0, 0, 2]);
-        });
-    }
-}
+mod tests;

@@ -19,15 +19,14 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 pub(super) struct Placements(Vec<Placement>);
 
 struct Placement {
-    /// The tolerations, the node selector and the affinity.
+    /// The tolerations, the node selector and the node affinity.
     rules: [Value; 3],
-    /// Whether the rules allow each node, by its place in the cache.
+    /// Whether the rules allow each node, by its index in the cache.
     nodes: Vec<Allowed>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 enum Allowed {
-    #[default]
     Unknown,
     No,
     /// The number of soft taints that the pods do not tolerate.
@@ -36,8 +35,8 @@ enum Allowed {
 
 impl Placements {
     /// Forgets a node, because it has changed.
-    pub(super) fn node_changed(&mut self, place: usize) {
-        for allowed in self.0.iter_mut().filter_map(|placement| placement.nodes.get_mut(place)) {
+    pub(super) fn node_changed(&mut self, index: usize) {
+        for allowed in self.0.iter_mut().filter_map(|placement| placement.nodes.get_mut(index)) {
             *allowed = Allowed::Unknown;
         }
     }
@@ -45,10 +44,9 @@ impl Placements {
     /// Returns which of `count` nodes suit a pod, as far as it is known.
     fn of(&mut self, object: &Value, count: usize) -> &mut [Allowed] {
         let spec = pod::field(object, "spec");
-        let rules = ["tolerations", "nodeSelector", "affinity"].map(|name| pod::field(spec, name));
-        let is_it = |placement: &Placement| {
-            placement.rules.iter().zip(rules).all(|(known, wanted)| pod::same(known, wanted))
-        };
+        let affinity = pod::field_in(spec, "affinity", "nodeAffinity");
+        let rules = [pod::field(spec, "tolerations"), pod::field(spec, "nodeSelector"), affinity];
+        let is_it = |known: &Placement| known.rules.iter().zip(rules).all(|(a, b)| pod::same(a, b));
         let known = self.0.iter().position(is_it).unwrap_or(self.0.len());
         if known == self.0.len() {
             self.0.push(Placement { rules: rules.map(Value::clone), nodes: Vec::new() });
@@ -59,17 +57,17 @@ impl Placements {
     }
 }
 
-/// The nodes that are not cordoned, by the number of their pods, and then by name. Each is its place in [`Cache::sorted`]. There
+/// The nodes that are not cordoned, by the number of their pods, and then by name. Each is its index in [`Cache::sorted`]. There
 /// can be thousands of nodes, but the best one for a pod is mostly one of the first.
 struct Order(Vec<VecDeque<usize>>);
 
 impl Order {
-    /// Sorts the nodes. `pods` is the number of pods on each node, by its place in the cache.
+    /// Sorts the nodes. `pods` is the number of pods on each node, by its index in the cache.
     fn new(cache: &Cache, pods: &[i64]) -> Order {
         let mut order = Order(Vec::new());
-        for (node, place) in cache.sorted.iter().enumerate() {
-            if cache.node_at(*place).is_some_and(|(_, node)| !node.cordoned) {
-                order.with(usize::try_from(pods[*place]).unwrap_or(0)).push_back(node);
+        for (node, index) in cache.sorted.iter().enumerate() {
+            if cache.node_at(*index).is_some_and(|(_, node)| !node.cordoned) {
+                order.with(usize::try_from(pods[*index]).unwrap_or(0)).push_back(node);
             }
         }
         order
@@ -91,8 +89,8 @@ impl Order {
 
     /// Adds a pod to a node with this number of pods.
     fn add_pod(&mut self, pods: usize, node: usize) {
-        if let Ok(place) = self.with(pods).binary_search(&node) {
-            self.with(pods).remove(place);
+        if let Ok(index) = self.with(pods).binary_search(&node) {
+            self.with(pods).remove(index);
         }
         let more = self.with(pods + 1);
         more.insert(more.partition_point(|other| *other < node), node);
@@ -102,7 +100,7 @@ impl Order {
 /// The number of soft taints that a pod does not tolerate, and of pods of the same owner, on a node.
 type Load = (usize, i64);
 
-/// A node for a pod: its place in the cache, and its name.
+/// A node for a pod: its index in the cache, and its name.
 pub(super) type Host<'a> = (usize, &'a str);
 
 /// One round of the scheduler. It counts the pods that it binds, because the cache does not have them yet.
@@ -151,11 +149,10 @@ impl<'a> Round<'a> {
     /// Binds every unscheduled pod that fits on a node. Sets the reason on the others.
     pub(super) fn bind_all(&mut self, world: &mut World) {
         let (cache, now) = (self.cache, world.clock.stamp());
-        for key in &cache.unbound {
-            let (namespace, name) = key;
+        for (namespace, name) in &cache.unbound {
             let Some(object) = world.store.get("pods", namespace, name).cloned() else { continue };
-            let Some(fact) = cache.pod(namespace, name) else { continue };
-            let Some((_, host)) = self.select(world, &object, fact.owner, fact.needs) else {
+            let Some(summary) = cache.pod(namespace, name) else { continue };
+            let Some((_, host)) = self.select(world, &object, summary.owner, summary.needs) else {
                 let message = format!("0/{} nodes are available: no node fits the pod.", cache.sorted.len());
                 world.store.update("pods", namespace, name, |p| {
                     pod::set_condition(p, "PodScheduled", "False", "Unschedulable", &message, &now);
@@ -170,7 +167,7 @@ impl<'a> Round<'a> {
     pub(super) fn select_early(&mut self, world: &World, owner: &Value, count: usize) -> Vec<Host<'a>> {
         let template = pod::field_in(owner, "spec", "template");
         let is_early = self.is_up && world.store.has_many_pods() && pod::node(template).is_empty();
-        let Some(owner) = self.cache.place_of_owner(pod::uid(owner)).filter(|_| is_early) else {
+        let Some(owner) = self.cache.owned.get_index_of(pod::uid(owner)).filter(|_| is_early) else {
             return Vec::new();
         };
         let needs = Resources::needed_by(template);
@@ -190,7 +187,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Selects a node for a pod, and counts the pod there. `owner` is the place of its owner.
+    /// Selects a node for a pod, and counts the pod there. `owner` is the index of its owner.
     fn select(&mut self, world: &World, object: &Value, owner: usize, needs: Resources) -> Option<Host<'a>> {
         let (cache, revision) = (self.cache, self.revision);
         let order = self.order.get_or_insert_with(|| Order::new(cache, &count_pods(world, cache, revision)));
@@ -199,7 +196,7 @@ impl<'a> Round<'a> {
             self.same_for = Some(owner);
             same.clear();
             same.resize(cache.on_nodes.len(), 0);
-            cache.owned_at(owner).on_nodes.iter().for_each(|(node, count)| same[*node] = *count);
+            cache.owned[owner].on_nodes.iter().for_each(|(node, count)| same[*node] = *count);
             bound.get(&owner).into_iter().flatten().for_each(|node| same[*node] += 1);
         }
         let allowed = self.placements.of(object, cache.on_nodes.len());
@@ -207,25 +204,23 @@ impl<'a> Round<'a> {
         // Of equal nodes, the first one is selected.
         let mut best: Option<(Load, (usize, usize, &'a str))> = None;
         for (pods, at) in order.iter() {
-            let place = cache.sorted[at];
-            let others = same[place];
+            let index = cache.sorted[at];
+            let others = same[index];
             if best.is_some_and(|((taints, least), _)| taints == 0 && others >= least) {
                 continue;
             }
-            let Some((host, node)) = cache.node_at(place) else { continue };
+            let Some((host, node)) = cache.node_at(index) else { continue };
             if pods as i64 >= node.room || (wants_own_node && others > 0) {
                 continue;
             }
-            if let Allowed::Unknown = allowed[place] {
-                allowed[place] = match tolerates(object, node) && selects(object, node) {
-                    true => Allowed::Yes(untolerated(object, node, true)),
-                    false => Allowed::No,
-                };
+            if let Allowed::Unknown = allowed[index] {
+                let taints = || Allowed::Yes(untolerated(object, node, true));
+                allowed[index] = if allows(object, node) { taints() } else { Allowed::No };
             }
-            let Allowed::Yes(taints) = allowed[place] else { continue };
-            let taken = taken.get(&place).copied().unwrap_or_default();
+            let Allowed::Yes(taints) = allowed[index] else { continue };
+            let taken = taken.get(&index).copied().unwrap_or_default();
             if best.is_none_or(|(least, _)| (taints, others) < least)
-                && node.offers.have_room(cache.used[place].plus(taken), needs)
+                && node.offers.have_room(cache.used[index].plus(taken), needs)
             {
                 best = Some(((taints, others), (pods, at, host.as_str())));
                 if (taints, others) == (0, 0) {
@@ -234,24 +229,24 @@ impl<'a> Round<'a> {
             }
         }
         let (_, (pods, at, host)) = best?;
-        let place = cache.sorted[at];
+        let index = cache.sorted[at];
         order.add_pod(pods, at);
-        same[place] += 1;
-        bound.entry(owner).or_default().push(place);
-        let used = taken.entry(place).or_default();
+        same[index] += 1;
+        bound.entry(owner).or_default().push(index);
+        let used = taken.entry(index).or_default();
         *used = used.plus(needs);
-        Some((place, host))
+        Some((index, host))
     }
 }
 
-/// Returns the number of pods on each node, by its place. This round has already created and deleted pods that the cache does not
+/// Returns the number of pods on each node, by its index. This round has already created and deleted pods that the cache does not
 /// have yet.
 fn count_pods(world: &World, cache: &Cache, revision: u64) -> Vec<i64> {
     let mut pods = cache.on_nodes.clone();
     let changes = world.store.changes_after(revision).into_iter().flatten();
     for change in changes.filter(|change| change.resource == "pods") {
-        let Some(place) = cache.place_of(pod::node(&change.object)) else { continue };
-        pods[place] += match change.kind {
+        let Some(index) = cache.nodes.get_index_of(pod::node(&change.object)) else { continue };
+        pods[index] += match change.kind {
             ChangeKind::Added => 1,
             ChangeKind::Modified => 0,
             ChangeKind::Deleted => -1,
@@ -260,16 +255,20 @@ fn count_pods(world: &World, cache: &Cache, revision: u64) -> Vec<i64> {
     pods
 }
 
-/// Returns whether a pod tolerates all taints of a node that prevent scheduling.
-pub(super) fn tolerates(object: &Value, node: &Node) -> bool {
+/// Returns whether the `nodeSelector` and the required node affinity of a pod match a node, and whether the pod tolerates all
+/// taints that prevent scheduling.
+pub(super) fn allows(object: &Value, node: &Node) -> bool {
+    let affinity = &object["spec"]["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"];
     untolerated(object, node, false) == 0
+        && pod::fields(&object["spec"]["nodeSelector"]).all(|(key, value)| node.labels[key] == *value)
+        && affinity.as_array().is_none_or(|terms| terms.iter().any(|term| api::selects(term, &node.labels)))
 }
 
 /// Returns how many taints of a node a pod does not tolerate. Soft taints only make a node less attractive.
 fn untolerated(object: &Value, node: &Node, is_soft: bool) -> usize {
     let taints = node.taints.iter().filter(|taint| (taint["effect"] == "PreferNoSchedule") == is_soft);
     let is_tolerated = |taint: &Value| {
-        object["spec"]["tolerations"].as_array().into_iter().flatten().any(|t| {
+        pod::items(&object["spec"]["tolerations"]).any(|t| {
             let effect = t["effect"].as_str().is_none_or(|e| e.is_empty() || taint["effect"] == e);
             let key = t["key"].as_str().is_none_or(|k| k.is_empty() || taint["key"] == k);
             let value = t["operator"] == "Exists" || t["value"].as_str() == taint["value"].as_str();
@@ -279,18 +278,10 @@ fn untolerated(object: &Value, node: &Node, is_soft: bool) -> usize {
     taints.filter(|taint| !is_tolerated(taint)).count()
 }
 
-/// Returns whether the `nodeSelector` and the required node affinity of a pod match a node.
-pub(super) fn selects(object: &Value, node: &Node) -> bool {
-    let wanted = object["spec"]["nodeSelector"].as_object();
-    let affinity = &object["spec"]["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"];
-    wanted.is_none_or(|wanted| wanted.iter().all(|(k, v)| node.labels[k] == *v))
-        && affinity.as_array().is_none_or(|terms| terms.iter().any(|term| api::selects(term, &node.labels)))
-}
-
 /// Returns whether a pod shares no node with the others of its owner. All such rules are assumed to be about them.
 fn wants_own_node(object: &Value) -> bool {
-    let rules = object["spec"]["affinity"]["podAntiAffinity"][REQUIRED].as_array();
-    rules.into_iter().flatten().any(|rule| rule["topologyKey"] == "kubernetes.io/hostname")
+    let mut rules = pod::items(&object["spec"]["affinity"]["podAntiAffinity"][REQUIRED]);
+    rules.any(|rule| rule["topologyKey"] == "kubernetes.io/hostname")
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::cache::{Cache, Pod};
-use super::{NewPod, Round, daemon_set};
+use super::{NewPod, Round, Workload, daemon_set};
 use crate::api::{Key, delete_pod};
 use crate::cli::hex;
-use crate::pod;
+use crate::pod::{self, count};
 use crate::world::World;
 
 /// Returns the resource of an owner's kind, if it controls pods.
@@ -44,9 +44,9 @@ impl Rollouts {
     }
 
     /// Returns the rollouts that have exceeded their progress deadline and are not reported yet.
-    pub(super) fn overdue(&self, now: Duration) -> Vec<Key> {
-        let late = |rollout: &Rollout| !rollout.late && rollout.since + rollout.deadline <= now;
-        self.0.iter().filter(|(_, rollout)| late(rollout)).map(|(key, _)| key.clone()).collect()
+    pub(super) fn overdue(&self, now: Duration) -> impl Iterator<Item = Key> {
+        let late = move |rollout: &Rollout| !rollout.late && rollout.since + rollout.deadline <= now;
+        self.0.iter().filter(move |(_, rollout)| late(rollout)).map(|(key, _)| key.clone())
     }
 
     /// Records the progress of a rollout. Returns whether it has exceeded its progress deadline.
@@ -55,12 +55,8 @@ impl Rollouts {
         // A new generation starts the deadline again. Otherwise, progress means more updated, ready or
         // available pods, or fewer old ones.
         let [generation, updated, ready, available, old] = rollout.counts;
-        let on = generation != counts[0]
-            || counts[1] > updated
-            || counts[2] > ready
-            || counts[3] > available
-            || counts[4] < old;
-        if on {
+        let has_more = counts[1] > updated || counts[2] > ready || counts[3] > available;
+        if counts[0] != generation || has_more || counts[4] < old {
             rollout.since = now;
         }
         (rollout.counts, rollout.deadline) = (counts, deadline);
@@ -70,19 +66,13 @@ impl Rollouts {
 }
 
 /// Updates one workload: its pods and its status. Returns whether the status is late.
-pub(super) fn reconcile(
-    world: &mut World,
-    round: &mut Round,
-    resource: &str,
-    namespace: &str,
-    name: &str,
-) -> bool {
-    let Some(owner) = world.store.get(resource, namespace, name).cloned() else {
-        round.rollouts.0.remove(&(namespace.to_string(), name.to_string()));
-        delete_orphans(world, round.cache, resource, namespace, name);
+pub(super) fn reconcile(world: &mut World, round: &mut Round, (resource, key): &Workload) -> bool {
+    let Some(owner) = world.store.get(resource, &key.0, &key.1).cloned() else {
+        round.rollouts.0.remove(key);
+        delete_orphans(world, round.cache, resource, key);
         return false;
     };
-    match resource {
+    match resource.as_str() {
         "deployments" => deployment(world, round.cache, round.rollouts, &owner),
         "replicasets" => return replica_set(world, round, &owner),
         "statefulsets" => stateful_set(world, round.cache, &owner),
@@ -105,17 +95,17 @@ pub(super) fn is_almost_right(owner: &Value, counts: [(&str, i64); 2], wanted: i
 }
 
 /// Deletes what a deleted workload has left, as the garbage collector does.
-fn delete_orphans(world: &mut World, cache: &Cache, resource: &str, namespace: &str, name: &str) {
+fn delete_orphans(world: &mut World, cache: &Cache, resource: &str, key: &Key) {
+    let (namespace, name) = key;
     if resource == "deployments" {
         let sets = world.store.list_in("replicasets", namespace);
-        let sets = sets.filter(|set| pod::controller(set).is_some_and(|owner| owner["name"] == name));
-        let sets: Vec<String> = sets.map(|set| pod::name(set).to_string()).collect();
-        for set in sets {
-            world.store.remove("replicasets", namespace, &set);
+        let sets = sets.filter(|set| pod::controller(set).is_some_and(|owner| owner["name"] == *name));
+        for set in sets.cloned().collect::<Vec<_>>() {
+            world.store.remove("replicasets", namespace, pod::name(&set));
         }
         return;
     }
-    let pods = cache.pods_of_name(resource, namespace, name).into_iter();
+    let pods = cache.pods_of_name(resource, key).into_iter();
     for (name, _) in pods.filter(|(_, pod)| !pod.terminating) {
         delete_pod(world, namespace, name);
     }
@@ -130,78 +120,79 @@ fn replicas(object: &Value) -> i64 {
     pod::field_in(object, "spec", "replicas").as_i64().unwrap_or(1)
 }
 
-fn count(object: &Value, field: &str) -> i64 {
-    pod::field_in(object, "status", field).as_i64().unwrap_or(0)
-}
-
 fn deployment(world: &mut World, cache: &Cache, rollouts: &mut Rollouts, owner: &Value) {
-    let (namespace, name) = pod::key(owner);
-    let wanted = replicas(owner);
+    let keys = cache.replica_sets.get(pod::uid(owner)).into_iter().flatten();
+    let sets: Vec<_> =
+        keys.filter_map(|key| world.store.get("replicasets", &key.0, &key.1).cloned()).collect();
     let hash = cache.revision(owner);
-    let sets = cache.replica_sets.get(pod::uid(owner)).into_iter().flatten();
-    let sets: Vec<Arc<Value>> = sets
-        .filter_map(|(namespace, name)| world.store.get("replicasets", namespace, name).cloned())
-        .collect();
-    let is_new = |set: &Value| *pod::field(pod::labels(set), "pod-template-hash") == hash;
-    let Some(new) = sets.iter().find(|s| is_new(s)) else {
-        let first = if sets.is_empty() { wanted } else { 0 };
+    let Some(new) = sets.iter().find(|set| *pod::field(pod::labels(set), "pod-template-hash") == hash) else {
+        let first = if sets.is_empty() { replicas(owner) } else { 0 };
         world.store.insert("replicasets", replica_set_of(owner, hash, first));
         return;
     };
-    let surge = (wanted + 3) / 4;
-    let unavailable = wanted / 4;
-    let total: i64 = sets.iter().map(|s| replicas(s)).sum();
-    let available: i64 = sets.iter().map(|s| count(s, "availableReplicas")).sum();
-    let scale = |world: &mut World, set: &Value, to: i64| {
-        world.store.update("replicasets", &namespace, pod::name(set), |s| s["spec"]["replicas"] = json!(to));
+    roll(world, replicas(owner), &sets, new);
+    write_status(world, rollouts, owner, &sets, new);
+}
+
+/// Returns the sum of a number in the status of all ReplicaSets.
+fn sum(sets: &[Arc<Value>], field: &str) -> i64 {
+    sets.iter().map(|set| count(set, field)).sum()
+}
+
+/// Scales the new ReplicaSet up, or the old ones down. A quarter of the wanted pods can be added, or be unavailable.
+fn roll(world: &mut World, wanted: i64, sets: &[Arc<Value>], new: &Arc<Value>) {
+    let (surge, unavailable) = ((wanted + 3) / 4, wanted / 4);
+    let mut scale = |set: &Value, to: i64| {
+        let (namespace, name) = (pod::namespace(set), pod::name(set));
+        world.store.update("replicasets", namespace, name, |set| set["spec"]["replicas"] = json!(to));
     };
+    let total: i64 = sets.iter().map(|set| replicas(set)).sum();
     let more = (wanted - replicas(new)).min(wanted + surge - total);
     if sets.len() == 1 && replicas(new) != wanted {
-        scale(world, new, wanted);
+        scale(new, wanted);
     } else if more > 0 {
-        scale(world, new, replicas(new) + more);
+        scale(new, replicas(new) + more);
     } else {
-        let mut spare = available - (wanted - unavailable);
-        for old in sets.iter().filter(|s| !is_new(s) && replicas(s) > 0) {
+        let mut spare = sum(sets, "availableReplicas") - (wanted - unavailable);
+        for old in sets.iter().filter(|set| !Arc::ptr_eq(set, new)) {
             let less = replicas(old).min(spare);
             if less > 0 {
-                scale(world, old, replicas(old) - less);
+                scale(old, replicas(old) - less);
                 spare -= less;
             }
         }
     }
-    let ready: i64 = sets.iter().map(|s| count(s, "readyReplicas")).sum();
-    let all: i64 = sets.iter().map(|s| count(s, "replicas")).sum();
-    let updated = count(new, "replicas");
-    let now = world.clock.stamp();
-    let key = (namespace.clone(), name.clone());
-    let finished = updated >= wanted && all == updated && available >= wanted;
-    let late = if finished {
+}
+
+/// Updates the status of a Deployment from its ReplicaSets.
+fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets: &[Arc<Value>], new: &Value) {
+    let (key, now) = (pod::key(owner), world.clock.stamp());
+    let (wanted, updated) = (replicas(owner), count(new, "replicas"));
+    let [all, ready, available] = ["replicas", "readyReplicas", "availableReplicas"].map(|f| sum(sets, f));
+    let is_late = if updated >= wanted && all == updated && available >= wanted {
         rollouts.0.remove(&key);
         false
     } else {
         let seconds = owner["spec"]["progressDeadlineSeconds"].as_u64().unwrap_or(600);
         let generation = owner["metadata"]["generation"].as_i64().unwrap_or(0);
         let counts = [generation, updated, ready, available, all - updated];
-        rollouts.record_progress(key, counts, Duration::from_secs(seconds), world.now())
+        rollouts.record_progress(key.clone(), counts, Duration::from_secs(seconds), world.now())
     };
-    let new = pod::name(new).to_string();
-    world.store.update_status("deployments", &namespace, &name, |deployment, state| {
+    world.store.update_status("deployments", &key.0, &key.1, |deployment, state| {
         state["observedGeneration"] = deployment["metadata"]["generation"].clone();
         state["replicas"] = json!(all);
         state["updatedReplicas"] = json!(updated);
         state["readyReplicas"] = json!(ready);
         state["availableReplicas"] = json!(available);
-        unless_zero(state, "unavailableReplicas", (wanted - available).max(0) as u64);
-        let minimum = available >= wanted - unavailable;
-        let (status, reason) = if minimum {
-            ("True", "MinimumReplicasAvailable")
-        } else {
-            ("False", "MinimumReplicasUnavailable")
-        };
-        pod::set_condition_in(state, "Available", status, reason, "", &now);
-        if late {
-            let message = format!("ReplicaSet \"{new}\" has timed out progressing.");
+        unless_zero(state, "unavailableReplicas", wanted - available);
+        match available >= wanted - wanted / 4 {
+            true => pod::set_condition_in(state, "Available", "True", "MinimumReplicasAvailable", "", &now),
+            false => {
+                pod::set_condition_in(state, "Available", "False", "MinimumReplicasUnavailable", "", &now)
+            }
+        }
+        if is_late {
+            let message = format!("ReplicaSet \"{}\" has timed out progressing.", pod::name(new));
             pod::set_condition_in(state, "Progressing", "False", "ProgressDeadlineExceeded", &message, &now);
         } else {
             let reason = if updated >= wanted { "NewReplicaSetAvailable" } else { "ReplicaSetUpdated" };
@@ -230,7 +221,7 @@ fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
 fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool {
     let cache = round.cache;
     let (namespace, name) = pod::key(owner);
-    let (have, ready) = cache.owned(pod::uid(owner)).map_or((0, 0), |owned| (owned.active, owned.ready));
+    let (have, ready) = cache.owned.get(pod::uid(owner)).map_or((0, 0), |owned| (owned.active, owned.ready));
     let wanted = replicas(owner);
     if have < wanted {
         create_pods(world, round, owner, (wanted - have) as usize);
@@ -264,8 +255,8 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
     if let Some((_, host)) = hosts.first() {
         round.scheduler.bind(&mut new, host, &world.clock.stamp());
     }
-    let place = round.cache.place_of_owner(pod::uid(owner)).filter(|_| pod::node(template).is_empty());
-    let summary = place.map(|owner| Pod::of(&new, None, owner));
+    let index = round.cache.owned.get_index_of(pod::uid(owner)).filter(|_| pod::node(template).is_empty());
+    let summary = index.map(|owner| Pod::of(&new, None, owner));
     // The next round creates the pods that fit on no node.
     let count = if hosts.is_empty() { count } else { hosts.len() };
     for number in 1..=count {
@@ -283,7 +274,7 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
             world.store.insert("pods", object).is_some()
         };
         if is_stored && let Some(summary) = &summary {
-            let pod = Pod { node: host.map(|(place, _)| *place), ..summary.clone() };
+            let pod = Pod { node: host.map(|(index, _)| *index), ..summary.clone() };
             round.created.insert(world.store.revision(), NewPod { name, owner: owner.clone(), pod });
         }
     }
@@ -324,7 +315,7 @@ fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
 }
 
 /// Sets a count, or removes the field if the count is 0, as the real server does.
-pub(super) fn unless_zero(status: &mut serde_json::Value, field: &str, count: u64) {
+pub(super) fn unless_zero(status: &mut Value, field: &str, count: i64) {
     if count > 0 {
         status[field] = json!(count);
     } else if let Some(status) = status.as_object_mut() {

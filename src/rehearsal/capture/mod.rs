@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::event::Failure;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use sim::Shape;
 use stdlib::inventory::{cluster, each_object};
 
@@ -20,7 +19,10 @@ pub(crate) use self::text::text;
 use self::workloads::Pods;
 
 /// How many names a note contains.
-const NAMED: usize = 5;
+const MAX_NAMES: usize = 5;
+
+/// The Node objects by name.
+type Nodes = BTreeMap<String, Node>;
 
 /// A copy of a cluster.
 #[derive(Debug)]
@@ -41,9 +43,9 @@ impl Differences {
     /// Returns one sentence for each difference.
     pub(crate) fn sentences(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|(difference, names)| {
-            let mut named: Vec<String> = names.iter().take(NAMED).cloned().collect();
-            if names.len() > NAMED {
-                named.push(format!("{} more", names.len() - NAMED));
+            let mut named: Vec<String> = names.iter().take(MAX_NAMES).cloned().collect();
+            if names.len() > MAX_NAMES {
+                named.push(format!("{} more", names.len() - MAX_NAMES));
             }
             format!("{difference}: {}", named.join(", "))
         })
@@ -61,11 +63,10 @@ pub(crate) async fn copy(kube: &kube::Client) -> Result<Copied, Failure> {
         nodes.insert(node.metadata.name.clone().unwrap_or_default(), node);
     })
     .await?;
-    each_object("list the disruption budgets", kube, |budget: PodDisruptionBudget| budgets.push(budget))
-        .await?;
+    each_object("list the disruption budgets", kube, |budget| budgets.push(budget)).await?;
     let mut pods = Pods::new(budgets);
     each_object("list the pods", kube, |pod: Pod| pods.add(pod, &mut differences)).await?;
-    let mut shape = nodes::shape(&inventory, &nodes, pods.etcd_servers(), &mut differences)?;
+    let mut shape = nodes::shape(&inventory, &nodes, pods.etcd_servers.len(), &mut differences)?;
     pods.describe(&mut shape, &nodes, &mut differences);
     Ok(Copied { shape, differences })
 }

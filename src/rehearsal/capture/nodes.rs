@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use dsl::value::Version;
 use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
-use k8s_openapi::api::core::v1 as core;
 use sim::quantity::thousandths;
 use sim::{Components, EtcdHosts, EtcdPlace, Member, PackageManager, Pool, Provider, Shape};
 
-use super::Differences;
+use super::{Differences, Nodes};
 
 /// The label of control plane nodes.
 const ROLE: &str = "node-role.kubernetes.io/control-plane";
@@ -17,7 +16,7 @@ const ROLE: &str = "node-role.kubernetes.io/control-plane";
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The ends of domains whose labels Kubernetes, providers and operators set by themselves.
-const AUTOMATIC: [&str; 12] = [
+const AUTOMATIC_DOMAINS: [&str; 12] = [
     "kubernetes.io",
     "k8s.io",
     "amazonaws.com",
@@ -33,7 +32,7 @@ const AUTOMATIC: [&str; 12] = [
 ];
 
 /// The resources of a simulated node, if its pool does not have others: CPU in thousandths, memory in MiB, and pods.
-const USUAL: (u64, u64, u64) = (4000, 16_000, 110);
+const USUAL_RESOURCES: (u64, u64, u64) = (4000, 16_000, 110);
 
 /// One MiB in thousandths of a byte.
 pub(super) const MIB: u64 = 1000 << 20;
@@ -56,17 +55,15 @@ struct Kind {
 /// Copies the nodes. `etcd_servers` is the number of etcd servers that the apiservers use.
 pub(crate) fn shape(
     inventory: &Inventory,
-    objects: &BTreeMap<String, core::Node>,
+    objects: &Nodes,
     etcd_servers: usize,
     differences: &mut Differences,
 ) -> Result<Shape, Failure> {
-    let Some(version) = &inventory.version else {
-        return Err(Failure::last("the API does not report its version"));
-    };
+    let unknown = || Failure::last("the API does not report its version");
+    let version = inventory.version.as_ref().ok_or_else(unknown)?;
     let mut nodes: Vec<&Node> = inventory.nodes.values().collect();
     nodes.sort_by_key(|node| (node.name.len(), &node.name));
-    let (planes, workers): (Vec<&Node>, Vec<&Node>) =
-        nodes.iter().copied().partition(|node| node.control_plane);
+    let (planes, workers): (Vec<&Node>, Vec<&Node>) = nodes.iter().partition(|node| node.control_plane);
     let managed = if planes.is_empty() { Some(provider(version, &workers)?) } else { None };
     for node in &nodes {
         if node.unschedulable {
@@ -80,10 +77,7 @@ pub(crate) fn shape(
         }
     }
     let is_upstream = managed.is_none() && version.vendor.is_empty();
-    let components = match is_upstream && planes.iter().all(|node| node.apiserver.is_none()) {
-        true => Components::Systemd,
-        false => Components::Kubeadm,
-    };
+    let is_self_built = is_upstream && planes.iter().all(|node| node.apiserver.is_none());
     let first = nodes.iter().find(|node| !node.windows);
     let unlabelled = planes.iter().filter(|node| is_upstream && !node.labels.contains_key(ROLE));
     Ok(Shape {
@@ -94,7 +88,7 @@ pub(crate) fn shape(
         control_plane_nodes: names(&planes, "cp"),
         unlabelled: unlabelled.map(|node| node.name.clone()).collect(),
         etcd: etcd(&planes, etcd_servers),
-        components,
+        components: if is_self_built { Components::Systemd } else { Components::Kubeadm },
         os: first.map_or_else(|| Shape::default().os, |node| node.os.clone()),
         packages: first.and_then(|node| package_manager(&node.os)).unwrap_or_default(),
         pools: pools(&text(version), &workers, objects, differences),
@@ -117,7 +111,7 @@ fn provider(version: &Version, workers: &[&Node]) -> Result<Provider, Failure> {
 }
 
 /// Returns the newest version whose images all nodes have, if the cluster does not run it yet.
-fn downloaded(cluster: &Version, nodes: &[&Node], objects: &BTreeMap<String, core::Node>) -> Option<String> {
+fn downloaded(cluster: &Version, nodes: &[&Node], objects: &Nodes) -> Option<String> {
     let versions = |node: &&Node| -> BTreeSet<Version> {
         // kubeadm pulls this image together with the others that the node needs.
         let component = if node.control_plane { "/kube-apiserver:" } else { "/kube-proxy:" };
@@ -133,14 +127,11 @@ fn downloaded(cluster: &Version, nodes: &[&Node], objects: &BTreeMap<String, cor
 
 fn etcd(planes: &[&Node], servers: usize) -> EtcdPlace {
     if planes.iter().any(|node| node.etcd_service) {
-        return EtcdPlace::ControlPlane(Member::Service);
-    }
-    match planes.iter().any(|node| node.etcd) || servers == 0 {
-        true => EtcdPlace::default(),
-        false => {
-            let packages = PackageManager::default();
-            EtcdPlace::Hosts(EtcdHosts { hosts: servers, packages, version: None })
-        }
+        EtcdPlace::ControlPlane(Member::Service)
+    } else if planes.iter().any(|node| node.etcd) || servers == 0 {
+        EtcdPlace::default()
+    } else {
+        EtcdPlace::Hosts(EtcdHosts { hosts: servers, packages: PackageManager::default(), version: None })
     }
 }
 
@@ -148,12 +139,9 @@ fn etcd(planes: &[&Node], servers: usize) -> EtcdPlace {
 /// the `+`, and can end with the date of the build.
 fn text(version: &Version) -> String {
     let (release, vendor) = (version.release(), version.vendor.trim_start_matches(['+', '-']));
-    match vendor.split('-').next() {
-        Some(vendor) if vendor.starts_with("k3s") || vendor.starts_with("rke2") => {
-            format!("{release}+{vendor}")
-        }
-        Some(_) | None => release.to_string(),
-    }
+    let vendor = vendor.split('-').next().unwrap_or_default();
+    let is_rancher = vendor.starts_with("k3s") || vendor.starts_with("rke2");
+    if is_rancher { format!("{release}+{vendor}") } else { release.to_string() }
 }
 
 /// Returns the package manager of an operating system, or `None` if it has neither apt nor dnf.
@@ -162,10 +150,7 @@ fn package_manager(os: &str) -> Option<PackageManager> {
     const DNF: [&str; 7] =
         ["Red Hat", "CentOS", "Rocky", "AlmaLinux", "Fedora", "Oracle Linux", "Amazon Linux"];
     let is_one = |names: &[&str]| names.iter().any(|name| os.contains(name));
-    if is_one(&APT) {
-        return Some(PackageManager::Apt);
-    }
-    is_one(&DNF).then_some(PackageManager::Dnf)
+    if is_one(&APT) { Some(PackageManager::Apt) } else { is_one(&DNF).then_some(PackageManager::Dnf) }
 }
 
 /// Returns the names of some nodes, or nothing if they are the default names `PREFIX1`, `PREFIX2`, ...
@@ -174,12 +159,7 @@ fn names(nodes: &[&Node], prefix: &str) -> Vec<String> {
     if is_default { Vec::new() } else { nodes.iter().map(|node| node.name.clone()).collect() }
 }
 
-fn pools(
-    version: &str,
-    workers: &[&Node],
-    objects: &BTreeMap<String, core::Node>,
-    differences: &mut Differences,
-) -> Vec<Pool> {
+fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Differences) -> Vec<Pool> {
     let mut kinds: BTreeMap<Kind, Vec<&Node>> = BTreeMap::new();
     let offer = |node: &Node, resource: &str| {
         let status = objects.get(&node.name).and_then(|object| object.status.as_ref());
@@ -212,7 +192,7 @@ fn pools(
         }
         let name = if same == 0 { kind.name } else { format!("{}-{}-", kind.name, same + 1) };
         let memory = nodes.iter().map(|node| offer(node, "memory") / MIB).min().unwrap_or_default();
-        let (cpu, usual_memory, pods) = USUAL;
+        let (cpu, usual_memory, pods) = USUAL_RESOURCES;
         let pool = Pool {
             count: nodes.len(),
             nodes: names(&nodes, &name).into(),
@@ -258,36 +238,29 @@ fn pool_name(node: &Node) -> String {
 /// Returns whether Kubernetes, a provider or an operator has set a label by itself.
 fn is_automatic(key: &str) -> bool {
     let domain = key.split_once('/').map_or("", |(domain, _)| domain);
-    domain != "node-role.kubernetes.io" && AUTOMATIC.iter().any(|end| domain.ends_with(end))
+    domain != "node-role.kubernetes.io" && AUTOMATIC_DOMAINS.iter().any(|end| domain.ends_with(end))
 }
 
 /// Returns the labels that a person has set, and that all of these nodes have.
 fn common_labels(nodes: &[&Node]) -> impl Iterator<Item = (String, String)> {
-    let labels = nodes.first().into_iter().flat_map(|node| &node.labels);
-    labels
-        .filter(move |(key, value)| {
-            !is_automatic(key) && nodes.iter().all(|node| node.labels.get(*key) == Some(*value))
-        })
-        .map(|(key, value)| (key.clone(), value.clone()))
+    let labels = nodes.first().into_iter().flat_map(|node| node.labels.clone());
+    let is_common =
+        |key: &String, value: &String| nodes.iter().all(|node| node.labels.get(key) == Some(value));
+    labels.filter(move |(key, value)| !is_automatic(key) && is_common(key, value))
 }
 
 /// Returns the zones of some nodes. A pool uses its zones in turn, so this is the shortest list that gives each node its zone.
 fn zones(nodes: &[&Node]) -> Vec<String> {
     let zones: Option<Vec<&String>> = nodes.iter().map(|node| node.labels.get(ZONE)).collect();
     let zones = zones.unwrap_or_default();
-    let repeats =
-        |length: &usize| zones.iter().enumerate().all(|(place, zone)| *zone == zones[place % length]);
+    let repeats = |length: &usize| zones.iter().zip(&zones[*length..]).all(|(zone, later)| zone == later);
     let length = (1..=zones.len()).find(repeats).unwrap_or_default();
     zones[..length].iter().map(|zone| (*zone).clone()).collect()
 }
 
 /// Formats thousandths of a CPU.
-pub(super) fn cpu_text(thousandths: u64) -> String {
-    if thousandths.is_multiple_of(1000) {
-        (thousandths / 1000).to_string()
-    } else {
-        format!("{thousandths}m")
-    }
+pub(super) fn cpu_text(cpu: u64) -> String {
+    if cpu.is_multiple_of(1000) { (cpu / 1000).to_string() } else { format!("{cpu}m") }
 }
 
 /// Formats a number of MiB.

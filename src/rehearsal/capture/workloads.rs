@@ -4,17 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Container, Node, Pod};
+use k8s_openapi::api::core::v1::{Container, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt;
 use sim::quantity::thousandths;
 use sim::{Budget, PodCount, Shape, Workload, WorkloadKind};
 use stdlib::drain_forecast::{BudgetIndex, budget_operator};
 use stdlib::inventory::etcd_servers;
 use stdlib::{is_addon, may_take, selects};
 
-use super::Differences;
 use super::nodes::{MIB, cpu_text, memory_text};
+use super::{Differences, Nodes};
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
@@ -24,9 +25,11 @@ type Key = (String, String, WorkloadKind);
 /// The pods of a cluster, by workload.
 pub(super) struct Pods {
     workloads: BTreeMap<Key, Group>,
-    budgets: Vec<Selection>,
+    /// The budgets, and how many pods of each workload they select.
+    budgets: Vec<(PodDisruptionBudget, BTreeMap<Key, usize>)>,
     budget_index: BudgetIndex,
-    etcd_servers: BTreeSet<String>,
+    /// The etcd servers that the apiservers use.
+    pub(super) etcd_servers: BTreeSet<String>,
 }
 
 /// The pods of a workload.
@@ -37,45 +40,26 @@ struct Group {
     nodes: BTreeSet<String>,
 }
 
-/// A budget, and how many pods of each workload it selects.
-struct Selection {
-    budget: PodDisruptionBudget,
-    pods: BTreeMap<Key, usize>,
-}
-
 impl Pods {
     pub(super) fn new(budgets: Vec<PodDisruptionBudget>) -> Pods {
         let budget_index = BudgetIndex::new(&budgets);
-        let budgets = budgets.into_iter().map(|budget| Selection { budget, pods: BTreeMap::new() });
-        Pods {
-            workloads: BTreeMap::new(),
-            budgets: budgets.collect(),
-            budget_index,
-            etcd_servers: BTreeSet::new(),
-        }
-    }
-
-    /// Returns how many etcd servers the apiservers use.
-    pub(super) fn etcd_servers(&self) -> usize {
-        self.etcd_servers.len()
+        let budgets = budgets.into_iter().map(|budget| (budget, BTreeMap::new())).collect();
+        Pods { workloads: BTreeMap::new(), budgets, budget_index, etcd_servers: BTreeSet::new() }
     }
 
     pub(super) fn add(&mut self, pod: Pod, differences: &mut Differences) {
-        let annotations = pod.metadata.annotations.as_ref();
-        if annotations.is_some_and(|all| all.contains_key("kubernetes.io/config.mirror")) {
+        if pod.annotations().contains_key("kubernetes.io/config.mirror") {
             self.etcd_servers.extend(etcd_servers(&pod));
             return;
         }
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        let is_leaving =
-            matches!(phase, Some("Succeeded" | "Failed")) || pod.metadata.deletion_timestamp.is_some();
-        if is_leaving {
+        if matches!(phase, Some("Succeeded" | "Failed")) || pod.metadata.deletion_timestamp.is_some() {
             return;
         }
         let Some(key) = owner(&pod, differences) else { return };
         let labels = pod.metadata.labels.as_ref();
         for number in self.budget_index.candidates(&key.0, labels) {
-            let Selection { budget, pods } = &mut self.budgets[number];
+            let (budget, pods) = &mut self.budgets[number];
             let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
             if selector.is_some_and(|selector| selects(selector, labels)) {
                 *pods.entry(key.clone()).or_default() += 1;
@@ -88,80 +72,78 @@ impl Pods {
     }
 
     /// Adds the workloads and budgets to a shape that has the nodes.
-    pub(super) fn describe(
-        self,
-        shape: &mut Shape,
-        nodes: &BTreeMap<String, Node>,
+    pub(super) fn describe(self, shape: &mut Shape, nodes: &Nodes, differences: &mut Differences) {
+        let workloads = self.copy_workloads(shape, nodes, differences);
+        for (budget, pods) in &self.budgets {
+            // The name of a workload in the copy, if the budget selects all its pods.
+            let name = |(key, count): (&Key, &usize)| {
+                let copy = workloads.get(key)?;
+                (self.workloads[key].count == *count).then(|| copy.name.clone())
+            };
+            match pods.iter().map(name).collect() {
+                Some(selected) => shape.budgets.extend(copy_budget(budget, selected)),
+                None => differences.add(
+                    "these budgets select some pods of a workload, or system pods, so the copy does not have them",
+                    format!("{}/{}", budget.namespace().unwrap_or_default(), budget.name_any()),
+                ),
+            }
+        }
+        shape.workloads = Some(workloads.into_values().collect());
+    }
+
+    fn copy_workloads(
+        &self,
+        shape: &Shape,
+        nodes: &Nodes,
         differences: &mut Differences,
-    ) {
-        let pool_nodes: Vec<(&str, Vec<String>)> =
-            shape.pools.iter().map(|pool| (pool.name.as_str(), pool.names())).collect();
-        let usual_pools = usual_pools(shape);
-        let mut workloads: Vec<Workload> = Vec::new();
-        // The name of each workload in the shape.
-        let mut names: BTreeMap<Key, String> = BTreeMap::new();
+    ) -> BTreeMap<&Key, Workload> {
+        let pool_nodes: Vec<_> = shape.pools.iter().map(|pool| (pool.name.as_str(), pool.names())).collect();
+        let (usual_pools, system) = (usual_pools(shape), shape.system_workloads());
+        let mut workloads: BTreeMap<&Key, Workload> = BTreeMap::new();
         for (key, group) in &self.workloads {
-            let (namespace, name, kind) = key;
-            if shape.has_system_workload(namespace, name) {
+            let (namespace, mut name, kind) = key.clone();
+            if system.contains(&(namespace.clone(), name.clone())) {
                 continue;
             }
-            let pools = pools(&pool_nodes, nodes, *kind, group);
+            let mut pools = pools(&pool_nodes, nodes, kind, group);
             if pools.is_empty() && !shape.pools.is_empty() {
                 differences
                     .add("no worker can run these pods, so the copy does not have them", full_name(key));
                 continue;
             }
-            // A Deployment and a StatefulSet can have the same name, and follow each other here.
-            let is_taken =
-                names.last_key_value().is_some_and(|(last, _)| (&last.0, &last.1) == (namespace, name));
-            let name = if is_taken { format!("{name}-{kind:?}").to_lowercase() } else { name.clone() };
             // Without a list, the pods can use all pools without taints.
-            let is_usual = pools == usual_pools;
+            if pools == usual_pools {
+                pools.clear();
+            }
+            // A Deployment and a StatefulSet can have the same name, and follow each other here.
+            if workloads.last_key_value().is_some_and(|(last, _)| last.0 == namespace && last.1 == name) {
+                name = format!("{name}-{kind:?}").to_lowercase();
+            }
             let replicas = match kind {
                 WorkloadKind::Deployment | WorkloadKind::StatefulSet => group.count,
                 WorkloadKind::DaemonSet | WorkloadKind::Pod => 1,
             };
-            let workload = Workload {
-                name: name.clone(),
-                namespace: namespace.clone(),
-                kind: *kind,
-                replicas,
-                pools: if is_usual { Vec::new() } else { pools },
-                ..workload(&group.pod)
-            };
             note_differences(key, &group.pod, differences);
-            workloads.push(workload);
-            names.insert(key.clone(), name);
+            let copy = Workload { name, namespace, kind, replicas, pools, ..workload(&group.pod) };
+            workloads.insert(key, copy);
         }
-        for Selection { budget, pods } in &self.budgets {
-            let is_whole = |(key, count): (&Key, &usize)| {
-                names.contains_key(key) && self.workloads.get(key).is_some_and(|group| group.count == *count)
-            };
-            let (namespace, name) = (budget.metadata.namespace.clone(), budget.metadata.name.clone());
-            let (namespace, name) = (namespace.unwrap_or_default(), name.unwrap_or_default());
-            if !pods.iter().all(is_whole) {
-                let difference = "these budgets select some pods of a workload, or system pods, so the copy does not have them";
-                differences.add(difference, format!("{namespace}/{name}"));
-                continue;
-            }
-            let selected: Vec<String> = pods.keys().filter_map(|key| names.get(key).cloned()).collect();
-            let Some(spec) = budget.spec.as_ref().filter(|_| !selected.is_empty()) else { continue };
-            // A budget that sets no limit allows no disruption.
-            let sets_none = spec.min_available.is_none() && spec.max_unavailable.is_none();
-            shape.budgets.push(Budget {
-                workloads: if selected == [name.as_str()] { Vec::new() } else { selected },
-                min_available: spec.min_available.as_ref().map(pod_count),
-                max_unavailable: match sets_none {
-                    true => Some(PodCount::Number(0)),
-                    false => spec.max_unavailable.as_ref().map(pod_count),
-                },
-                operator: budget_operator(budget).map(str::to_string),
-                namespace,
-                name,
-            });
-        }
-        shape.workloads = Some(workloads);
+        workloads
     }
+}
+
+/// Returns the copy of a budget that selects these workloads, or `None` if it selects nothing.
+fn copy_budget(budget: &PodDisruptionBudget, selected: Vec<String>) -> Option<Budget> {
+    let (spec, name) = (budget.spec.as_ref().filter(|_| !selected.is_empty())?, budget.name_any());
+    // A budget that sets no limit allows no disruption.
+    let no_limit = spec.min_available.is_none().then_some(PodCount::Number(0));
+    Some(Budget {
+        workloads: if selected == [name.as_str()] { Vec::new() } else { selected },
+        min_available: spec.min_available.as_ref().map(pod_count),
+        max_unavailable: spec.max_unavailable.as_ref().map(pod_count).or(no_limit),
+        operator: budget_operator(budget).map(str::to_string),
+        namespace: budget.namespace().unwrap_or_default(),
+        name,
+    })
 }
 
 fn full_name((namespace, name, _): &Key) -> String {
@@ -171,9 +153,8 @@ fn full_name((namespace, name, _): &Key) -> String {
 /// Returns the workload that a pod belongs to, or `None` if the copy does not have it.
 fn owner(pod: &Pod, differences: &mut Differences) -> Option<Key> {
     let namespace = pod.metadata.namespace.clone().unwrap_or_default();
-    let mut owners = pod.metadata.owner_references.iter().flatten();
-    let Some(owner) = owners.find(|owner| owner.controller == Some(true)) else {
-        return Some((namespace, pod.metadata.name.clone().unwrap_or_default(), WorkloadKind::Pod));
+    let Some(owner) = pod.owner_references().iter().find(|owner| owner.controller == Some(true)) else {
+        return Some((namespace, pod.name_any(), WorkloadKind::Pod));
     };
     let kind = match owner.kind.as_str() {
         "ReplicaSet" => WorkloadKind::Deployment,
@@ -189,9 +170,7 @@ fn owner(pod: &Pod, differences: &mut Differences) -> Option<Key> {
             WorkloadKind::StatefulSet
         }
     };
-    let labels = pod.metadata.labels.as_ref();
-    let hash =
-        labels.and_then(|labels| labels.get("pod-template-hash")).filter(|_| owner.kind == "ReplicaSet");
+    let hash = pod.labels().get("pod-template-hash").filter(|_| owner.kind == "ReplicaSet");
     let name = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
     Some((namespace, name.unwrap_or(&owner.name).to_string(), kind))
 }
@@ -199,7 +178,7 @@ fn owner(pod: &Pod, differences: &mut Differences) -> Option<Key> {
 /// Returns the names of the pools that can run the pods of a workload.
 fn pools(
     pool_nodes: &[(&str, Vec<String>)],
-    nodes: &BTreeMap<String, Node>,
+    nodes: &Nodes,
     kind: WorkloadKind,
     group: &Group,
 ) -> Vec<String> {
@@ -221,7 +200,7 @@ fn usual_pools(shape: &Shape) -> Vec<String> {
     pools.map(|pool| pool.name.clone()).collect()
 }
 
-/// Returns what matters of a pod for drains.
+/// Returns the settings of a pod that matter for drains.
 fn workload(pod: &Pod) -> Workload {
     let Some(spec) = &pod.spec else { return Workload::default() };
     let containers = &spec.containers;
@@ -280,7 +259,7 @@ fn pod_count(value: &IntOrString) -> PodCount {
     }
 }
 
-/// Records what a shape cannot express.
+/// Records the settings that a shape cannot express.
 fn note_differences(key: &Key, pod: &Pod, differences: &mut Differences) {
     let Some(spec) = &pod.spec else { return };
     let mut volumes = spec.volumes.iter().flatten();
