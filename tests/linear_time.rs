@@ -244,6 +244,31 @@ fn a_simulated_plan_and_run_take_linear_time() {
 }
 
 #[test]
+fn starting_and_copying_a_cluster_with_many_budgets_takes_linear_time() {
+    let [small, large] = [150, 1500].map(|n| {
+        let app = |i| {
+            let budget = format!("[[budget]]\nname = \"a{i}\"\nmax_unavailable = 1");
+            format!("[[workload]]\nname = \"a{i}\"\nreplicas = 4\none_per_node = true\n{budget}")
+        };
+        let nodes =
+            "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 10\npods = 1000\n";
+        let root = tempfile::tempdir().unwrap();
+        let shape = root.path().join("shape.toml");
+        std::fs::write(&shape, format!("{nodes}{}", lines(n, app))).unwrap();
+        // The shell reports the processor time of kup, also if other tests run commands at the same time.
+        let script = "\"$0\" capture --sim \"$1\" && cat /proc/$$/stat";
+        let mut command = std::process::Command::new("sh");
+        let output = command.args(["-c", script, env!("CARGO_BIN_EXE_kup")]).arg(&shape).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(text.matches("[[budget]]").count(), n, "{}", String::from_utf8_lossy(&output.stderr));
+        // The fields `cutime` and `cstime` count hundredths of a second.
+        let ticks = text.lines().last().unwrap().split(' ').skip(15).take(2);
+        ticks.map(|ticks| ticks.parse::<u64>().unwrap() * 10_000_000).sum()
+    });
+    is_linear("kup capture", small, large);
+}
+
+#[test]
 fn many_results_in_one_block_take_linear_time() {
     let [small, large] = [1000, 10_000].map(|n| {
         let steps = lines(n, |i| {
