@@ -35,7 +35,7 @@ pub(crate) fn behaves_like(pod: &StaticPod) -> Option<u16> {
 
 /// Returns the minor version of the program.
 pub(crate) fn own(pod: &StaticPod) -> Option<u16> {
-    Release::parse(pod.image.rsplit(':').next()?).map(|release| release.minor)
+    Release::of_image(&pod.image).map(|release| release.minor)
 }
 
 #[cfg(test)]

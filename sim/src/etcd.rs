@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::cli::{failure, success};
+use crate::cli::{error, exit, json_line, object, success};
 use crate::node::Files;
 use crate::random::Random;
 
@@ -91,17 +91,16 @@ pub struct Member {
 /// The part of each database that is in use, in bytes.
 pub const IN_USE: u64 = 40_960;
 /// The size of a database on the disk after weeks of changes, in bytes.
-const GROWN: u64 = 81_920;
+const GROWN_SIZE: u64 = 81_920;
 
 impl Etcd {
     /// Adds a running member.
     pub fn join(&mut self, name: &str, version: &str, address: String) {
         // Real IDs have 64 bits. These have 53 bits, because JSON readers that use doubles would round larger numbers.
         let id = Random::named(0, name).bits() >> 11;
-        let data = Some(self.current_data);
-        let version = version.to_string();
-        let (size, learner, full) = (GROWN, false, false);
-        let member = Member { up: true, version, id, address, data, size, learner, full };
+        let (version, data) = (version.to_string(), Some(self.current_data));
+        let member =
+            Member { up: true, version, id, address, data, size: GROWN_SIZE, learner: false, full: false };
         self.members.insert(name.to_string(), member);
         self.elect();
     }
@@ -118,15 +117,13 @@ impl Etcd {
             return no_quorum();
         }
         let id = u64::from_str_radix(id, 16).unwrap_or_default();
-        let found = self.members.iter().find(|(_, member)| member.id == id).map(|(name, _)| name.clone());
-        let Some(name) = found else {
-            return failure(1, format!("Error: etcdserver: member not found ({id:x})\n"));
+        let Some(name) = self.find(|member| member.id == id) else {
+            return error(format!("etcdserver: member not found ({id:x})"));
         };
         // The remaining members must have a quorum (`strict-reconfig-check`).
         let started = self.members.iter().filter(|(other, member)| **other != name && member.up).count();
         if 2 * started < self.members.len() {
-            let text = "Error: etcdserver: re-configuration failed due to not enough started members\n";
-            return failure(1, text);
+            return error("etcdserver: re-configuration failed due to not enough started members");
         }
         self.leave(&name);
         success(format!("Member {id:x} removed from cluster {:x}\n", self.current_data.cluster))
@@ -203,33 +200,28 @@ impl Etcd {
         }
     }
 
+    /// Returns the name of the first member with a property.
+    fn find(&self, has: impl Fn(&Member) -> bool) -> Option<String> {
+        self.members.iter().find(|(_, member)| has(member)).map(|(name, _)| name.clone())
+    }
+
     fn elect(&mut self) {
-        if !self.quorum() {
-            self.leader = None;
-            return;
-        }
+        // Without a quorum, no member is healthy.
         let can_lead = |member: &Member| !member.learner && self.is_healthy(member);
-        let leader = self.leader.as_ref().and_then(|name| self.members.get(name));
-        if leader.is_some_and(can_lead) {
-            return;
+        if !self.leader.as_ref().and_then(|name| self.members.get(name)).is_some_and(can_lead) {
+            self.leader = self.find(can_lead);
+            self.term += u64::from(self.leader.is_some());
         }
-        self.leader = self.members.iter().find(|(_, m)| can_lead(m)).map(|(name, _)| name.clone());
-        self.term += 1;
     }
 
     /// Answers `endpoint health -w json` on a node, which checks only the node's own member.
     pub(crate) fn own_health(&self, node: &str, endpoint: &str) -> Output {
-        let took = if self.answers(node) { Some("8.917412ms") } else { None };
-        health([(endpoint.to_string(), took)])
+        health([(endpoint.to_string(), self.answers(node))], "8.917412ms")
     }
 
     /// Answers `endpoint health --cluster -w json`.
     pub(crate) fn health(&self) -> Output {
-        let quorum = self.quorum();
-        health(self.members.values().map(|member| {
-            let took = if quorum && self.is_healthy(member) { Some("9.482731ms") } else { None };
-            (member.endpoint(), took)
-        }))
+        health(self.members.values().map(|member| (member.endpoint(), self.is_healthy(member))), "9.482731ms")
     }
 
     /// Answers `endpoint status --cluster -w json`. Members that do not respond appear only on stderr.
@@ -247,22 +239,21 @@ impl Etcd {
     /// without a leader.
     pub(crate) fn own_status(&self, node: &str, endpoint: &str, revision: u64) -> Output {
         let Some(member) = self.members.get(node).filter(|m| m.up) else {
-            return Output { code: 1, stdout: "null\n".to_string(), stderr: no_status(endpoint) };
+            return exit(1, "null\n", no_status(endpoint));
         };
         let leader = self.leader().and_then(|l| self.members.get(l)).map_or(0, |l| l.id);
-        success(format!("{}\n", json!([self.status_of(member, endpoint, leader, revision)])))
+        json_line(json!([self.status_of(member, endpoint, leader, revision)]))
     }
 
     /// Answers `move-leader ID`, sent to the member on a node.
     pub(crate) fn move_leader(&mut self, node: &str, id: &str) -> Output {
         let own = self.members.get(node).map_or(0, |m| m.id);
         if self.leader() != Some(node) {
-            return failure(1, "Error: no leader endpoint given at [https://127.0.0.1:2379]\n");
+            return error("no leader endpoint given at [https://127.0.0.1:2379]");
         }
         let wanted = u64::from_str_radix(id, 16).ok();
-        let next = self.members.iter().find(|(_, m)| Some(m.id) == wanted && m.up);
-        let Some(next) = next.map(|(name, _)| name.clone()) else {
-            return failure(1, "Error: etcdserver: bad leader transferee\n");
+        let Some(next) = self.find(|member| Some(member.id) == wanted && member.up) else {
+            return error("etcdserver: bad leader transferee");
         };
         self.leader = Some(next);
         self.term += 1;
@@ -277,19 +268,19 @@ impl Etcd {
     }
 
     fn status_of(&self, member: &Member, endpoint: &str, leader: u64, revision: u64) -> Value {
-        json!({
-            "Endpoint": endpoint,
-            "Status": {
-                "header": self.header(member.id, revision),
-                "version": member.version,
-                "dbSize": member.size,
-                "leader": leader,
-                "raftIndex": revision + 200,
-                "raftTerm": self.term + 1,
-                "raftAppliedIndex": revision + 200,
-                "dbSizeInUse": member.size.min(IN_USE),
-            }
-        })
+        let Member { id, version, size, .. } = member;
+        let (header, index, term) = (self.header(*id, revision), revision + 200, self.term + 1);
+        object!(
+            "etcd.status",
+            endpoint,
+            header,
+            version,
+            size,
+            leader,
+            index,
+            term,
+            in_use = IN_USE.min(*size)
+        )
     }
 
     /// Answers `member list -w json`.
@@ -310,7 +301,7 @@ impl Etcd {
         let first = self.members.values().next().map_or(0, |m| m.id);
         let header =
             json!({"cluster_id": self.current_data.cluster, "member_id": first, "raft_term": self.term + 1});
-        success(format!("{}\n", json!({"header": header, "members": members})))
+        json_line(json!({"header": header, "members": members}))
     }
 
     /// Returns whether etcd refuses writes, because a member has no space left.
@@ -330,7 +321,7 @@ impl Etcd {
             let full = self.members.values().filter(|m| m.full);
             answer["alarms"] = full.map(|m| json!({"memberID": m.id, "alarm": 1})).collect();
         }
-        success(format!("{answer}\n"))
+        json_line(answer)
     }
 
     fn header(&self, member: u64, revision: u64) -> Value {
@@ -344,21 +335,16 @@ impl Member {
     }
 }
 
-/// Formats the health of endpoints, each with the time that its response took, or `None` for a timeout.
-fn health(endpoints: impl IntoIterator<Item = (String, Option<&'static str>)>) -> Output {
-    let show = |(endpoint, took): (String, Option<&str>)| match took {
-        Some(took) => json!({"endpoint": endpoint, "health": true, "took": took}),
-        None => {
-            json!({"endpoint": endpoint, "health": false, "took": "5.001292715s", "error": "context deadline exceeded"})
-        }
+/// Formats whether endpoints are healthy. `took` is the time of a response.
+fn health(endpoints: impl IntoIterator<Item = (String, bool)>, took: &str) -> Output {
+    let show = |(endpoint, is_healthy)| match is_healthy {
+        true => json!({"endpoint": endpoint, "health": true, "took": took}),
+        false => object!("etcd.unhealthy", endpoint),
     };
     let all: Vec<Value> = endpoints.into_iter().map(show).collect();
-    let is_healthy = all.iter().all(|e| e["health"] == true);
-    Output {
-        code: i32::from(!is_healthy),
-        stdout: format!("{}\n", Value::Array(all)),
-        stderr: if is_healthy { "" } else { "Error: unhealthy cluster\n" }.to_string(),
-    }
+    let output =
+        if all.iter().all(|e| e["health"] == true) { success("") } else { error("unhealthy cluster") };
+    Output { stdout: format!("{}\n", Value::Array(all)), ..output }
 }
 
 fn no_status(endpoint: &str) -> String {
@@ -367,7 +353,7 @@ fn no_status(endpoint: &str) -> String {
 
 /// Returns the error of etcdctl without a leader.
 pub(crate) fn no_quorum() -> Output {
-    failure(1, "Error: context deadline exceeded\n")
+    error("context deadline exceeded")
 }
 
 #[cfg(test)]

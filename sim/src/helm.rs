@@ -5,20 +5,24 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use runtime::port::Output;
 use serde_json::{Value, json};
 
-use crate::api;
-use crate::cli::{failure, success, unsupported};
+use crate::cli::{Args, ToolResult, error, json_line, lines, object, success, text, unsupported};
 use crate::controllers::template_hash;
 use crate::shape::Release as Shipped;
 use crate::world::{Shared, World, lock};
+use crate::{api, pod};
 
-/// The releases by namespace and name. Each has all its revisions, the first one first.
-pub(crate) type Releases = BTreeMap<(String, String), Vec<Revision>>;
+/// The namespace and the name of a release.
+type Key = (String, String);
+
+/// The releases. Each has all its revisions, the first one first.
+pub(crate) type Releases = BTreeMap<Key, Vec<Revision>>;
+
+const NOT_FOUND: &str = "release: not found";
 
 /// How long helm takes to render a chart and to send the objects.
-const RENDERS: Duration = Duration::from_secs(2);
+const RENDER_TIME: Duration = Duration::from_secs(2);
 
 /// One revision of a release.
 #[derive(Clone, Debug)]
@@ -55,168 +59,111 @@ pub(crate) fn install(world: &mut World, release: &Shipped) {
 
 /// Runs `helm`. The operation continues even if the caller stops waiting. `read` returns the content of a
 /// values file.
-pub(crate) async fn helm(world: Shared, argv: Vec<String>, read: impl Fn(&str) -> Option<String>) -> Output {
-    let args: Vec<&str> = argv.iter().map(String::as_str).collect();
-    let (mut words, mut namespace, mut version, mut files) = (Vec::new(), "default", "", Vec::new());
-    let mut rest = args.iter().copied();
-    while let Some(arg) = rest.next() {
-        match arg {
-            "--namespace" => namespace = rest.next().unwrap_or_default(),
-            "--version" => version = rest.next().unwrap_or_default(),
-            "--values" => files.extend(rest.next()),
-            "--max" | "--output" => drop(rest.next()),
-            flag if flag.starts_with('-') => {}
-            word => words.push(word),
-        }
-    }
+pub(crate) async fn helm(
+    world: Shared,
+    argv: Vec<String>,
+    read: impl Fn(&str) -> Option<String>,
+) -> ToolResult {
+    let all: Vec<&str> = argv.iter().map(String::as_str).collect();
+    let args = Args::parse(&all, &["--namespace", "--version", "--values", "--max", "--output"]);
     if !lock(&world).api_up() {
-        return refuse(
-            "Kubernetes cluster unreachable: Get \"https://api.sim:6443/version\": dial tcp 10.77.0.10:6443: connect: connection refused",
-        );
+        return Err(error(text!("helm.unreachable")));
     }
-    let key = |name: &str| (namespace.to_string(), name.to_string());
-    match words.as_slice() {
-        ["history", name] => match lock(&world).releases.get(&key(name)) {
-            Some(revisions) => {
-                let shown: Value = revisions.iter().zip(1..).map(|(r, n)| r.show(n)).collect();
-                success(format!("{shown}\n"))
-            }
-            None => refuse("release: not found"),
-        },
-        ["get", what @ ("values" | "manifest"), name] => {
-            let guard = lock(&world);
-            let deployed =
-                guard.releases.get(&key(name)).and_then(|all| all.iter().rfind(|r| r.status == "deployed"));
-            match (deployed, *what) {
-                (Some(revision), "values") => success(format!("{}\n", revision.values)),
-                (Some(revision), _) => {
-                    let objects = render(&key(name), revision);
-                    let texts = objects.iter().map(|object| format!("---\n{object}\n"));
-                    success(texts.collect::<String>())
-                }
-                (None, _) => refuse("release: not found"),
-            }
-        }
+    let key = |name: &str| (args.value(&["--namespace"]).unwrap_or("default").to_string(), name.to_string());
+    let history = |name: &str| lock(&world).releases.get(&key(name)).cloned().ok_or_else(|| error(NOT_FOUND));
+    let deployed =
+        |name| history(name)?.into_iter().rfind(|r| r.status == "deployed").ok_or_else(|| error(NOT_FOUND));
+    match args.words.as_slice() {
+        ["history", name] => Ok(json_line(history(name)?.iter().zip(1..).map(|(r, n)| r.show(n)).collect())),
+        ["get", "values", name] => Ok(json_line(deployed(name)?.values)),
+        ["get", "manifest", name] => Ok(success(lines(
+            render(&key(name), &deployed(name)?).map(|(_, object)| format!("---\n{object}")),
+        ))),
         ["upgrade", name, chart] => {
             let mut values = Value::Null;
-            for file in &files {
-                let Some(text) = read(file) else {
-                    return refuse(&format!("open {file}: no such file or directory"));
-                };
-                match runtime::syntax::yaml(&text, Default::default()) {
-                    Ok(documents) => documents.into_iter().for_each(|more| merge(&mut values, more)),
-                    Err(_) => {
-                        return refuse(&format!("failed to parse {file}: error converting YAML to JSON"));
-                    }
-                }
+            for file in args.values(&["--values"]) {
+                let text =
+                    read(file).ok_or_else(|| error(format!("open {file}: no such file or directory")))?;
+                let invalid = |_| error(format!("failed to parse {file}: error converting YAML to JSON"));
+                let documents = runtime::syntax::yaml(&text, Default::default()).map_err(invalid)?;
+                documents.into_iter().for_each(|more| merge(&mut values, more));
             }
-            let chart = chart.rsplit('/').next().unwrap_or(chart);
-            upgrade(&world, &key(name), chart, version, values).await
+            let (chart, version) = (chart.rsplit('/').next().unwrap_or(chart), args.value(&["--version"]));
+            upgrade(&world, &key(name), chart, version.unwrap_or_default(), values).await
         }
-        ["rollback", name, revision] => rollback(&world, &key(name), revision).await,
-        ["uninstall", name] => {
-            tokio::time::sleep(RENDERS).await;
-            let mut world = lock(&world);
-            let Some(revisions) = world.releases.remove(&key(name)) else {
-                return refuse("release: not found");
-            };
-            for object in revisions.last().map(|last| render(&key(name), last)).unwrap_or_default() {
-                let resource = resource(&object);
-                world.store.remove(resource, namespace, object["metadata"]["name"].as_str().unwrap_or(""));
-            }
-            success(format!("release \"{name}\" uninstalled\n"))
+        ["rollback", name, to] => {
+            let old = history(name)?.into_iter().zip(1..).find(|(_, number)| to.parse() == Ok(*number));
+            let (old, _): (_, usize) = old.ok_or_else(|| error(format!("release has no {to} version")))?;
+            let revision =
+                Revision { status: "pending-rollback", updated: lock(&world).clock.stamp(), ..old };
+            deploy(&world, &key(name), revision, &format!("Rollback to {to}")).await;
+            Ok(success("Rollback was a success! Happy Helming!\n"))
         }
-        _ => unsupported("helm", &args),
+        ["uninstall", name] => uninstall(&world, &key(name)).await,
+        _ => Err(unsupported("helm", &all)),
     }
 }
 
-async fn upgrade(
-    world: &Shared,
-    key: &(String, String),
-    chart: &str,
-    version: &str,
-    values: Value,
-) -> Output {
-    let number = {
-        let mut world = lock(world);
-        if world.store.get("namespaces", "", &key.0).is_none() {
-            return refuse(&format!(
-                "INSTALLATION FAILED: create: failed to create: namespaces \"{}\" not found",
-                key.0
-            ));
-        }
-        let stamp = world.clock.stamp();
-        let revisions = world.releases.entry(key.clone()).or_default();
-        if let Some(last) = revisions.last()
-            && last.status.starts_with("pending-")
-        {
-            return refuse("UPGRADE FAILED: another operation (install/upgrade/rollback) is in progress");
-        }
-        // `--version 1.19.1` also finds v1.19.1 if the versions of the chart start with a `v`.
-        let has_v = revisions.last().is_some_and(|last| last.version.starts_with('v'));
-        let mark = if has_v && !version.starts_with('v') { "v" } else { "" };
-        // Without new values, helm keeps those of the last revision.
-        let kept = revisions.last().map(|last| last.values.clone()).unwrap_or_default();
-        let first = revisions.is_empty();
-        revisions.push(Revision {
-            status: if first { "pending-install" } else { "pending-upgrade" },
-            updated: stamp,
-            chart: chart.to_string(),
-            version: format!("{mark}{version}"),
-            values: if values.is_null() { kept } else { values },
-            description: if first { "Initial install underway" } else { "Preparing upgrade" }.to_string(),
-        });
-        revisions.len()
-    };
-    finish(world, key, number, if number == 1 { "Install complete" } else { "Upgrade complete" }).await;
-    let done =
-        if number == 1 { "does not exist. Installing it now." } else { "has been upgraded. Happy Helming!" };
-    success(format!("Release \"{}\" {done}\n", key.1))
-}
-
-async fn rollback(world: &Shared, key: &(String, String), to: &str) -> Output {
-    let number = {
-        let mut world = lock(world);
-        let stamp = world.clock.stamp();
-        let Some(revisions) = world.releases.get_mut(key) else { return refuse("release: not found") };
-        let place = to.parse::<usize>().ok().and_then(|to| to.checked_sub(1));
-        let Some(old) = place.and_then(|place| revisions.get(place)).cloned() else {
-            return refuse(&format!("release has no {to} version"));
-        };
-        revisions.push(Revision { status: "pending-rollback", updated: stamp, ..old });
-        revisions.len()
-    };
-    finish(world, key, number, &format!("Rollback to {to}")).await;
-    success("Rollback was a success! Happy Helming!\n")
-}
-
-/// Creates the objects of a pending revision, and marks the revision as deployed.
-async fn finish(world: &Shared, key: &(String, String), number: usize, description: &str) {
-    tokio::time::sleep(RENDERS).await;
+async fn uninstall(world: &Shared, key: &Key) -> ToolResult {
+    tokio::time::sleep(RENDER_TIME).await;
     let mut world = lock(world);
-    let Some(revision) = world.releases.get(key).and_then(|all| all.get(number - 1)).cloned() else { return };
-    send(&mut world, key, &revision);
-    let Some(revisions) = world.releases.get_mut(key) else { return };
-    for revision in &mut revisions[..number - 1] {
-        if revision.status == "deployed" {
-            revision.status = "superseded";
-        }
+    let revisions = world.releases.remove(key).ok_or_else(|| error(NOT_FOUND))?;
+    for (resource, object) in revisions.last().into_iter().flat_map(|last| render(key, last)) {
+        world.store.remove(resource, &key.0, pod::name(&object));
     }
-    let last = &mut revisions[number - 1];
+    Ok(success(format!("release \"{}\" uninstalled\n", key.1)))
+}
+
+async fn upgrade(world: &Shared, key: &Key, chart: &str, version: &str, values: Value) -> ToolResult {
+    if lock(world).store.get("namespaces", "", &key.0).is_none() {
+        return Err(error(text!("helm.no_namespace", namespace = key.0)));
+    }
+    let last = lock(world).releases.get(key).and_then(|all| all.last().cloned());
+    if last.as_ref().is_some_and(|last| last.status.starts_with("pending-")) {
+        return Err(error("UPGRADE FAILED: another operation (install/upgrade/rollback) is in progress"));
+    }
+    let (status, before, after) = match last {
+        None => ("pending-install", "Initial install underway", "Install complete"),
+        Some(_) => ("pending-upgrade", "Preparing upgrade", "Upgrade complete"),
+    };
+    let message = if last.is_none() {
+        "does not exist. Installing it now."
+    } else {
+        "has been upgraded. Happy Helming!"
+    };
+    // `--version 1.19.1` also finds v1.19.1 if the versions of the chart start with a `v`.
+    let has_v = last.as_ref().is_some_and(|last| last.version.starts_with('v'));
+    let version = format!("{}{version}", if has_v && !version.starts_with('v') { "v" } else { "" });
+    // Without new values, helm keeps those of the last revision.
+    let values = last.filter(|_| values.is_null()).map_or(values, |last| last.values);
+    let (updated, chart, description) = (lock(world).clock.stamp(), chart.to_string(), before.to_string());
+    deploy(world, key, Revision { status, updated, chart, version, values, description }, after).await;
+    Ok(success(format!("Release \"{}\" {message}\n", key.1)))
+}
+
+/// Adds a pending revision, creates its objects after a while, and marks it as deployed.
+async fn deploy(world: &Shared, key: &Key, revision: Revision, description: &str) {
+    let index = lock(world).releases.get(key).map_or(0, Vec::len);
+    lock(world).releases.entry(key.clone()).or_default().push(revision);
+    tokio::time::sleep(RENDER_TIME).await;
+    let mut world = lock(world);
+    let Some([older @ .., last]) = world.releases.get_mut(key).and_then(|all| all.get_mut(..=index)) else {
+        return;
+    };
+    older.iter_mut().filter(|old| old.status == "deployed").for_each(|old| old.status = "superseded");
     (last.status, last.description) = ("deployed", description.to_string());
+    let revision = last.clone();
+    send(&mut world, key, &revision);
 }
 
 /// Renders a revision, and creates or updates its objects in the cluster.
-fn send(world: &mut World, key: &(String, String), revision: &Revision) {
+fn send(world: &mut World, key: &Key, revision: &Revision) {
     let now = world.clock.stamp();
-    for mut object in render(key, revision) {
-        let (resource, name) =
-            (resource(&object), object["metadata"]["name"].as_str().unwrap_or("").to_string());
+    for (resource, mut object) in render(key, revision) {
         api::set_manager(&mut object, "helm", &now);
-        let changed = object.clone();
-        let there = world.store.update(resource, &key.0, &name, |old| {
-            old["spec"] = changed["spec"].clone();
-            old["metadata"]["managedFields"] = changed["metadata"]["managedFields"].clone();
+        let there = world.store.update(resource, &key.0, pod::name(&object), |old| {
+            old["spec"] = object["spec"].clone();
+            old["metadata"]["managedFields"] = object["metadata"]["managedFields"].clone();
         });
         if there.is_none() {
             world.store.insert(resource, object);
@@ -224,35 +171,17 @@ fn send(world: &mut World, key: &(String, String), revision: &Revision) {
     }
 }
 
-fn resource(object: &Value) -> &'static str {
-    if object["kind"] == "DaemonSet" { "daemonsets" } else { "deployments" }
-}
-
-/// Returns the rendered objects of a revision.
-fn render((namespace, release): &(String, String), revision: &Revision) -> Vec<Value> {
+/// Returns the rendered objects of a revision, with their resources.
+fn render((namespace, release): &Key, revision: &Revision) -> [(&'static str, Value); 2] {
     let Revision { chart, version, values, .. } = revision;
-    let everywhere = json!([{"operator": "Exists"}]);
-    let object = |kind: &str, name: &str| {
+    let image = format!("charts/{chart}:v{}", version.trim_start_matches('v'));
+    let workload = |kind: &str, name: &str| {
         let labels = json!({"app.kubernetes.io/instance": release, "app.kubernetes.io/name": name});
-        json!({
-            "apiVersion": "apps/v1", "kind": kind,
-            "metadata": {"name": name, "namespace": namespace, "labels": labels},
-            "spec": {
-                "selector": {"matchLabels": labels},
-                "template": {
-                    "metadata": {"labels": labels, "annotations": {"checksum/config": template_hash(values)}},
-                    "spec": {
-                        "containers": [{"name": name, "image": format!("charts/{chart}:v{}", version.trim_start_matches('v'))}],
-                        "tolerations": everywhere,
-                    },
-                },
-            },
-            "status": {},
-        })
+        object!("helm.workload", kind, name, namespace, labels, image, checksum = template_hash(values))
     };
-    let mut operator = object("Deployment", &format!("{release}-operator"));
+    let mut operator = workload("Deployment", &format!("{release}-operator"));
     operator["spec"]["replicas"] = json!(1);
-    vec![object("DaemonSet", release), operator]
+    [("daemonsets", workload("DaemonSet", release)), ("deployments", operator)]
 }
 
 impl Revision {
@@ -275,8 +204,4 @@ fn merge(into: &mut Value, more: Value) {
         }
         (into, more) => *into = more,
     }
-}
-
-fn refuse(message: &str) -> Output {
-    failure(1, format!("Error: {message}\n"))
 }

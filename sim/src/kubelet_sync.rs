@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::api::ChangeKind;
 use crate::api::remove_stopped_pod;
+use crate::cli::object;
 use crate::clock::{micro_stamp, stamp};
 use crate::faults::{FaultKind, connection, hidden_pod, pod_start};
 use crate::node::{Node, manifest_path};
@@ -59,13 +60,8 @@ pub(crate) struct Heartbeat {
 
 impl Heartbeat {
     fn of(node: &Node, now: Duration, silent: Option<Duration>) -> Heartbeat {
-        Heartbeat {
-            since: now,
-            silent,
-            version: node.kubelet_running.clone(),
-            boot: node.boot_id.clone(),
-            process: node.kubelet_since,
-        }
+        let (version, boot) = (node.kubelet_running.clone(), node.boot_id.clone());
+        Heartbeat { since: now, silent, version, boot, process: node.kubelet_since }
     }
 }
 
@@ -83,6 +79,15 @@ pub(crate) fn register(world: &mut World, name: &str) {
     let Some(node) = world.nodes.get_mut(name) else { return };
     node.heartbeat = Some(Heartbeat::of(node, now, Some(now)));
     world.nodes_changed();
+}
+
+/// Changes the version of a running kubelet, and shows it in the API at once.
+pub(crate) fn set_version(world: &mut World, name: &str, version: &str) {
+    let Some(node) = world.nodes.get_mut(name) else { return };
+    node.kubelet_running = version.to_string();
+    world
+        .store
+        .update("nodes", "", name, |node| node["status"]["nodeInfo"]["kubeletVersion"] = json!(version));
 }
 
 /// Returns the last state of a kubelet that the API knows.
@@ -107,10 +112,7 @@ pub(crate) fn last_renewal(world: &World, lease: &Value) -> Option<String> {
         ("kube-node-lease", node) => last_report(heartbeat_of(world, node)?, world.now(), LEASE_RENEWAL),
         ("kube-system", component @ ("kube-controller-manager" | "kube-scheduler")) => {
             let holder = lease["spec"]["holderIdentity"].as_str()?.split('_').next()?;
-            let process = world.static_pod(holder, component)?;
-            if !process.up {
-                return None;
-            }
+            let process = world.static_pod(holder, component).filter(|process| process.up)?;
             process.since + round_down(world.now().saturating_sub(process.since), LEADER_RENEWAL)
         }
         _ => return None,
@@ -135,10 +137,7 @@ pub(crate) async fn watch_nodes(shared: Shared) {
         (world.watch_nodes(), world.static_pods.clone())
     };
     let mut accesses = 0;
-    loop {
-        if changes.changed().await.is_err() {
-            return;
-        }
+    while changes.changed().await.is_ok() {
         let mut world = lock(&shared);
         changes.mark_unchanged();
         detect_kubelet_changes(&shared, &mut world, &mut accesses);
@@ -212,9 +211,7 @@ async fn report(shared: Shared, name: String, heartbeat: Heartbeat, wait: Durati
         }
         taint(node, "node.kubernetes.io/unreachable", heartbeat.silent.is_some());
     });
-    let node = world.nodes.get_mut(&name);
-    let fails = node.is_some_and(|node| gpus && node.fault_occurs(FaultKind::GpuDriver));
-    if gpus && !fails {
+    if gpus && !world.nodes.get_mut(&name).is_some_and(|node| node.fault_occurs(FaultKind::GpuDriver)) {
         let wait = world.random.between(GPU_PLUGIN.0, GPU_PLUGIN.1);
         tokio::spawn(offer_gpus(shared.clone(), name, heartbeat, wait));
     }
@@ -235,12 +232,12 @@ async fn offer_gpus(shared: Shared, name: String, heartbeat: Heartbeat, wait: Du
 
 /// Sets the conditions of a healthy node.
 pub(crate) fn healthy(node: &mut Value, now: &str) {
-    let well = [
+    let conditions = [
         ("MemoryPressure", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
         ("DiskPressure", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
         ("PIDPressure", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
     ];
-    for (kind, reason, message) in well {
+    for (kind, reason, message) in conditions {
         pod::set_condition(node, kind, "False", reason, message, now);
     }
     pod::set_condition(node, "Ready", "True", "KubeletReady", "kubelet is posting ready status", now);
@@ -323,21 +320,16 @@ async fn update_mirror_pod(
         let pod = mirror_pod(&world, &key.0, &key.1, process);
         world.store.insert("pods", pod);
     }
-    let now = stamp(process.since);
-    let stamp = world.clock.stamp();
-    world.store.update("pods", "kube-system", &name, |p| {
-        if process.up {
-            up(p, &now, process.restarts);
-        } else {
-            pod::set_stopped(p, &stamp);
-        }
-    });
+    let (started, now) = (stamp(process.since), world.clock.stamp());
+    let set_status = |p: &mut Value| {
+        if process.up { up(p, &started, process.restarts) } else { pod::set_stopped(p, &now) }
+    };
+    world.store.update("pods", "kube-system", &name, set_status);
 }
 
 /// Creates the mirror pod of a static pod. It is not running yet.
 pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &StaticPod) -> Value {
     let uid = world.store.get("nodes", "", node).map(|n| n["metadata"]["uid"].clone());
-    let seen = stamp(process.since);
     let mut command = vec![component.to_string()];
     if component == "kube-apiserver" {
         let url = |member: &crate::etcd::Member| format!("https://{}:2379", member.address);
@@ -350,25 +342,9 @@ pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &S
     }
     command.extend(process.emulates.map(|minor| format!("--emulated-version=kube=1.{minor}")));
     add_flags(world, node, component, &mut command);
-    json!({
-        "apiVersion": "v1", "kind": "Pod",
-        "metadata": {
-            "name": format!("{component}-{node}"), "namespace": "kube-system",
-            "labels": {"component": component, "tier": "control-plane"},
-            "annotations": {
-                "kubernetes.io/config.hash": process.hash, "kubernetes.io/config.mirror": process.hash,
-                "kubernetes.io/config.seen": seen, "kubernetes.io/config.source": "file",
-            },
-            "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": node, "uid": uid, "controller": true}],
-        },
-        "spec": {
-            "nodeName": node, "hostNetwork": true, "priorityClassName": "system-node-critical",
-            "containers": [{"name": component, "image": process.image, "command": command}],
-            "tolerations": [{"operator": "Exists", "effect": "NoExecute"}],
-            "terminationGracePeriodSeconds": 30,
-        },
-        "status": {"phase": "Pending", "qosClass": "Burstable"},
-    })
+    let StaticPod { hash, image, since, .. } = process;
+    let (name, seen) = (format!("{component}-{node}"), stamp(*since));
+    object!("kubelet.mirror_pod", name, component, node, uid, hash, seen, image, command)
 }
 
 /// Lets the mirror pods show the flags that faults have added to the manifests before the start.
@@ -392,11 +368,9 @@ fn show_added_flags(world: &mut World) {
 fn add_flags(world: &World, node: &str, component: &str, command: &mut Vec<String>) {
     let text = world.nodes.get(node).and_then(|node| node.files.text(&manifest_path(component)));
     for line in text.iter().flat_map(|text| text.lines()) {
-        let flag = line.trim().strip_prefix("- ").map(|word| word.trim_matches(['"', '\'']));
-        if let Some(flag) =
-            flag.filter(|flag| flag.starts_with("--") && !command.iter().any(|own| own == flag))
-        {
-            command.push(flag.to_string());
+        let word = line.trim().strip_prefix("- ").unwrap_or_default().trim_matches(['"', '\'']);
+        if word.starts_with("--") && !command.iter().any(|own| own == word) {
+            command.push(word.to_string());
         }
     }
 }
@@ -428,10 +402,7 @@ pub(crate) async fn watch_pods(shared: Shared) {
         let world = lock(&shared);
         (world.store.watch(), world.store.revision())
     };
-    loop {
-        if changes.changed().await.is_err() {
-            return;
-        }
+    while changes.changed().await.is_ok() {
         let mut guard = lock(&shared);
         let world = &mut *guard;
         changes.mark_unchanged();

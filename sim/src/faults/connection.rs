@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::world::{Shared, World, lock};
 
 /// How long Linux sends the same packets again until it closes a connection (`tcp_retries2`).
-const KEPT: Duration = Duration::from_secs(15 * 60);
+const TCP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Cuts off the kubelets with this fault, because an apiserver has stopped.
 pub(crate) fn lose(shared: &Shared, world: &mut World) {
@@ -21,7 +21,7 @@ pub(crate) fn lose(shared: &Shared, world: &mut World) {
         world.nodes_changed();
         let shared = shared.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(KEPT).await;
+            tokio::time::sleep(TCP_TIMEOUT).await;
             let mut world = lock(&shared);
             let faults = world.nodes.values_mut().filter_map(|node| node.fault(FaultKind::OldConnection));
             faults.filter(|fault| fault.since == Some(now)).for_each(|fault| fault.since = None);

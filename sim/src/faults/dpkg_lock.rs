@@ -8,21 +8,19 @@ use std::time::Duration;
 use super::FaultKind;
 use crate::node::Node;
 
-const LISTS: Duration = Duration::from_secs(20);
-const DPKG: Duration = Duration::from_secs(40);
+const LISTS_LOCK: Duration = Duration::from_secs(20);
+const DPKG_LOCK: Duration = Duration::from_secs(40);
 
 /// The process ID of the unattended upgrade.
 pub(crate) const PID: u32 = 4242;
 
 /// Returns how long dpkg will still be locked.
 pub(crate) fn time_left(node: &mut Node, now: Duration) -> Duration {
-    let Some(fault) = node.fault(FaultKind::DpkgLock) else { return Duration::ZERO };
-    fault.occurrences += 1;
-    (*fault.since.get_or_insert(now) + DPKG).saturating_sub(now)
+    node.fault_lasts(FaultKind::DpkgLock, now, DPKG_LOCK).unwrap_or_default()
 }
 
 /// Returns whether the package lists are locked.
 pub(crate) fn holds_lists(node: &mut Node, now: Duration) -> bool {
     node.fault_occurs(FaultKind::DpkgLock)
-        && now < *node.packages.lists_locked_until.get_or_insert(now + LISTS)
+        && now < *node.packages.lists_locked_until.get_or_insert(now + LISTS_LOCK)
 }

@@ -6,7 +6,8 @@ use super::FaultKind;
 use crate::kubelet_sync;
 use crate::world::{Shared, World};
 
-const HIDDEN: Duration = Duration::from_secs(120);
+/// How long the API does not show the pod.
+const ABSENCE: Duration = Duration::from_secs(120);
 
 /// Removes the pod from the API, because the kubelet has restarted. The process continues.
 pub(crate) fn hide(shared: &Shared, world: &mut World, name: &str) {
@@ -17,7 +18,7 @@ pub(crate) fn hide(shared: &Shared, world: &mut World, name: &str) {
     }
     let removed = world.store.remove("pods", "kube-system", &format!("kube-apiserver-{name}"));
     if let Some(process) = world.static_pods.get(&key).cloned().filter(|_| removed.is_some()) {
-        let follows = kubelet_sync::follow_static_pod(shared.clone(), key, process, HIDDEN, Duration::ZERO);
+        let follows = kubelet_sync::follow_static_pod(shared.clone(), key, process, ABSENCE, Duration::ZERO);
         tokio::spawn(follows);
     }
 }
@@ -27,5 +28,5 @@ pub(crate) fn time_left(world: &mut World, name: &str, component: &str) -> Durat
     let now = world.now();
     let node = world.nodes.get_mut(name).filter(|_| component == "kube-apiserver");
     let since = node.and_then(|node| node.fault(FaultKind::MirrorPod)).and_then(|fault| fault.since);
-    since.map_or(Duration::ZERO, |since| (since + HIDDEN).saturating_sub(now))
+    since.map_or(Duration::ZERO, |since| (since + ABSENCE).saturating_sub(now))
 }

@@ -12,7 +12,7 @@ const UNAVAILABLE: Duration = Duration::from_secs(120);
 /// Returns whether the node's package repository has a minor version. An old mirror has none above the one
 /// that the node runs.
 pub(crate) fn has(node: &mut Node, minor: u16) -> bool {
-    let running = Release::parse(&node.kubelet_running).map_or(0, |release| release.minor);
+    let running = node.kubelet_minor().unwrap_or(0);
     let is_old = minor > running && node.fault_occurs(FaultKind::OldMirror);
     !is_old && !Release::all_of(minor).is_empty()
 }
@@ -24,7 +24,6 @@ pub(crate) fn refusal(world: &mut World, node: &str) -> Option<(u16, &'static st
     if node.fault_occurs(FaultKind::MovedMirror) {
         return Some((403, "Forbidden"));
     }
-    let fault = node.fault(FaultKind::BusyMirror)?;
-    fault.occurrences += 1;
-    (now < *fault.since.get_or_insert(now) + UNAVAILABLE).then_some((503, "Service Unavailable"))
+    (!node.fault_lasts(FaultKind::BusyMirror, now, UNAVAILABLE)?.is_zero())
+        .then_some((503, "Service Unavailable"))
 }

@@ -176,16 +176,12 @@ impl Fault {
         let Some((wanted, node)) = text.split_once('@').filter(|(_, node)| !node.is_empty()) else {
             return Err(format!("`{text}` is not a fault: write it like `F26@w1`"));
         };
-        match CATALOGUE.iter().find(|(_, code, ..)| code.eq_ignore_ascii_case(wanted)) {
-            Some((kind, ..)) => Ok(Fault { kind: *kind, node: node.to_string() }),
-            None => {
-                let row = |(_, code, _, meaning): &(_, &str, _, &str)| format!("\n  {code}  {meaning}");
-                Err(format!(
-                    "no fault `{wanted}`; there are{}",
-                    CATALOGUE.iter().map(row).collect::<String>()
-                ))
-            }
-        }
+        let Some((kind, ..)) = CATALOGUE.iter().find(|(_, code, ..)| code.eq_ignore_ascii_case(wanted))
+        else {
+            let rows = CATALOGUE.iter().map(|(_, code, _, meaning)| format!("\n  {code}  {meaning}"));
+            return Err(format!("no fault `{wanted}`; there are{}", rows.collect::<String>()));
+        };
+        Ok(Fault { kind: *kind, node: node.to_string() })
     }
 }
 
@@ -204,13 +200,15 @@ impl Node {
     /// Returns whether a fault occurs now, and counts it.
     pub(crate) fn fault_occurs(&mut self, kind: FaultKind) -> bool {
         let (_, _, times, _) = CATALOGUE[kind as usize];
-        match self.fault(kind) {
-            Some(fault) if fault.occurrences < times => {
-                fault.occurrences += 1;
-                true
-            }
-            Some(_) | None => false,
-        }
+        let fault = self.fault(kind).filter(|fault| fault.occurrences < times);
+        fault.map(|fault| fault.occurrences += 1).is_some()
+    }
+
+    /// Counts a fault that lasts for a while from the first call on. Returns how long it will still last.
+    pub(crate) fn fault_lasts(&mut self, kind: FaultKind, now: Duration, time: Duration) -> Option<Duration> {
+        let fault = self.fault(kind)?;
+        fault.occurrences += 1;
+        Some((*fault.since.get_or_insert(now) + time).saturating_sub(now))
     }
 
     /// Returns whether a fault occurs now, and records the time.

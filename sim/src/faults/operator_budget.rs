@@ -11,7 +11,7 @@ use crate::pod;
 use crate::world::World;
 
 /// The time from the first eviction until Longhorn has moved the data.
-const REACTS: Duration = Duration::from_secs(60);
+const MOVE_TIME: Duration = Duration::from_secs(60);
 
 /// The name of the pod's controller, without the node.
 pub(super) const APP: &str = "storage";
@@ -30,9 +30,7 @@ pub(crate) fn lift(world: &mut World, object: &Value) {
     let Some(node) = world.nodes.get_mut(name).filter(|_| pod::name(object) == format!("{budget}-0")) else {
         return;
     };
-    let Some(fault) = node.fault(FaultKind::OperatorBudget) else { return };
-    fault.occurrences += 1;
-    if now >= *fault.since.get_or_insert(now) + REACTS {
+    if node.fault_lasts(FaultKind::OperatorBudget, now, MOVE_TIME) == Some(Duration::ZERO) {
         world.store.remove("poddisruptionbudgets", "default", &budget);
     }
 }
@@ -54,7 +52,7 @@ fn lift_of_shape(world: &mut World, object: &Value) {
     let Some(budget) = found else { return };
     let name = pod::name(&budget);
     match budget["metadata"]["annotations"][ASKED].as_str().and_then(|time| time.parse::<u64>().ok()) {
-        Some(asked) if now >= asked + REACTS.as_secs() => {
+        Some(asked) if now >= asked + MOVE_TIME.as_secs() => {
             drop(world.store.remove("poddisruptionbudgets", namespace, name))
         }
         Some(_) => {}

@@ -5,12 +5,13 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::FaultKind;
+use crate::cli::text;
 use crate::node::Release;
-use crate::pod;
 use crate::world::{Shared, World, lock};
+use crate::{emulation, pod};
 
 /// How long the attach-detach controller waits for a volume that the kubelet does not unmount.
-const DETACH: Duration = Duration::from_secs(6 * 60);
+const DETACH_TIMEOUT: Duration = Duration::from_secs(6 * 60);
 
 /// Why the containers of a pod do not run, as its status shows it.
 pub(crate) struct Problem {
@@ -36,19 +37,13 @@ pub(crate) fn problem(world: &mut World, id: &pod::Id) -> Option<Problem> {
     let oldest = oldest_apiserver(world);
     let initial = Release::parse(&world.shape.version).unwrap_or(Release::new(34, 0));
     let node = world.nodes.get_mut(pod::node(object))?;
-    if Release::parse(&node.kubelet_running).is_some_and(|own| oldest.is_some_and(|old| own.minor > old))
-        && node.fault_occurs(FaultKind::OldApi)
-    {
+    if oldest.is_some() && node.kubelet_minor() > oldest && node.fault_occurs(FaultKind::OldApi) {
         let message = "services have not yet been read at least once, cannot construct envvars";
         return waiting("CreateContainerConfigError", message.to_string());
     }
     if node.fault_occurs(FaultKind::PodImage) {
         // kubernetes:pkg/kubelet/images/image_manager.go, 1.33
-        let message = format!(
-            "Back-off pulling image \"{image}\": ErrImagePull: failed to pull and unpack image \"{image}\": unexpected \
-             status from HEAD request: 403 Forbidden"
-        );
-        return waiting("ImagePullBackOff", message);
+        return waiting("ImagePullBackOff", text!("image.back_off", image));
     }
     let (path, tag) = image.rsplit_once(':')?;
     let is_newer = Release::parse(tag).is_some_and(|release| release.minor > initial.minor);
@@ -62,20 +57,16 @@ pub(crate) fn problem(world: &mut World, id: &pod::Id) -> Option<Problem> {
     } else {
         return None;
     };
-    let message = format!(
-        "back-off 5m0s restarting failed container={} pod={}_{}({})",
-        object["spec"]["containers"][0]["name"].as_str().unwrap_or_default(),
-        pod::name(object),
-        pod::namespace(object),
-        pod::uid(object)
-    );
+    let container = object["spec"]["containers"][0]["name"].as_str().unwrap_or_default();
+    let (name, namespace, uid) = (pod::name(object), pod::namespace(object), pod::uid(object));
+    let message = text!("kubelet.crash_loop", container, name, namespace, uid);
     Some(Problem { reason: "CrashLoopBackOff", message, ended: Some(ended) })
 }
 
 /// Returns the minor version of the oldest apiserver.
 fn oldest_apiserver(world: &World) -> Option<u16> {
     let all = world.static_pods.iter().filter(|((_, component), _)| component == "kube-apiserver");
-    all.filter_map(|(_, process)| Release::parse(process.image.rsplit(':').next()?)).map(|r| r.minor).min()
+    all.filter_map(|(_, process)| emulation::own(process)).min()
 }
 
 /// Returns whether the volume of a pod is still attached to another node (F30).
@@ -98,17 +89,9 @@ pub(crate) fn detach_later(shared: &Shared, world: &World, object: &Value) {
     if attached_to(world, object) == Some(pod::node(object)) {
         let (shared, name) = (shared.clone(), attachment(object));
         tokio::spawn(async move {
-            tokio::time::sleep(DETACH).await;
+            tokio::time::sleep(DETACH_TIMEOUT).await;
             lock(&shared).store.remove("volumeattachments", "", &name);
         });
-    }
-}
-
-/// Removes the network plugin of a node, because a new kubelet package was installed (F25).
-pub(crate) fn lose_plugin(world: &mut World, name: &str) {
-    let now = world.now();
-    if let Some(node) = world.nodes.get_mut(name) {
-        node.fault_begins(FaultKind::LostPlugin, now);
     }
 }
 

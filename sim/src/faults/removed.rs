@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::FaultKind;
 use super::setups::add_flag;
-use crate::node::{Node, Release};
+use crate::node::Node;
 
 static APIS: LazyLock<Value> = LazyLock::new(|| read(include_str!("removed_apis.toml")));
 static FLAGS: LazyLock<Value> = LazyLock::new(|| read(include_str!("removed_flags.toml")));
@@ -18,7 +18,7 @@ fn read(table: &str) -> Value {
 }
 
 /// Returns the first row that a minor version after this one removes or locks.
-fn next(rows: &Value, minor: u32) -> Option<&Value> {
+fn next_removed(rows: &Value, minor: u32) -> Option<&Value> {
     let removed = |row: &Value| {
         row.get("removed").or(row.get("since"))?.as_str()?.strip_prefix("v1.")?.parse::<u32>().ok()
     };
@@ -31,7 +31,7 @@ pub(crate) fn used_api(node: &mut Node, minor: u32) -> Option<[&'static str; 4]>
     if !node.fault_occurs(FaultKind::RemovedApi) {
         return None;
     }
-    let row = next(&APIS["api"], minor)?;
+    let row = next_removed(&APIS["api"], minor)?;
     let version = row["version"].as_str()?;
     let (group, version) = version.split_once('/').unwrap_or(("", version));
     let resource = row["kinds"][0]["resource"].as_str()?;
@@ -40,17 +40,14 @@ pub(crate) fn used_api(node: &mut Node, minor: u32) -> Option<[&'static str; 4]>
 
 /// Adds a removed feature gate to the manifest of the apiserver. The kubelet of a worker gets the other value of a locked one.
 pub(super) fn add_gate(node: &mut Node) {
-    let minor = Release::parse(&node.kubelet_running).map_or(0, |release| u32::from(release.minor));
+    let minor = node.kubelet_minor().map_or(0, u32::from);
     if !node.control_plane {
-        if let Some(row) = next(&FLAGS["locked"], minor) {
+        if let Some(row) = next_removed(&FLAGS["locked"], minor) {
             let (gate, value) = (row["names"][0].as_str().unwrap_or_default(), row["value"] == false);
-            node.files.write(
-                "/etc/default/kubelet",
-                format!("KUBELET_EXTRA_ARGS=--feature-gates={gate}={value}\n"),
-                0o644,
-            );
+            let flags = format!("KUBELET_EXTRA_ARGS=--feature-gates={gate}={value}\n");
+            node.files.write("/etc/default/kubelet", flags, 0o644);
         }
-    } else if let Some(gate) = next(&FLAGS["gates"], minor).and_then(|row| row["names"][0].as_str()) {
+    } else if let Some(gate) = next_removed(&FLAGS["gates"], minor).and_then(|row| row["names"][0].as_str()) {
         add_flag(node, &format!("--feature-gates={gate}=true"));
     }
 }

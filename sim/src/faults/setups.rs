@@ -8,8 +8,8 @@ use super::{FaultKind, dpkg_lock, operator_budget, removed, swap};
 use crate::kubelet_sync;
 use crate::node::keyring::{self, KEYRING};
 use crate::node::{
-    COPIED_KUBELET, CRICTL, Node, OTHER_KUBEADM, Release, Repository, UNKNOWN_PLUGIN, first_static_pods,
-    manifest, manifest_path,
+    COPIED_KUBELET, CRICTL, Node, OTHER_KUBEADM, Release, UNKNOWN_PLUGIN, first_static_pods, manifest,
+    manifest_path,
 };
 use crate::pod;
 use crate::shape::Distribution;
@@ -31,7 +31,7 @@ const SETUPS: [(FaultKind, Setup); 31] = [
             node.files.write(OTHER_KUBEADM, format!("v{release}\n"), 0o755);
         }
     }),
-    (FaultKind::OldNode, take_back),
+    (FaultKind::OldNode, install_previous_minor),
     (FaultKind::Corefile, |world, _| {
         let plugin = format!("    ready\n    {UNKNOWN_PLUGIN} cluster.local\n");
         replace_in_map(world, "coredns", "Corefile", "    ready\n", &plugin);
@@ -91,9 +91,7 @@ const SETUPS: [(FaultKind, Setup); 31] = [
     }),
     (FaultKind::FullCluster, fill_other_nodes),
     (FaultKind::Webhook, |world, node| create(world, node, include_str!("webhook.yaml"))),
-    (FaultKind::ShortCertificates, |world, node| {
-        world.nodes[node].certificates = Duration::from_secs(3600);
-    }),
+    (FaultKind::ShortCertificates, |world, node| world.nodes[node].certificates = Duration::from_hours(1)),
     (FaultKind::CertificateRequest, |world, node| {
         create(world, node, include_str!("certificate_request.yaml"));
     }),
@@ -120,16 +118,12 @@ const SETUPS: [(FaultKind, Setup); 31] = [
         node.files.write("/etc/kubernetes/patches/kube-apiserver+json.yaml", patch, 0o600);
         add_flag(node, FLAG);
     }),
-    (FaultKind::Cordoned, |world, node| {
-        world.store.update("nodes", "", node, |node| node["spec"]["unschedulable"] = json!(true));
-    }),
+    (FaultKind::Cordoned, |world, node| world.cordon(node, true)),
     (FaultKind::OperatorBudget, |world, node| {
         create_pod(world, node, operator_budget::APP, "");
         create(world, node, &include_str!("operator_budget.yaml").replace("APP", operator_budget::APP));
     }),
-    (FaultKind::NoCrictl, |world, node| {
-        world.nodes[node].files.remove(CRICTL);
-    }),
+    (FaultKind::NoCrictl, |world, node| world.nodes[node].files.remove_files(&[CRICTL])),
     (FaultKind::Renamed, |world, node| {
         let Some(mut old) = world.store.get("nodes", "", node).map(|node| (**node).clone()) else { return };
         old["metadata"]["name"] = json!(format!("old-{node}"));
@@ -204,47 +198,33 @@ fn install_newer_kubelet(world: &mut World, name: &str) {
     let node = &mut world.nodes[name];
     let Some(old) = node.packages.version("kubelet") else { return };
     let Some(new) = Release::all_of(old.minor + 1).into_iter().next() else { return };
-    let (path, text) = Repository::file(node.packages.manager, new.minor);
-    node.files.write(path, text, 0o644);
-    node.packages.index = Some(new.minor);
+    node.use_repository(new.minor);
     node.packages.held.remove("kubelet");
     node.packages.installed.insert("kubelet".to_string(), new);
-    node.kubelet_running = format!("v{new}");
-    world.store.update("nodes", "", name, |node| {
-        node["status"]["nodeInfo"]["kubeletVersion"] = json!(format!("v{new}"));
-    });
+    kubelet_sync::set_version(world, name, &format!("v{new}"));
     kubelet_sync::begin(world);
 }
 
-/// Takes a node back to the previous minor version, except for its member of etcd.
-fn take_back(world: &mut World, name: &str) {
+/// Returns a node to the previous minor version, except for its member of etcd.
+fn install_previous_minor(world: &mut World, name: &str) {
     let node = &mut world.nodes[name];
     let is_kubeadm = node.distribution() == Distribution::Kubeadm && world.managed.is_none();
     let Some(new) = node.packages.version("kubelet").filter(|_| is_kubeadm) else { return };
     let Some(old) = Release::all_of(new.minor.saturating_sub(1)).into_iter().next() else { return };
-    let (path, text) = Repository::file(node.packages.manager, old.minor);
-    node.files.write(path, text, 0o644);
-    node.packages.index = Some(old.minor);
+    node.use_repository(old.minor);
     node.packages.installed.values_mut().for_each(|release| *release = old);
-    node.kubelet_running = format!("v{old}");
     let pods = if node.control_plane { first_static_pods(node, old) } else { Vec::new() };
-    for ((_, component), pod) in &pods {
-        if component != "etcd" {
-            let text = manifest(node, component, &pod.image, "");
-            node.files.write(&manifest_path(component), text, 0o600);
-        }
-    }
     let now = world.clock.stamp();
     for (key, process) in pods.into_iter().filter(|((_, component), _)| component != "etcd") {
+        let text = manifest(&world.nodes[name], &key.1, &process.image, "");
+        world.nodes[name].files.write(&manifest_path(&key.1), text, 0o600);
         let mut mirror = kubelet_sync::mirror_pod(world, name, &key.1, &process);
         pod::set_ready(&mut mirror, &now, 0);
         world.store.remove("pods", "kube-system", pod::name(&mirror));
         world.store.insert("pods", mirror);
         world.static_pods.insert(key, process);
     }
-    world.store.update("nodes", "", name, |node| {
-        node["status"]["nodeInfo"]["kubeletVersion"] = json!(format!("v{old}"));
-    });
+    kubelet_sync::set_version(world, name, &format!("v{old}"));
     kubelet_sync::begin(world);
 }
 

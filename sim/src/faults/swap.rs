@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::node::{Node, SWAPS};
+use crate::node::{KUBELET_CONFIG, Node, SWAPS};
 use crate::shape::Distribution;
 
 /// The file in which the kernel lists the active swap. The simulation does not know /etc/fstab, so a reboot changes nothing.
@@ -39,8 +39,7 @@ fn is_allowed(node: &Node) -> bool {
         return true;
     }
     let text = |path: &str| node.files.text(path).unwrap_or_default();
-    let configuration: Value =
-        serde_saphyr::from_str(&text("/var/lib/kubelet/config.yaml")).unwrap_or_default();
+    let configuration: Value = serde_saphyr::from_str(&text(KUBELET_CONFIG)).unwrap_or_default();
     configuration["failSwapOn"] == false
         || FLAGS.iter().any(|path| text(path).contains("--fail-swap-on=false"))
 }

@@ -9,95 +9,84 @@
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{
-    CLUSTER, Managed, PartKind, RESOURCE_GROUP, State, flags, minor, start_operation, update_operations,
-};
-use crate::cli::{failure, success, unsupported};
+use super::{CLUSTER, Managed, PartKind, RESOURCE_GROUP, State, minor, start_operation};
+use crate::cli::{Args, ToolResult, failure, object, pretty_json, success, text, unsupported};
 use crate::node::Release;
 use crate::world::World;
 
-pub(crate) fn az(world: &mut World, args: &[&str]) -> Output {
-    update_operations(world);
-    let Some(managed) = &world.managed else { return failed("no cluster") };
-    let given = flags(args);
-    let of =
-        |long: &str, short: &str| given.get(long).or_else(|| given.get(short)).cloned().unwrap_or_default();
-    let nodepool = matches!(args, ["aks", "nodepool", ..]);
-    let cluster = if nodepool { of("cluster-name", "") } else { of("name", "n") };
-    if cluster != CLUSTER {
-        return failed(&format!(
-            "(ResourceNotFound) The Resource 'Microsoft.ContainerService/managedClusters/{cluster}' under resource group '{}' was not found.",
-            of("resource-group", "g")
-        ));
-    }
-    match args {
-        ["aks", "show", ..] => success(format!("{:#}\n", show(managed))),
-        ["aks", "get-upgrades", ..] => success(format!("{:#}\n", upgrades(managed))),
+const WITH_VALUE: [&str; 7] =
+    ["--name", "-n", "--resource-group", "-g", "--kubernetes-version", "-k", "--cluster-name"];
+
+/// Runs `az`. `managed` is the state before the command.
+pub(super) fn az(world: &mut World, managed: &Managed, all: &[&str]) -> ToolResult {
+    let args = Args::parse(all, &WITH_VALUE);
+    let of = |names: &[&str]| args.value(names).unwrap_or_default();
+    let (name, to) = (of(&["--name", "-n"]), of(&["--kubernetes-version", "-k"]));
+    let cluster = if matches!(all, ["aks", "nodepool", ..]) { of(&["--cluster-name"]) } else { name };
+    match all {
+        _ if cluster != CLUSTER => {
+            Err(failed(text!("aks.no_cluster", cluster, group = of(&["--resource-group", "-g"]))))
+        }
+        ["aks", "show", ..] => {
+            let (version, state) = progress(managed, "", managed.version());
+            Ok(pretty_json(object!(
+                "aks.cluster",
+                version,
+                state,
+                group = RESOURCE_GROUP,
+                pools = pools(managed)
+            )))
+        }
+        ["aks", "get-upgrades", ..] => Ok(pretty_json(upgrades(managed))),
         ["aks", "nodepool", "show", ..] => {
-            let name = of("name", "n");
-            match pools(managed).into_iter().find(|pool| pool["name"] == name) {
-                Some(pool) => success(format!("{pool:#}\n")),
-                None => failed(&format!("(NotFound) Could not find agent pool '{name}'.")),
-            }
+            let pool = pools(managed).into_iter().find(|pool| pool["name"] == name);
+            pool.map(pretty_json)
+                .ok_or_else(|| failed(format!("(NotFound) Could not find agent pool '{name}'.")))
         }
-        ["aks", "upgrade", ..] if given.contains_key("control-plane-only") => {
-            upgrade(world, "", &of("kubernetes-version", "k"))
-        }
-        ["aks", "nodepool", "upgrade", ..] => {
-            upgrade(world, &of("name", "n"), &of("kubernetes-version", "k"))
-        }
-        _ => Output { code: 2, ..unsupported("az", args) },
+        ["aks", "upgrade", ..] if args.has(&["--control-plane-only"]) => upgrade(world, managed, "", to),
+        ["aks", "nodepool", "upgrade", ..] => upgrade(world, managed, name, to),
+        _ => Err(Output { code: 2, ..unsupported("az", all) }),
     }
 }
 
-fn failed(text: &str) -> Output {
+fn failed(text: String) -> Output {
     failure(1, format!("ERROR: {text}\n"))
 }
 
-fn upgrade(world: &mut World, pool: &str, to: &str) -> Output {
-    let Some(managed) = &world.managed else { return failed("no cluster") };
-    if managed.operations.iter().any(|op| op.state == State::Running) {
-        return failed(
-            "(OperationNotAllowed) Operation is not allowed because there's an in progress upgrade managed cluster operation on the managed cluster.",
-        );
+fn upgrade(world: &mut World, managed: &Managed, pool: &str, to: &str) -> ToolResult {
+    let now = managed.version();
+    if managed.is_busy() {
+        return Err(failed(text!("aks.busy")));
     }
-    let (now, wanted) = (minor(managed.version()), minor(to));
-    if pool.is_empty() && wanted > now + 1 {
-        return failed(&format!(
-            "(OperationNotAllowed) Upgrading Kubernetes version {} to {to} is not allowed: it skips a minor version.",
-            managed.version()
-        ));
+    if pool.is_empty() && minor(to) > minor(now) + 1 {
+        return Err(failed(text!("aks.skips_minor", now, to)));
     }
-    if !pool.is_empty() && wanted > now {
-        return failed(&format!(
-            "(NodePoolMcVersionIncompatible) Node pool version {to} and control plane version {} are incompatible.",
-            managed.version()
-        ));
+    if !pool.is_empty() && minor(to) > minor(now) {
+        return Err(failed(text!("aks.pool_too_new", now, to)));
     }
-    start_operation(world, pool, to, "", false);
-    Output::default()
+    start_operation(world, pool, to, "");
+    Ok(success(""))
 }
 
-/// Returns the provisioning state of a part. After a failed upgrade, AKS reports only this state.
-fn state(managed: &Managed, part: &str) -> &'static str {
-    match managed.operations.iter().rev().find(|op| op.part == part).map(|op| &op.state) {
-        Some(State::Running) => "Upgrading",
-        Some(State::Failed(..)) => "Failed",
-        Some(State::Done) | None => "Succeeded",
+/// Returns the version and the provisioning state that AKS shows for a part. It shows the new version as soon as an
+/// upgrade starts. After a failed upgrade, only the state differs.
+fn progress<'m>(managed: &'m Managed, part: &str, version: &'m str) -> (&'m str, &'static str) {
+    let Some(last) = managed.operations.iter().rfind(|op| op.part == part) else {
+        return (version, "Succeeded");
+    };
+    match last.state {
+        State::Running => (&last.to, "Upgrading"),
+        State::Failed(..) => (&last.to, "Failed"),
+        State::Done => (&last.to, "Succeeded"),
     }
 }
 
 fn pools(managed: &Managed) -> Vec<Value> {
-    let pools = managed.parts.iter().filter(|(_, part)| part.kind == PartKind::Pool).enumerate();
-    pools
-        .map(|(index, (name, _))| {
-            json!({
-                "name": name, "orchestratorVersion": managed.requested(name), "currentOrchestratorVersion": managed.requested(name),
-                "provisioningState": state(managed, name), "powerState": { "code": "Running" },
-                "mode": if index == 0 { "System" } else { "User" }, "upgradeSettings": { "maxSurge": "10%" },
-            })
-        })
-        .collect()
+    let pool = |(index, (name, version))| {
+        let (version, state) = progress(managed, name, version);
+        object!("aks.pool", name, version, state, mode = if index == 0 { "System" } else { "User" })
+    };
+    managed.of_kind(PartKind::Pool).into_iter().enumerate().map(pool).collect()
 }
 
 /// Returns the newer patches of the cluster's minor version, and those of the next one.
@@ -106,16 +95,6 @@ fn upgrades(managed: &Managed) -> Value {
     let now = Release::parse(managed.version());
     let all = now.into_iter().flat_map(|now| [now.minor + 1, now.minor]).flat_map(Release::all_of);
     let newer = all.filter(|release| Some(*release) > now);
-    let upgrades: Vec<Value> =
-        newer.map(|release| json!({ "kubernetesVersion": release.to_string() })).collect();
+    let upgrades: Value = newer.map(|release| json!({ "kubernetesVersion": release.to_string() })).collect();
     json!({ "controlPlaneProfile": { "kubernetesVersion": managed.version(), "upgrades": upgrades } })
-}
-
-fn show(managed: &Managed) -> Value {
-    json!({
-        "name": CLUSTER, "location": "germanywestcentral", "kubernetesVersion": managed.requested(""),
-        "currentKubernetesVersion": managed.requested(""), "nodeResourceGroup": RESOURCE_GROUP, "fqdn": "sim-1.hcp.germanywestcentral.azmk8s.io",
-        "autoUpgradeProfile": { "upgradeChannel": null, "nodeOsUpgradeChannel": "NodeImage" }, "supportPlan": "KubernetesOfficial", "provisioningState": state(managed, ""),
-        "powerState": { "code": "Running" }, "agentPoolProfiles": pools(managed),
-    })
 }

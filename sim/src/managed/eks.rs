@@ -2,32 +2,32 @@
 //! every answer against that model. See
 //! <https://docs.aws.amazon.com/eks/latest/APIReference/API_Operations.html>.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::extract::Request;
-use axum::http::{StatusCode, header};
-use axum::response::Response;
-use base64::Engine;
-use runtime::port::Output;
+use axum::body::Bytes;
+use axum::http::{Method, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use super::{
-    CA_CERTIFICATE, CLUSTER, Managed, Operation, Part, PartKind, State, flags, minor, start_operation,
-    update_operations,
-};
-use crate::cli::{failure, success, unsupported};
+use super::{CLUSTER, Managed, Operation, PartKind, State, encoded_authority, minor};
+use super::{start_operation, update_operations};
+use crate::cli::{Args, ToolResult, object, output, pretty_json, text, unsupported};
 use crate::faults::removed;
 use crate::node::Release;
 use crate::world::{Shared, World, lock};
 
+/// The beginning of the name of each resource.
+const ARN: &str = "arn:aws:eks:eu-central-1:111122223333";
+
 /// The default add-ons of a cluster.
 pub(crate) const ADDONS: [&str; 3] = ["vpc-cni", "coredns", "kube-proxy"];
 
-/// The answer of the service: the body, or the HTTP status code, the error type and the message.
-type Answer = Result<Value, (u16, &'static str, String)>;
+/// An error of the service: the HTTP status code, the error type and the message.
+type Refusal = (u16, String, String);
+
+/// The answer of the service.
+type Answer = Result<Value, Refusal>;
 
 /// Returns the default version of an add-on for a minor version. The numbers are invented, but the format is real.
 pub(crate) fn addon_version(name: &str, minor: u32) -> String {
@@ -39,161 +39,108 @@ pub(crate) fn addon_version(name: &str, minor: u32) -> String {
 }
 
 /// Answers a request as the service would, but without HTTP.
-pub fn ask(
-    world: &Shared,
-    method: &str,
-    path: &str,
-    query: &str,
-    body: &Value,
-) -> Result<Value, (u16, String, String)> {
-    let answer = answer(&mut lock(world), method, path, query, body);
-    answer.map_err(|(code, kind, message)| (code, kind.to_string(), message))
+pub fn ask(world: &Shared, method: &str, path: &str, query: &str, body: &Value) -> Answer {
+    let world = &mut *lock(world);
+    update_operations(world);
+    let managed = world.managed.clone().ok_or_else(|| not_found("no managed cluster".to_string()))?;
+    answer(world, &managed, method, &format!("{path}?{query}"), body)
 }
 
 /// Serves the API over HTTP for the real `aws` command, until the listener fails.
 pub async fn serve(world: Shared, listener: tokio::net::TcpListener) {
-    let served = axum::serve(listener, router(&world)).await;
-    drop(served);
-}
-
-fn router(world: &Shared) -> Router {
-    let world = world.clone();
-    Router::new().fallback(move |request: Request| {
-        let world = Arc::clone(&world);
-        async move {
-            let (parts, body) = request.into_parts();
-            let body = to_bytes(body, 1 << 20).await.unwrap_or_default();
-            let body = serde_json::from_slice(&body).unwrap_or(Value::Null);
-            let path = parts.uri.path().to_string();
-            let answer = answer(
-                &mut lock(&world),
-                parts.method.as_str(),
-                &path,
-                parts.uri.query().unwrap_or(""),
-                &body,
-            );
-            respond(answer)
-        }
-    })
+    let handler = move |method: Method, uri: Uri, body: Bytes| async move {
+        let body = serde_json::from_slice(&body).unwrap_or(Value::Null);
+        respond(ask(&world, method.as_str(), uri.path(), uri.query().unwrap_or(""), &body))
+    };
+    drop(axum::serve(listener, Router::new().fallback(handler)).await);
 }
 
 fn respond(answer: Answer) -> Response {
-    let (code, kind, body) = match answer {
-        Ok(body) => (200, "", body),
-        Err((code, kind, message)) => (code, kind, json!({ "message": message })),
-    };
-    let mut response = Response::new(Body::from(body.to_string()));
-    *response.status_mut() = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
-    if let Ok(kind) = header::HeaderValue::from_str(kind)
-        && !kind.is_empty()
-    {
-        headers.insert("x-amzn-errortype", kind);
+    let json = |body: Value| ([(header::CONTENT_TYPE, "application/json")], body.to_string());
+    match answer {
+        Ok(body) => json(body).into_response(),
+        Err((code, kind, message)) => {
+            let status = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+            (status, [("x-amzn-errortype", kind)], json(json!({ "message": message }))).into_response()
+        }
     }
-    response
 }
 
-/// Answers one request.
-pub(crate) fn answer(world: &mut World, method: &str, path: &str, query: &str, body: &Value) -> Answer {
-    update_operations(world);
-    let Some(managed) = world.managed.clone() else {
-        return Err(not_found("no managed cluster".to_string()));
-    };
-    let query: Vec<(&str, &str)> = query.split('&').filter_map(|pair| pair.split_once('=')).collect();
-    let asked = |name: &str| query.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| *value);
+/// Answers one request. `managed` is the state before it.
+fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &Value) -> Answer {
+    let (path, query) = url.split_once('?').unwrap_or((url, ""));
+    let asked =
+        |name| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
     let path: Vec<&str> = path.trim_matches('/').split('/').collect();
-    if let ["clusters", name, ..] = path.as_slice()
-        && *name != CLUSTER
-    {
-        return Err(not_found(format!("No cluster found for name: {name}.")));
-    }
-    let part = |name: &str, kind: PartKind| {
-        let what = if kind == PartKind::Addon { "addon" } else { "node group" };
-        let part = managed.parts.get(name).filter(|part| part.kind == kind);
-        part.ok_or_else(|| not_found(format!("No {what} found for name: {name}.")))
-    };
-    let names = |kind: PartKind| -> Vec<&String> {
-        managed.parts.iter().filter(|(_, part)| part.kind == kind).map(|(name, _)| name).collect()
-    };
-    let invalid = |text: &str| Err((400, "InvalidParameterException", text.to_string()));
+    let (groups, addons) = (managed.of_kind(PartKind::Pool), managed.of_kind(PartKind::Addon));
+    let missing = |what: &str, name: &str| Err(not_found(format!("No {what} found for name: {name}.")));
     match (method, path.as_slice()) {
-        ("GET", ["clusters", _]) => Ok(json!({ "cluster": cluster(&managed) })),
-        ("POST", ["clusters", _, "updates"]) => {
-            let to = body["version"].as_str().unwrap_or("");
-            let now = minor(managed.version());
-            let old = version_before(&managed, world.now()).filter(|old| minor(old) == minor(to));
-            if minor(to) != now + 1 && old.is_none() {
-                return invalid(&format!("Unsupported Kubernetes minor version update from 1.{now} to {to}"));
-            }
-            let is_newer = |part: &Part| part.kind == PartKind::Pool && minor(&part.version) == now;
-            let is_blocked = match old {
-                Some(_) => managed.parts.values().any(is_newer),
-                None => insights(world)[0]["insightStatus"]["status"] == "ERROR",
-            };
-            if body["force"] != true && is_blocked {
-                let text = "Cluster has upgrade readiness issues. Call ListInsights to view them.";
-                return Err((400, "InvalidStateException", text.to_string()));
-            }
-            let to = old.map_or_else(|| newest(minor(to)), str::to_string);
-            update(world, "", &to, body)
+        (_, ["clusters", name, ..]) if *name != CLUSTER => missing("cluster", name),
+        (_, ["clusters", _, "node-groups", name, ..]) if !groups.contains_key(name) => {
+            missing("node group", name)
         }
+        (_, ["clusters", _, "addons", name, ..]) if !addons.contains_key(name) => missing("addon", name),
+        ("GET", ["clusters", _]) => {
+            let (version, status) = (short(managed.version()), status(managed, ""));
+            Ok(object!("eks.cluster", version, status, authority = encoded_authority()))
+        }
+        ("POST", ["clusters", _, "updates"]) => update_control_plane(world, managed, body),
         ("GET", ["clusters", _, "updates"]) => {
             let part = asked("nodegroupName").to_string() + asked("addonName");
             let of = managed.operations.iter().filter(|op| op.part == part);
-            Ok(json!({ "updateIds": of.map(|op| op.id.as_str()).collect::<Vec<_>>() }))
+            Ok(json!({ "updateIds": of.map(|op| op.id.as_str()).collect::<Value>() }))
         }
         ("GET", ["clusters", _, "updates", id]) => {
-            let found = managed.operations.iter().find(|op| op.id == *id);
-            let found = found.ok_or_else(|| not_found(format!("No update found for ID: {id}")))?;
-            Ok(json!({ "update": show(&managed, found) }))
+            let found = managed.operations.iter().find(|op| op.id == *id).map(|op| show(managed, op));
+            found.ok_or_else(|| not_found(format!("No update found for ID: {id}")))
         }
-        ("GET", ["clusters", _, "node-groups"]) => Ok(json!({ "nodegroups": names(PartKind::Pool) })),
-        ("GET", ["clusters", _, "node-groups", name]) => {
-            Ok(json!({ "nodegroup": group(world, &managed, name, part(name, PartKind::Pool)?) }))
-        }
+        ("GET", ["clusters", _, "node-groups"]) => Ok(json!({ "nodegroups": Vec::from_iter(groups.keys()) })),
+        ("GET", ["clusters", _, "node-groups", name]) => Ok(group(world, managed, name, groups[name])),
         ("POST", ["clusters", _, "node-groups", name, "update-version"]) => {
-            part(name, PartKind::Pool)?;
-            if body["version"].is_string() && has_custom_image(world, name) {
-                return invalid("You cannot specify the field kubernetesVersion when using custom AMIs.");
-            }
-            let control_plane = minor(managed.version());
-            let to = body["version"].as_str().map_or(control_plane, minor);
-            if to > control_plane {
-                return invalid(
-                    "Nodegroup Kubernetes version should be equal to or minor version(s) behind cluster Kubernetes version",
-                );
-            }
-            update(world, name, &newest(to), body)
+            update_group(world, managed, name, body)
         }
-        ("GET", ["clusters", _, "addons"]) => Ok(json!({ "addons": names(PartKind::Addon) })),
+        ("GET", ["clusters", _, "addons"]) => Ok(json!({ "addons": Vec::from_iter(addons.keys()) })),
         ("GET", ["clusters", _, "addons", name]) => {
-            let part = part(name, PartKind::Addon)?;
-            Ok(json!({ "addon": {
-                "addonName": name, "clusterName": CLUSTER, "status": status(&managed, name), "addonVersion": part.version,
-                "addonArn": format!("arn:aws:eks:eu-central-1:111122223333:addon/{CLUSTER}/{name}/1"),
-                "createdAt": 1_700_000_000, "modifiedAt": 1_700_000_000, "health": { "issues": [] }, "tags": {},
-            } }))
+            let arn = format!("{ARN}:addon/{CLUSTER}/{name}/1");
+            Ok(object!("eks.addon", name, arn, status = status(managed, name), version = addons[name]))
         }
         ("POST", ["clusters", _, "addons", name, "update"]) => {
-            part(name, PartKind::Addon)?;
-            update(world, name, body["addonVersion"].as_str().unwrap_or(""), body)
+            update(world, managed, name, body["addonVersion"].as_str().unwrap_or(""), body)
         }
         ("GET", ["addons", "supported-versions"]) => {
-            let (name, newest) = (asked("addonName"), minor(asked("kubernetesVersion")));
-            let version = |minor: u32, default: bool| {
-                json!({
-                    "addonVersion": addon_version(name, minor), "architecture": ["amd64", "arm64"],
-                    "compatibilities": [{ "clusterVersion": asked("kubernetesVersion"), "platformVersions": ["*"], "defaultVersion": default }],
-                })
-            };
-            let versions = json!([version(newest + 1, false), version(newest, true)]);
-            Ok(
-                json!({ "addons": [{ "addonName": name, "type": "networking", "owner": "aws", "publisher": "eks", "addonVersions": versions }] }),
-            )
+            let (name, cluster) = (asked("addonName"), asked("kubernetesVersion"));
+            let [default, next] = [0, 1].map(|later| addon_version(name, minor(cluster) + later));
+            Ok(object!("eks.addon_versions", name, cluster, default, next))
         }
-        ("POST", ["clusters", _, "insights"]) => Ok(json!({ "insights": insights(world) })),
-        _ => Err((404, "ResourceNotFoundException", format!("{method} {path:?}"))),
+        ("POST", ["clusters", _, "insights"]) => Ok(insights(world)),
+        _ => Err(not_found(format!("{method} {path:?}"))),
+    }
+}
+
+fn update_control_plane(world: &mut World, managed: &Managed, body: &Value) -> Answer {
+    let (now, to) = (minor(managed.version()), body["version"].as_str().unwrap_or(""));
+    let old = version_before(managed, world.now()).filter(|old| minor(old) == minor(to));
+    if minor(to) != now + 1 && old.is_none() {
+        return invalid(&format!("Unsupported Kubernetes minor version update from 1.{now} to {to}"));
+    }
+    let is_blocked = match old {
+        Some(_) => managed.of_kind(PartKind::Pool).values().any(|version| minor(version) == now),
+        None => insights(world)["insights"][0]["insightStatus"]["status"] == "ERROR",
+    };
+    if body["force"] != true && is_blocked {
+        let text = "Cluster has upgrade readiness issues. Call ListInsights to view them.";
+        return Err((400, "InvalidStateException".to_string(), text.to_string()));
+    }
+    update(world, managed, "", &old.map_or_else(|| newest(minor(to)), str::to_string), body)
+}
+
+fn update_group(world: &mut World, managed: &Managed, name: &str, body: &Value) -> Answer {
+    if body["version"].is_string() && world.shape.pools.iter().any(|p| p.name == name && p.custom_image) {
+        return invalid("You cannot specify the field kubernetesVersion when using custom AMIs.");
+    }
+    match minor(body["version"].as_str().unwrap_or(managed.version())) {
+        to if to > minor(managed.version()) => invalid(&text!("eks.group_too_new")),
+        to => update(world, managed, name, &newest(to), body),
     }
 }
 
@@ -205,8 +152,12 @@ fn version_before(managed: &Managed, now: Duration) -> Option<&str> {
     (is_recent && minor(&last.from) < minor(&last.to)).then_some(last.from.as_str())
 }
 
-fn not_found(text: String) -> (u16, &'static str, String) {
-    (404, "ResourceNotFoundException", text)
+fn not_found(text: String) -> Refusal {
+    (404, "ResourceNotFoundException".to_string(), text)
+}
+
+fn invalid(text: &str) -> Answer {
+    Err((400, "InvalidParameterException".to_string(), text.to_string()))
 }
 
 /// Returns the newest patch release of a minor version, because EKS selects the patch itself.
@@ -219,79 +170,50 @@ fn short(version: &str) -> String {
     format!("1.{}", minor(version))
 }
 
-fn has_custom_image(world: &World, group: &str) -> bool {
-    world.shape.pools.iter().any(|pool| pool.name == group && pool.custom_image)
-}
-
 fn status(managed: &Managed, part: &str) -> &'static str {
     if managed.running(part).is_some() { "UPDATING" } else { "ACTIVE" }
 }
 
-fn update(world: &mut World, part: &str, to: &str, body: &Value) -> Answer {
+fn update(world: &mut World, managed: &Managed, part: &str, to: &str, body: &Value) -> Answer {
     let token = body["clientRequestToken"].as_str().unwrap_or("");
-    let is_repeated =
-        |managed: &Managed| !token.is_empty() && managed.operations.iter().any(|op| op.token == token);
-    if world.managed.as_ref().is_some_and(|m| !is_repeated(m) && m.running(part).is_some()) {
+    let is_repeated = !token.is_empty() && managed.operations.iter().any(|op| op.token == token);
+    if !is_repeated && managed.running(part).is_some() {
         let what = if part.is_empty() { "cluster" } else { part };
         let text = format!("Cannot update {what} because an update is already in progress");
-        return Err((409, "ResourceInUseException", text));
+        return Err((409, "ResourceInUseException".to_string(), text));
     }
-    let begun = start_operation(world, part, to, token, body["force"] == true);
-    let shown = world.managed.as_ref().zip(begun).map(|(managed, begun)| show(managed, &begun));
-    Ok(json!({ "update": shown }))
+    let Some(begun) = start_operation(world, part, to, token) else { return Ok(Value::Null) };
+    begun.force |= !is_repeated && body["force"] == true;
+    Ok(show(managed, begun))
 }
 
-fn cluster(managed: &Managed) -> Value {
-    json!({
-        "name": CLUSTER, "arn": format!("arn:aws:eks:eu-central-1:111122223333:cluster/{CLUSTER}"), "createdAt": 1_700_000_000,
-        "version": short(managed.version()), "endpoint": "https://EXAMPLE.gr7.eu-central-1.eks.amazonaws.com",
-        "certificateAuthority": { "data": base64::engine::general_purpose::STANDARD.encode(CA_CERTIFICATE) },
-        "roleArn": "arn:aws:iam::111122223333:role/eks", "status": status(managed, ""), "platformVersion": "eks.12",
-        "health": { "issues": [] }, "upgradePolicy": { "supportType": "STANDARD" }, "tags": {},
-    })
-}
-
-fn group(world: &World, managed: &Managed, name: &str, part: &Part) -> Value {
+fn group(world: &World, managed: &Managed, name: &str, version: &str) -> Value {
     let pool = world.shape.pools.iter().find(|pool| pool.name == name);
-    let gpu = pool.is_some_and(|pool| pool.gpu > 0);
-    let image = match (has_custom_image(world, name), gpu) {
-        (true, _) => "CUSTOM",
-        (false, true) => "AL2023_x86_64_NVIDIA",
-        (false, false) => "AL2023_x86_64_STANDARD",
+    let image = match pool {
+        Some(pool) if pool.custom_image => "CUSTOM",
+        Some(pool) if pool.gpu > 0 => "AL2023_x86_64_NVIDIA",
+        Some(_) | None => "AL2023_x86_64_STANDARD",
     };
-    let count = pool.map_or(0, |pool| pool.count);
-    json!({
-        "nodegroupName": name, "clusterName": CLUSTER, "version": short(&part.version), "status": status(managed, name),
-        "nodegroupArn": format!("arn:aws:eks:eu-central-1:111122223333:nodegroup/{CLUSTER}/{name}/1"),
-        "releaseVersion": format!("{}-20260101", part.version), "createdAt": 1_700_000_000, "modifiedAt": 1_700_000_000,
-        "capacityType": "ON_DEMAND", "amiType": image,
-        "scalingConfig": { "minSize": count, "maxSize": count + 1, "desiredSize": count },
-        "updateConfig": { "maxUnavailable": 1 }, "health": { "issues": [] }, "labels": {}, "tags": {},
-    })
+    let (count, status) = (pool.map_or(0, |pool| pool.count), status(managed, name));
+    let (arn, release) = (format!("{ARN}:nodegroup/{CLUSTER}/{name}/1"), format!("{version}-20260101"));
+    object!("eks.group", name, version = short(version), status, arn, release, image, count, most = count + 1)
 }
 
 fn show(managed: &Managed, operation: &Operation) -> Value {
-    let addon = managed.parts.get(&operation.part).is_some_and(|part| part.kind == PartKind::Addon);
-    let (status, errors) = match &operation.state {
+    let Operation { id, part, from, to, state, began, .. } = operation;
+    let (status, errors) = match state {
         State::Running => ("InProgress", json!([])),
         State::Done => ("Successful", json!([])),
         State::Failed(code, text, about) => {
             ("Failed", json!([{ "errorCode": code, "errorMessage": text, "resourceIds": about }]))
         }
     };
-    let params = match addon {
-        true => json!([{ "type": "AddonVersion", "value": operation.to }]),
-        false => json!([{ "type": "Version", "value": short(&operation.to) }]),
+    let (kind, parameter, to) = match managed.of_kind(PartKind::Addon).contains_key(part.as_str()) {
+        true => ("AddonUpdate", "AddonVersion", to.clone()),
+        false if minor(to) < minor(from) => ("VersionRollback", "Version", short(to)),
+        false => ("VersionUpdate", "Version", short(to)),
     };
-    let kind = match addon {
-        true => "AddonUpdate",
-        false if minor(&operation.to) < minor(&operation.from) => "VersionRollback",
-        false => "VersionUpdate",
-    };
-    json!({
-        "id": operation.id, "status": status, "type": kind,
-        "params": params, "createdAt": crate::clock::epoch(operation.began), "errors": errors,
-    })
+    object!("eks.update", id, status, kind, parameter, to, errors, began = crate::clock::epoch(*began))
 }
 
 /// Returns the upgrade insights. The real service searches its audit logs for clients of deprecated APIs. The
@@ -305,68 +227,42 @@ fn insights(world: &mut World) -> Value {
         }
         None => ("PASSING", "No deprecated API usage detected within the last 30 days.".to_string()),
     };
-    json!([{
-        "id": "9cd91472-f99c-45a9-b7d7-54d4900dee85", "name": "Deprecated APIs removed in the next Kubernetes version",
-        "category": "UPGRADE_READINESS", "kubernetesVersion": format!("1.{}", minor + 1), "lastRefreshTime": 1_700_000_000,
-        "lastTransitionTime": 1_700_000_000, "description": "Checks for usage of deprecated APIs.",
-        "insightStatus": { "status": status, "reason": reason },
-    }])
+    object!("eks.insights", version = format!("1.{}", minor + 1), status, reason)
 }
 
 /// Runs `aws eks VERB --flags`. The AWS CLI names the version flag `--kubernetes-version`
 /// (awscli/customizations/eks).
-pub(crate) fn aws(world: &mut World, args: &[&str]) -> Output {
-    let ["eks", verb, rest @ ..] = args else { return unsupported("aws", args) };
-    let flags = flags(rest);
-    let of = |name: &str| flags.get(name).map_or("", String::as_str);
-    let name = if of("name").is_empty() { of("cluster-name") } else { of("name") };
-    let base = format!("/clusters/{name}");
-    let group = of("nodegroup-name");
-    let token = of("client-request-token");
-    let version = json!({ "version": of("kubernetes-version"), "clientRequestToken": token, "force": flags.contains_key("force") });
-    let get = |path: String| ("GET", path, String::new(), Value::Null);
-    let post = |path: String, body: Value| ("POST", path, String::new(), body);
-    let (method, path, query, body) = match *verb {
-        "describe-cluster" => get(base),
-        "update-cluster-version" => post(format!("{base}/updates"), version),
-        "list-updates" => {
-            let query = format!("nodegroupName={group}&addonName={}", of("addon-name"));
-            ("GET", format!("{base}/updates"), query, Value::Null)
-        }
-        "describe-update" => get(format!("{base}/updates/{}", of("update-id"))),
-        "list-nodegroups" => get(format!("{base}/node-groups")),
-        "describe-nodegroup" => get(format!("{base}/node-groups/{group}")),
-        "update-nodegroup-version" => post(format!("{base}/node-groups/{group}/update-version"), version),
-        "list-addons" => get(format!("{base}/addons")),
-        "describe-addon" => get(format!("{base}/addons/{}", of("addon-name"))),
-        "update-addon" => {
-            let body = json!({ "addonVersion": of("addon-version"), "clientRequestToken": token });
-            post(format!("{base}/addons/{}/update", of("addon-name")), body)
-        }
+pub(super) fn aws(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
+    let ["eks", verb, rest @ ..] = args else { return Err(unsupported("aws", args)) };
+    let of = |name: &str| Args::parse(rest, &[name]).value(&[name]).unwrap_or_default();
+    let base =
+        format!("/clusters/{}", if of("--name").is_empty() { of("--cluster-name") } else { of("--name") });
+    let [group, addon, version] = ["--nodegroup-name", "--addon-name", "--kubernetes-version"].map(of);
+    let (method, url) = match *verb {
+        "describe-cluster" => ("GET", base),
+        "update-cluster-version" => ("POST", format!("{base}/updates")),
+        "list-updates" => ("GET", format!("{base}/updates?nodegroupName={group}&addonName={addon}")),
+        "describe-update" => ("GET", format!("{base}/updates/{}", of("--update-id"))),
+        "list-nodegroups" => ("GET", format!("{base}/node-groups")),
+        "describe-nodegroup" => ("GET", format!("{base}/node-groups/{group}")),
+        "update-nodegroup-version" => ("POST", format!("{base}/node-groups/{group}/update-version")),
+        "list-addons" => ("GET", format!("{base}/addons")),
+        "describe-addon" => ("GET", format!("{base}/addons/{addon}")),
+        "update-addon" => ("POST", format!("{base}/addons/{addon}/update")),
         "describe-addon-versions" => {
-            let query =
-                format!("addonName={}&kubernetesVersion={}", of("addon-name"), of("kubernetes-version"));
-            ("GET", "/addons/supported-versions".to_string(), query, Value::Null)
+            ("GET", format!("/addons/supported-versions?addonName={addon}&kubernetesVersion={version}"))
         }
-        "list-insights" => post(format!("{base}/insights"), json!({})),
-        _ => return unsupported("aws", args),
+        "list-insights" => ("POST", format!("{base}/insights")),
+        _ => return Err(unsupported("aws", args)),
     };
-    match answer(world, method, &path, &query, &body) {
-        // Version 1 of the CLI prints times as the service sends them, version 2 as text. kup does not read them.
-        Ok(body) => success(format!("{body:#}\n")),
-        Err((_, kind, message)) => {
-            let operation: String = verb.split('-').map(capital).collect();
-            // Version 2 exits with 254:
-            // https://docs.aws.amazon.com/cli/latest/userguide/cli-usage-returncodes.html
-            failure(
-                255,
-                format!("\nAn error occurred ({kind}) when calling the {operation} operation: {message}\n"),
-            )
-        }
-    }
-}
-
-fn capital(word: &str) -> String {
-    let (head, tail) = word.split_at(1);
-    head.to_uppercase() + tail
+    let body = json!({
+        "version": version, "addonVersion": of("--addon-version"),
+        "clientRequestToken": of("--client-request-token"), "force": rest.contains(&"--force"),
+    });
+    let operation: String = verb.split('-').map(|word| word[..1].to_uppercase() + &word[1..]).collect();
+    // Version 1 of the CLI prints times as the service sends them, version 2 as text. kup does not read them.
+    let answer = answer(world, managed, method, &url, &body).map(pretty_json);
+    // After an error, version 2 exits with 254:
+    // https://docs.aws.amazon.com/cli/latest/userguide/cli-usage-returncodes.html
+    answer.map_err(|(_, kind, message)| output!("eks.failed", kind, operation, message))
 }

@@ -8,144 +8,109 @@
 
 use std::time::Duration;
 
-use base64::Engine;
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{
-    CA_CERTIFICATE, CLUSTER, Managed, Operation, PartKind, State, flags, minor, start_operation,
-    update_operations,
-};
-use crate::cli::{failure, success, unsupported};
+use super::{CLUSTER, Managed, Operation, PartKind, State, encoded_authority, minor, start_operation};
+use crate::cli::{Args, ToolResult, exit, failure, object, pretty_json, text, unsupported};
 use crate::world::World;
 
 /// The command for the second step of an upgrade in two steps.
 const COMPLETE: &str = "complete-control-plane-upgrade";
 
-const PLACE: &str = "https://container.googleapis.com/v1/projects/p/locations/europe-west3/clusters/sim";
+const CLUSTER_URL: &str =
+    "https://container.googleapis.com/v1/projects/p/locations/europe-west3/clusters/sim";
 
-pub(crate) fn gcloud(world: &mut World, args: &[&str]) -> Output {
-    update_operations(world);
-    let Some(managed) = &world.managed else { return failed("container", "no cluster") };
+/// Runs `gcloud`. `managed` is the state before the command.
+pub(super) fn gcloud(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
     match args {
-        ["container", "clusters", "describe" | "upgrade" | COMPLETE, name, ..] if *name != CLUSTER => failed(
-            "container.clusters.describe",
-            &format!(
-                "ResponseError: code=404, message=Not found: projects/p/locations/europe-west3/clusters/{name}."
-            ),
-        ),
-        ["container", "clusters", "describe", ..] => {
-            success(format!("{:#}\n", cluster(managed, world.shape.autopilot)))
+        ["container", "clusters", "describe" | "upgrade" | COMPLETE, name, ..] if *name != CLUSTER => {
+            Err(failed("clusters.describe", &text!("gke.no_cluster", name)))
         }
-        ["container", "clusters", "upgrade", ..] => upgrade(world, &flags(args)),
-        ["container", "clusters", COMPLETE, ..] => complete(world),
+        ["container", "clusters", "describe", ..] => Ok(pretty_json(cluster(managed, world.shape.autopilot))),
+        ["container", "clusters", "upgrade", ..] => upgrade(world, managed, args),
+        ["container", "clusters", COMPLETE, ..] if managed.emulated.is_none() => {
+            Err(refused(COMPLETE, "no upgrade to complete"))
+        }
+        ["container", "clusters", COMPLETE, ..] => {
+            let begun = start_operation(world, "", managed.version(), "");
+            Ok(pretty_json(begun.map(|begun| show(managed, begun)).into()))
+        }
         ["container", "operations", "list", ..] => {
-            let shown: Value = managed.operations.iter().map(|operation| show(managed, operation)).collect();
-            success(format!("{shown:#}\n"))
+            Ok(pretty_json(managed.operations.iter().map(|op| show(managed, op)).collect()))
         }
         ["container", "operations", "describe", id, ..] => {
-            match managed.operations.iter().find(|op| op.id == *id) {
-                Some(operation) => success(format!("{:#}\n", show(managed, operation))),
-                None => {
-                    failed("container.operations.describe", &format!("code=404, message=Not found: {id}."))
-                }
-            }
+            let found =
+                managed.operations.iter().find(|op| op.id == *id).map(|op| pretty_json(show(managed, op)));
+            found.ok_or_else(|| failed("operations.describe", &format!("code=404, message=Not found: {id}.")))
         }
-        _ => Output { code: 2, ..unsupported("gcloud", args) },
+        _ => Err(Output { code: 2, ..unsupported("gcloud", args) }),
     }
 }
 
 fn failed(command: &str, text: &str) -> Output {
-    failure(1, format!("ERROR: (gcloud.{command}) {text}\n"))
+    failure(1, format!("ERROR: (gcloud.container.{command}) {text}\n"))
+}
+
+fn refused(verb: &str, why: &str) -> Output {
+    failed(&format!("clusters.{verb}"), &format!("ResponseError: code=400, message={why}"))
 }
 
 /// Starts an upgrade. With `--async`, the command does not print the operation ID, so clients must look it up
 /// in the list.
-fn upgrade(world: &mut World, given: &indexmap::IndexMap<String, String>) -> Output {
-    let of = |name: &str| given.get(name).cloned().unwrap_or_default();
-    let (pool, to) = (of("node-pool"), of("cluster-version"));
-    let refused =
-        |why: &str| failed("container.clusters.upgrade", &format!("ResponseError: code=400, message={why}"));
-    let Some(managed) = &world.managed else { return refused("no cluster") };
-    if managed.operations.iter().any(|op| op.state == State::Running) {
-        return refused("Cluster is running incompatible operation.");
+fn upgrade(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
+    const OPTIONS: [&str; 3] = ["--node-pool", "--cluster-version", "--control-plane-soak-duration"];
+    let [pool, to, soak] = OPTIONS.map(|name| Args::parse(args, &OPTIONS).value(&[name]).unwrap_or_default());
+    let refuse = |why: &str| Err(refused("upgrade", why));
+    if managed.is_busy() {
+        return refuse("Cluster is running incompatible operation.");
     }
     if !pool.is_empty() && world.shape.autopilot {
-        return refused("Autopilot node pools cannot be accessed or modified.");
+        return refuse("Autopilot node pools cannot be accessed or modified.");
     }
-    let plain = |version: &str| version.split('-').next().unwrap_or("").to_string();
-    let to = if to.is_empty() { managed.version().to_string() } else { plain(&to) };
+    let to = if to.is_empty() { managed.version() } else { to.split('-').next().unwrap_or(to) };
     let now = minor(managed.version());
     // Until the second step of an upgrade, the cluster behaves like this version, and can return to it.
     let old = managed.emulated.as_ref().map(|(old, _)| old.as_str());
-    if pool.is_empty() && minor(&to) > now + 1 {
-        return refused(&format!("Master cannot be upgraded to \"{to}\": cannot skip a minor version."));
+    if pool.is_empty() && minor(to) > now + 1 {
+        return refuse(&format!("Master cannot be upgraded to \"{to}\": cannot skip a minor version."));
     }
-    if pool.is_empty() && minor(&to) < now && old != Some(to.as_str()) {
-        return refused(&format!(
-            "Master cannot be upgraded to \"{to}\": specified version is not newer than the current version."
-        ));
+    if pool.is_empty() && minor(to) < now && old != Some(to) {
+        return refuse(&text!("gke.not_newer", to));
     }
-    if !pool.is_empty() && minor(&to) > old.map_or(now, minor) {
-        return refused("Node version must not be greater than the master version.");
+    if !pool.is_empty() && minor(to) > old.map_or(now, minor) {
+        return refuse("Node version must not be greater than the master version.");
     }
-    let soak = match of("control-plane-soak-duration").as_str() {
+    let soak = match soak {
         "" => Duration::ZERO,
-        "7d" if pool.is_empty() && minor(&to) == now + 1 => Duration::from_secs(7 * 24 * 3600),
-        other => return refused(&format!("the simulation has no soak of `{other}` for this upgrade")),
+        "7d" if pool.is_empty() && minor(to) == now + 1 => Duration::from_secs(7 * 24 * 3600),
+        other => return refuse(&format!("the simulation has no soak of `{other}` for this upgrade")),
     };
-    start_operation(world, &pool, &to, "", false);
-    if let Some(begun) = world.managed.as_mut().and_then(|managed| managed.operations.last_mut()) {
+    if let Some(begun) = start_operation(world, pool, to, "") {
         begun.soak = soak;
     }
-    failure(0, format!("Upgrading {CLUSTER}...\n"))
-}
-
-/// Starts the second step of an upgrade. The command prints the operation.
-fn complete(world: &mut World) -> Output {
-    let emulating = world.managed.as_ref().filter(|managed| managed.emulated.is_some());
-    let Some(to) = emulating.map(|managed| managed.version().to_string()) else {
-        return failed(
-            &format!("container.clusters.{COMPLETE}"),
-            "ResponseError: code=400, message=no upgrade to complete",
-        );
-    };
-    let begun = start_operation(world, "", &to, "", false);
-    let shown = world.managed.as_ref().zip(begun).map(|(managed, begun)| show(managed, &begun));
-    success(format!("{:#}\n", shown.unwrap_or_default()))
+    Ok(exit(0, "", format!("Upgrading {CLUSTER}...\n")))
 }
 
 fn cluster(managed: &Managed, autopilot: bool) -> Value {
-    let version = |plain: &str| managed.provider.version(plain).trim_start_matches('v').to_string();
+    let full = |version: &str| managed.provider.version(version).trim_start_matches('v').to_string();
     let status = |part: &str| if managed.running(part).is_some() { "RECONCILING" } else { "RUNNING" };
-    let pools = managed.parts.iter().filter(|(_, part)| part.kind == PartKind::Pool);
-    let pools: Vec<Value> = pools
-        .map(|(name, part)| {
-            json!({
-                "name": name, "version": version(&part.version), "status": status(name),
-                "upgradeSettings": { "maxSurge": 1, "strategy": "SURGE" }, "management": { "autoRepair": true, "autoUpgrade": true },
-            })
-        })
-        .collect();
-    let emulated = managed.emulated.as_ref().map(|(old, _)| format!("1.{}", minor(old)));
-    json!({
-        "currentEmulatedVersion": emulated.unwrap_or_default(),
-        "autopilot": { "enabled": autopilot },
-        "name": CLUSTER, "location": "europe-west3", "selfLink": PLACE, "status": status(""),
-        "currentMasterVersion": version(managed.version()), "nodePools": pools, "releaseChannel": { "channel": "REGULAR" },
-        "endpoint": "203.0.113.10", "masterAuth": { "clusterCaCertificate": base64::engine::general_purpose::STANDARD.encode(CA_CERTIFICATE) },
-    })
+    let pool = |(name, version)| object!("gke.pool", name, version = full(version), status = status(name));
+    let pools: Value = managed.of_kind(PartKind::Pool).into_iter().map(pool).collect();
+    let emulated = managed.emulated.as_ref().map(|(old, _)| format!("1.{}", minor(old))).unwrap_or_default();
+    let (version, status, authority) = (full(managed.version()), status(""), encoded_authority());
+    object!("gke.cluster", emulated, autopilot, link = CLUSTER_URL, status, version, pools, authority)
 }
 
 fn show(managed: &Managed, operation: &Operation) -> Value {
-    let pool = managed.parts.get(&operation.part).is_some_and(|part| part.kind == PartKind::Pool);
-    let target = if pool { format!("{PLACE}/nodePools/{}", operation.part) } else { PLACE.to_string() };
-    let mut shown = json!({
-        "name": operation.id, "operationType": if pool { "UPGRADE_NODES" } else { "UPGRADE_MASTER" },
-        "status": if operation.state == State::Running { "RUNNING" } else { "DONE" }, "targetLink": target,
-        "startTime": crate::clock::stamp(operation.began), "zone": "europe-west3",
-    });
-    if let State::Failed(_, text, _) = &operation.state {
+    let Operation { id, part, state, began, .. } = operation;
+    let (kind, link) = match managed.of_kind(PartKind::Pool).contains_key(part.as_str()) {
+        true => ("UPGRADE_NODES", format!("{CLUSTER_URL}/nodePools/{part}")),
+        false => ("UPGRADE_MASTER", CLUSTER_URL.to_string()),
+    };
+    let status = if *state == State::Running { "RUNNING" } else { "DONE" };
+    let mut shown = object!("gke.operation", id, kind, status, link, began = crate::clock::stamp(*began));
+    if let State::Failed(_, text, _) = state {
         shown["error"] = json!({ "code": 13, "message": text });
     }
     shown

@@ -1,6 +1,6 @@
 //! A managed control plane. It belongs to the provider, and the API shows none of its nodes and pods. It is upgraded by
 //! operations that take minutes and have an ID. [`eks`] answers over HTTP like the real service, and also prints the output
-//! of `aws`. [`gcloud`] and [`az`] print the output of these commands.
+//! of `aws`. `gcloud` and `az` print the output of these commands.
 //!
 //! ```text
 //! aws, gcloud, az (where kup runs) ---.
@@ -8,23 +8,23 @@
 //! HTTP (the real aws) ---- eks -------'             `--> kubelets of the pools' nodes, version of the API
 //! ```
 
-pub mod az;
+mod az;
 pub mod eks;
-pub mod gcloud;
+mod gcloud;
 
 use std::time::Duration;
 
+use base64::Engine;
 use indexmap::IndexMap;
 use runtime::port::Output;
-use serde_json::json;
 
 use crate::api::selects;
-use crate::cli::failure;
+use crate::cli::{output, text};
 use crate::faults::FaultKind;
 use crate::node::{Release, image};
-use crate::pod;
 use crate::shape::Provider;
 use crate::world::World;
+use crate::{kubelet_sync, pod};
 
 /// The state of a managed cluster at its provider.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub(crate) enum PartKind {
 }
 
 /// An upgrade operation of the provider.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Operation {
     pub(crate) id: String,
     pub(crate) part: String,
@@ -77,8 +77,9 @@ pub(crate) struct Operation {
 }
 
 /// The state of an operation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
+    #[default]
     Running,
     Done,
     /// The error code of the provider, its message, and the affected resources.
@@ -97,10 +98,10 @@ pub(crate) const RESOURCE_GROUP: &str = "MC_rg_sim_germanywestcentral";
 
 /// How long operations take, in minutes of the provider: a control plane, a node of a pool, an add-on, and a
 /// drain or a new instance until it fails.
-const CONTROL_PLANE: u32 = 9;
-const NODE: u32 = 4;
-const ADDON: u32 = 2;
-const FAILURE: u32 = 15;
+const CONTROL_PLANE_MINUTES: u32 = 9;
+const NODE_MINUTES: u32 = 4;
+const ADDON_MINUTES: u32 = 2;
+const FAILURE_MINUTES: u32 = 15;
 
 impl Managed {
     /// Creates the provider's state of a new cluster.
@@ -137,11 +138,15 @@ impl Managed {
         self.operations.iter().rev().find(|op| op.part == part && op.state == State::Running)
     }
 
-    /// Returns the version that was requested last. AKS shows it as soon as an upgrade starts, even if the
-    /// upgrade fails later.
-    pub(crate) fn requested(&self, part: &str) -> &str {
-        let begun = self.operations.iter().rev().find(|op| op.part == part).map(|op| op.to.as_str());
-        begun.or_else(|| self.parts.get(part).map(|part| part.version.as_str())).unwrap_or_default()
+    /// Returns whether any operation is running.
+    fn is_busy(&self) -> bool {
+        self.operations.iter().any(|op| op.state == State::Running)
+    }
+
+    /// Returns the names and versions of all parts of a kind.
+    fn of_kind(&self, kind: PartKind) -> IndexMap<&str, &str> {
+        let parts = self.parts.iter().filter(|(_, part)| part.kind == kind);
+        parts.map(|(name, part)| (name.as_str(), part.version.as_str())).collect()
     }
 
     /// Returns the version of the control plane.
@@ -150,99 +155,72 @@ impl Managed {
     }
 }
 
-/// Returns the number of operations so far.
-pub(crate) fn count_operations(world: &World) -> usize {
-    world.managed.as_ref().map_or(0, |managed| managed.operations.len())
-}
-
-/// Returns the error of the provider's command if the connection breaks before the answer (fault F49). `gcloud` and `az` use
-/// the same library.
-pub(crate) fn lost_answer(provider: Provider) -> Output {
-    match provider {
-        Provider::Eks => failure(
-            255,
-            "\nConnection was closed before we received a valid response from endpoint URL: \
-             \"https://eks.eu-central-1.amazonaws.com/clusters/sim\".\n",
-        ),
-        Provider::Gke | Provider::Aks => failure(
-            1,
-            "ERROR: HTTPSConnectionPool(host='provider.example', port=443): Max retries exceeded with url: /sim (Caused by \
-             ReadTimeoutError)\n",
-        ),
+/// Runs the command of the cluster's provider. Returns `None` for other commands.
+pub(crate) fn run(world: &mut World, argv: &[&str]) -> Option<Output> {
+    let tool = match (world.shape.managed?, *argv.first()?) {
+        (Provider::Eks, "aws") => eks::aws,
+        (Provider::Gke, "gcloud") => gcloud::gcloud,
+        (Provider::Aks, "az") => az::az,
+        (Provider::Eks | Provider::Gke | Provider::Aks, _) => return None,
+    };
+    update_operations(world);
+    let before = world.managed.clone()?;
+    let output = tool(world, &before, &argv[1..]).unwrap_or_else(|output| output);
+    // With fault F49, the connection breaks before the answer. `gcloud` and `az` use the same library.
+    let has_begun = world.managed.as_ref()?.operations.len() > before.operations.len();
+    if has_begun && world.nodes.values_mut().any(|node| node.fault_occurs(FaultKind::LostAnswer)) {
+        return Some(if argv[0] == "aws" { output!("eks.lost_answer") } else { output!("gke.lost_answer") });
     }
+    Some(output)
 }
 
 /// Starts an operation. If one with the same token exists, returns that one.
-pub(crate) fn start_operation(
-    world: &mut World,
-    part: &str,
-    to: &str,
-    token: &str,
-    force: bool,
-) -> Option<Operation> {
+fn start_operation<'w>(world: &'w mut World, part: &str, to: &str, token: &str) -> Option<&'w mut Operation> {
     let managed = world.managed.as_mut()?;
-    if let Some(same) = managed.operations.iter().find(|op| !token.is_empty() && op.token == token) {
-        return Some(same.clone());
+    if let Some(index) = managed.operations.iter().position(|op| !token.is_empty() && op.token == token) {
+        return managed.operations.get_mut(index);
     }
-    let operation = Operation {
+    Some(managed.operations.push_mut(Operation {
         id: world.random.uuid(),
         part: part.to_string(),
         from: managed.parts.get(part).map(|part| part.version.clone()).unwrap_or_default(),
         to: to.to_string(),
-        soak: Duration::ZERO,
         began: world.clock.now(),
         token: token.to_string(),
-        force,
-        state: State::Running,
-    };
-    managed.operations.push(operation.clone());
-    Some(operation)
+        ..Operation::default()
+    }))
 }
 
 /// Updates all operations to the current time.
 pub(crate) fn update_operations(world: &mut World) {
-    let now = world.now();
-    if let Some(managed) = &mut world.managed
-        && managed.emulated.as_ref().is_some_and(|(_, until)| *until <= now)
-    {
-        managed.emulated = None;
-    }
-    let Some(managed) = world.managed.clone() else { return };
-    for (index, operation) in managed.operations.iter().enumerate() {
-        if operation.state != State::Running {
-            continue;
-        }
-        let Some(part) = managed.parts.get(&operation.part) else { continue };
-        let passed = now.saturating_sub(operation.began);
-        let state = match part.kind {
-            PartKind::ControlPlane if passed >= managed.minute * CONTROL_PLANE => {
-                move_control_plane(world, &operation.to);
-                State::Done
-            }
-            PartKind::Addon if passed >= managed.minute * ADDON => State::Done,
-            PartKind::ControlPlane | PartKind::Addon => State::Running,
-            PartKind::Pool => move_pool(world, &managed, operation, passed),
-        };
-        let done = state == State::Done;
-        if let Some(managed) = &mut world.managed {
-            managed.operations[index].state = state;
-            if done && let Some(part) = managed.parts.get_mut(&operation.part) {
-                part.version.clone_from(&operation.to);
-            }
-            if done && operation.part.is_empty() {
+    let (now, Some(mut managed)) = (world.now(), world.managed.take()) else { return };
+    managed.emulated.take_if(|(_, until)| *until <= now);
+    for operation in managed.operations.iter_mut().filter(|op| op.state == State::Running) {
+        let Some(part) = managed.parts.get_mut(&operation.part) else { continue };
+        let has_taken = |minutes: u32| now >= operation.began + managed.minute * minutes;
+        operation.state = match part.kind {
+            PartKind::ControlPlane if has_taken(CONTROL_PLANE_MINUTES) => {
+                upgrade_control_plane(world, &operation.to);
                 let soaks = !operation.soak.is_zero();
                 managed.emulated = soaks.then(|| (operation.from.clone(), now + operation.soak));
+                State::Done
             }
+            PartKind::Addon if has_taken(ADDON_MINUTES) => State::Done,
+            PartKind::ControlPlane | PartKind::Addon => State::Running,
+            PartKind::Pool => upgrade_pool(world, managed.provider, operation, has_taken),
+        };
+        if operation.state == State::Done {
+            part.version.clone_from(&operation.to);
         }
     }
-    let emulated = world.managed.as_ref().and_then(|managed| managed.emulated.as_ref());
-    let emulates = emulated.and_then(|(old, _)| Release::parse(old)).map(|old| old.minor);
+    let emulates = managed.emulated.as_ref().and_then(|(old, _)| Release::minor_of(old));
     world.static_pods.values_mut().for_each(|pod| pod.emulates = emulates);
+    world.managed = Some(managed);
 }
 
 /// Changes the version of the control plane in one step at the end of the operation. The provider's own steps
 /// are not visible.
-fn move_control_plane(world: &mut World, to: &str) {
+fn upgrade_control_plane(world: &mut World, to: &str) {
     let Some(release) = Release::parse(to) else { return };
     for ((_, component), pod) in &mut world.static_pods {
         pod.image = image(component, release);
@@ -250,50 +228,40 @@ fn move_control_plane(world: &mut World, to: &str) {
     world.nodes_changed();
 }
 
-/// Upgrades the nodes of a pool one by one. A real provider replaces them; here they keep their names.
-fn move_pool(world: &mut World, managed: &Managed, operation: &Operation, passed: Duration) -> State {
-    let Some(release) = Release::parse(&operation.to) else { return State::Running };
-    let Some(pool) = world.shape.pools.iter().find(|pool| pool.name == operation.part).cloned() else {
-        return State::Done;
-    };
-    let is_own = |name: &&String| world.shape.pool_of(name).is_some_and(|(of, _)| of.name == pool.name);
+/// Upgrades the nodes of a pool one by one. A real provider replaces them; here they keep their names. `has_taken` says
+/// whether the operation has run for some minutes.
+fn upgrade_pool(
+    world: &mut World,
+    provider: Provider,
+    op: &Operation,
+    has_taken: impl Fn(u32) -> bool,
+) -> State {
+    let Some(release) = Release::parse(&op.to) else { return State::Running };
+    let (pool, version) = (&op.part, provider.version(&release.to_string()));
+    let is_own = |name: &&String| world.shape.pool_of(name).is_some_and(|(of, _)| of.name == *pool);
     let names: Vec<String> = world.nodes.keys().filter(is_own).cloned().collect();
-    for (index, name) in names.iter().enumerate() {
-        let begins = managed.minute * NODE * u32::try_from(index).unwrap_or(0);
-        let held = if operation.force { None } else { undrainable_pod(world, name) };
-        if let Some(pod) = held {
-            if passed >= begins + managed.minute * FAILURE {
-                let text = format!(
-                    "Reached max retries while trying to evict pods from nodes in node group {}",
-                    pool.name
-                );
-                return State::Failed("PodEvictionFailure", text, vec![name.clone(), pod]);
-            }
+    for (index, name) in (0..).zip(names) {
+        let begins = NODE_MINUTES * index;
+        let fail_later = |failure| if has_taken(begins + FAILURE_MINUTES) { failure } else { State::Running };
+        if let Some(pod) = undrainable_pod(world, &name).filter(|_| !op.force) {
+            let text = text!("eks.eviction_failed", pool);
+            return fail_later(State::Failed("PodEvictionFailure", text, vec![name, pod]));
+        }
+        let Some(node) = world.nodes.get_mut(&name) else { continue };
+        if provider == Provider::Eks && node.fault_occurs(FaultKind::NewInstance) {
+            return fail_later(State::Failed(
+                "NodeCreationFailure",
+                text!("eks.not_joining", pool),
+                vec![name],
+            ));
+        }
+        if !has_taken(begins + NODE_MINUTES) {
             return State::Running;
         }
-        let is_missing = managed.provider == Provider::Eks
-            && world.nodes.get_mut(name).is_some_and(|node| node.fault_occurs(FaultKind::NewInstance));
-        if is_missing && passed >= begins + managed.minute * FAILURE {
-            let text = format!(
-                "Couldn't proceed with upgrade process as new nodes are not joining node group {}",
-                pool.name
-            );
-            return State::Failed("NodeCreationFailure", text, vec![name.clone()]);
-        }
-        if is_missing || passed < begins + managed.minute * NODE {
-            return State::Running;
-        }
-        let version = managed.provider.version(&release.to_string());
-        let now = world.now();
-        if let Some(node) = world.nodes.get_mut(name)
-            && node.kubelet_running != version
-        {
-            node.kubelet_running.clone_from(&version);
-            node.kubelet_since = now;
+        if node.kubelet_running != version {
+            node.kubelet_since = world.clock.now();
             // The provider waits until the new instance has joined the cluster.
-            world.store.update("nodes", "", name, |node| {
-                node["status"]["nodeInfo"]["kubeletVersion"] = json!(version);
-            });
+            kubelet_sync::set_version(world, &name, &version);
             world.nodes_changed();
         }
     }
@@ -315,25 +283,15 @@ fn minor(version: &str) -> u32 {
     version.split('.').nth(1).and_then(|minor| minor.parse().ok()).unwrap_or(0)
 }
 
-/// Parses `--name value`, `--name=value` and `-n value`. A flag without a value is `true`.
-pub(crate) fn flags(args: &[&str]) -> IndexMap<String, String> {
-    let mut flags = IndexMap::new();
-    let mut rest = args.iter().peekable();
-    while let Some(arg) = rest.next() {
-        let Some(name) = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')) else { continue };
-        if let Some((name, value)) = name.split_once('=') {
-            flags.insert(name.to_string(), value.to_string());
-            continue;
-        }
-        let value = rest.next_if(|next| !next.starts_with('-')).map_or("true", |value| value);
-        flags.insert(name.to_string(), value.to_string());
-    }
-    flags
+/// Returns the certificate authority, as the providers show it.
+fn encoded_authority() -> String {
+    base64::engine::general_purpose::STANDARD.encode(CA_CERTIFICATE)
 }
 
 #[cfg(test)]
 mod tests {
     use runtime::port::Command;
+    use serde_json::json;
 
     use super::*;
     use crate::cluster::Cluster;
@@ -344,8 +302,8 @@ mod tests {
     fn an_operation_moves_its_part_when_its_time_is_over() {
         crate::runtime().block_on(async {
             let cluster = Cluster::start(Shape::parse("0+2@v1.33.4-eks").unwrap(), 7, Vec::new());
-            start_operation(&mut lock(&cluster.world), "", "1.34.2", "t", false).unwrap();
-            let again = start_operation(&mut lock(&cluster.world), "", "1.34.2", "t", false).unwrap();
+            start_operation(&mut lock(&cluster.world), "", "1.34.2", "t").unwrap();
+            let again = start_operation(&mut lock(&cluster.world), "", "1.34.2", "t").unwrap().clone();
             tokio::time::sleep(Duration::from_secs(8 * 60)).await;
             update_operations(&mut lock(&cluster.world));
             assert_eq!(lock(&cluster.world).managed.as_ref().unwrap().running("").unwrap().id, again.id);
@@ -379,7 +337,7 @@ mod tests {
     fn the_nodes_have_the_new_version_when_the_upgrade_of_their_pool_ends() {
         crate::runtime().block_on(async {
             let cluster = Cluster::start(Shape::parse("0+2@v1.33.4-eks").unwrap(), 7, Vec::new());
-            start_operation(&mut lock(&cluster.world), "w", "1.34.2", "t", false).unwrap();
+            start_operation(&mut lock(&cluster.world), "w", "1.34.2", "t").unwrap();
             tokio::time::sleep(Duration::from_secs(8 * 60)).await;
             let mut world = lock(&cluster.world);
             update_operations(&mut world);
@@ -395,7 +353,7 @@ mod tests {
         crate::runtime().block_on(async {
             let fault = crate::Fault::parse("F48@w1").unwrap();
             let cluster = Cluster::start(Shape::parse("0+2@v1.33.4-eks").unwrap(), 7, vec![fault]);
-            start_operation(&mut lock(&cluster.world), "w", "1.34.2", "t", false).unwrap();
+            start_operation(&mut lock(&cluster.world), "w", "1.34.2", "t").unwrap();
             for (minutes, is_running) in [(14, true), (2, false)] {
                 tokio::time::sleep(Duration::from_secs(minutes * 60)).await;
                 let mut world = lock(&cluster.world);
@@ -443,12 +401,5 @@ mod tests {
                 !world.store.list("pods").any(|pod| pod["metadata"]["labels"]["tier"] == "control-plane")
             );
         });
-    }
-
-    #[test]
-    fn flags_are_read_in_all_spellings() {
-        let flags = flags(&["upgrade", "--name", "c", "-g", "rg", "--yes", "--format=json", "--async"]);
-        let all: Vec<(&str, &str)> = flags.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-        assert_eq!(all, [("name", "c"), ("g", "rg"), ("yes", "true"), ("format", "json"), ("async", "true")]);
     }
 }

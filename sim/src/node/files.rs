@@ -3,54 +3,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::LazyLock;
 
-/// The folders that hosts have, even if the simulation keeps no files there. The first one is `/`. kup creates the last two
-/// before it needs them.
-const FOLDERS: &[&str] = &[
-    "",
-    "/boot",
-    "/etc",
-    "/etc/apt",
-    "/etc/apt/apt.conf.d",
-    "/etc/apt/keyrings",
-    "/etc/apt/preferences.d",
-    "/etc/apt/sources.list.d",
-    "/etc/cni/net.d",
-    "/etc/containerd",
-    "/etc/cron.d",
-    "/etc/default",
-    "/etc/docker",
-    "/etc/logrotate.d",
-    "/etc/modprobe.d",
-    "/etc/modules-load.d",
-    "/etc/pki/ca-trust/source/anchors",
-    "/etc/profile.d",
-    "/etc/security/limits.d",
-    "/etc/ssh/sshd_config.d",
-    "/etc/ssl/certs",
-    "/etc/sudoers.d",
-    "/etc/sysctl.d",
-    "/etc/systemd/system",
-    "/etc/yum.repos.d",
-    "/home",
-    "/opt",
-    "/root",
-    "/run",
-    "/srv",
-    "/tmp",
-    "/usr/bin",
-    "/usr/local/bin",
-    "/usr/local/sbin",
-    "/usr/local/share/ca-certificates",
-    "/usr/share/keyrings",
-    "/var",
-    "/var/cache",
-    "/var/lib",
-    "/var/log",
-    "/var/tmp",
-    "/run/kup",
-    "/var/lib/kup",
-];
+/// The folders that hosts have, even if the simulation keeps no files there. kup creates the last two before it needs them.
+static FOLDERS: LazyLock<Vec<&str>> =
+    LazyLock::new(|| include_str!("folders.txt").lines().map(trimmed).collect());
 
 /// The files of a node, by path.
 #[derive(Clone, Debug, Default)]
@@ -83,7 +40,7 @@ impl Files {
 
     /// Returns the content of a file as text. Replaces bytes that are not valid UTF-8.
     pub fn text(&self, path: &str) -> Option<String> {
-        self.read(path).map(|content| text(content).into_owned())
+        self.read(path).map(|content| lossy(content).into_owned())
     }
 
     /// Returns a file with its metadata.
@@ -93,7 +50,7 @@ impl Files {
 
     /// Returns a file or folder, to read or change its mode and owner.
     pub(crate) fn get_mut(&mut self, path: &str) -> Option<&mut File> {
-        if !self.files.contains_key(path) && self.has_folder(path) {
+        if self.is_folder(path) {
             let new = File { content: Vec::new(), mode: 0o755, written: 0, owner: None };
             return Some(self.folders.entry(trimmed(path).to_string()).or_insert(new));
         }
@@ -130,13 +87,9 @@ impl Files {
     pub fn rename(&mut self, from: &str, to: &str) {
         let inside = format!("{from}/");
         for all in [&mut self.files, &mut self.folders] {
-            let moved: Vec<String> =
-                all.keys().filter(|p| *p == from || p.starts_with(&inside)).cloned().collect();
-            for path in moved {
-                if let Some(file) = all.remove(&path) {
-                    all.insert(format!("{to}{}", &path[from.len()..]), file);
-                }
-            }
+            let moved: Vec<_> =
+                all.extract_if(.., |path, _| path == from || path.starts_with(&inside)).collect();
+            all.extend(moved.into_iter().map(|(path, file)| (format!("{to}{}", &path[from.len()..]), file)));
         }
     }
 
@@ -154,6 +107,14 @@ impl Files {
         is_removed
     }
 
+    /// Removes the files at or below some paths. Folders that were created stay.
+    pub(crate) fn remove_files(&mut self, paths: &[&str]) {
+        let is_below = |file: &str, path| {
+            file.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.files.retain(|file, _| !paths.iter().any(|path| is_below(file, *path)));
+    }
+
     /// Returns whether a path is a file, a folder that was created, or a directory that contains files.
     pub fn exists(&self, path: &str) -> bool {
         self.files.contains_key(path) || self.folders.contains_key(trimmed(path)) || self.has_files(path)
@@ -163,6 +124,11 @@ impl Files {
     pub(crate) fn has_folder(&self, path: &str) -> bool {
         let path = trimmed(path);
         FOLDERS.contains(&path) || self.folders.contains_key(path) || self.has_files(path)
+    }
+
+    /// Returns whether a path is a folder, and no file has the same path.
+    pub(crate) fn is_folder(&self, path: &str) -> bool {
+        self.get(path).is_none() && self.has_folder(path)
     }
 
     /// Returns whether a folder or one of its subfolders contains a file.
@@ -196,7 +162,7 @@ fn under<'a>(all: &'a BTreeMap<String, File>, folder: &'a str) -> impl Iterator<
 }
 
 /// Returns a content as text. Replaces bytes that are not valid UTF-8. `from_utf8` is faster for the usual text.
-pub(crate) fn text(content: &[u8]) -> Cow<'_, str> {
+pub(crate) fn lossy(content: &[u8]) -> Cow<'_, str> {
     std::str::from_utf8(content).map_or_else(|_| String::from_utf8_lossy(content), Cow::Borrowed)
 }
 
@@ -210,6 +176,10 @@ pub(crate) fn folder_of(path: &str) -> &str {
     trimmed(path).rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
+/// Returns the last part of a path.
+pub(crate) fn name_of(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,69 +4,58 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::files::Files;
+use super::files::{Files, lossy};
+use crate::cli::{lines, text};
 
 /// The keyring file that apt uses.
 pub(crate) const KEYRING: &str = "/etc/apt/keyrings/kubernetes-apt-keyring.gpg";
 
 /// The creation date of the key: 2022-08-25.
-const MADE: u32 = 1_661_385_600;
+const CREATED: u32 = 1_661_385_600;
 
 /// The expiry date of the current key: 2034-12-31.
-const ENDS: u32 = 2_051_136_000;
+const EXPIRES: u32 = 2_051_136_000;
 
 /// The expiry date of the old key: 2024-11-02.
-const ENDED: u32 = 1_730_505_600;
+const EXPIRED: u32 = 1_730_505_600;
 
 /// Returns the current key of the repositories.
 pub(crate) fn current_key() -> Vec<u8> {
-    key(ENDS)
+    key(EXPIRES)
 }
 
 /// Returns the old key, which has expired.
 pub(crate) fn expired_key() -> Vec<u8> {
-    key(ENDED)
+    key(EXPIRED)
 }
 
 /// Returns the reason why apt rejects the signature of the repository, or `None` if apt accepts it.
-pub(crate) fn signature_error(files: &Files) -> Option<&'static str> {
+pub(crate) fn signature_error(files: &Files) -> Option<String> {
     let keyring = files.read(KEYRING).unwrap_or_default();
     let has = |key: &[u8]| keyring.windows(key.len()).any(|part| part == key);
-    if has(&current_key()) {
-        return None;
-    }
-    Some(match has(&expired_key()) {
-        true => {
-            "The following signatures were invalid: EXPKEYSIG 234654DA9A296436 isv:kubernetes OBS Project <isv:kubernetes@build.opensuse.org>"
-        }
-        false => {
-            "The following signatures couldn't be verified because the public key is not available: NO_PUBKEY 234654DA9A296436"
-        }
-    })
+    let error = if has(&expired_key()) { text!("apt.expired_key") } else { text!("apt.missing_key") };
+    (!has(&current_key())).then_some(error)
 }
 
 /// Returns the content of `Release.key` in a repository.
 pub(crate) fn release_key() -> String {
-    let text = STANDARD.encode(current_key());
-    let lines: Vec<&str> = text.as_bytes().chunks(64).filter_map(|l| std::str::from_utf8(l).ok()).collect();
-    let (begin, end) = ("-----BEGIN PGP PUBLIC KEY BLOCK-----", "-----END PGP PUBLIC KEY BLOCK-----");
-    format!("{begin}\nVersion: GnuPG v2.0.15 (GNU/Linux)\n\n{}\n{end}\n", lines.join("\n"))
+    text!("apt.release_key", key = lines(STANDARD.encode(current_key()).as_bytes().chunks(64).map(lossy)))
 }
 
 /// Creates an RSA key with its self-signature (RFC 4880, 5.5.2 and 5.2.3).
-fn key(ends: u32) -> Vec<u8> {
+fn key(expires: u32) -> Vec<u8> {
     let mut public = vec![4];
-    public.extend(MADE.to_be_bytes());
+    public.extend(CREATED.to_be_bytes());
     public.extend([1, 0x08, 0x00]);
     public.extend((0..=255_u8).map(|byte| byte | 0x80));
     public.extend([0, 17, 1, 0, 1]);
     let name = b"isv:kubernetes OBS Project <isv:kubernetes@build.opensuse.org>".to_vec();
-    let mut said = vec![5, 2];
-    said.extend(MADE.to_be_bytes());
-    said.extend([2, 27, 3, 5, 9]);
-    said.extend((ends - MADE).to_be_bytes());
-    let mut signature = vec![4, 0x13, 1, 8, 0, u8::try_from(said.len()).unwrap_or_default()];
-    signature.extend(said);
+    let mut subpackets = vec![5, 2];
+    subpackets.extend(CREATED.to_be_bytes());
+    subpackets.extend([2, 27, 3, 5, 9]);
+    subpackets.extend((expires - CREATED).to_be_bytes());
+    let mut signature = vec![4, 0x13, 1, 8, 0, u8::try_from(subpackets.len()).unwrap_or_default()];
+    signature.extend(subpackets);
     signature.extend([0, 0, 0x5a, 0x5a, 0, 8, 0xa5]);
     [packet(6, &public), packet(13, &name), packet(2, &signature)].concat()
 }

@@ -8,10 +8,10 @@ use super::process::Process;
 use super::release::Release;
 use super::{COMPONENTS, COPIED_KUBELET, ETCD_DATA_DIR, Node, image, manifest, manifest_path};
 use super::{rancher, self_built, windows};
-use crate::cli::hex;
+use crate::cli::{hex, text};
 use crate::emulation;
 use crate::etcd::Data;
-use crate::faults::{FaultKind, swap};
+use crate::faults::{FaultKind, hidden_pod, swap};
 use crate::world::{StaticPod, World};
 
 /// How long the initial certificates are valid. The cluster was created some weeks before the simulation starts.
@@ -20,17 +20,16 @@ pub(crate) const INITIAL_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(30
 /// How long a certificate from kubeadm is valid.
 pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
+/// How long systemd waits before it restarts a kubelet that has exited (`RestartSec` of its unit).
+pub(crate) const RESTART_SECONDS: u64 = 10;
+
 /// The error of a kubelet that does not support one of its flags, as its journal shows it.
 const UNKNOWN_FLAG: &str =
     "\"command failed\" err=\"failed to parse kubelet flag: unknown flag: --pod-infra-container-image\"";
 
 /// Returns the kubelet configuration that kubeadm of a release writes.
 pub(crate) fn config(release: Release) -> String {
-    format!(
-        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\ncgroupDriver: systemd\n\
-         # kubeadm v1.{}\nstaticPodPath: /etc/kubernetes/manifests\n",
-        release.minor
-    )
+    text!("kubelet.config", minor = release.minor)
 }
 
 /// Starts the installed kubelet. Returns whether it starts.
@@ -57,6 +56,54 @@ pub(crate) fn start(world: &mut World, name: &str) -> bool {
     active
 }
 
+/// Marks the unit as started by a command. The process runs only after [`start`].
+pub(crate) fn begin_start(process: &Process, failure: Option<&str>) {
+    let now = process.now();
+    process.on(|node| {
+        (node.kubelet_active, node.kubelet_since) = (true, now);
+        node.kubelet_failure = failure.map(str::to_string);
+    });
+    process.world(|world| world.nodes_changed());
+}
+
+/// Stops the kubelet process.
+pub(crate) fn stop(process: &Process) {
+    process.on(|node| (node.kubelet_active, node.kubelet_failure) = (false, None));
+    process.world(|world| world.nodes_changed());
+}
+
+/// Restarts the kubelet. The process starts within a second and reports its status. After a change of the
+/// minor version, all static pods of a control plane restart once, some seconds after the node became Ready
+/// (observed on real clusters, 1.33 to 1.34).
+pub(crate) fn restart(process: &Process) {
+    // A kubelet that refuses swap exits before its first report.
+    begin_start(process, process.on(|node| swap::error(node)));
+    let own = process.clone();
+    process.later(1, move |world, name| {
+        let before = world.nodes[name].kubelet_minor();
+        let runs = start(world, name);
+        hidden_pod::hide(&own.shared, world, name);
+        let node = &world.nodes[name];
+        if runs && node.control_plane && !node.self_built && node.kubelet_minor() != before {
+            // etcd starts first, because the apiserver needs it.
+            for (component, seconds) in
+                COMPONENTS.into_iter().zip([9, 19, 22, 22]).skip(usize::from(!node.etcd))
+            {
+                restart_static_pod(&own, component, 3, seconds);
+            }
+        }
+    });
+}
+
+/// Starts a kubelet that has failed once more, as systemd does until it stays up.
+pub(crate) fn retry(process: &Process) {
+    process.later(RESTART_SECONDS, |world, name| {
+        if world.nodes[name].kubelet_failure.is_some() {
+            start(world, name);
+        }
+    });
+}
+
 /// Returns the version of the binary that the kubelet's unit starts.
 fn installed(node: &Node) -> Option<String> {
     let copy = node.files.text(COPIED_KUBELET).map(|text| text.trim().to_string());
@@ -66,9 +113,8 @@ fn installed(node: &Node) -> Option<String> {
 
 /// Returns whether the installed kubelet has another minor version than the running one.
 fn changes_minor(node: &Node) -> bool {
-    let installed = installed(node).and_then(|version| Release::parse(&version));
-    let minors = Release::parse(&node.kubelet_running).zip(installed);
-    minors.is_some_and(|(old, new)| old.minor != new.minor)
+    let installed = installed(node).and_then(|version| Release::minor_of(&version));
+    node.kubelet_minor().zip(installed).is_some_and(|(old, new)| old != new)
 }
 
 /// Returns whether the manifest of an apiserver has a flag that kubeadm itself does not set.
@@ -87,17 +133,14 @@ pub(crate) fn run_static_pods(world: &mut World, name: &str) {
 /// Starts one static pod from its manifest. If the manifest has changed, this is a new pod; otherwise it is a restart.
 pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     let Some(node) = world.nodes.get(name) else { return };
-    let image_of =
-        |node: &Node| self_built::image(node, component).or_else(|| rancher::image(node, component));
-    let manifest = match image_of(node) {
-        Some(image) if node.components().any(|own| own == component) => {
-            Some(manifest(node, component, &image, ""))
+    let text = match built_in_image(node, component) {
+        Some(image) => {
+            node.components().any(|own| own == component).then(|| manifest(node, component, &image, ""))
         }
-        Some(_) => None,
         None => node.files.text(&manifest_path(component)),
     };
-    let Some(text) = manifest else { return };
-    let Some(image) = text.lines().find_map(|l| l.trim().strip_prefix("image: ")) else { return };
+    let Some(text) = text else { return };
+    let Some(image) = image_in(&text) else { return };
     let (now, hash) = (world.now(), hash(&text));
     let up = !world.nodes.get_mut(name).is_some_and(|n| match component {
         "kube-apiserver" => has_added_flag(&text) && n.fault_occurs(FaultKind::ComponentFlag),
@@ -105,10 +148,8 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
         _ => false,
     });
     let key = (name.to_string(), component.to_string());
-    let restarts = match world.static_pods.get(&key) {
-        Some(pod) if pod.hash == hash => pod.restarts + 1,
-        Some(_) | None => 0,
-    };
+    let restarts =
+        world.static_pods.get(&key).filter(|pod| pod.hash == hash).map_or(0, |pod| pod.restarts + 1);
     let emulates = emulation::of_manifest(&text);
     let mut pod = StaticPod { image: image.to_string(), emulates, hash, up, restarts, since: now };
     // A program that does not accept the flag exits at once.
@@ -127,6 +168,16 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     world.nodes_changed();
 }
 
+/// Returns the image of a component that has no manifest, because the distribution is not kubeadm.
+fn built_in_image(node: &Node, component: &str) -> Option<String> {
+    self_built::image(node, component).or_else(|| rancher::image(node, component))
+}
+
+/// Returns the image in a manifest.
+pub(crate) fn image_in(manifest: &str) -> Option<&str> {
+    manifest.lines().find_map(|line| line.trim().strip_prefix("image: "))
+}
+
 /// Returns the manifest of each component, or nothing if the node has no control plane.
 pub(crate) fn manifests(process: &Process) -> Vec<Option<String>> {
     process.on(|node| {
@@ -138,17 +189,16 @@ pub(crate) fn manifests(process: &Process) -> Vec<Option<String>> {
 /// Starts, stops or restarts the static pods whose manifests are not those of `before` any more.
 pub(crate) fn follow_manifests(process: &Process, before: &[Option<String>]) {
     for ((component, before), now) in COMPONENTS.into_iter().zip(before).zip(manifests(process)) {
-        let name = process.node.clone();
         // The kubelet watches the directory. A container takes a few seconds to exit.
         match (before, &now) {
             _ if *before == now => {}
-            (None, _) => process.later(Duration::from_secs(3), move |w| run_static_pod(w, &name, component)),
-            (_, None) => process.later(Duration::from_secs(4), move |w| {
-                if w.nodes.get(&name).is_some_and(|n| !n.files.exists(&manifest_path(component))) {
-                    stop_static_pod(w, &name, component);
+            (None, _) => process.later(3, move |w, name| run_static_pod(w, name, component)),
+            (_, None) => process.later(4, move |w, name| {
+                if !w.nodes[name].files.exists(&manifest_path(component)) {
+                    stop_static_pod(w, name, component);
                 }
             }),
-            _ => restart_static_pod(process, component, Duration::from_secs(3), Duration::from_secs(15)),
+            _ => restart_static_pod(process, component, 3, 15),
         }
     }
 }
@@ -164,20 +214,17 @@ pub(crate) fn stop_static_pod(world: &mut World, name: &str, component: &str) {
     world.nodes_changed();
 }
 
-/// Stops a static pod after a delay, and starts it again from its manifest later. This is done by the
-/// kubelet, so it happens even if the command that caused it is aborted.
-pub(crate) fn restart_static_pod(process: &Process, component: &'static str, stop: Duration, back: Duration) {
-    let name = process.node.clone();
-    process.later(stop, move |w| stop_static_pod(w, &name, component));
-    let name = process.node.clone();
-    process.later(back, move |w| run_static_pod(w, &name, component));
+/// Stops a static pod after `stop` seconds, and starts it from its manifest after `start` seconds. The kubelet
+/// does this, so it happens even if the command that caused it is aborted.
+pub(crate) fn restart_static_pod(process: &Process, component: &'static str, stop: u64, start: u64) {
+    process.later(stop, move |w, name| stop_static_pod(w, name, component));
+    process.later(start, move |w, name| run_static_pod(w, name, component));
 }
 
 /// Returns the initial static pods of a control plane node.
 pub fn first_static_pods(node: &Node, release: Release) -> Vec<((String, String), StaticPod)> {
     let pod = |component: &str| {
-        let own = self_built::image(node, component).or_else(|| rancher::image(node, component));
-        let image = own.unwrap_or_else(|| image(component, release));
+        let image = built_in_image(node, component).unwrap_or_else(|| image(component, release));
         let hash = hash(&manifest(node, component, &image, ""));
         StaticPod { image, emulates: None, hash, up: true, restarts: 0, since: Duration::ZERO }
     };

@@ -1,6 +1,7 @@
 //! The simulated nodes: their packages, files, units and kubelet. The commands in `command/` change a node,
 //! and call [`World::nodes_changed`] so that the kubelets and controllers of the simulator notice.
 
+mod binaries;
 mod command;
 mod etcd_service;
 mod files;
@@ -16,7 +17,7 @@ mod service;
 mod shell;
 #[cfg(test)]
 pub(crate) mod tests;
-mod transient_unit;
+mod unit;
 pub(crate) mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,8 +34,9 @@ pub(crate) use rancher::version_of_tag;
 pub use release::Release;
 pub use service::Service;
 pub use shell::NodeShells;
-pub use transient_unit::{TransientUnit, UnitState};
+pub use unit::{TransientUnit, UnitState};
 
+use crate::cli::text;
 use crate::etcd::Data;
 use crate::faults::ActiveFault;
 use crate::kubelet_sync::Heartbeat;
@@ -63,11 +65,14 @@ pub(crate) const COPIED_KUBELET: &str = "/opt/bin/kubelet";
 /// A plugin of CoreDNS whose configuration kubeadm cannot migrate.
 pub(crate) const UNKNOWN_PLUGIN: &str = "kubernetai";
 
+/// The configuration of the kubelet.
+pub(crate) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
+
 /// The data directory of an etcd member.
 pub(crate) const ETCD_DATA_DIR: &str = "/var/lib/etcd";
 
 /// A simulated host. Most hosts are nodes of the cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Node {
     /// The name in the API and for ssh.
     pub name: String,
@@ -97,8 +102,6 @@ pub struct Node {
     pub kubelet_running: String,
     /// Whether the kubelet's unit is active.
     pub kubelet_active: bool,
-    /// How often systemd has restarted the kubelet since its last manual start.
-    pub kubelet_restarts: u32,
     /// When the kubelet process started, since the start of the cluster.
     pub kubelet_since: Duration,
     /// The error of a kubelet that does not start, as its journal shows it.
@@ -135,6 +138,12 @@ pub struct Node {
     pub random: Random,
 }
 
+impl Default for Random {
+    fn default() -> Random {
+        Random::new(0)
+    }
+}
+
 /// The role of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -163,106 +172,110 @@ pub struct CommandRecord {
 }
 
 impl Node {
-    /// Creates a host in the state after its installation. Its address results from its place in the cluster, starting at 0:
+    /// Creates a host in the state after its installation. Its address results from its index in the cluster, starting at 0:
     /// `cp1` has 10.77.0.11.
     pub fn new(
         name: &str,
-        place: usize,
+        index: usize,
         role: Role,
         manager: PackageManager,
         version: &str,
         seed: u64,
     ) -> Node {
-        let control_plane = matches!(role, Role::ControlPlane { .. });
         let outside_cluster = matches!(role, Role::Etcd | Role::Host);
-        // A version that is not in the table, such as `v1.34.0-rc.1`, still has a minor and a patch version.
-        let release = Release::parse(version).unwrap_or(Release::new(34, 0));
-        let mut random = Random::named(seed, name);
         let mut node = Node {
             name: name.to_string(),
-            address: format!("10.77.{}.{}", place / 240, 11 + place % 240),
-            control_plane,
+            address: format!("10.77.{}.{}", index / 240, 11 + index % 240),
+            control_plane: matches!(role, Role::ControlPlane { .. }),
             etcd: matches!(role, Role::ControlPlane { etcd: true } | Role::Etcd),
-            etcd_service: false,
             outside_cluster,
-            self_built: false,
-            rke2_rpm: None,
-            windows: false,
-            proxy_running: String::new(),
-            unit_failures: IndexMap::new(),
-            packages: if outside_cluster {
-                Packages::empty(manager)
-            } else {
-                Packages::new(manager, release)
-            },
+            packages: Packages::empty(manager),
             kubelet_running: version.to_string(),
             kubelet_active: !outside_cluster,
-            kubelet_restarts: 0,
-            kubelet_since: Duration::ZERO,
-            kubelet_failure: None,
-            heartbeat: None,
-            boot_id: String::new(),
-            machine_id: random.hex(32),
-            needs_reboot: false,
             certificates: kubelet::INITIAL_CERTIFICATE_LIFETIME,
             up: true,
-            shutdown_at: None,
             boots: 1,
-            files: Files::default(),
-            images: BTreeSet::new(),
-            units: IndexMap::new(),
-            services: BTreeMap::new(),
-            faults: Vec::new(),
-            transcript: Vec::new(),
-            random,
+            random: Random::named(seed, name),
+            ..Node::default()
         };
-        node.files.write("/etc/os-release", os_release(manager), 0o644);
-        node.files.write("/proc/sys/kernel/osrelease", format!("{KERNEL}\n"), 0o444);
-        node.files.write(&format!("/boot/vmlinuz-{KERNEL}"), "", 0o644);
-        node.files.write("/proc/swaps", SWAPS, 0o444);
-        node.files.write("/proc/self/cgroup", "0::/user.slice/user-0.slice/session-1.scope\n", 0o444);
-        node.new_boot_id();
-        node.files.write("/etc/machine-id", format!("{}\n", node.machine_id), 0o444);
-        if outside_cluster {
-            if node.etcd {
-                node.files.make_folder(ETCD_DATA_DIR);
-            }
-            return node;
-        }
-        node.files.write(CRICTL, "", 0o755);
-        if node.distribution() != Distribution::Kubeadm {
-            rancher::set_up(&mut node, version);
-            return node;
-        }
-        node.files.make_folder("/etc/kubernetes");
-        let (path, text) = Repository::file(manager, release.minor);
-        node.files.write(path, text, 0o644);
-        if manager == PackageManager::Apt {
-            node.files.write(keyring::KEYRING, keyring::current_key(), 0o644);
-        }
-        node.images = node.images_for(release).into_iter().collect();
-        node.files.write("/var/lib/kubelet/config.yaml", kubelet::config(release), 0o644);
-        node.files.write("/etc/kubernetes/kubelet.conf", "kind: Config\n", 0o600);
-        if control_plane {
-            node.files.write("/etc/kubernetes/admin.conf", "kind: Config\n", 0o600);
-            if node.etcd {
-                node.files.write(&Data::path(ETCD_DATA_DIR), Data::FIRST.to_string(), 0o600);
-            } else {
-                node.write_etcd_client();
-            }
-            for component in node.components() {
-                let text = manifest(&node, component, &image(component, release), "");
-                node.files.write(&manifest_path(component), text, 0o600);
-            }
+        node.install_system();
+        if role == Role::Etcd {
+            node.files.make_folder(ETCD_DATA_DIR);
+        } else if !outside_cluster {
+            node.install_kubernetes(version);
         }
         node
     }
 
-    /// Writes the certificates with which an apiserver connects to an external etcd.
-    pub(crate) fn write_etcd_client(&mut self) {
-        for file in ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"] {
-            self.files.write(&format!("/etc/kubernetes/pki/{file}"), "", 0o600);
+    /// Writes the files of the operating system.
+    fn install_system(&mut self) {
+        let release = match self.packages.manager {
+            PackageManager::Apt => text!("os.debian"),
+            PackageManager::Dnf => text!("os.rocky"),
+        };
+        self.machine_id = self.random.hex(32);
+        self.files.write("/etc/os-release", release, 0o644);
+        self.files.write("/proc/sys/kernel/osrelease", format!("{KERNEL}\n"), 0o444);
+        self.files.write(&format!("/boot/vmlinuz-{KERNEL}"), "", 0o644);
+        self.files.write("/proc/swaps", SWAPS, 0o444);
+        self.files.write("/proc/self/cgroup", "0::/user.slice/user-0.slice/session-1.scope\n", 0o444);
+        self.new_boot_id();
+        self.files.write("/etc/machine-id", format!("{}\n", self.machine_id), 0o444);
+    }
+
+    /// Installs the distribution of a version.
+    fn install_kubernetes(&mut self, version: &str) {
+        self.files.write(CRICTL, "", 0o755);
+        if self.distribution() != Distribution::Kubeadm {
+            return rancher::set_up(self, version);
         }
+        // A version that is not in the table, such as `v1.34.0-rc.1`, still has a minor and a patch version.
+        let release = Release::parse(version).unwrap_or(Release::new(34, 0));
+        self.packages = Packages::new(self.packages.manager, release);
+        self.files.make_folder("/etc/kubernetes");
+        self.use_repository(release.minor);
+        if self.packages.manager == PackageManager::Apt {
+            self.files.write(keyring::KEYRING, keyring::current_key(), 0o644);
+        }
+        self.images = self.images_for(release).into_iter().collect();
+        self.write_kubelet_files(release);
+        if self.control_plane {
+            self.write_control_plane_files(Data::FIRST, |node, c| manifest(node, c, &image(c, release), ""));
+        }
+    }
+
+    /// Writes the repository file of a minor version, and reads its index.
+    pub(crate) fn use_repository(&mut self, minor: u16) {
+        let (path, text) = Repository::file(self.packages.manager, minor);
+        self.files.write(path, text, 0o644);
+        self.packages.index = Some(minor);
+    }
+
+    /// Writes the files that kubeadm creates for a kubelet.
+    fn write_kubelet_files(&mut self, release: Release) {
+        self.files.write(KUBELET_CONFIG, kubelet::config(release), 0o644);
+        self.files.write("/etc/kubernetes/kubelet.conf", "kind: Config\n", 0o600);
+    }
+
+    /// Writes the files that kubeadm creates for a control plane. `data` is for a stacked etcd.
+    fn write_control_plane_files(&mut self, data: Data, manifest: impl Fn(&Node, &str) -> String) {
+        self.files.write("/etc/kubernetes/admin.conf", "kind: Config\n", 0o600);
+        if self.etcd {
+            self.files.write(&Data::path(ETCD_DATA_DIR), data.to_string(), 0o600);
+        } else {
+            // The apiserver connects to an external etcd with these certificates.
+            for file in ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"] {
+                self.files.write(&format!("/etc/kubernetes/pki/{file}"), "", 0o600);
+            }
+        }
+        for component in self.components() {
+            self.files.write(&manifest_path(component), manifest(self, component), 0o600);
+        }
+    }
+
+    /// Returns the minor version of the running kubelet.
+    pub(crate) fn kubelet_minor(&self) -> Option<u16> {
+        Release::minor_of(&self.kubelet_running)
     }
 
     /// Returns the directory that contains the binary of k3s or RKE2.
@@ -278,8 +291,8 @@ impl Node {
     /// Returns the version of a kubelet that was not installed by a package: the binary of k3s or RKE2, or a
     /// self-built one.
     pub(crate) fn binary_version(&self) -> Option<String> {
-        let own = self_built::version_of(self, "kubelet").map(|(_, version)| version);
-        own.or_else(|| rancher::installed(self))
+        let rancher = || rancher::version_of(self, rancher::program(self)?);
+        self_built::version_of(self, "kubelet").or_else(rancher).map(|(_, version)| version)
     }
 
     /// Returns the package that owns a file. Only the Kubernetes binaries are known.
@@ -295,10 +308,7 @@ impl Node {
     pub(crate) fn install_rpms(&mut self, version: &str) {
         let version = version.trim_start_matches('v').replace('+', "~");
         self.rke2_rpm = Some(format!("rke2-common-{version}-0.el9.x86_64"));
-        if let Some(file) = self.files.get("/usr/local/bin/rke2").cloned() {
-            self.files.remove("/usr/local/bin/rke2");
-            self.files.write("/usr/bin/rke2", file.content, file.mode);
-        }
+        self.files.rename("/usr/local/bin/rke2", "/usr/bin/rke2");
     }
 
     /// Returns whether etcd runs as a systemd service on this node.
@@ -313,8 +323,7 @@ impl Node {
             let path = format!("{tmp}/kubeadm-kubelet-config1066319437/config.yaml");
             self.files.write(&path, kubelet::config(from), 0o600);
         }
-        let components: Vec<&str> = if self.control_plane { self.components().collect() } else { Vec::new() };
-        for component in components {
+        for component in self.components().filter(|_| self.control_plane) {
             let text = manifest(self, component, &image(component, from), "");
             let path = format!("{tmp}/kubeadm-backup-manifests-2025-12-20-09-30-00/{component}.yaml");
             self.files.write(&path, text, 0o600);
@@ -346,13 +355,15 @@ impl Node {
         }
     }
 
-    /// Writes a newer kernel to /boot. The next boot uses it.
+    /// Writes a newer kernel to /boot. It requires a reboot.
     pub(crate) fn install_kernel(&mut self) {
         self.files.write(&format!("/boot/vmlinuz-{NEWER_KERNEL}"), "", 0o644);
+        self.require_reboot();
     }
 
-    /// Boots the newest kernel in /boot.
-    fn boot_kernel(&mut self) {
+    /// Begins a new boot with the newest kernel in /boot.
+    fn boot(&mut self) {
+        self.new_boot_id();
         if self.files.exists(&format!("/boot/vmlinuz-{NEWER_KERNEL}")) {
             self.files.write("/proc/sys/kernel/osrelease", format!("{NEWER_KERNEL}\n"), 0o444);
         }
@@ -388,28 +399,8 @@ pub(crate) fn manifest(node: &Node, component: &str, image: &str, extra: &str) -
     let Node { name, address, .. } = node;
     let flags = match component {
         "kube-apiserver" => format!("    - --advertise-address={address}\n    - --secure-port=6443\n"),
-        "etcd" => format!(
-            "    - --advertise-client-urls=https://{address}:2379\n    - --data-dir={ETCD_DATA_DIR}\n    - \
-             --initial-advertise-peer-urls=https://{address}:2380\n    - --name={name}\n"
-        ),
+        "etcd" => text!("kubeadm.etcd_flags", name, address, folder = ETCD_DATA_DIR),
         _ => String::new(),
     };
-    format!(
-        "apiVersion: v1\nkind: Pod\nmetadata:\n  labels:\n    component: {component}\n    tier: control-plane\n  \
-         name: {component}\n  namespace: kube-system\nspec:\n  containers:\n  - command:\n    - {component}\n{flags}{extra}    \
-         image: {image}\n    name: {component}\n  hostNetwork: true\n  priorityClassName: system-node-critical\n"
-    )
-}
-
-fn os_release(manager: PackageManager) -> &'static str {
-    match manager {
-        PackageManager::Apt => {
-            "PRETTY_NAME=\"Debian GNU/Linux 12 (bookworm)\"\nNAME=\"Debian GNU/Linux\"\nVERSION_ID=\"12\"\n\
-             VERSION=\"12 (bookworm)\"\nVERSION_CODENAME=bookworm\nID=debian\nHOME_URL=\"https://www.debian.org/\"\n"
-        }
-        PackageManager::Dnf => {
-            "NAME=\"Rocky Linux\"\nVERSION=\"9.5 (Blue Onyx)\"\nID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"\n\
-             VERSION_ID=\"9.5\"\nPLATFORM_ID=\"platform:el9\"\nPRETTY_NAME=\"Rocky Linux 9.5 (Blue Onyx)\"\n"
-        }
-    }
+    text!("kubeadm.manifest", component, image, flags = flags + extra)
 }

@@ -9,6 +9,7 @@ use indexmap::IndexMap;
 
 use super::files::Files;
 use super::release::Release;
+use crate::cli::text;
 use crate::shape::PackageManager;
 
 /// The file that defines the Kubernetes repository for apt.
@@ -21,7 +22,7 @@ pub(crate) const NAMES: [&str; 3] = ["kubeadm", "kubectl", "kubelet"];
 const CONTAINERD: &str = "containerd.io";
 
 /// The packages of a node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Packages {
     /// The package manager of the node.
     pub manager: PackageManager,
@@ -51,10 +52,7 @@ impl Packages {
     /// Returns the packages of a node, all with the same version. With apt they are held, as the
     /// documentation of kubeadm recommends.
     pub fn new(manager: PackageManager, release: Release) -> Packages {
-        let held = match manager {
-            PackageManager::Apt => NAMES.iter().map(|n| n.to_string()).collect(),
-            PackageManager::Dnf => BTreeSet::new(),
-        };
+        let held = NAMES.iter().filter(|_| manager == PackageManager::Apt).map(|n| n.to_string()).collect();
         let installed = NAMES.iter().map(|n| (n.to_string(), release)).collect();
         let others = BTreeMap::from([(CONTAINERD.to_string(), "1.7.27-1".to_string())]);
         Packages { installed, others, held, index: Some(release.minor), ..Packages::empty(manager) }
@@ -68,19 +66,7 @@ impl Packages {
 
     /// Returns the packages of a node without Kubernetes packages.
     pub fn empty(manager: PackageManager) -> Packages {
-        Packages {
-            manager,
-            installed: IndexMap::new(),
-            others: BTreeMap::new(),
-            held: BTreeSet::new(),
-            locked: BTreeMap::new(),
-            index: None,
-            index_besides: None,
-            updates: Vec::new(),
-            broken: false,
-            locked_until: Duration::ZERO,
-            lists_locked_until: None,
-        }
+        Packages { manager, ..Packages::default() }
     }
 
     /// Locks all installed packages at their version, as `dnf versionlock add` does.
@@ -114,6 +100,11 @@ impl Packages {
         installed
     }
 
+    /// Removes other packages.
+    pub(crate) fn remove_others(&mut self, names: &[&str]) {
+        self.others.retain(|name, _| !names.contains(&name.as_str()));
+    }
+
     /// Returns the name and the version of another package that is installed. The word can have a version, which must then
     /// be the same.
     pub(crate) fn other(&self, word: &str) -> Option<(&str, &str)> {
@@ -126,23 +117,22 @@ impl Packages {
     fn split<'w>(&self, word: &'w str) -> (&'w str, Option<&'w str>) {
         let at = match self.manager {
             PackageManager::Apt => word.find('='),
-            PackageManager::Dnf => word
-                .match_indices('-')
-                .map(|(at, _)| at)
-                .find(|at| word[at + 1..].starts_with(|c: char| c.is_ascii_digit())),
+            PackageManager::Dnf => {
+                word.as_bytes().windows(2).position(|pair| matches!(pair, [b'-', b'0'..=b'9']))
+            }
         };
         at.map_or((word, None), |at| (&word[..at], Some(&word[at + 1..])))
     }
 
     /// Returns the usual updates of a node that was not updated for a while. Every second node also has a
     /// kernel update.
-    pub fn usual_updates(manager: PackageManager, place: usize) -> Vec<String> {
+    pub fn usual_updates(manager: PackageManager, index: usize) -> Vec<String> {
         let (library, kernel) = match manager {
             PackageManager::Apt => ("libssl3", "linux-image-6.1.0-40-amd64"),
             PackageManager::Dnf => ("openssl-libs", "kernel-core"),
         };
         let names = [library, "openssl", kernel];
-        names[..if place.is_multiple_of(2) { 3 } else { 2 }].iter().map(|name| name.to_string()).collect()
+        names[..if index.is_multiple_of(2) { 3 } else { 2 }].iter().map(|name| name.to_string()).collect()
     }
 
     /// Returns the Kubernetes packages that can be updated, each with its new version, and the names of those
@@ -170,14 +160,10 @@ impl Packages {
 
     /// Returns the path of a downloaded package.
     pub fn cached(&self, name: &str, release: Release) -> String {
+        const DNF_CACHE: &str = "/var/cache/dnf/kubernetes-33a1b7a1d0f5a1c2/packages";
         match self.manager {
             PackageManager::Apt => format!("/var/cache/apt/archives/{name}_{}_amd64.deb", release.deb()),
-            PackageManager::Dnf => {
-                format!(
-                    "/var/cache/dnf/kubernetes-33a1b7a1d0f5a1c2/packages/{name}-{}.x86_64.rpm",
-                    release.rpm()
-                )
-            }
+            PackageManager::Dnf => format!("{DNF_CACHE}/{name}-{}.x86_64.rpm", release.rpm()),
         }
     }
 }
@@ -237,17 +223,8 @@ impl Repository {
     pub fn file(manager: PackageManager, minor: u16) -> (&'static str, String) {
         let base = format!("http://pkgs.k8s.io/core:/stable:/v1.{minor}");
         match manager {
-            PackageManager::Apt => (
-                APT_LIST,
-                format!("deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] {base}/deb/ /\n"),
-            ),
-            PackageManager::Dnf => (
-                DNF_REPO,
-                format!(
-                    "[kubernetes]\nname=Kubernetes\nbaseurl={base}/rpm/\nenabled=1\ngpgcheck=1\n\
-                     gpgkey={base}/rpm/repodata/repomd.xml.key\nexclude=kubelet kubeadm kubectl cri-tools kubernetes-cni\n"
-                ),
-            ),
+            PackageManager::Apt => (APT_LIST, text!("apt.repository", base)),
+            PackageManager::Dnf => (DNF_REPO, text!("dnf.repository", base)),
         }
     }
 }

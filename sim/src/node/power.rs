@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use super::process::{CommandResult, Process};
-use super::{COMPONENTS, Node, etcd_service, kubelet, rancher};
+use super::{Node, etcd_service, kubelet, rancher};
 use crate::cli::success;
 use crate::world::{Shared, World, lock};
 
-const SSH_BACK: Duration = Duration::from_secs(8);
-const KUBELET_BACK: Duration = Duration::from_secs(3);
-const PODS_BACK: Duration = Duration::from_secs(9);
+const SSH_DELAY: Duration = Duration::from_secs(8);
+const KUBELET_DELAY: Duration = Duration::from_secs(3);
+const PODS_DELAY: Duration = Duration::from_secs(9);
 
 /// The shortest and the longest time between a command that stops a node and its effect. A rehearsal waits for the effect.
-const SHUTDOWN: Duration = Duration::from_millis(50);
+const EARLIEST_SHUTDOWN: Duration = Duration::from_millis(50);
 const LATEST_SHUTDOWN: Duration = Duration::from_secs(3600);
 
 /// Powers off a node. All its processes end, and temporary files are lost.
@@ -28,24 +28,20 @@ pub fn power_off(world: &mut World, name: &str) {
     node.files.remove("/run");
     node.files.remove("/var/run");
     node.files.remove("/tmp");
-    for component in COMPONENTS {
-        if let Some(pod) = world.static_pods.get_mut(&(name.to_string(), component.to_string())) {
-            pod.up = false;
-        }
-    }
+    world.static_pods.iter_mut().filter(|((on, _), _)| on == name).for_each(|(_, pod)| pod.up = false);
     world.etcd.set_up(name, false);
     world.nodes_changed();
 }
 
 /// Reboots or powers off a node after some minutes, because a command of the user says so. The command ends before.
 pub(super) fn shut_down(process: &Process, reboots: bool, minutes: u16) -> CommandResult {
-    let delay = Duration::from_mins(minutes.into()).clamp(SHUTDOWN, LATEST_SHUTDOWN);
-    let at = process.world(|w| w.now()) + delay;
+    let delay = Duration::from_mins(minutes.into()).clamp(EARLIEST_SHUTDOWN, LATEST_SHUTDOWN);
+    let at = process.now() + delay;
     process.on(|node| node.shutdown_at = Some(at));
     let process = process.clone();
     tokio::spawn(async move {
         process.sleep(delay).await.map(|()| match reboots {
-            true => reboot(process.shared(), &process.node),
+            true => reboot(&process.shared, &process.node),
             false => process.world(|w| power_off(w, &process.node)),
         })
     });
@@ -58,12 +54,11 @@ pub fn reboot(shared: &Shared, name: &str) {
         let mut world = lock(shared);
         power_off(&mut world, name);
         let Some(node) = world.nodes.get_mut(name) else { return };
-        node.new_boot_id();
-        node.boot_kernel();
+        node.boot();
         node.boots
     };
     type Phase = fn(&mut World, &str);
-    let phases: [(Duration, Phase); 2] = [(SSH_BACK, connect), (KUBELET_BACK, start_services)];
+    let phases: [(Duration, Phase); 2] = [(SSH_DELAY, connect), (KUBELET_DELAY, start_services)];
     let (shared, name) = (shared.clone(), name.to_string());
     tokio::spawn(async move {
         for (wait, begin) in phases {
@@ -75,7 +70,7 @@ pub fn reboot(shared: &Shared, name: &str) {
             begin(&mut world, &name);
         }
         loop {
-            tokio::time::sleep(PODS_BACK).await;
+            tokio::time::sleep(PODS_DELAY).await;
             let mut world = lock(&shared);
             let is_same = |node: &&Node| node.boots == boot && !node.outside_cluster;
             let Some(node) = world.nodes.get(&name).filter(is_same) else { return };

@@ -6,27 +6,38 @@ use std::time::Duration;
 use runtime::port::Output;
 
 use super::Node;
+use crate::cli::{ToolResult, failure, success};
+use crate::faults::FaultKind;
 use crate::world::{Shared, World, lock};
 
 /// A running command and its access to the node.
 #[derive(Clone)]
 pub(crate) struct Process {
-    shared: Shared,
+    /// The world, for tasks that continue after a reboot.
+    pub(crate) shared: Shared,
     pub(crate) node: String,
-    /// The place of the node in [`World::nodes`]. It never changes, because nodes are never removed.
-    place: usize,
+    /// The index of the node in [`World::nodes`]. It never changes, because nodes are never removed.
+    index: usize,
     boot: u32,
     /// The file that receives standard output while the process runs. `None` returns the output at the end.
     stdout: Option<String>,
     /// Whether the process belongs to a systemd unit, and not to a login session.
-    is_unit: bool,
-    /// Whether the command is from the playbook, and not from a verb.
-    is_user: bool,
+    pub(crate) is_unit: bool,
+    /// Whether the command is from the playbook, and not from a verb. The services and packages that such a command names
+    /// exist, although the simulation does not know them.
+    pub(crate) is_user: bool,
 }
 
 /// The node went down while the process was running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Killed;
+
+/// Lets `?` end a tool. The code is that of SIGKILL, but the caller of the tool gets [`Killed`] again.
+impl From<Killed> for Output {
+    fn from(_: Killed) -> Output {
+        failure(137, "")
+    }
+}
 
 /// The result of a command.
 pub(crate) type CommandResult = Result<Output, Killed>;
@@ -35,11 +46,11 @@ impl Process {
     /// Starts a process. Returns `None` if the node does not exist or is not running.
     pub(crate) fn begin(shared: &Shared, node: &str) -> Option<Process> {
         let world = lock(shared);
-        let (place, _, host) = world.nodes.get_full(node).filter(|(_, _, host)| host.up)?;
+        let (index, _, host) = world.nodes.get_full(node).filter(|(_, _, host)| host.up)?;
         Some(Process {
             shared: shared.clone(),
             node: node.to_string(),
-            place,
+            index,
             boot: host.boots,
             stdout: None,
             is_unit: false,
@@ -57,25 +68,11 @@ impl Process {
         Process { is_user: true, ..self.clone() }
     }
 
-    /// Returns whether a command line of the playbook runs this command. The services and packages that such a line names
-    /// exist, although the simulation does not know them.
-    pub(crate) fn is_user(&self) -> bool {
-        self.is_user
-    }
-
-    /// Returns whether the process belongs to a systemd unit.
-    pub(crate) fn is_unit(&self) -> bool {
-        self.is_unit
-    }
-
     /// Prints a line to the output file of a detached process, or appends it to `kept`.
     pub(crate) fn print(&self, kept: &mut String, line: &str) {
         match &self.stdout {
             Some(path) => self.on(|n| n.files.append(path, format!("{line}\n").as_bytes())),
-            None => {
-                kept.push_str(line);
-                kept.push('\n');
-            }
+            None => kept.extend([line, "\n"]),
         }
     }
 
@@ -86,7 +83,7 @@ impl Process {
 
     /// Reads or changes the node.
     pub(crate) fn on<T>(&self, act: impl FnOnce(&mut Node) -> T) -> T {
-        act(lock(&self.shared).nodes.at_mut(self.place))
+        act(lock(&self.shared).nodes.at_mut(self.index))
     }
 
     /// Returns a random time between two values in milliseconds.
@@ -97,6 +94,13 @@ impl Process {
     /// Waits for a random time between two values in milliseconds.
     pub(crate) async fn busy(&self, least: u64, most: u64) -> Result<(), Killed> {
         self.sleep(self.random_time(least, most)).await
+    }
+
+    /// Waits like [`Process::busy`], makes a change, and succeeds without output.
+    pub(crate) async fn after(&self, least: u64, most: u64, change: impl FnOnce(&Process)) -> ToolResult {
+        self.busy(least, most).await?;
+        change(self);
+        Ok(success(""))
     }
 
     /// Waits in virtual time. Returns an error if the node went down.
@@ -110,18 +114,23 @@ impl Process {
         if self.on(|n| n.up && n.boots == self.boot) { Ok(()) } else { Err(Killed) }
     }
 
-    /// Runs a function after a delay, unless the node reboots first.
-    pub(crate) fn later(&self, after: Duration, act: impl FnOnce(&mut World) + Send + 'static) {
+    /// Runs a function with the name of the node after some seconds, unless the node reboots first.
+    pub(crate) fn later(&self, seconds: u64, act: impl FnOnce(&mut World, &str) + Send + 'static) {
         let process = self.clone();
         tokio::spawn(async move {
-            if process.sleep(after).await.is_ok() {
-                process.world(act);
+            if process.sleep(Duration::from_secs(seconds)).await.is_ok() {
+                process.world(|world| act(world, &process.node));
             }
         });
     }
 
-    /// Returns the world, for tasks that continue after a reboot.
-    pub(crate) fn shared(&self) -> &Shared {
-        &self.shared
+    /// Returns the time since the start of the cluster.
+    pub(crate) fn now(&self) -> Duration {
+        lock(&self.shared).now()
+    }
+
+    /// Returns whether a fault of the node occurs now, and counts it.
+    pub(crate) fn fault_occurs(&self, kind: FaultKind) -> bool {
+        self.on(|node| node.fault_occurs(kind))
     }
 }

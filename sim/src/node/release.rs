@@ -21,14 +21,14 @@ struct Row {
     minor: String,
     newest: u16,
     etcd: String,
-    etcd_late: Option<Late>,
+    etcd_late: Option<LateEtcd>,
     coredns: String,
     pause: Option<String>,
 }
 
 /// A newer etcd version that kubeadm uses from a certain patch release on.
 #[derive(Deserialize)]
-struct Late {
+struct LateEtcd {
     from: u16,
     tag: String,
 }
@@ -64,20 +64,24 @@ impl Release {
     /// Parses `1.34.4`, `v1.34.4` or `1.34.4-1.1`.
     pub fn parse(text: &str) -> Option<Release> {
         let text = text.strip_prefix('v').unwrap_or(text);
-        let text = text.split(['-', '+']).next()?;
-        let mut parts = text.split('.');
-        let (major, minor, patch) = (parts.next()?, parts.next()?, parts.next()?);
-        if major != "1" || parts.next().is_some() {
-            return None;
-        }
+        let (minor, patch) = text.split(['-', '+']).next()?.strip_prefix("1.")?.split_once('.')?;
         Some(Release { minor: minor.parse().ok()?, patch: patch.parse().ok()? })
+    }
+
+    /// Returns the minor version in a text that [`Release::parse`] accepts.
+    pub(crate) fn minor_of(text: &str) -> Option<u16> {
+        Release::parse(text).map(|release| release.minor)
+    }
+
+    /// Parses the tag of an image.
+    pub(crate) fn of_image(image: &str) -> Option<Release> {
+        Release::parse(image.rsplit(':').next()?)
     }
 
     /// Returns the releases of a minor version, the newest first. Returns none for an unknown minor version.
     pub fn all_of(minor: u16) -> Vec<Release> {
-        row(minor).map_or_else(Vec::new, |row| {
-            (0..=row.newest).rev().map(|patch| Release { minor, patch }).collect()
-        })
+        let patches = row(minor).into_iter().flat_map(|row| 0..=row.newest);
+        patches.rev().map(|patch| Release { minor, patch }).collect()
     }
 
     /// Returns whether the package repositories offer this release.
@@ -98,10 +102,7 @@ impl Release {
     /// Returns the tag of the etcd image that kubeadm of this release uses.
     pub fn etcd(self) -> &'static str {
         let row = nearest(self.minor);
-        match &row.etcd_late {
-            Some(late) if self.patch >= late.from => &late.tag,
-            Some(_) | None => &row.etcd,
-        }
+        row.etcd_late.as_ref().filter(|late| self.patch >= late.from).map_or(&row.etcd, |late| &late.tag)
     }
 
     /// Returns the tag of the CoreDNS image that kubeadm of this release uses.

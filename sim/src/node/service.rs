@@ -3,23 +3,12 @@
 
 use runtime::port::Output;
 
-use crate::cli::{failure, success};
-use crate::node::Node;
+use crate::cli::{Args, failure, success, text};
+use crate::node::{Node, unit};
 
-/// The commands of `systemctl` for a service, and whether they change it.
-const COMMANDS: [(&str, bool); 11] = [
-    ("start", true),
-    ("stop", true),
-    ("restart", true),
-    ("reload", true),
-    ("reload-or-restart", true),
-    ("enable", true),
-    ("disable", true),
-    ("is-active", false),
-    ("is-enabled", false),
-    ("status", false),
-    ("show", false),
-];
+/// The commands of `systemctl` that change a service, and those that read it.
+const CHANGES: [&str; 7] = ["start", "stop", "restart", "reload", "reload-or-restart", "enable", "disable"];
+const READS: [&str; 4] = ["is-active", "is-enabled", "status", "show"];
 
 /// A systemd service of the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,22 +20,16 @@ pub struct Service {
 }
 
 /// Returns the services that the arguments of `systemctl` name, and whether the command changes them.
-pub(super) fn named<'a>(args: &[&'a str]) -> Option<(Vec<&'a str>, bool)> {
-    let mut words = args.iter().enumerate().filter(|(at, arg)| {
-        let is_value = *at > 0 && matches!(args[at - 1], "-p" | "--property");
-        !arg.starts_with('-') && !is_value
-    });
-    let (_, command) = words.next()?;
-    let (_, changes) = COMMANDS.iter().find(|(known, _)| known == command)?;
-    let units = words.map(|(_, unit)| unit.strip_suffix(".service").unwrap_or(unit)).collect::<Vec<_>>();
-    (!units.is_empty()).then_some((units, *changes))
+pub(super) fn named<'a>(args: &Args<'a>) -> Option<(Vec<&'a str>, bool)> {
+    let (command, units) = args.words.split_first().filter(|(_, units)| !units.is_empty())?;
+    let units = units.iter().map(|unit| unit.strip_suffix(".service").unwrap_or(unit)).collect();
+    (CHANGES.contains(command) || READS.contains(command)).then_some((units, CHANGES.contains(command)))
 }
 
 /// Runs `systemctl` for services of the user.
-pub(super) fn control(node: &mut Node, args: &[&str], units: &[&str]) -> Output {
-    let has = |flag: &str| args.contains(&flag);
+pub(super) fn control(node: &mut Node, args: &Args<'_>, units: &[&str]) -> Output {
     let mut output = success("");
-    let command = args.iter().find(|arg| !arg.starts_with('-')).copied().unwrap_or_default();
+    let command = args.words[0];
     for unit in units {
         let Some(service) = node.services.get_mut(*unit) else { continue };
         match command {
@@ -55,9 +38,11 @@ pub(super) fn control(node: &mut Node, args: &[&str], units: &[&str]) -> Output 
             "reload" if !service.active => {
                 return failure(1, format!("{unit}.service is not active, cannot reload.\n"));
             }
-            "enable" => (service.enabled, service.active) = (true, service.active || has("--now")),
-            "disable" => (service.enabled, service.active) = (false, service.active && !has("--now")),
-            "is-enabled" if !has("-q") && !has("--quiet") => output.stdout.push_str(service.is_enabled()),
+            "enable" => (service.enabled, service.active) = (true, service.active || args.has(&["--now"])),
+            "disable" => (service.enabled, service.active) = (false, service.active && !args.has(&["--now"])),
+            "is-enabled" if !args.has(&["-q", "--quiet"]) => {
+                output.stdout.extend([service.file_state(), "\n"])
+            }
             "status" => output.stdout.push_str(&service.status(unit)),
             _ => {}
         }
@@ -72,27 +57,18 @@ pub(super) fn control(node: &mut Node, args: &[&str], units: &[&str]) -> Output 
 
 impl Service {
     /// Returns the properties that `systemctl show` prints.
-    pub(super) fn properties(self) -> Vec<(&'static str, String)> {
-        let (active, sub) = if self.active { ("active", "running") } else { ("inactive", "dead") };
-        vec![
-            ("MainPID", if self.active { 1203 } else { 0 }.to_string()),
-            ("LoadState", "loaded".to_string()),
-            ("ActiveState", active.to_string()),
-            ("SubState", sub.to_string()),
-            ("UnitFileState", self.is_enabled().trim_end().to_string()),
-        ]
+    pub(super) fn properties(self) -> String {
+        let (state, pid) = if self.active { (unit::RUNNING, 1203) } else { (unit::INACTIVE, 0) };
+        format!("MainPID={pid}\n{state}\nUnitFileState={}\n", self.file_state())
     }
 
-    fn is_enabled(self) -> &'static str {
-        if self.enabled { "enabled\n" } else { "disabled\n" }
+    fn file_state(self) -> &'static str {
+        if self.enabled { "enabled" } else { "disabled" }
     }
 
     fn status(self, unit: &str) -> String {
         let state = if self.active { "active (running)" } else { "inactive (dead)" };
-        let enabled = self.is_enabled().trim_end();
-        format!(
-            "* {unit}.service\n     Loaded: loaded (/lib/systemd/system/{unit}.service; {enabled})\n     Active: {state}\n"
-        )
+        text!("systemctl.status", unit, state, enabled = self.file_state())
     }
 }
 

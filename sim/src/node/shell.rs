@@ -17,9 +17,8 @@ use super::process::{CommandResult, Process};
 use super::{CommandRecord, windows};
 use crate::faults::FaultKind;
 use crate::helm::helm;
-use crate::managed::{self, az, eks, gcloud};
+use crate::managed;
 use crate::scenario::{self, LOCAL};
-use crate::shape::Provider;
 use crate::world::{Shared, lock};
 
 /// How long ssh tries to connect to a node that does not respond.
@@ -27,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time after which fault F40 breaks the connection.
 const BREAKS_AFTER: Duration = Duration::from_secs(1);
 /// Fault F42 occurs during one of about this number of changes, if its moment is random.
-const CHANGES: u64 = 5;
+const CHANGES_PER_CRASH: u64 = 5;
 /// The simulation reads no larger file from the real disk. The snapshot of a real etcd can have gigabytes.
 const LARGEST_IMPORT: u64 = 64 << 20;
 
@@ -61,29 +60,23 @@ struct SshShell {
 
 impl SshShell {
     async fn connect(&self) -> Result<Process, ShellError> {
-        let unreachable = |reason: String| ShellError::Unreachable {
-            host: self.node.clone(),
-            reason,
-            by_hand: format!("ssh {}", self.node),
-        };
-        let timed_out = || format!("ssh: connect to host {} port 22: Connection timed out", self.node);
-        let Some(process) = Process::begin(&self.shared, &self.node) else {
-            if !lock(&self.shared).nodes.contains_key(&self.node) {
-                let reason =
-                    format!("ssh: Could not resolve hostname {}: Name or service not known", self.node);
+        let host = &self.node;
+        let unreachable =
+            |reason| ShellError::Unreachable { host: host.clone(), reason, by_hand: format!("ssh {host}") };
+        let timed_out = || unreachable(format!("ssh: connect to host {host} port 22: Connection timed out"));
+        let Some(process) = Process::begin(&self.shared, host) else {
+            if !lock(&self.shared).nodes.contains_key(host) {
+                let reason = format!("ssh: Could not resolve hostname {host}: Name or service not known");
                 return Err(unreachable(reason));
             }
             tokio::time::sleep(CONNECT_TIMEOUT).await;
-            return Err(unreachable(timed_out()));
+            return Err(timed_out());
         };
         // Hundreds of thousands of commands run in a large cluster. To wait a few milliseconds for each would take seconds.
-        if process.world(|w| w.store.has_many_pods()) {
-            return Ok(process);
+        if !process.world(|w| w.store.has_many_pods()) {
+            process.busy(4, 6).await.map_err(|_| timed_out())?;
         }
-        match process.busy(4, 6).await {
-            Ok(()) => Ok(process),
-            Err(_) => Err(unreachable(timed_out())),
-        }
+        Ok(process)
     }
 
     /// Applies faults F56 and F57. Returns whether the node is gone.
@@ -105,7 +98,7 @@ impl SshShell {
         let Some(crash) = crash else { return false };
         let occurs = process.on(|n| {
             n.fault(FaultKind::Crash).is_some()
-                && (is_first || n.random.below(CHANGES) == 0)
+                && (is_first || n.random.below(CHANGES_PER_CRASH) == 0)
                 && n.fault_occurs(FaultKind::Crash)
         });
         if occurs {
@@ -142,15 +135,12 @@ impl Shell for SshShell {
                 Ok(Err(_)) => return Err(closed()),
                 // The command continues on the node, but the caller does not get its result.
                 Ok(Ok(_)) | Err(_) => {
-                    process.on(|n| n.fault_occurs(FaultKind::LostConnection));
+                    process.fault_occurs(FaultKind::LostConnection);
                     return Err(self.lost("client_loop: send disconnect: Broken pipe"));
                 }
             }
         }
-        match running.await {
-            Ok(ended) => ended.map_err(|_| closed()),
-            Err(_) => Err(closed()),
-        }
+        running.await.ok().and_then(Result::ok).ok_or_else(closed)
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
@@ -160,7 +150,7 @@ impl Shell for SshShell {
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
         let process = self.connect().await?;
-        let at = process.world(|w| w.now());
+        let at = process.now();
         process.on(|node| {
             let stored = windows::unix_path(node, path);
             let has_folder = node.windows || node.files.has_folder(folder_of(&stored));
@@ -210,7 +200,7 @@ pub(super) async fn run_recorded(process: &Process, command: &Command) -> Comman
     let argv: Vec<&str> = command.argv.iter().map(String::as_str).collect();
     let index = command.changes.then(|| {
         let line = shlex::try_join(argv.iter().copied()).unwrap_or_else(|_| argv.join(" "));
-        let at = process.world(|w| w.now());
+        let at = process.now();
         process.on(|n| {
             n.transcript.push(CommandRecord { at, line, code: None });
             n.transcript.len() - 1
@@ -237,22 +227,6 @@ impl LocalShell {
         self.files(|f| f.get(path).is_some()) || (path.contains('/') && Path::new(path).is_file())
     }
 
-    /// Runs the command of the cluster's provider. Returns `None` for other commands.
-    fn provider(&self, argv: &[&str]) -> Option<Output> {
-        let mut world = lock(&self.shared);
-        let provider = world.shape.managed?;
-        let before = managed::count_operations(&world);
-        let output = match (provider, argv) {
-            (Provider::Eks, ["aws", args @ ..]) => eks::aws(&mut world, args),
-            (Provider::Gke, ["gcloud", args @ ..]) => gcloud::gcloud(&mut world, args),
-            (Provider::Aks, ["az", args @ ..]) => az::az(&mut world, args),
-            (Provider::Eks | Provider::Gke | Provider::Aks, _) => return None,
-        };
-        let has_begun = managed::count_operations(&world) > before;
-        let is_lost = has_begun && world.nodes.values_mut().any(|n| n.fault_occurs(FaultKind::LostAnswer));
-        Some(if is_lost { managed::lost_answer(provider) } else { output })
-    }
-
     /// Reads files from the real disk before `sha256sum`, because a snapshot can come from outside the simulation.
     fn import_files(&self, argv: &[&str]) {
         let ["sha256sum", paths @ ..] = argv else { return };
@@ -273,9 +247,9 @@ impl LocalShell {
 
     /// Runs a script. Unless a shell runs it, its output consists of the answers to its lines.
     async fn script(&self, argv: &[&str], command: &Command) -> Output {
-        let place = argv.iter().rposition(|arg| sh::is_shell(arg)).map_or(argv.len(), |shell| shell + 1);
+        let start = argv.iter().rposition(|arg| sh::is_shell(arg)).map_or(argv.len(), |shell| shell + 1);
         let after_shell: Vec<&str> =
-            argv[place..].iter().copied().skip_while(|arg| arg.starts_with('-')).collect();
+            argv[start..].iter().copied().skip_while(|arg| arg.starts_with('-')).collect();
         if let [path, args @ ..] = after_shell.as_slice()
             && let Some(text) = self.text(path)
         {
@@ -297,7 +271,9 @@ impl LocalShell {
         let (shared, files) = (self.shared.clone(), LocalShell { shared: self.shared.clone() });
         let read = move |path: &str| files.text(path);
         let running = tokio::spawn(helm(shared, args.to_vec(), read));
-        running.await.map_err(|_| ShellError::Refused("the simulated helm broke off".to_string()))
+        let result =
+            running.await.map_err(|_| ShellError::Refused("the simulated helm broke off".to_string()))?;
+        Ok(result.unwrap_or_else(|output| output))
     }
 }
 
@@ -306,7 +282,7 @@ impl Shell for LocalShell {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
         let argv: Vec<&str> = command.argv.iter().map(String::as_str).collect();
         self.import_files(&argv);
-        if let Some(output) = self.provider(&argv) {
+        if let Some(output) = managed::run(&mut lock(&self.shared), &argv) {
             return Ok(output);
         }
         if let ["helm", ..] = argv.as_slice() {

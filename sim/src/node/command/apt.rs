@@ -4,501 +4,275 @@ use std::time::Duration;
 
 use runtime::port::Output;
 
+use super::installation::{self, Change, hold_lock, locks, offered_other};
 use super::system_upgrade;
-use crate::cli::{failure, success, unsupported};
-use crate::faults::{FaultKind, dpkg_lock, mirror, pod_start};
-use crate::node::keyring;
+use crate::cli::{Args, ToolResult, exit, failure, for_each, lines, output, success, text, unsupported};
+use crate::faults::{FaultKind, dpkg_lock, mirror};
 use crate::node::packages::{NAMES, Repository, fits};
-use crate::node::process::{CommandResult, Killed, Process};
-use crate::node::release::Release;
-use crate::node::{Node, Packages};
+use crate::node::process::Process;
+use crate::node::{Node, Packages, Release, keyring};
 use crate::shape::PackageManager;
-use crate::world::World;
 
-const HELD: &str = "E: Held packages were changed and -y was used without --allow-change-held-packages.\n";
-const DOWNGRADED: &str = "E: Packages were downgraded and -y was used without --allow-downgrades.\n";
-const INTERRUPTED: &str =
-    "E: dpkg was interrupted, you must manually run 'dpkg --configure -a' to correct the problem. \n";
-const LISTS: &str = "Reading package lists...\nBuilding dependency tree...\nReading state information...\n";
-
-/// Returns a failed result with the exit code of apt.
-fn error(stdout: impl Into<String>, stderr: impl Into<String>) -> Output {
-    Output { code: 100, stdout: stdout.into(), stderr: stderr.into() }
-}
-
-/// The process that holds the dpkg lock, and how long it will still hold it.
-pub(super) struct Lock {
-    pid: u32,
-    name: &'static str,
-    left: Duration,
-}
-
-/// Returns the current holder of the dpkg lock.
-pub(super) fn lock_held(world: &mut World, name: &str) -> Option<Lock> {
-    let now = world.now();
-    let node = world.nodes.get_mut(name)?;
-    let upgrades = dpkg_lock::time_left(node, now);
-    if !upgrades.is_zero() {
-        return Some(Lock { pid: dpkg_lock::PID, name: "unattended-upgr", left: upgrades });
-    }
-    let left = node.packages.locked_until.saturating_sub(now);
-    (!left.is_zero()).then_some(Lock { pid: 5151, name: "apt-get", left })
-}
-
-/// Returns the error of dpkg when another process holds its lock.
-pub(super) fn locked(lock: &Lock) -> String {
-    format!(
-        "dpkg: error: dpkg frontend lock was locked by another process with pid {}\n\
-         Note: removing the lock file is always wrong, can damage the locked area\n\
-         and the entire system. See <https://wiki.debian.org/Teams/Dpkg/FAQ#db-lock>.\n",
-        lock.pid
-    )
-}
-
-/// The parsed arguments of `apt-get`.
-#[derive(Default)]
-struct Options<'a> {
-    words: Vec<&'a str>,
-    yes: bool,
-    downgrades: bool,
-    held: bool,
-    simulates: bool,
-    /// Whether packages are only downloaded, not installed.
-    downloads: bool,
-    lock_timeout: u64,
-    /// The file that names the only repository used by this call.
-    source: Option<&'a str>,
-}
-
-impl<'a> Options<'a> {
-    fn read(args: &[&'a str]) -> Options<'a> {
-        let mut options = Options::default();
-        let mut args = args.iter();
-        while let Some(arg) = args.next() {
-            match *arg {
-                "-y" | "--yes" | "--assume-yes" => options.yes = true,
-                "--allow-downgrades" => options.downgrades = true,
-                "-s" => options.simulates = true,
-                "--allow-change-held-packages" => options.held = true,
-                "--download-only" => options.downloads = true,
-                "-o" => match args.next().and_then(|option| option.split_once('=')) {
-                    Some(("DPkg::Lock::Timeout", seconds)) => {
-                        options.lock_timeout = seconds.parse().unwrap_or(0);
-                    }
-                    Some(("Dir::Etc::SourceList", path)) => options.source = Some(path),
-                    Some(_) | None => {}
-                },
-                flag if flag.starts_with('-') => {}
-                word => options.words.push(word),
-            }
-        }
-        options
-    }
-
-    /// Returns the repository that this call uses.
-    fn repository(&self, node: &Node) -> Option<Repository> {
-        match self.source {
-            Some(path) => Repository::named(&node.files.text(path)?),
-            None => Repository::of(PackageManager::Apt, &node.files),
-        }
-    }
-}
+/// The exit code of apt after an error.
+const FAILED: i32 = 100;
 
 /// Runs `apt-get`.
-pub(super) async fn get(process: &Process, args: &[&str]) -> CommandResult {
-    if process.on(|n| n.packages.manager != PackageManager::Apt) {
-        return Ok(super::not_found(&["apt-get"]));
-    }
-    let options = Options::read(args);
-    match options.words.as_slice() {
-        ["update"] => update(process, &options).await,
+pub(super) async fn get(process: &Process, all: &[&str]) -> ToolResult {
+    let args = Args::parse(all, &["-o"]);
+    match args.words.as_slice() {
+        ["update"] => update(process, &args).await,
         [verb @ ("install" | "remove" | "purge"), others @ ..]
-            if process.is_user() && Packages::are_others(others) =>
+            if process.is_user && Packages::are_others(others) =>
         {
-            change_others(process, verb, others, &options).await
+            change_others(process, verb, others, &args).await
         }
-        ["install", wanted @ ..] => install(process, wanted, &options).await,
-        ["upgrade"] if options.simulates => {
+        ["install", wanted @ ..] => install(process, wanted, &args).await,
+        ["upgrade"] if args.has(&["-s"]) => {
             process.busy(600, 1500).await?;
             Ok(process.on(|node| success(system_upgrade::preview_apt(node))))
         }
-        ["upgrade"] => upgrade(process, &options).await,
-        _ => Ok(unsupported("apt-get", args)),
+        ["upgrade"] => upgrade(process, &args).await,
+        _ => Err(unsupported("apt-get", all)),
     }
 }
 
-async fn update(process: &Process, options: &Options<'_>) -> CommandResult {
-    let is_locked = process.world(|w| {
-        let now = w.now();
-        w.nodes.get_mut(&process.node).is_some_and(|node| dpkg_lock::holds_lists(node, now))
-    });
-    if is_locked {
-        let stderr = format!(
-            "E: Could not get lock /var/lib/apt/lists/lock. It is held by process {} (unattended-upgr)\n\
-             N: Be aware that removing the lock file is not a solution and may break your system.\n\
-             E: Unable to lock directory /var/lib/apt/lists/\n",
-            dpkg_lock::PID
-        );
-        return Ok(error("Reading package lists...\n", stderr));
+/// Returns the file that names the only repository of this call.
+fn source<'a>(args: &Args<'a>) -> Option<&'a str> {
+    args.setting(&["-o"], "Dir::Etc::SourceList")
+}
+
+/// Returns the repository that this call uses.
+fn repository(node: &Node, args: &Args<'_>) -> Option<Repository> {
+    match source(args) {
+        Some(path) => Repository::named(&node.files.text(path)?),
+        None => Repository::of(PackageManager::Apt, &node.files),
+    }
+}
+
+/// Returns the URL of this call's repository, and the versions that it offers.
+fn offered(node: &Node, args: &Args<'_>) -> (String, Vec<Release>) {
+    repository(node, args)
+        .map(|found| (found.url.clone(), node.packages.offered_by(&found)))
+        .unwrap_or_default()
+}
+
+async fn update(process: &Process, args: &Args<'_>) -> ToolResult {
+    let now = process.now();
+    if process.on(|node| dpkg_lock::holds_lists(node, now)) {
+        return Err(output!("apt.lists_locked", pid = dpkg_lock::PID));
     }
     process.busy(900, 2500).await?;
+    let repository = process.on(|node| repository(node, args));
     if let Some((code, status)) = process.world(|w| mirror::refusal(w, &process.node)) {
-        let url = process.on(|n| options.repository(n)).map(|found| found.url).unwrap_or_default();
-        return Ok(error(
-            format!(
-                "Err:1 {url}  InRelease\n  {code}  {status} [IP: 10.77.0.4 80]\nReading package lists...\n"
-            ),
-            format!(
-                "E: Failed to fetch {url}/InRelease  {code}  {status} [IP: 10.77.0.4 80]\n\
-                 E: Some index files failed to download. They have been ignored, or old ones used instead.\n"
-            ),
-        ));
+        let url = repository.map(|found| found.url).unwrap_or_default();
+        return Err(output!("apt.update_refused", url, code, status));
     }
-    process.on(|node| {
-        let Some(repository) = options.repository(node) else {
-            return Ok(success("Reading package lists...\n"));
-        };
-        let url = &repository.url;
-        if !mirror::has(node, repository.minor) {
-            return Ok(error(
-                format!("Ign:1 {url}  InRelease\nErr:2 {url}  Release\n  404  Not Found [IP: 10.77.0.4 80]\nReading package lists...\n"),
-                format!("E: The repository '{url}  Release' does not have a Release file.\n"),
-            ));
-        }
-        if let Some(complaint) = keyring::signature_error(&node.files) {
-            return Ok(error(
-                format!("Get:1 {url}  InRelease [1,186 B]\nErr:1 {url}  InRelease\n  {complaint}\nReading package lists...\n"),
-                format!(
-                    "E: An error occurred during the signature verification. The repository is not updated and the previous index files \
-                     will be used. GPG error: {url}  InRelease: {complaint}\n"
-                ),
-            ));
-        }
-        match options.source {
-            Some(_) => node.packages.index_besides = Some(repository.minor),
-            None => (node.packages.index, node.packages.index_besides) = (Some(repository.minor), None),
-        }
-        Ok(success(format!("Get:1 {url}  InRelease [1,186 B]\nGet:2 {url}  Packages [12.4 kB]\nFetched 13.6 kB in 0s (68.1 kB/s)\nReading package lists...\n")))
-    })
+    let Some(Repository { url, minor, .. }) = repository else {
+        return Ok(success("Reading package lists...\n"));
+    };
+    if !process.on(|node| mirror::has(node, minor)) {
+        return Err(output!("apt.no_release", url));
+    }
+    if let Some(complaint) = process.on(|node| keyring::signature_error(&node.files)) {
+        return Err(output!("apt.bad_signature", url, complaint));
+    }
+    process.on(|node| match source(args) {
+        Some(_) => node.packages.index_besides = Some(minor),
+        None => (node.packages.index, node.packages.index_besides) = (Some(minor), None),
+    });
+    Ok(output!("apt.updated", url))
 }
 
-/// A package to change: its name, its installed version and its new version.
-type PackageChange = (String, Option<Release>, Release);
-
-/// Finds the requested packages, or returns the reason why one is not available.
-fn resolve(packages: &Packages, offered: &[Release], wanted: &[&str]) -> Result<Vec<PackageChange>, String> {
-    let mut moves = Vec::new();
-    for word in wanted {
-        let (name, version) = word.split_once('=').map_or((*word, "*"), |(n, v)| (n, v));
-        if !NAMES.contains(&name) {
-            return Err(format!("E: Unable to locate package {name}\n"));
+/// Waits for the dpkg lock up to the requested timeout. Returns the messages about the wait.
+async fn wait_for_lock(process: &Process, args: &Args<'_>) -> Result<String, Output> {
+    let seconds = args.setting(&["-o"], "DPkg::Lock::Timeout").and_then(|seconds| seconds.parse().ok());
+    let (mut timeout, mut text) = (Duration::from_secs(seconds.unwrap_or(0)), String::new());
+    while let Some(installation::Lock { pid, name, left }) = locks(process).next() {
+        process.sleep(left.min(timeout)).await?;
+        if left > timeout {
+            return Err(exit(FAILED, text, text!("apt.locked", pid, name)));
         }
-        let there = packages.version(name);
-        let found = offered.iter().copied().find(|release| fits(version, &release.deb()));
-        // An installed version is also known from the status of dpkg.
-        let found = found.or_else(|| there.filter(|r| fits(version, &r.deb())));
-        match found {
-            Some(release) => moves.push((name.to_string(), there, release)),
-            None => return Err(format!("E: Version '{version}' for '{name}' was not found\n")),
-        }
+        timeout -= left;
+        text += &text!("apt.waiting", pid, name);
     }
-    Ok(moves)
+    if process.on(|n| n.packages.broken) { Err(output!("apt.interrupted")) } else { Ok(text) }
 }
 
-/// Waits for the dpkg lock up to the requested timeout, and prints a message. Returns the error if the lock
-/// is still held.
-async fn wait_for_lock(
-    process: &Process,
-    options: &Options<'_>,
-    text: &mut String,
-) -> Result<Option<Output>, Killed> {
-    let mut patience = Duration::from_secs(options.lock_timeout);
-    while let Some(lock) = process.world(|w| lock_held(w, &process.node)) {
-        let held_by = format!(
-            "Could not get lock /var/lib/dpkg/lock-frontend. It is held by process {} ({})",
-            lock.pid, lock.name
-        );
-        let wait = lock.left.min(patience);
-        process.sleep(wait).await?;
-        if lock.left > patience {
-            let stderr = format!(
-                "E: {held_by}\nN: Be aware that removing the lock file is not a solution and may break your system.\n\
-                 E: Unable to acquire the dpkg frontend lock (/var/lib/dpkg/lock-frontend), is another process using it?\n"
-            );
-            return Ok(Some(error(std::mem::take(text), stderr)));
-        }
-        patience -= wait;
-        text.push_str(&format!("Waiting for cache lock: {held_by}...\n"));
-    }
-    Ok(process.on(|n| n.packages.broken).then(|| failure(100, INTERRUPTED)))
+/// Aborts without `-y`, because no person answers the question of apt. `text` is the output so far.
+fn confirm(args: &Args<'_>, text: String) -> Result<String, Output> {
+    if args.has(&["-y", "--yes", "--assume-yes"]) { Ok(text) } else { Err(exit(1, text, "Abort.\n")) }
 }
 
-async fn upgrade(process: &Process, options: &Options<'_>) -> CommandResult {
-    let mut text = String::new();
-    if let Some(refused) = wait_for_lock(process, options, &mut text).await? {
-        return Ok(refused);
-    }
-    if !options.yes {
-        return Ok(Output { code: 1, ..error(text, "Abort.\n") });
-    }
+async fn upgrade(process: &Process, args: &Args<'_>) -> ToolResult {
+    let text = confirm(args, wait_for_lock(process, args).await?)?;
     // If the node goes down during the upgrade, dpkg stays interrupted.
     process.on(|node| node.packages.broken = !node.packages.updates.is_empty());
     system_upgrade::wait_for_upgrade(process).await?;
-    process.on(|node| {
-        node.packages.broken = false;
-        text.push_str(&system_upgrade::upgrade_apt(node));
-    });
-    Ok(success(text))
+    process.on(|node| node.packages.broken = false);
+    Ok(success(text + &process.on(system_upgrade::upgrade_apt)))
 }
 
 /// Installs or removes packages that the simulation does not know.
-async fn change_others(
-    process: &Process,
-    verb: &str,
-    others: &[&str],
-    options: &Options<'_>,
-) -> CommandResult {
-    let mut text = String::new();
-    if let Some(refused) = wait_for_lock(process, options, &mut text).await? {
-        return Ok(refused);
-    }
-    if !options.yes {
-        return Ok(Output { code: 1, ..error(text, "Abort.\n") });
-    }
+async fn change_others(process: &Process, verb: &str, others: &[&str], args: &Args<'_>) -> ToolResult {
+    let mut text = confirm(args, wait_for_lock(process, args).await?)?;
     hold_lock(process, process.random_time(2000, 4000)).await?;
-    Ok(success(process.on(|node| {
-        if verb != "install" {
-            node.packages.others.retain(|name, _| !others.contains(&name.as_str()));
-            return text;
-        }
-        let installed = node.packages.install_others(others);
-        text + &installed
-            .iter()
-            .map(|(name, to)| format!("Setting up {name} ({to}) ...\n"))
-            .collect::<String>()
-    })))
-}
-
-async fn install(process: &Process, wanted: &[&str], options: &Options<'_>) -> CommandResult {
-    let mut text = String::new();
-    if let Some(refused) = wait_for_lock(process, options, &mut text).await? {
-        return Ok(refused);
-    }
-    text.push_str(LISTS);
-    let resolved = process.on(|n| {
-        let offered = options.repository(n).map(|repository| n.packages.offered_by(&repository));
-        resolve(&n.packages, &offered.unwrap_or_default(), wanted)
+    let setting_up = |(name, version)| format!("Setting up {name} ({version}) ...\n");
+    process.on(|n| match verb {
+        "install" => text.extend(n.packages.install_others(others).into_iter().map(setting_up)),
+        _ => n.packages.remove_others(others),
     });
-    let moves = match resolved {
-        Ok(moves) => moves,
-        Err(stderr) => return Ok(error(text, stderr)),
-    };
-    let (changed, same): (Vec<PackageChange>, Vec<PackageChange>) =
-        moves.into_iter().partition(|(_, there, to)| *there != Some(*to));
-    for (name, _, release) in same {
-        text.push_str(&format!("{name} is already the newest version ({}).\n", release.deb()));
-    }
-    if changed.is_empty() {
-        text.push_str("0 upgraded, 0 newly installed, 0 to remove and 0 not upgraded.\n");
-        return Ok(success(text));
-    }
-    let line = |(name, ..): &PackageChange| format!("  {name}\n");
-    let held: String =
-        process.on(|n| changed.iter().filter(|c| n.packages.held.contains(&c.0)).map(line).collect());
-    if !held.is_empty() {
-        text.push_str(&format!("The following held packages will be changed:\n{held}"));
-    }
-    let is_downgrade = changed.iter().any(|(_, there, to)| there.is_some_and(|there| there > *to));
-    let verb = if is_downgrade { "DOWNGRADED" } else { "upgraded" };
-    let (all, count) = (changed.iter().map(line).collect::<String>(), changed.len());
-    text.push_str(&format!("The following packages will be {verb}:\n{all}"));
-    text.push_str(&match is_downgrade {
-        false => format!("{count} upgraded, 0 newly installed, 0 to remove and 0 not upgraded.\n"),
-        true => {
-            format!("0 upgraded, 0 newly installed, {count} downgraded, 0 to remove and 0 not upgraded.\n")
-        }
-    });
-    if !options.yes {
-        return Ok(Output { code: 1, ..error(text, "Abort.\n") });
-    }
-    if !held.is_empty() && !options.held {
-        return Ok(error(text, HELD));
-    }
-    if is_downgrade && !options.downgrades {
-        return Ok(error(text, DOWNGRADED));
-    }
-    let paths = process.on(|n| changed.iter().map(|(name, _, to)| n.packages.cached(name, *to)).collect());
-    download(process, paths).await?;
-    if options.downloads {
-        text.push_str("Download complete and in download only mode\n");
-        return Ok(success(text));
-    }
-    // If the node goes down before the installation ends, dpkg stays interrupted.
-    process.on(|node| node.packages.broken = true);
-    hold_lock(process, process.random_time(2000, 4000)).await?;
-    process.on(|node| {
-        node.packages.broken = false;
-        let url = Repository::of(PackageManager::Apt, &node.files).map(|r| r.url).unwrap_or_default();
-        for (at, (name, there, to)) in changed.iter().enumerate() {
-            text.push_str(&format!("Get:{} {url}  {name} {} [11.6 MB]\n", at + 1, to.deb()));
-            let over = there.map(|r| format!(" over ({})", r.deb())).unwrap_or_default();
-            text.push_str(&format!("Unpacking {name} ({}){over} ...\n", to.deb()));
-        }
-        for (name, _, to) in &changed {
-            text.push_str(&format!("Setting up {name} ({}) ...\n", to.deb()));
-            node.packages.installed.insert(name.clone(), *to);
-            // apt removes the hold of a held package that it was allowed to change.
-            node.packages.held.remove(name);
-        }
-    });
-    if changed.iter().any(|(name, ..)| name == "kubelet") {
-        process.world(|w| pod_start::lose_plugin(w, &process.node));
-    }
     Ok(success(text))
 }
 
-/// Downloads packages into the cache, except for those that it already has.
-pub(super) async fn download(process: &Process, mut paths: Vec<String>) -> Result<(), Killed> {
-    process.on(|node| paths.retain(|path| !node.files.exists(path)));
-    if paths.is_empty() {
-        return Ok(());
-    }
-    let time = match process.on(|node| node.fault_occurs(FaultKind::SlowMirror)) {
-        true => Duration::from_secs(6 * 3600),
-        false => process.random_time(1000, 2000),
-    };
-    hold_lock(process, time).await?;
-    process.on(|node| paths.iter().for_each(|path| node.files.write(path, "", 0o644)));
-    Ok(())
+/// Finds a requested package, or returns the reason why it is not available.
+fn resolve(node: &Node, args: &Args<'_>, word: &str) -> Result<Change, String> {
+    let (name, version) = word.split_once('=').unwrap_or((word, "*"));
+    let known = NAMES.into_iter().find(|known| *known == name);
+    let name = known.ok_or_else(|| format!("E: Unable to locate package {name}\n"))?;
+    // An installed version is also known from the status of dpkg.
+    let (from, (_, offered)) = (node.packages.version(name), offered(node, args));
+    let to = offered.into_iter().chain(from).find(|release| fits(version, &release.deb()));
+    Ok(Change {
+        name,
+        from,
+        to: to.ok_or_else(|| format!("E: Version '{version}' for '{name}' was not found\n"))?,
+    })
 }
 
-/// Waits while the lock of the package manager is held.
-pub(super) async fn hold_lock(process: &Process, time: Duration) -> Result<(), Killed> {
-    let until = process.world(|w| w.now()) + time;
-    process.on(|node| node.packages.locked_until = until);
-    process.sleep(time).await
+async fn install(process: &Process, wanted: &[&str], args: &Args<'_>) -> ToolResult {
+    let mut text = wait_for_lock(process, args).await? + &text!("apt.reading");
+    let all: Result<Vec<_>, _> = process.on(|n| wanted.iter().map(|word| resolve(n, args, word)).collect());
+    let all = all.map_err(|stderr| exit(FAILED, &text, stderr))?;
+    let (changes, same): (Vec<_>, Vec<_>) = all.into_iter().partition(Change::is_needed);
+    text.extend(same.iter().map(|c| format!("{} is already the newest version ({}).\n", c.name, c.to.deb())));
+    if changes.is_empty() {
+        return Ok(success(text + &text!("apt.summary", upgraded = 0, held = 0)));
+    }
+    text = process.on(|node| announce(&node.packages, &changes, args, text))?;
+    installation::download(process, &changes).await?;
+    if args.has(&["--download-only"]) {
+        return Ok(success(text + "Download complete and in download only mode\n"));
+    }
+    // If the node goes down before the installation ends, dpkg stays interrupted.
+    process.on(|node| node.packages.broken = true);
+    installation::install(process, &changes, process.random_time(2000, 4000)).await?;
+    process.on(|node| node.packages.broken = false);
+    let url =
+        process.on(|n| Repository::of(PackageManager::Apt, &n.files)).map(|r| r.url).unwrap_or_default();
+    for (number, Change { name, from, to }) in (1..).zip(&changes) {
+        let (to, over) = (to.deb(), from.map(|from| format!(" over ({})", from.deb())).unwrap_or_default());
+        text += &format!("Get:{number} {url}  {name} {to} [11.6 MB]\nUnpacking {name} ({to}){over} ...\n");
+        // apt removes the hold of a held package that it was allowed to change.
+        process.on(|node| node.packages.held.remove(*name));
+    }
+    Ok(success(text + &lines(changes.iter().map(|c| format!("Setting up {} ({}) ...", c.name, c.to.deb())))))
+}
+
+/// Adds the list of changes to the output. Fails if the arguments do not allow them.
+fn announce(
+    packages: &Packages,
+    changes: &[Change],
+    args: &Args<'_>,
+    mut text: String,
+) -> Result<String, Output> {
+    let line = |change: &Change| format!("  {}", change.name);
+    let held = lines(changes.iter().filter(|change| packages.held.contains(change.name)).map(line));
+    if !held.is_empty() {
+        text += &format!("The following held packages will be changed:\n{held}");
+    }
+    let (is_downgrade, count) = (changes.iter().any(Change::is_downgrade), changes.len());
+    let (verb, summary) = match is_downgrade {
+        true => ("DOWNGRADED", text!("apt.downgrade_summary", count)),
+        false => ("upgraded", text!("apt.summary", upgraded = count, held = 0)),
+    };
+    text += &format!("The following packages will be {verb}:\n{}{summary}", lines(changes.iter().map(line)));
+    let text = confirm(args, text)?;
+    if !held.is_empty() && !args.has(&["--allow-change-held-packages"]) {
+        return Err(exit(FAILED, text, text!("apt.held")));
+    }
+    if is_downgrade && !args.has(&["--allow-downgrades"]) {
+        return Err(exit(FAILED, text, text!("apt.downgraded")));
+    }
+    Ok(text)
 }
 
 /// Runs `apt-cache madison NAMES`.
-pub(super) async fn cache(process: &Process, args: &[&str]) -> CommandResult {
-    let options = Options::read(args);
-    let ["madison", names @ ..] = options.words.as_slice() else {
-        return Ok(unsupported("apt-cache", args));
-    };
-    if process.on(|n| n.packages.manager != PackageManager::Apt) {
-        return Ok(super::not_found(&["apt-cache"]));
-    }
+pub(super) async fn cache(process: &Process, all: &[&str]) -> ToolResult {
+    let args = Args::parse(all, &["-o"]);
+    let ["madison", names @ ..] = args.words.as_slice() else { return Err(unsupported("apt-cache", all)) };
     process.busy(150, 400).await?;
-    Ok(process.on(|node| {
-        let repository = options.repository(node);
-        let offered = repository.as_ref().map(|found| node.packages.offered_by(found)).unwrap_or_default();
-        let url = repository.map(|found| found.url).unwrap_or_default();
-        let mut output = Output::default();
-        for name in names {
-            if !NAMES.contains(name) {
-                let line = |version| {
-                    format!("{name} | {version} | https://download.docker.com/linux/debian  Packages\n")
-                };
-                match offered_other(name).map(line).collect::<String>() {
-                    lines if lines.is_empty() => {
-                        output.stderr.push_str(&format!("N: Unable to locate package {name}\n"))
-                    }
-                    lines => output.stdout.push_str(&lines),
-                }
-                continue;
-            }
-            for release in &offered {
-                output.stdout.push_str(&format!("{name:>10} | {:>10} | {url}  Packages\n", release.deb()));
-            }
+    let (url, offered) = process.on(|node| offered(node, &args));
+    let output = for_each(names, |name| {
+        if NAMES.contains(&name) {
+            return Ok(lines(
+                offered.iter().map(|r| format!("{name:>10} | {:>10} | {url}  Packages", r.deb())),
+            ));
         }
-        output
-    }))
-}
-
-/// Returns the versions that a repository lists for a package that is not of Kubernetes. Only containerd has such a list. Its
-/// minor versions are real, and the number of patches is invented.
-pub(super) fn offered_other(name: &str) -> impl Iterator<Item = String> {
-    let minors: &[&str] =
-        if name == "containerd.io" { &["1.6", "1.7", "2.0", "2.1", "2.2", "2.3"] } else { &[] };
-    let patches = |minor: &str| if minor.starts_with('1') { 0..40 } else { 0..10 };
-    minors.iter().flat_map(move |minor| patches(minor).map(move |patch| format!("{minor}.{patch}-1")))
+        let line =
+            |version| format!("{name} | {version} | https://download.docker.com/linux/debian  Packages");
+        let text = lines(offered_other(name).map(line));
+        if text.is_empty() { Err(format!("N: Unable to locate package {name}")) } else { Ok(text) }
+    });
+    Ok(Output { code: 0, ..output })
 }
 
 /// Runs `apt-mark showhold|hold|unhold`.
-pub(super) async fn mark(process: &Process, args: &[&str]) -> CommandResult {
-    if process.on(|n| n.packages.manager != PackageManager::Apt) {
-        return Ok(super::not_found(&["apt-mark"]));
-    }
+pub(super) async fn mark(process: &Process, args: &[&str]) -> ToolResult {
     process.busy(100, 300).await?;
-    let holds = args.first() == Some(&"hold");
-    let line = |name: &str, is_changed: bool| match (holds, is_changed) {
-        (true, true) => format!("{name} set on hold.\n"),
-        (true, false) => format!("{name} was already set on hold.\n"),
-        (false, true) => format!("Canceled hold on {name}.\n"),
-        (false, false) => format!("{name} was already not on hold.\n"),
-    };
-    if let ["hold" | "unhold", names @ ..] = args
-        && let Some(lock) = process.world(|w| lock_held(w, &process.node))
-    {
-        // apt-mark prints these messages even if dpkg fails.
-        let stderr = locked(&lock)
-            + "E: Sub-process dpkg --set-selections returned an error code (2)\nE: Executing dpkg failed. Are you root?\n";
-        return Ok(error(names.iter().map(|name| line(name, true)).collect::<String>(), stderr));
-    }
-    Ok(process.on(|node| {
-        let held = &mut node.packages.held;
-        match args {
-            ["showhold", only @ ..] => {
-                let shown = held.iter().filter(|n| only.is_empty() || only.contains(&n.as_str()));
-                success(shown.map(|n| format!("{n}\n")).collect::<String>())
-            }
-            ["hold" | "unhold", names @ ..] => match names.iter().find(|name| !NAMES.contains(name)) {
-                Some(name) => {
-                    failure(100, format!("E: Unable to locate package {name}\nE: No packages found\n"))
-                }
-                None => {
-                    let mut mark =
-                        |name: &&str| if holds { held.insert(name.to_string()) } else { held.remove(*name) };
-                    let text: String = names.iter().map(|name| line(name, mark(name))).collect();
-                    if !holds && node.fault_occurs(FaultKind::HeldPackage) {
-                        node.packages.held.extend(names.iter().map(|name| name.to_string()));
-                    }
-                    success(text)
-                }
-            },
-            _ => unsupported("apt-mark", args),
+    match args {
+        ["showhold", only @ ..] => {
+            let is_shown = |name: &&String| only.is_empty() || only.contains(&name.as_str());
+            Ok(process.on(|node| success(lines(node.packages.held.iter().filter(is_shown)))))
         }
-    }))
+        [verb @ ("hold" | "unhold"), names @ ..] => set_hold(process, names, *verb == "hold"),
+        _ => Err(unsupported("apt-mark", args)),
+    }
+}
+
+fn set_hold(process: &Process, names: &[&str], holds: bool) -> ToolResult {
+    let line = |name: &str, is_changed: bool| match (holds, is_changed) {
+        (true, true) => format!("{name} set on hold."),
+        (true, false) => format!("{name} was already set on hold."),
+        (false, true) => format!("Canceled hold on {name}."),
+        (false, false) => format!("{name} was already not on hold."),
+    };
+    if let Some(lock) = locks(process).next() {
+        // apt-mark prints these messages even if dpkg fails.
+        let stderr = text!("dpkg.locked", pid = lock.pid) + &text!("apt.mark_failed");
+        return Err(exit(FAILED, lines(names.iter().map(|name| line(name, true))), stderr));
+    }
+    if let Some(name) = names.iter().find(|name| !NAMES.contains(name)) {
+        return Err(failure(FAILED, format!("E: Unable to locate package {name}\nE: No packages found\n")));
+    }
+    let mark = |name: &str| {
+        process.on(|n| {
+            if holds { n.packages.held.insert(name.to_string()) } else { n.packages.held.remove(name) }
+        })
+    };
+    let text = lines(names.iter().map(|name| line(name, mark(name))));
+    if !holds && process.fault_occurs(FaultKind::HeldPackage) {
+        process.on(|node| node.packages.held.extend(names.iter().map(|name| name.to_string())));
+    }
+    Ok(success(text))
 }
 
 /// Runs `apt-helper download-file URL FILE`, which downloads the index of any minor version without changing
 /// the node's repository.
-pub(super) async fn helper(process: &Process, args: &[&str]) -> CommandResult {
-    let ["download-file", url, file, ..] = args else { return Ok(unsupported("apt-helper", args)) };
+pub(super) async fn helper(process: &Process, args: &[&str]) -> ToolResult {
+    let ["download-file", url, file, ..] = args else { return Err(unsupported("apt-helper", args)) };
     process.busy(200, 700).await?;
     if let Some((code, status)) = process.world(|w| mirror::refusal(w, &process.node)) {
-        let stderr =
-            format!("E: Failed to fetch {url}  {code}  {status} [IP: 10.77.0.4 80]\nE: Download Failed\n");
-        return Ok(failure(100, stderr));
+        return Err(output!("apt.file_refused", url, code, status));
     }
-    Ok(process.on(|node| {
-        let known = |url: &str| url.ends_with("/Packages") || url.ends_with("/Release.key");
-        let minor = Repository::at(url).map(|r| r.minor).filter(|_| known(url));
-        let Some(minor) = minor.filter(|m| mirror::has(node, *m)) else {
-            return error(
-                format!("Err:1 {url}\n  404  Not Found [IP: 10.77.0.4 80]\n"),
-                format!("E: Failed to fetch {url}  404  Not Found [IP: 10.77.0.4 80]\nE: Download Failed\n"),
-            );
-        };
-        let stanza = |name: &str, release: &Release| {
-            let version = release.deb();
-            format!("Package: {name}\nVersion: {version}\nArchitecture: amd64\nSection: admin\nFilename: amd64/{name}_{version}_amd64.deb\n\n")
-        };
-        let releases = Release::all_of(minor);
-        let index: String = NAMES.iter().flat_map(|n| releases.iter().map(move |r| stanza(n, r))).collect();
-        let index = if url.ends_with("/Release.key") { keyring::release_key() } else { index };
-        let size = index.len();
-        node.files.write(file, index, 0o644);
-        success(format!("Get:1 {url} [{size} B]\nFetched {size} B in 0s (0 B/s)\n"))
-    }))
+    let is_key = url.ends_with("/Release.key");
+    let minor = Repository::at(url).map(|found| found.minor).filter(|_| is_key || url.ends_with("/Packages"));
+    let minor = minor.filter(|minor| process.on(|node| mirror::has(node, *minor)));
+    let releases = Release::all_of(minor.ok_or_else(|| output!("apt.file_not_found", url))?);
+    let entries =
+        |name: &'static str| releases.iter().map(move |r| text!("apt.index_entry", name, version = r.deb()));
+    let content: String =
+        if is_key { keyring::release_key() } else { NAMES.into_iter().flat_map(entries).collect() };
+    let size = content.len();
+    process.on(|node| node.files.write(file, content, 0o644));
+    Ok(success(format!("Get:1 {url} [{size} B]\nFetched {size} B in 0s (0 B/s)\n")))
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use runtime::port::{Command, Output};
 
+use super::execute;
 use super::sh::{self, Machine};
-use super::{execute, systemctl};
 use crate::cli::success;
-use crate::node::files::folder_of;
+use crate::node::files::{Files, folder_of, name_of};
 use crate::node::packages::fits;
 use crate::node::process::{CommandResult, Killed, Process};
 use crate::node::{COMPONENTS, kubelet, manifest_path, power, rancher};
@@ -44,7 +44,7 @@ fn unwrapped(mut words: &[String]) -> &[String] {
     loop {
         words = &words[words.iter().take_while(|word| is_assignment(word)).count()..];
         let [program, rest @ ..] = words else { return words };
-        let name = program.rsplit('/').next().unwrap_or(program);
+        let name = name_of(program);
         let Some((_, with_value)) = WRAPPERS.iter().find(|(known, _)| *known == name && !rest.is_empty())
         else {
             return words;
@@ -101,12 +101,9 @@ fn paths(machine: Machine<'_>, arg: &str, folder: &str) -> Vec<String> {
         _ => format!("{}/{}", folder.trim_end_matches('/'), arg.trim_start_matches("./")),
     };
     let is_match = |file: &&str| folder_of(file) == folder_of(&path) && fits(&path, file);
-    let found: Vec<String> = match path.contains('*') {
-        true => {
-            machine.files(|files| files.under(folder_of(&path)).filter(is_match).map(String::from).collect())
-        }
-        false => Vec::new(),
-    };
+    let matching =
+        |files: &mut Files| files.under(folder_of(&path)).filter(is_match).map(String::from).collect();
+    let found: Vec<String> = if path.contains('*') { machine.files(matching) } else { Vec::new() };
     if found.is_empty() { vec![path] } else { found }
 }
 
@@ -125,15 +122,11 @@ pub(super) async fn run(
         }
         _ if !command.changes => return Ok(None),
         ["ssh", args @ ..] => {
-            let shared = match machine {
-                Machine::Node(process) => process.shared(),
-                Machine::Local(shared) => shared,
+            let host = |(index, arg): (usize, &&str)| {
+                Some((index, Process::begin(machine.shared(), arg.rsplit('@').next()?)?))
             };
-            let host = |(place, arg): (usize, &&str)| {
-                Some((place, Process::begin(shared, arg.rsplit('@').next()?)?))
-            };
-            let Some((place, process)) = args.iter().enumerate().find_map(host) else { return Ok(None) };
-            let (line, command) = (args[place + 1..].join(" "), command.clone().as_root());
+            let Some((index, process)) = args.iter().enumerate().find_map(host) else { return Ok(None) };
+            let (line, command) = (args[index + 1..].join(" "), command.clone().as_root());
             // If the other node goes down, only the connection ends.
             return Ok(sh::run(Machine::Node(&process), &line, &[], &command).await.ok());
         }
@@ -213,8 +206,7 @@ pub(super) async fn replace_manifest(
     command: &Command,
 ) -> Result<(), Killed> {
     let [program, .., source, target] = argv else { return Ok(()) };
-    let in_folder =
-        format!("{}/{}", target.trim_end_matches('/'), source.rsplit('/').next().unwrap_or(source));
+    let in_folder = format!("{}/{}", target.trim_end_matches('/'), name_of(source));
     let writes = ["cp", "install", "mv", "rsync"].contains(program) || argv.contains(&"-i");
     let path = COMPONENTS.map(manifest_path).into_iter().find(|path| path == target || *path == in_folder);
     if let Some(path) = path.filter(|_| writes && command.changes) {
@@ -253,7 +245,7 @@ async fn control(
         return process.sleep(Duration::from_secs(20)).await.map(|()| output);
     }
     if is_combined {
-        systemctl::stop_kubelet(process);
+        kubelet::stop(process);
     }
     // The control plane of k3s is a part of its process. That of RKE2 has its own containers.
     for component in COMPONENTS.into_iter().filter(|component| unit == "k3s" || unit == *component) {

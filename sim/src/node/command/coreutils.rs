@@ -1,12 +1,15 @@
 //! Commands that read files: cat, tail, stat, sha256sum, ls, find, grep, test, df, id. They work the same on nodes and on the
 //! computer that runs kup, as do the commands in `file_changes`.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use runtime::port::Output;
 use sha2::{Digest, Sha512};
 
-use super::file_changes;
-use crate::cli::{failure, hex, sha256, success, unsupported};
-use crate::node::files::{Files, text};
+use super::file_changes::{self, MISSING};
+use crate::cli::{Args, exit, failure, for_each, hex, lines, sha256, success, text, unsupported};
+use crate::node::files::{Files, lossy, name_of};
 use crate::node::packages::fits;
 
 /// Runs a file command with a standard input. Returns `None` for other commands.
@@ -15,56 +18,31 @@ pub(in crate::node) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Op
         ["true"] => success(""),
         ["echo", words @ ..] => success(format!("{}\n", words.join(" "))),
         ["du", "-sB1", path] if !files.exists(path) => {
-            failure(1, format!("du: cannot access '{path}': No such file or directory\n"))
+            failure(1, format!("du: cannot access '{path}': {MISSING}\n"))
         }
         // The size of an etcd that has been in use for a while.
         ["du", "-sB1", path] => success(format!("180000000\t{path}\n")),
         ["false"] => failure(1, ""),
-        ["cat"] => success(text(stdin)),
+        ["cat"] => success(lossy(stdin)),
         ["sha256sum"] => success(format!("{}  -\n", sha256(stdin))),
         ["sha256sum", "-c" | "--check", ..] => return None,
-        ["cat", paths @ ..] => {
-            each(files, "cat", paths, |stdout, _, content| stdout.push_str(&text(content)))
+        ["cat", paths @ ..] => each(files, "cat", paths, |_, content| lossy(content).into()),
+        ["sha256sum", paths @ ..] => {
+            each(files, "sha256sum", paths, |path, content| format!("{}  {path}\n", sha256(content)))
         }
-        ["sha256sum", paths @ ..] => each(files, "sha256sum", paths, |stdout, path, content| {
-            stdout.push_str(&format!("{}  {path}\n", sha256(content)));
+        ["sha512sum", paths @ ..] => each(files, "sha512sum", paths, |path, content| {
+            format!("{}  {path}\n", hex(&Sha512::digest(content)))
         }),
-        ["sha512sum", paths @ ..] => each(files, "sha512sum", paths, |stdout, path, content| {
-            stdout.push_str(&format!("{}  {path}\n", hex(&Sha512::digest(content))));
-        }),
-        ["tail", "-c", count, path] => {
-            let count: usize = count.trim_start_matches('+').parse().unwrap_or(0);
-            match files.read(path) {
-                Some(content) => {
-                    let from = content.len().saturating_sub(count);
-                    success(text(&content[from..]))
-                }
-                None => {
-                    failure(1, format!("tail: cannot open '{path}' for reading: No such file or directory\n"))
-                }
-            }
-        }
+        ["tail", "-c", count, path] => match files.read(path) {
+            Some(all) => success(lossy(&all[all.len().saturating_sub(count.parse().unwrap_or(0))..])),
+            None => failure(1, format!("tail: cannot open '{path}' for reading: {MISSING}\n")),
+        },
         ["stat", "-fc" | "-f", .., "/sys/fs/cgroup"] => success("cgroup2fs\n"),
         ["stat", "-c", format, paths @ ..] => stat(files, format, paths),
         ["test", flag, path] => failure(i32::from(!test(files, flag, path)?), ""),
         ["id", "-u"] => success("0\n"),
-        ["ls", "-A" | "-At", folder] if !files.exists(folder) => {
-            failure(2, format!("ls: cannot access '{folder}': No such file or directory\n"))
-        }
-        ["ls", flag @ ("-A" | "-At"), folder] => {
-            let mut names: Vec<&str> = files
-                .under(folder)
-                .chain(files.folders_under(folder))
-                .filter_map(|p| p[folder.len()..].trim_start_matches('/').split('/').next())
-                .collect();
-            names.sort_unstable();
-            names.dedup();
-            if *flag == "-At" {
-                names.sort_by_key(|name| std::cmp::Reverse(files.written(&format!("{folder}/{name}"))));
-            }
-            success(names.iter().map(|n| format!("{n}\n")).collect::<String>())
-        }
-        ["grep", "-Ra", "", folder] => shown(files, folder),
+        ["ls", flag @ ("-A" | "-At"), folder] => list(files, folder, *flag == "-At"),
+        ["grep", "-Ra", "", folder] => grep_folder(files, folder),
         ["grep", pattern] => grep(stdin, pattern)?,
         ["grep", "-q", pattern] => Output { stdout: String::new(), ..grep(stdin, pattern)? },
         ["df", args @ ..] => df(args, 80_000_000_000),
@@ -73,28 +51,33 @@ pub(in crate::node) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Op
     })
 }
 
+/// Lists the names in a folder, in the order of the alphabet or with the newest first.
+fn list(files: &Files, folder: &str, newest_first: bool) -> Output {
+    if !files.exists(folder) {
+        return failure(2, format!("ls: cannot access '{folder}': {MISSING}\n"));
+    }
+    let paths = files.under(folder).chain(files.folders_under(folder));
+    let names = paths.filter_map(|path| path[folder.len()..].trim_start_matches('/').split('/').next());
+    let mut names = Vec::from_iter(BTreeSet::from_iter(names));
+    if newest_first {
+        names.sort_by_key(|name| Reverse(files.written(&format!("{folder}/{name}"))));
+    }
+    success(lines(names))
+}
+
 /// Prints the lines of the input that contain a pattern. Returns `None` if the pattern has more than letters, `^` and `\|`.
 fn grep(stdin: &[u8], pattern: &str) -> Option<Output> {
-    let fits = |line: &&str| {
-        pattern
-            .split("\\|")
-            .any(|one| one.strip_prefix('^').map_or(line.contains(one), |s| line.starts_with(s)))
-    };
-    let stdout: String = text(stdin).lines().filter(fits).map(|line| format!("{line}\n")).collect();
-    (!pattern.contains(['[', '*', '$']))
-        .then(|| Output { code: i32::from(stdout.is_empty()), ..success(stdout) })
+    let has =
+        |line: &str, one: &str| one.strip_prefix('^').map_or(line.contains(one), |s| line.starts_with(s));
+    let stdout = lines(lossy(stdin).lines().filter(|line| pattern.split("\\|").any(|one| has(line, one))));
+    (!pattern.contains(['[', '*', '$'])).then(|| exit(i32::from(stdout.is_empty()), stdout, ""))
 }
 
 /// Runs `stat -c FORMAT PATHS`.
 fn stat(files: &mut Files, format: &str, paths: &[&str]) -> Output {
-    let mut output = Output::default();
-    for path in paths {
+    let output = for_each(paths, |path| {
         let is_folder = files.get(path).is_none();
-        let Some(file) = files.get_mut(path) else {
-            output.code = 1;
-            output.stderr.push_str(&format!("stat: cannot statx '{path}': No such file or directory\n"));
-            continue;
-        };
+        let file = files.get_mut(path).ok_or_else(|| format!("stat: cannot statx '{path}': {MISSING}"))?;
         let (user, group) = file.owner.as_deref().unwrap_or("root:root").split_once(':').unwrap_or_default();
         let id = |name: &str| match name {
             "root" => "0".to_string(),
@@ -111,12 +94,9 @@ fn stat(files: &mut Files, format: &str, paths: &[&str]) -> Output {
             .replace("%g", &id(group))
             .replace("%F", if is_folder { "directory" } else { "regular file" })
             .replace("%n", path);
-        if line.contains('%') {
-            return unsupported("stat", &[format]);
-        }
-        output.stdout.push_str(&format!("{line}\n"));
-    }
-    output
+        Ok(line + "\n")
+    });
+    if output.stdout.contains('%') { unsupported("stat", &[format]) } else { output }
 }
 
 /// Answers `test FLAG PATH`. Returns `None` for a flag that is not about a path.
@@ -125,7 +105,7 @@ fn test(files: &Files, flag: &str, path: &str) -> Option<bool> {
     Some(match flag {
         "-e" | "-r" | "-w" => files.exists(path) || files.has_folder(path),
         "-f" => file.is_some(),
-        "-d" => file.is_none() && files.has_folder(path),
+        "-d" => files.is_folder(path),
         "-s" => file.is_some_and(|file| !file.content.is_empty()),
         "-x" => file.map_or(files.has_folder(path), |file| file.mode & 0o111 != 0),
         _ => return None,
@@ -134,61 +114,39 @@ fn test(files: &Files, flag: &str, path: &str) -> Option<bool> {
 
 /// Lists the files in directories whose names match a pattern.
 fn find(files: &Files, folders: &[&str], pattern: &str) -> Output {
-    let mut output = Output::default();
-    for folder in folders {
-        if !files.exists(folder) {
-            output.code = 1;
-            output.stderr.push_str(&format!("find: '{folder}': No such file or directory\n"));
-        }
-        let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_string();
-        let found = files.under(folder).filter(|path| fits(pattern, &name(path)));
-        found.for_each(|path| output.stdout.push_str(&format!("{path}\n")));
-    }
-    output
+    for_each(folders, |folder| match files.exists(folder) {
+        true => Ok(lines(files.under(folder).filter(|path| fits(pattern, name_of(path))))),
+        false => Err(format!("find: '{folder}': {MISSING}")),
+    })
 }
 
 /// Prints every line of all files in a directory with the path of its file, as grep does.
-fn shown(files: &Files, folder: &str) -> Output {
+fn grep_folder(files: &Files, folder: &str) -> Output {
     if !files.exists(folder) {
-        return failure(2, format!("grep: {folder}: No such file or directory\n"));
+        return failure(2, format!("grep: {folder}: {MISSING}\n"));
     }
-    let of = |path: &str| -> String {
-        let text = files.text(path).unwrap_or_default();
-        text.lines().map(|line| format!("{path}:{line}\n")).collect()
-    };
-    success(files.under(folder).map(of).collect::<String>())
+    let text_of = |path| lines(files.text(path).unwrap_or_default().lines().map(|l| format!("{path}:{l}")));
+    success(files.under(folder).map(text_of).collect::<String>())
 }
 
 /// Prints something about each of the files.
-fn each(files: &Files, program: &str, paths: &[&str], print: impl Fn(&mut String, &str, &[u8])) -> Output {
-    let mut output = Output::default();
-    for path in paths.iter().filter(|p| !p.starts_with('-')) {
-        match files.read(path) {
-            Some(content) => print(&mut output.stdout, path, content),
-            None => {
-                output.code = 1;
-                output.stderr.push_str(&format!("{program}: {path}: No such file or directory\n"));
-            }
-        }
-    }
-    output
+fn each(files: &Files, program: &str, paths: &[&str], print: fn(&str, &[u8]) -> String) -> Output {
+    for_each(&Args::parse(paths, &[]).words, |path| {
+        Ok(print(path, files.read(path).ok_or_else(|| format!("{program}: {path}: {MISSING}"))?))
+    })
 }
 
 /// Runs `df`. Every disk has 100 GB and six million inodes.
 pub(super) fn df(args: &[&str], available: u64) -> Output {
-    let paths = args.iter().filter(|a| !a.starts_with('-'));
-    if args.contains(&"-Pi") {
-        let head = "Filesystem      Inodes  IUsed   IFree IUse% Mounted on\n".to_string();
-        return success(paths.fold(head, |text, _| text + "/dev/sda1      6553600 412000 6141600    7% /\n"));
-    }
-    if args.iter().any(|a| a.starts_with("--output=avail")) {
-        return success(paths.fold("       Avail\n".to_string(), |text, _| text + &format!("{available}\n")));
-    }
-    let head = "Filesystem        1-blocks        Used   Available Capacity Mounted on\n".to_string();
-    success(paths.fold(head, |text, _| {
-        let used = 100_000_000_000 - available;
-        text + &format!("/dev/sda1     100000000000 {used} {available}      {}% /\n", used / 1_000_000_000)
-    }))
+    let (args, used) = (Args::parse(args, &[]), 100_000_000_000 - available);
+    let (head, row) = if args.has(&["-Pi"]) {
+        (text!("df.inodes_head"), text!("df.inodes_row"))
+    } else if args.values(&["--output"]).any(|columns| columns.starts_with("avail")) {
+        ("       Avail".to_string(), available.to_string())
+    } else {
+        (text!("df.head"), text!("df.row", used, available, percent = used / 1_000_000_000))
+    };
+    success(format!("{head}\n{}", lines(args.words.iter().map(|_| &row))))
 }
 
 #[cfg(test)]

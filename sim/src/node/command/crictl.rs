@@ -1,19 +1,17 @@
 //! `crictl ps`, `images`, `pull`, `stop`, and `exec` for the tools in the etcd image.
 
-use std::time::Duration;
-
 use runtime::port::Output;
 use serde_json::json;
 
 use super::etcd;
-use crate::cli::{failure, option, success, unsupported};
+use crate::cli::{ToolResult, exit, failure, lines, option, output, success, text, unsupported};
 use crate::faults::image_pull;
 use crate::node::COMPONENTS;
 use crate::node::kubelet;
-use crate::node::process::{CommandResult, Process};
+use crate::node::process::Process;
 use crate::world::World;
 
-pub(super) async fn crictl(process: &Process, args: &[&str]) -> CommandResult {
+pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
     process.busy(20, 60).await?;
     match args {
         ["ps", rest @ ..] => {
@@ -23,12 +21,9 @@ pub(super) async fn crictl(process: &Process, args: &[&str]) -> CommandResult {
             {
                 return Ok(success(""));
             }
-            Ok(process.world(|w| {
-                let fits = |c: &&str| w.component_up(&process.node, c) && (name.is_empty() || *c == name);
-                let ids =
-                    COMPONENTS.iter().filter(|c| fits(c)).filter_map(|c| container(w, &process.node, c));
-                success(ids.map(|id| format!("{id}\n")).collect::<String>())
-            }))
+            let running =
+                running(process).into_iter().filter(|(component, _)| name.is_empty() || *component == name);
+            Ok(success(lines(running.map(|(_, id)| id))))
         }
         ["images", "-o", "json"] => Ok(process.on(|n| {
             let image =
@@ -38,51 +33,35 @@ pub(super) async fn crictl(process: &Process, args: &[&str]) -> CommandResult {
         ["pull", image] => pull(process, image).await,
         ["stop", "-t", _, id] => stop(process, id).await,
         ["exec", id, program @ ("etcdctl" | "etcdutl"), rest @ ..] => {
-            let there = process.world(|w| {
-                w.component_up(&process.node, "etcd")
-                    && container(w, &process.node, "etcd").is_some_and(|c| c.starts_with(id))
-            });
-            if !there {
-                return Ok(failure(
-                    1,
-                    format!(
-                        "FATA[0000] execing command in container: rpc error: code = NotFound desc = an error occurred when try to find container \"{id}\": not found\n"
-                    ),
-                ));
+            if !running(process).iter().any(|(component, own)| *component == "etcd" && own.starts_with(id)) {
+                return Err(output!("crictl.no_container", id));
             }
-            let mut output = etcd::tool(process, program, rest).await?;
-            if output.code != 0 {
-                output.stderr.push_str(&format!(
-                    "FATA[0000] execing command in container: command terminated with exit code {}\n",
-                    output.code
-                ));
-                output.code = 1;
+            match etcd::tool(process, program, rest).await.unwrap_or_else(|output| output) {
+                output if output.ok() => Ok(output),
+                Output { code, stdout, stderr } => {
+                    Err(exit(1, stdout, stderr + &text!("crictl.exec_failed", code)))
+                }
             }
-            Ok(output)
         }
         _ => Ok(unsupported("crictl", args)),
     }
 }
 
 /// Pulls images as `for image; do crictl pull "$image" || exit; done` does.
-pub(super) async fn pull_all(process: &Process, images: &[&str]) -> CommandResult {
-    let mut all = success("");
+pub(super) async fn pull_all(process: &Process, images: &[&str]) -> ToolResult {
+    let mut stdout = String::new();
     for image in images {
-        process.print(&mut all.stdout, &format!("pulls {image}"));
-        let output = pull(process, image).await?;
-        all.stderr.push_str(&output.stderr);
-        if output.code != 0 {
-            return Ok(Output { code: output.code, ..all });
-        }
-        process.print(&mut all.stdout, output.stdout.trim_end());
+        process.print(&mut stdout, &format!("pulls {image}"));
+        let output = pull(process, image).await.map_err(|error| exit(error.code, &stdout, error.stderr))?;
+        process.print(&mut stdout, output.stdout.trim_end());
     }
-    Ok(all)
+    Ok(success(stdout))
 }
 
-async fn pull(process: &Process, image: &str) -> CommandResult {
+async fn pull(process: &Process, image: &str) -> ToolResult {
     process.busy(600, 1500).await?;
     if let Some(why) = process.on(|n| image_pull::error(n, image)) {
-        return Ok(failure(1, format!("FATA[0001] pulling image: {why}\n")));
+        return Err(failure(1, format!("FATA[0001] pulling image: {why}\n")));
     }
     process.on(|n| n.images.insert(image.to_string()));
     Ok(success(format!("Image is up to date for sha256:{}\n", kubelet::hash(image))))
@@ -95,21 +74,21 @@ pub(super) fn container(world: &World, node: &str, component: &str) -> Option<St
     Some(format!("{id}{}", kubelet::hash(&id)))
 }
 
+/// Returns the components whose containers run, with the IDs of these containers.
+pub(super) fn running(process: &Process) -> Vec<(&'static str, String)> {
+    process.world(|w| {
+        let up = COMPONENTS.into_iter().filter(|component| w.component_up(&process.node, component));
+        up.filter_map(|component| Some((component, container(w, &process.node, component)?))).collect()
+    })
+}
+
 /// Stops a container. The kubelet starts a new one: etcd within seconds, an apiserver a little later.
-pub(super) async fn stop(process: &Process, id: &str) -> CommandResult {
-    let node = &process.node;
-    let runs = |w: &World, c: &str| w.component_up(node, c) && container(w, node, c).as_deref() == Some(id);
-    let Some(component) = process.world(|w| COMPONENTS.into_iter().find(|c| runs(w, c))) else {
-        return Ok(failure(
-            1,
-            format!(
-                "E0101 00:00:00.000000    4711 log.go:32] \"StopContainer from runtime service failed\" err=\"rpc error: code = NotFound desc = an error occurred when try to find container \\\"{id}\\\": not found\" containerID=\"{id}\"\n"
-            ),
-        ));
-    };
+pub(super) async fn stop(process: &Process, id: &str) -> ToolResult {
+    let found = running(process).into_iter().find(|(_, own)| own == id);
+    let (component, _) = found.ok_or_else(|| output!("crictl.stop_failed", id))?;
     process.busy(300, 900).await?;
-    process.world(|w| kubelet::stop_static_pod(w, node, component));
-    let (name, back) = (node.clone(), if component == "kube-apiserver" { 8 } else { 4 });
-    process.later(Duration::from_secs(back), move |w| kubelet::run_static_pod(w, &name, component));
+    process.world(|w| kubelet::stop_static_pod(w, &process.node, component));
+    let seconds = if component == "kube-apiserver" { 8 } else { 4 };
+    process.later(seconds, move |w, name| kubelet::run_static_pod(w, name, component));
     Ok(success(format!("{id}\n")))
 }

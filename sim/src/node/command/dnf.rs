@@ -2,374 +2,268 @@
 
 use runtime::port::Output;
 
-use super::{apt, system_upgrade};
-use crate::cli::{failure, success, unsupported};
-use crate::faults::{FaultKind, dpkg_lock, mirror, pod_start};
+use super::installation::{self, Change, hold_lock, locks, offered_other};
+use super::system_upgrade;
+use crate::cli::{Args, ToolResult, exit, failure, lines, output, success, text, unsupported};
+use crate::faults::{FaultKind, mirror};
 use crate::node::packages::{NAMES, Repository, fits};
-use crate::node::process::{CommandResult, Killed, Process};
-use crate::node::release::Release;
-use crate::node::{Node, Packages};
+use crate::node::process::{Killed, Process};
+use crate::node::{Node, Packages, Release};
 use crate::shape::PackageManager;
 
 const EXCLUDED: &str = "All matches were filtered out by exclude filtering";
 
-/// Runs `rpm -q --qf FORMAT NAMES`, and `rpm -qf FILE`.
+/// Runs `rpm -q --qf FORMAT NAMES`, and `rpm -qf FILE`. rpm prints its errors on standard output.
 pub(super) fn rpm(node: &Node, args: &[&str]) -> Output {
-    let packages = &node.packages;
-    if packages.manager != PackageManager::Dnf {
-        return super::not_found(&["rpm"]);
-    }
     if let ["-qf", path] = args {
-        return match node.owner(path) {
-            Some(package) => success(format!("{package}\n")),
-            // rpm prints this error on standard output.
-            None => Output { code: 1, ..success(format!("file {path} is not owned by any package\n")) },
-        };
+        let no_owner = exit(1, format!("file {path} is not owned by any package\n"), "");
+        return node.owner(path).map_or(no_owner, |package| success(format!("{package}\n")));
     }
-    let (mut output, mut format) = (Output::default(), "%{NAME}-%{VERSION}-%{RELEASE}.x86_64\n");
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        match *arg {
-            "--qf" | "--queryformat" => format = args.next().copied().unwrap_or(format),
-            flag if flag.starts_with('-') => {}
-            word => {
-                let known = packages.version(word).map(|release| (word, release.to_string(), "150500.1.1"));
-                let found = known.or_else(|| {
-                    let (name, version) = packages.other(word)?;
-                    let (version, release) = version.split_once('-').unwrap_or((version, "1"));
-                    Some((name, version.to_string(), release))
-                });
-                let Some((name, version, release)) = found else {
-                    output.code += 1;
-                    output.stdout.push_str(&format!("package {word} is not installed\n"));
-                    continue;
-                };
-                output.stdout.push_str(
-                    &format
-                        .replace("\\n", "\n")
-                        .replace("%{NAME}", name)
-                        .replace("%{VERSION}", &version)
-                        .replace("%{RELEASE}", release),
-                );
-            }
-        }
+    let args = Args::parse(args, &["--qf", "--queryformat"]);
+    let format = args.value(&["--qf", "--queryformat"]).unwrap_or("%{NAME}-%{VERSION}-%{RELEASE}.x86_64\n");
+    let mut output = Output::default();
+    for word in args.words {
+        let known = node.packages.version(word).map(Release::rpm);
+        let Some((name, version)) = known.as_deref().map(|rpm| (word, rpm)).or(node.packages.other(word))
+        else {
+            output.code += 1;
+            output.stdout += &format!("package {word} is not installed\n");
+            continue;
+        };
+        let (version, release) = version.split_once('-').unwrap_or((version, "1"));
+        let line = format.replace("\\n", "\n").replace("%{NAME}", name);
+        output.stdout += &line.replace("%{VERSION}", version).replace("%{RELEASE}", release);
     }
     output
 }
 
 /// Runs `needs-restarting -r` from dnf-utils.
 pub(super) fn needs_restarting(node: &Node, args: &[&str]) -> Output {
-    if node.packages.manager != PackageManager::Dnf {
-        return super::not_found(&["needs-restarting"]);
-    }
-    match (args, node.needs_reboot) {
-        (["-r"], true) => Output {
-            code: 1,
-            ..success(
-                "Core libraries or services have been updated since boot-up:\n  * kernel\n\n\
-                 Reboot is required to fully utilize these updates.\n\
-                 More information: https://access.redhat.com/solutions/27943\n",
-            )
-        },
-        (["-r"], false) => success(
-            "No core libraries or services have been updated since boot-up.\nReboot should not be necessary.\n",
-        ),
+    match args {
+        ["-r"] if node.needs_reboot => output!("dnf.reboot_required"),
+        ["-r"] => output!("dnf.no_reboot"),
         _ => unsupported("needs-restarting", args),
     }
 }
 
-/// The parsed arguments of `dnf`.
-#[derive(Default)]
-struct Options<'a> {
-    words: Vec<&'a str>,
-    /// The repositories whose exclusions are ignored, or `all`.
-    lifted: Option<&'a str>,
-    /// The only repository that this call uses.
-    only: Option<&'a str>,
-    /// An additional repository for this call only.
-    other: Option<&'a str>,
-    /// Another URL of the repository for this call only.
-    moved: Option<&'a str>,
-    /// Whether packages are only downloaded, not installed.
-    downloads: bool,
-    /// Whether the locks of versionlock are ignored.
-    unlocked: bool,
-    /// The status with which the mirror refuses all requests.
-    refusal: Option<u16>,
-}
-
-impl<'a> Options<'a> {
-    fn read(args: &[&'a str]) -> Options<'a> {
-        let mut options = Options::default();
-        for arg in args {
-            match *arg {
-                flag if flag.starts_with('-') => {
-                    let value = |name: &str| flag.strip_prefix(name);
-                    options.lifted = value("--disableexcludes=")
-                        .or_else(|| value("--setopt=disable_excludes="))
-                        .or(options.lifted);
-                    options.only = value("--enablerepo=").or(options.only);
-                    options.downloads |= flag == "--downloadonly";
-                    options.unlocked |= flag == "--disableplugin=versionlock";
-                    if let Some((_, url)) = flag.split_once(".baseurl=") {
-                        options.moved = Some(url);
-                    }
-                    if let Some((_, url)) =
-                        flag.strip_prefix("--repofrompath=").and_then(|r| r.split_once(','))
-                    {
-                        options.other = Some(url);
-                    }
-                }
-                word => options.words.push(word),
-            }
-        }
-        options
-    }
-
-    /// Returns whether packages that the repository's file excludes can be installed.
-    fn lifts(&self, node: &Node) -> bool {
-        let id = Repository::of(PackageManager::Dnf, &node.files).map(|repository| repository.id);
-        let mut lifted = self.lifted.into_iter().flat_map(|ids| ids.split(','));
-        lifted.any(|lifted| lifted == "all" || id.as_deref() == Some(lifted))
-    }
-}
-
-pub(super) async fn dnf(process: &Process, args: &[&str]) -> CommandResult {
-    if process.on(|n| n.packages.manager != PackageManager::Dnf) {
-        return Ok(super::not_found(&["dnf"]));
-    }
-    let mut options = Options::read(args);
-    if let ["makecache" | "list" | "install" | "downgrade", ..] = options.words.as_slice() {
-        options.refusal = process.world(|w| mirror::refusal(w, &process.node)).map(|(code, _)| code);
-    }
-    match options.words.as_slice() {
-        ["makecache"] => {
-            process.busy(900, 2500).await?;
-            Ok(process.on(|n| {
-                let id = Repository::of(PackageManager::Dnf, &n.files).map(|repository| repository.id);
-                match options.only.filter(|only| id.as_deref() != Some(*only)) {
-                    Some(only) => failure(1, format!("Error: Unknown repo: '{only}'\n")),
-                    None => refresh(n, &options).map_or_else(|e| failure(1, e), |_| success("")),
-                }
-            }))
-        }
-        ["list", names @ ..] => {
-            process.busy(600, 1500).await?;
-            Ok(process.on(|n| list(n, names, &options)))
-        }
-        ["repoquery", ..] if args.contains(&"--upgrades") => {
+/// Runs `dnf`.
+pub(super) async fn dnf(process: &Process, all: &[&str]) -> ToolResult {
+    let args = Args::parse(all, &[]);
+    let uses_mirror = matches!(args.words[..], ["makecache" | "list" | "install" | "downgrade", ..]);
+    let refusal = uses_mirror.then(|| process.world(|w| mirror::refusal(w, &process.node))).flatten();
+    let dnf = Dnf { process, args: &args, refusal: refusal.map(|(status, _)| status) };
+    match args.words.as_slice() {
+        ["makecache"] => dnf.make_cache().await,
+        ["list", names @ ..] => dnf.list(names).await,
+        ["repoquery", ..] if args.has(&["--upgrades"]) => {
             process.busy(600, 1500).await?;
             Ok(process.on(|n| success(system_upgrade::preview_dnf(n))))
         }
         ["upgrade"] => {
-            let except = args.iter().filter_map(|arg| arg.strip_prefix("--exclude="));
-            upgrade(process, &except.flat_map(|names| names.split(',')).collect::<Vec<_>>()).await
+            let text = dnf.wait_for_lock().await?;
+            system_upgrade::wait_for_upgrade(process).await?;
+            Ok(success(text + &process.on(|n| system_upgrade::upgrade_dnf(n, &args.list(&["--exclude"])))))
         }
         ["versionlock", verb, specs @ ..] => {
             process.busy(400, 1200).await?;
-            Ok(process.on(|n| {
-                let locked = n.packages.locked.clone();
-                let output = versionlock(&mut n.packages, verb, specs, args);
-                if *verb == "delete" && n.fault_occurs(FaultKind::HeldPackage) {
-                    n.packages.locked = locked;
-                }
-                output
-            }))
+            process.on(|n| versionlock(n, verb, specs)).map(success).ok_or_else(|| unsupported("dnf", all))
         }
         [verb @ ("install" | "upgrade" | "downgrade" | "remove"), others @ ..]
-            if process.is_user() && Packages::are_others(others) =>
+            if process.is_user && Packages::are_others(others) =>
         {
-            wait_for_lock(process, &mut String::new()).await?;
-            apt::hold_lock(process, process.random_time(3000, 6000)).await?;
+            dnf.wait_for_lock().await?;
+            hold_lock(process, process.random_time(3000, 6000)).await?;
             process.on(|n| match *verb {
-                "remove" => n.packages.others.retain(|name, _| !others.contains(&name.as_str())),
+                "remove" => n.packages.remove_others(others),
                 _ => drop(n.packages.install_others(others)),
             });
             Ok(success("Complete!\n"))
         }
-        ["install" | "downgrade", wanted @ ..] => install(process, wanted, &options).await,
-        _ => Ok(unsupported("dnf", args)),
+        ["install" | "downgrade", wanted @ ..] => dnf.install(wanted).await,
+        _ => Err(unsupported("dnf", all)),
     }
 }
 
-/// Runs `dnf versionlock list|add|delete` from dnf-plugins-core.
-fn versionlock(packages: &mut Packages, verb: &str, specs: &[&str], args: &[&str]) -> Output {
-    let entry = |name: &str, release: &Release| format!("{name}-0:{}.*", release.rpm());
-    let (mut text, locked) = (String::new(), packages.locked.clone());
-    match verb {
-        "list" => text.extend(locked.iter().map(|(name, release)| entry(name, release) + "\n")),
-        "add" => {
-            for spec in specs {
-                let found = NAMES.iter().find_map(|name| {
-                    let release = packages.version(name)?;
-                    let fits = spec == name || *spec == format!("{name}-{}", release.rpm());
-                    fits.then_some((*name, release))
-                });
-                let Some((name, release)) = found else {
-                    text.push_str(&format!("No package found for: {spec}\n"));
-                    continue;
-                };
-                match locked.get(name) {
-                    // A name without a version counts as already locked, whatever the locked version is.
-                    Some(at) if *spec == name || *at == release => text.push_str(&format!(
-                        "Package already locked in equivalent form: {}\n",
-                        entry(name, at)
-                    )),
-                    _ => {
-                        text.push_str(&format!("Adding versionlock on: {}\n", entry(name, &release)));
-                        packages.locked.insert(name.to_string(), release);
-                    }
-                }
-            }
-        }
+/// Runs `dnf versionlock list|add|delete` from dnf-plugins-core. Returns `None` for other verbs.
+fn versionlock(node: &mut Node, verb: &str, specs: &[&str]) -> Option<String> {
+    let before = node.packages.clone();
+    Some(match verb {
+        "list" => lines(before.locked.iter().map(lock_entry)),
+        "add" => lines(specs.iter().map(|spec| add_lock(&before, &mut node.packages, spec))),
         "delete" => {
-            for (name, release) in &locked {
-                let entry = entry(name, release);
-                if specs.iter().any(|spec| *spec == name.as_str() || *spec == entry) {
-                    text.push_str(&format!("Deleting versionlock for: {entry}\n"));
-                    packages.locked.remove(name);
-                }
-            }
-        }
-        _ => return unsupported("dnf", args),
-    }
-    success(text)
-}
-
-/// Reads the index of the configured repository, or of another one for this call only.
-fn refresh(node: &mut Node, options: &Options<'_>) -> Result<Vec<Release>, String> {
-    let (id, repository) = match (options.other, options.moved) {
-        (Some(url), _) => ("kup", Repository::at(url)),
-        (None, Some(url)) => ("kubernetes", Repository::at(url)),
-        (None, None) => ("kubernetes", Repository::of(PackageManager::Dnf, &node.files)),
-    };
-    let Some(repository) = repository else { return Ok(Vec::new()) };
-    let status = match (options.refusal, mirror::has(node, repository.minor)) {
-        (Some(code), _) => code,
-        (None, true) => 200,
-        (None, false) => 404,
-    };
-    if status != 200 {
-        return Err(format!(
-            "Errors during downloading metadata for repository '{id}':\n  - Status code: {status} for {}/repodata/repomd.xml (IP: 10.77.0.4)\n\
-             Error: Failed to download metadata for repo '{id}': Cannot download repomd.xml: Cannot download repodata/repomd.xml: All mirrors were tried\n",
-            repository.url
-        ));
-    }
-    if options.other.is_none() && options.moved.is_none() {
-        node.packages.index = Some(repository.minor);
-    }
-    Ok(Release::all_of(repository.minor))
-}
-
-fn list(node: &mut Node, names: &[&str], options: &Options<'_>) -> Output {
-    let offered = match refresh(node, options) {
-        Ok(offered) => offered,
-        Err(stderr) => return failure(1, stderr),
-    };
-    let repository = if options.other.is_some() { "kup" } else { "kubernetes" };
-    let line = |name: &str, release: Release, from: &str| {
-        format!("{:<24} {:<24} {from}\n", format!("{name}.x86_64"), release.rpm())
-    };
-    let (mut installed, mut available) = (String::new(), String::new());
-    for name in names {
-        if let Some(release) = node.packages.version(name) {
-            installed.push_str(&line(name, release, "@kubernetes"));
-        }
-        if (options.lifts(node) || options.other.is_some()) && NAMES.contains(name) {
-            available.extend(offered.iter().rev().map(|r| line(name, *r, repository)));
-        }
-        available.extend(apt::offered_other(name).map(|version| format!("{name}.x86_64 {version} docker\n")));
-    }
-    if installed.is_empty() && available.is_empty() {
-        return failure(1, "Error: No matching Packages to list\n");
-    }
-    let part =
-        |title: &str, lines: String| if lines.is_empty() { lines } else { format!("{title}\n{lines}") };
-    success(part("Installed Packages", installed) + &part("Available Packages", available))
-}
-
-/// Waits until no other process installs packages, and prints a message.
-async fn wait_for_lock(process: &Process, text: &mut String) -> Result<(), Killed> {
-    loop {
-        let now = process.world(|w| w.now());
-        let working = process.on(|node| node.packages.locked_until.saturating_sub(now));
-        let wait = process.on(|node| dpkg_lock::time_left(node, now)).max(working);
-        if wait.is_zero() {
-            return Ok(());
-        }
-        text.push_str("Waiting for process with pid 4242 to finish.\n");
-        process.sleep(wait).await?;
-    }
-}
-
-async fn upgrade(process: &Process, except: &[&str]) -> CommandResult {
-    let mut text = String::new();
-    wait_for_lock(process, &mut text).await?;
-    system_upgrade::wait_for_upgrade(process).await?;
-    process.on(|n| text.push_str(&system_upgrade::upgrade_dnf(n, except)));
-    Ok(success(text))
-}
-
-async fn install(process: &Process, wanted: &[&str], options: &Options<'_>) -> CommandResult {
-    let mut text = String::new();
-    wait_for_lock(process, &mut text).await?;
-    let resolved = process.on(|node| {
-        let offered = refresh(node, options)?;
-        let mut moves = Vec::new();
-        for word in wanted {
-            let name = NAMES.into_iter().find(|n| word == n || word.starts_with(&format!("{n}-")));
-            let pattern = name.and_then(|n| word.strip_prefix(n)).map_or("", |p| p.trim_start_matches('-'));
-            let pattern = if pattern.is_empty() { "*" } else { pattern };
-            let unable = |why: &str| {
-                Err(format!("{why} for argument: {word}\nError: Unable to find a match: {word}\n"))
+            let is_named = |name: &String, release: &mut Release| {
+                specs.contains(&name.as_str()) || specs.contains(&lock_entry((name, release)).as_str())
             };
-            let Some(name) = name else { return unable("No match") };
-            if !options.lifts(node) {
-                return unable(EXCLUDED);
+            let deleted = node.packages.locked.extract_if(.., is_named);
+            let text = lines(
+                deleted.map(|(name, at)| format!("Deleting versionlock for: {}", lock_entry((&name, &at)))),
+            );
+            if node.fault_occurs(FaultKind::HeldPackage) {
+                node.packages = before;
             }
-            // `1.34.4-*`, `1.34.4-150500.1.1` and `1.34.4` all match a version.
-            let lock = node.packages.locked.get(name).copied().filter(|_| !options.unlocked);
-            let found = offered.iter().copied();
-            let found = found.filter(|r| lock.is_none_or(|lock| lock == *r));
-            let found = found.filter(|r| fits(pattern, &r.rpm()) || fits(pattern, &r.to_string())).max();
-            match found {
-                Some(release) => moves.push((name, release)),
-                None => return unable(if lock.is_some() { EXCLUDED } else { "No match" }),
-            }
+            text
         }
-        moves.retain(|(name, to)| node.packages.version(name) != Some(*to));
-        Ok(moves)
-    });
-    let moves = match resolved {
-        Ok(moves) => moves,
-        Err(stderr) => return Ok(Output { code: 1, stdout: text, stderr }),
+        _ => return None,
+    })
+}
+
+/// Locks an installed package, and returns the message. dnf compares with the locks from `before` the command.
+fn add_lock(before: &Packages, packages: &mut Packages, spec: &str) -> String {
+    let is_named = |(name, at): &(&String, &Release)| spec == *name || spec == format!("{name}-{}", at.rpm());
+    let Some((name, release)) = before.installed.iter().find(is_named) else {
+        return format!("No package found for: {spec}");
     };
-    if moves.is_empty() {
-        text.push_str("Dependencies resolved.\nNothing to do.\nComplete!\n");
-        return Ok(success(text));
+    // A name without a version counts as already locked, whatever the locked version is.
+    if let Some(at) = before.locked.get(name).filter(|at| spec == name || *at == release) {
+        return format!("Package already locked in equivalent form: {}", lock_entry((name, at)));
     }
-    let paths = process.on(|n| moves.iter().map(|(name, to)| n.packages.cached(name, *to)).collect());
-    apt::download(process, paths).await?;
-    if options.downloads {
-        text.push_str("Dependencies resolved.\nComplete!\nThe downloaded packages were saved in cache until the next successful transaction.\n");
-        return Ok(success(text));
+    packages.locked.insert(name.clone(), *release);
+    format!("Adding versionlock on: {}", lock_entry((name, release)))
+}
+
+fn lock_entry((name, release): (&String, &Release)) -> String {
+    format!("{name}-0:{}.*", release.rpm())
+}
+
+/// A running `dnf` command.
+struct Dnf<'a> {
+    process: &'a Process,
+    args: &'a Args<'a>,
+    /// The status with which the mirror refuses all requests.
+    refusal: Option<u16>,
+}
+
+impl Dnf<'_> {
+    /// Returns the repository in the files of the node.
+    fn configured(&self) -> Option<Repository> {
+        self.process.on(|node| Repository::of(PackageManager::Dnf, &node.files))
     }
-    apt::hold_lock(process, process.random_time(3000, 6000)).await?;
-    process.on(|node| {
-        text.push_str("Dependencies resolved.\nRunning transaction\n");
-        for (name, to) in &moves {
-            let there = node.packages.version(name);
-            let verb = if there.is_some_and(|there| there > *to) { "Downgraded" } else { "Upgraded" };
-            text.push_str(&format!("{verb}:\n  {name}-{}.x86_64\n", to.rpm()));
-            // dnf deletes the downloaded package after the installation.
-            node.files.remove(&node.packages.cached(name, *to));
-            node.packages.installed.insert(name.to_string(), *to);
+
+    /// Returns the URL of an additional repository for this call only.
+    fn additional(&self) -> Option<&str> {
+        Some(self.args.value(&["--repofrompath"])?.split_once(',')?.1)
+    }
+
+    /// Returns whether packages that the repository's file excludes can be installed.
+    fn ignores_excludes(&self) -> bool {
+        let ids =
+            self.args.value(&["--disableexcludes"]).or(self.args.setting(&["--setopt"], "disable_excludes"));
+        let own = self.configured().map(|repository| repository.id);
+        ids.is_some_and(|ids| ids.split(',').any(|id| id == "all" || own.as_deref() == Some(id)))
+    }
+
+    /// Reads the index of the configured repository, or of another one for this call only.
+    fn refresh(&self) -> Result<Vec<Release>, Output> {
+        let moved = self.args.values(&["--setopt"]).filter_map(|value| value.split_once(".baseurl=")).last();
+        let other = self.additional().or(moved.map(|(_, url)| url));
+        let repository = other.map_or_else(|| self.configured(), Repository::at);
+        let Some(Repository { url, minor, .. }) = repository else { return Ok(Vec::new()) };
+        let is_missing = !self.process.on(|node| mirror::has(node, minor));
+        if let Some(status) = self.refusal.or(is_missing.then_some(404)) {
+            return Err(output!("dnf.no_metadata", id = self.id(), status, url));
         }
-    });
-    if moves.iter().any(|(name, _)| *name == "kubelet") {
-        process.world(|w| pod_start::lose_plugin(w, &process.node));
+        if other.is_none() {
+            self.process.on(|node| node.packages.index = Some(minor));
+        }
+        Ok(Release::all_of(minor))
     }
-    text.push_str("\nComplete!\n");
-    Ok(success(text))
+
+    /// Returns the ID of the repository in messages.
+    fn id(&self) -> &str {
+        if self.additional().is_some() { "kup" } else { "kubernetes" }
+    }
+
+    async fn make_cache(&self) -> ToolResult {
+        self.process.busy(900, 2500).await?;
+        match self
+            .args
+            .value(&["--enablerepo"])
+            .filter(|id| self.configured().is_none_or(|own| own.id != *id))
+        {
+            Some(id) => Err(failure(1, format!("Error: Unknown repo: '{id}'\n"))),
+            None => self.refresh().map(|_| success("")),
+        }
+    }
+
+    async fn list(&self, names: &[&str]) -> ToolResult {
+        self.process.busy(600, 1500).await?;
+        let offered = self.refresh()?;
+        let (mut installed, mut available) = (String::new(), String::new());
+        for name in names {
+            let package = format!("{name}.x86_64");
+            let line = |release: Release, from: &str| format!("{package:<24} {:<24} {from}\n", release.rpm());
+            installed.extend(self.process.on(|n| n.packages.version(name)).map(|r| line(r, "@kubernetes")));
+            if (self.ignores_excludes() || self.additional().is_some()) && NAMES.contains(name) {
+                available.extend(offered.iter().rev().map(|release| line(*release, self.id())));
+            }
+            available.extend(offered_other(name).map(|version| format!("{package} {version} docker\n")));
+        }
+        let part =
+            |title: &str, lines: String| if lines.is_empty() { lines } else { format!("{title}\n{lines}") };
+        let text = part("Installed Packages", installed) + &part("Available Packages", available);
+        if text.is_empty() {
+            Err(failure(1, "Error: No matching Packages to list\n"))
+        } else {
+            Ok(success(text))
+        }
+    }
+
+    /// Waits until no other process installs packages. Returns the messages about the wait.
+    async fn wait_for_lock(&self) -> Result<String, Killed> {
+        let mut text = String::new();
+        while let Some(wait) = locks(self.process).map(|lock| lock.left).max() {
+            text += "Waiting for process with pid 4242 to finish.\n";
+            self.process.sleep(wait).await?;
+        }
+        Ok(text)
+    }
+
+    /// Finds a requested package, or returns the reason why it is not available.
+    fn resolve(&self, offered: &[Release], word: &str) -> Result<Change, Output> {
+        let unable = |why: &str| {
+            failure(1, format!("{why} for argument: {word}\nError: Unable to find a match: {word}\n"))
+        };
+        let (name, pattern) = word.split_once('-').unwrap_or((word, ""));
+        let name = NAMES.into_iter().find(|known| *known == name).ok_or_else(|| unable("No match"))?;
+        if !self.ignores_excludes() {
+            return Err(unable(EXCLUDED));
+        }
+        let (from, lock) =
+            self.process.on(|n| (n.packages.version(name), n.packages.locked.get(name).copied()));
+        let lock = lock.filter(|_| !self.args.values(&["--disableplugin"]).any(|name| name == "versionlock"));
+        // `1.34.4-*`, `1.34.4-150500.1.1` and `1.34.4` all match a version.
+        let is_named =
+            |r: &Release| pattern.is_empty() || fits(pattern, &r.rpm()) || fits(pattern, &r.to_string());
+        let to = offered.iter().copied().filter(|r| lock.is_none_or(|lock| lock == *r)).find(is_named);
+        Ok(Change {
+            name,
+            from,
+            to: to.ok_or_else(|| unable(if lock.is_some() { EXCLUDED } else { "No match" }))?,
+        })
+    }
+
+    async fn install(&self, wanted: &[&str]) -> ToolResult {
+        let (process, text) = (self.process, self.wait_for_lock().await?);
+        let all = self
+            .refresh()
+            .and_then(|offered| wanted.iter().map(|word| self.resolve(&offered, word)).collect());
+        let mut changes: Vec<Change> = all.map_err(|error| Output { stdout: text.clone(), ..error })?;
+        changes.retain(Change::is_needed);
+        if changes.is_empty() {
+            return Ok(success(text + &text!("dnf.nothing_to_do")));
+        }
+        installation::download(process, &changes).await?;
+        if self.args.has(&["--downloadonly"]) {
+            return Ok(success(text + &text!("dnf.downloaded")));
+        }
+        installation::install(process, &changes, process.random_time(3000, 6000)).await?;
+        let mut packages = String::new();
+        for change @ Change { name, to, .. } in &changes {
+            let verb = if change.is_downgrade() { "Downgraded" } else { "Upgraded" };
+            packages += &format!("{verb}:\n  {name}-{}.x86_64\n", to.rpm());
+            // dnf deletes the downloaded package after the installation.
+            process.on(|node| node.files.remove(&node.packages.cached(name, *to)));
+        }
+        Ok(success(text + &text!("dnf.installed", packages)))
+    }
 }

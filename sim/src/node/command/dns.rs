@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::cli::success;
-use crate::node::process::{CommandResult, Process};
+use crate::cli::{ToolResult, success};
+use crate::node::process::Process;
 use crate::pod;
 use crate::world::World;
 
@@ -16,7 +16,7 @@ const DEVICE: &str = "/dev/udp/";
 /// The DNS suffix of every simulated cluster.
 const DOMAIN: &str = ".svc.cluster.local";
 /// How long the script waits for a response, in milliseconds.
-const PATIENCE: (u64, u64) = (3000, 3050);
+const TIMEOUT: (u64, u64) = (3000, 3050);
 
 /// Returns whether a script sends a DNS query.
 pub(super) fn is_query(script: &str) -> bool {
@@ -24,11 +24,11 @@ pub(super) fn is_query(script: &str) -> bool {
 }
 
 /// Runs the script. Prints the response of the server, or nothing after a timeout.
-pub(super) async fn ask(process: &Process, server: &str, query: &str) -> CommandResult {
+pub(super) async fn ask(process: &Process, server: &str, query: &str) -> ToolResult {
     let query = unescaped(query);
     let answer = process.world(|w| responds(w, &process.node, server).then(|| response(w, &query)).flatten());
     let Some(answer) = answer else {
-        process.busy(PATIENCE.0, PATIENCE.1).await?;
+        process.busy(TIMEOUT.0, TIMEOUT.1).await?;
         return Ok(success(""));
     };
     process.busy(4, 12).await?;
@@ -47,25 +47,17 @@ fn responds(world: &World, node: &str, server: &str) -> bool {
     let of_dns = |labels: &Value| labels["k8s-app"] == "kube-dns";
     let is_server = |s: &Arc<Value>| of_dns(&s["metadata"]["labels"]) && s["spec"]["clusterIP"] == *server;
     let ready = |p: &Arc<Value>| pod::name(p).contains("coredns") && pod::ready(p);
-    let proxies: Vec<bool> = world
-        .store
-        .pods_on_in(node, "kube-system")
-        .filter(|p| pod::name(p).starts_with("kube-proxy"))
-        .map(|p| pod::ready(p))
-        .collect();
+    let pods = world.store.pods_on_in(node, "kube-system");
+    let proxies: Vec<_> = pods.filter(|p| pod::name(p).starts_with("kube-proxy")).collect();
     world.store.list_in("services", "kube-system").any(is_server)
         && world.store.list_in("pods", "kube-system").any(ready)
-        && (proxies.is_empty() || proxies.contains(&true))
+        && (proxies.is_empty() || proxies.iter().any(|p| pod::ready(p)))
 }
 
 /// Creates the response to a query: the address of a Service, or the error that the name does not exist.
 fn response(world: &World, query: &[u8]) -> Option<Vec<u8>> {
     let (mut labels, mut at) = (Vec::new(), 12);
-    loop {
-        let length = usize::from(*query.get(at)?);
-        if length == 0 {
-            break;
-        }
+    while let length @ 1.. = usize::from(*query.get(at)?) {
         labels.push(String::from_utf8_lossy(query.get(at + 1..at + 1 + length)?).into_owned());
         at += 1 + length;
     }

@@ -2,63 +2,42 @@
 
 use runtime::port::Output;
 
-use crate::cli::{failure, success, unsupported};
-use crate::node::packages::Packages;
-use crate::node::process::{CommandResult, Process};
-use crate::shape::PackageManager;
+use super::installation::locks;
+use crate::cli::{Args, ToolResult, failure, for_each, output, success, text, unsupported};
+use crate::node::process::Process;
+use crate::node::{Packages, Release};
+
+/// Returns the installed version of any package.
+fn version(packages: &Packages, name: &str) -> Option<String> {
+    packages.version(name).map(Release::deb).or_else(|| Some(packages.other(name)?.1.to_string()))
+}
 
 /// Runs `dpkg-query -W -f=FORMAT NAMES`.
 pub(super) fn query(packages: &Packages, args: &[&str]) -> Output {
-    if packages.manager != PackageManager::Apt {
-        return super::not_found(&["dpkg-query"]);
-    }
-    let format = args.iter().find_map(|a| a.strip_prefix("-f=").or_else(|| a.strip_prefix("--showformat=")));
-    let format = format.unwrap_or("${Package}\t${Version}\n").replace("\\n", "\n");
-    let mut output = Output::default();
-    for name in args.iter().filter(|a| !a.starts_with('-')) {
-        let version = packages.version(name).map(|release| release.deb());
-        match version.or_else(|| packages.other(name).map(|(_, version)| version.to_string())) {
-            Some(version) => output.stdout.push_str(
-                &format
-                    .replace("${Package}", name)
-                    .replace("${Version}", &version)
-                    .replace("${db:Status-Status}", "installed"),
-            ),
-            None => {
-                output.code = 1;
-                output.stderr.push_str(&format!("dpkg-query: no packages found matching {name}\n"));
-            }
-        }
-    }
-    output
+    let args = Args::parse(args, &[]);
+    let format = args.value(&["-f", "--showformat"]).unwrap_or("${Package}\t${Version}\n");
+    let format = format.replace("\\n", "\n").replace("${db:Status-Status}", "installed");
+    for_each(&args.words, |name| match version(packages, name) {
+        Some(version) => Ok(format.replace("${Package}", name).replace("${Version}", &version)),
+        None => Err(format!("dpkg-query: no packages found matching {name}")),
+    })
 }
 
-/// Runs `dpkg --configure -a` and `dpkg -S FILE`.
-pub(super) async fn dpkg(process: &Process, args: &[&str]) -> CommandResult {
-    if process.on(|n| n.packages.manager != PackageManager::Apt) {
-        return Ok(super::not_found(&["dpkg"]));
+/// Runs `dpkg -S FILE`, `dpkg -s NAME` and `dpkg --configure -a`.
+pub(super) async fn dpkg(process: &Process, args: &[&str]) -> ToolResult {
+    match args {
+        ["-S", path] => match process.on(|n| n.owner(path)) {
+            Some(package) => Ok(success(format!("{package}: {path}\n"))),
+            None => Err(failure(1, format!("dpkg-query: no path found matching pattern {path}\n"))),
+        },
+        ["-s", name] => match process.on(|n| version(&n.packages, name)) {
+            Some(version) => Ok(success(format!("Status: install ok installed\nVersion: {version}\n"))),
+            None => Err(output!("dpkg.not_installed", name)),
+        },
+        ["--configure", "-a"] => match locks(process).next() {
+            Some(lock) => Err(failure(2, text!("dpkg.locked", pid = lock.pid))),
+            None => process.after(300, 900, |process| process.on(|n| n.packages.broken = false)).await,
+        },
+        _ => Err(unsupported("dpkg", args)),
     }
-    if let ["-S", path] = args {
-        let none = failure(1, format!("dpkg-query: no path found matching pattern {path}\n"));
-        return Ok(process
-            .on(|n| n.owner(path))
-            .map_or(none, |package| success(format!("{package}: {path}\n"))));
-    }
-    if let ["-s", name] = args {
-        let found = process.on(|n| {
-            query(&n.packages, &["-W", "-f=Status: install ok installed\nVersion: ${Version}\n", name])
-        });
-        let none = format!("dpkg-query: package '{name}' is not installed and no information is available\n");
-        return Ok(if found.ok() { found } else { failure(1, none) });
-    }
-    if args != ["--configure", "-a"] {
-        return Ok(unsupported("dpkg", args));
-    }
-    let locked = process.world(|w| super::apt::lock_held(w, &process.node));
-    if let Some(lock) = locked {
-        return Ok(failure(2, super::apt::locked(&lock)));
-    }
-    process.busy(300, 900).await?;
-    process.on(|n| n.packages.broken = false);
-    Ok(success(""))
 }

@@ -3,11 +3,12 @@
 
 use runtime::port::Output;
 
-use crate::cli::{failure, success};
+use crate::cli::{failure, for_each, success};
 use crate::node::ETCD_DATA_DIR;
-use crate::node::files::{File, Files, folder_of};
+use crate::node::files::{File, Files, folder_of, lossy, name_of};
 
-const MISSING: &str = "No such file or directory";
+/// The error for a path that does not exist.
+pub(super) const MISSING: &str = "No such file or directory";
 
 /// Returns whether a program changes files.
 pub(super) fn is_known(program: &str) -> bool {
@@ -21,7 +22,7 @@ pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Outp
     if !is_known(program) {
         return None;
     }
-    let args = Args::read(words);
+    let args = FileArgs::read(words);
     let done = match *program {
         "chmod" => chmod(files, &args),
         "chown" => chown(files, &args),
@@ -37,15 +38,12 @@ pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Outp
         "tee" => return Some(tee(files, &args, stdin)),
         _ => touch(files, &args),
     };
-    Some(match done {
-        Ok(()) => success(""),
-        Err(why) => failure(1, format!("{program}: {why}\n")),
-    })
+    Some(done.map_or_else(|why| failure(1, format!("{program}: {why}\n")), |()| success("")))
 }
 
 /// The parsed arguments of a command.
 #[derive(Default)]
-struct Args<'a> {
+struct FileArgs<'a> {
     /// The letters of all flags.
     flags: String,
     mode: Option<&'a str>,
@@ -56,9 +54,9 @@ struct Args<'a> {
     words: Vec<&'a str>,
 }
 
-impl<'a> Args<'a> {
-    fn read(words: &[&'a str]) -> Args<'a> {
-        let mut args = Args::default();
+impl<'a> FileArgs<'a> {
+    fn read(words: &[&'a str]) -> FileArgs<'a> {
+        let mut args = FileArgs::default();
         let mut words = words.iter().copied();
         while let Some(word) = words.next() {
             match word {
@@ -93,10 +91,8 @@ impl<'a> Args<'a> {
 
     /// Splits the words into sources and the target.
     fn target(&self) -> Result<(&[&'a str], &'a str), String> {
-        match self.words.as_slice() {
-            [sources @ .., target] if !sources.is_empty() => Ok((sources, *target)),
-            _ => Err("missing destination file operand".to_string()),
-        }
+        let found = self.words.split_last().filter(|(_, sources)| !sources.is_empty());
+        found.map(|(target, sources)| (sources, *target)).ok_or("missing destination file operand".into())
     }
 }
 
@@ -123,48 +119,44 @@ fn set_owner(file: &mut File, owner: &str) {
     file.owner = Some(format!("{user}:{group}")).filter(|owner| owner != "root:root");
 }
 
-fn chmod(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
-    let [mode, paths @ ..] = args.words.as_slice() else { return Err("missing operand".to_string()) };
-    for path in paths {
-        for path in with_content(files, path, args.has('R')) {
-            let file = files.get_mut(&path).ok_or_else(|| format!("cannot access '{path}': {MISSING}"))?;
-            file.mode = mode_of(mode, file.mode)?;
-        }
+fn chmod(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
+    let (mode, paths) = args.words.split_first().ok_or("missing operand")?;
+    for path in with_content(files, paths, args.has('R')) {
+        let file = access(files, &path)?;
+        file.mode = mode_of(mode, file.mode)?;
     }
     Ok(())
 }
 
-fn chown(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
+fn chown(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     let (owner, paths) = match (args.reference, args.words.as_slice()) {
-        (Some(path), paths) => {
-            let file = files.get_mut(path).ok_or_else(|| format!("cannot access '{path}': {MISSING}"))?;
-            (file.owner.clone().unwrap_or_else(|| "root:root".to_string()), paths)
-        }
+        (Some(path), paths) => (access(files, path)?.owner.clone().unwrap_or("root:root".into()), paths),
         (None, [owner, paths @ ..]) => (owner.to_string(), paths),
         (None, []) => return Err("missing operand".to_string()),
     };
-    for path in paths {
-        for path in with_content(files, path, args.has('R')) {
-            let file = files.get_mut(&path).ok_or_else(|| format!("cannot access '{path}': {MISSING}"))?;
-            set_owner(file, &owner);
-        }
+    for path in with_content(files, paths, args.has('R')) {
+        set_owner(access(files, &path)?, &owner);
     }
     Ok(())
 }
 
-/// Returns a path, and with `-R` everything below it.
-fn with_content(files: &Files, path: &str, recursive: bool) -> Vec<String> {
-    let inside = files.under(path).chain(files.folders_under(path)).filter(|_| recursive);
-    std::iter::once(path).chain(inside).map(str::to_string).collect()
+fn access<'f>(files: &'f mut Files, path: &str) -> Result<&'f mut File, String> {
+    files.get_mut(path).ok_or_else(|| format!("cannot access '{path}': {MISSING}"))
+}
+
+/// Returns the paths, and with `-R` everything below them.
+fn with_content(files: &Files, paths: &[&str], recursive: bool) -> Vec<String> {
+    let inside = |path| files.under(path).chain(files.folders_under(path)).filter(move |_| recursive);
+    paths.iter().flat_map(|path| std::iter::once(*path).chain(inside(path))).map(str::to_string).collect()
 }
 
 /// Runs `cp`, `install` and `ln` without `-s`. A link is simulated as a copy.
-fn copy(files: &mut Files, program: &str, args: &Args<'_>, stdin: &[u8]) -> Result<(), String> {
+fn copy(files: &mut Files, program: &str, args: &FileArgs<'_>, stdin: &[u8]) -> Result<(), String> {
     let (sources, target) = args.target()?;
     let keeps = program == "ln" || args.has('p') || args.has('a');
     for source in sources.iter().map(|source| source.trim_end_matches('/')) {
-        let to = place(files, source, target, args);
-        if files.get(source).is_none() && files.has_folder(source) {
+        let to = destination(files, source, target, args);
+        if files.is_folder(source) {
             if !(args.has('r') || args.has('R') || args.has('a')) {
                 return Err(format!("-r not specified; omitting directory '{source}'"));
             }
@@ -213,7 +205,7 @@ fn put(files: &mut Files, path: &str, file: File, keeps: bool) {
 }
 
 /// Sets what `-m`, `-o` and `-g` of `install` say. The default is an executable file of root.
-fn set_attributes(files: &mut Files, path: &str, args: &Args<'_>) -> Result<(), String> {
+fn set_attributes(files: &mut Files, path: &str, args: &FileArgs<'_>) -> Result<(), String> {
     let mode = mode_of(args.mode.unwrap_or("755"), 0)?;
     if let Some(new) = files.get_mut(path) {
         (new.mode, new.owner) = (mode, None);
@@ -224,15 +216,15 @@ fn set_attributes(files: &mut Files, path: &str, args: &Args<'_>) -> Result<(), 
 }
 
 /// Returns the path of a copied or moved file. If the target is a folder, the file gets its old name there.
-fn place(files: &Files, source: &str, target: &str, args: &Args<'_>) -> String {
-    let name = source.trim_end_matches('/').rsplit('/').next().unwrap_or(source);
-    match files.get(target).is_none() && files.has_folder(target) && !args.has('T') {
+fn destination(files: &Files, source: &str, target: &str, args: &FileArgs<'_>) -> String {
+    let name = name_of(source.trim_end_matches('/'));
+    match files.is_folder(target) && !args.has('T') {
         true => format!("{}/{name}", target.trim_end_matches('/')),
         false => target.to_string(),
     }
 }
 
-fn make_folders(files: &mut Files, program: &str, args: &Args<'_>, parents: bool) -> Result<(), String> {
+fn make_folders(files: &mut Files, program: &str, args: &FileArgs<'_>, parents: bool) -> Result<(), String> {
     for path in &args.words {
         let refused = |why: &str| Err(format!("cannot create directory '{path}': {why}"));
         let exists = files.has_folder(path);
@@ -255,13 +247,13 @@ fn make_folders(files: &mut Files, program: &str, args: &Args<'_>, parents: bool
 }
 
 /// Moves files and folders. Returns an error if this would replace a folder that is not empty.
-fn rename(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
+fn rename(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     let (sources, target) = args.target()?;
     for source in sources {
         if !files.exists(source) {
             return Err(format!("cannot stat '{source}': {MISSING}"));
         }
-        let to = place(files, source, target, args);
+        let to = destination(files, source, target, args);
         let refused = |why: &str| Err(format!("cannot move '{source}' to '{to}': {why}"));
         if *source == ETCD_DATA_DIR {
             // The data directory of etcd is a separate disk, as recommended.
@@ -279,10 +271,9 @@ fn rename(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn remove(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
+fn remove(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     for path in &args.words {
-        let is_folder = files.get(path).is_none() && files.has_folder(path);
-        if is_folder && !args.has('r') && !args.has('R') {
+        if files.is_folder(path) && !args.has('r') && !args.has('R') {
             return Err(format!("cannot remove '{path}': Is a directory"));
         }
         if files.remove(path) {
@@ -299,7 +290,7 @@ fn keep_folder(files: &mut Files, removed: &str) {
     files.make_folder(folder_of(removed));
 }
 
-fn remove_folders(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
+fn remove_folders(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     for path in &args.words {
         if files.has_files(path) || files.folders_under(path).next().is_some() {
             return Err(format!("failed to remove '{path}': Directory not empty"));
@@ -312,10 +303,10 @@ fn remove_folders(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
 }
 
 /// Runs `sed -i`. It replaces plain text. Any other expression only adds a comment, so that the file counts as changed.
-fn edit(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
+fn edit(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     let (expressions, path) = args.target()?;
     let file = files.get_mut(path).ok_or_else(|| format!("can't read {path}: {MISSING}"))?;
-    let mut text = String::from_utf8_lossy(&file.content).into_owned();
+    let mut text = lossy(&file.content).into_owned();
     for expression in expressions {
         let plain = expression.replace("\\.", ".");
         let separator = plain.strip_prefix('s').and_then(|rest| rest.chars().next()).unwrap_or('\n');
@@ -333,25 +324,21 @@ fn edit(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
 }
 
 /// Writes the standard input to files and to the standard output.
-fn tee(files: &mut Files, args: &Args<'_>, stdin: &[u8]) -> Output {
-    let mut output = success(String::from_utf8_lossy(stdin));
-    for path in &args.words {
+fn tee(files: &mut Files, args: &FileArgs<'_>, stdin: &[u8]) -> Output {
+    let output = for_each(&args.words, |path| {
         if !files.has_folder(folder_of(path)) {
-            output.code = 1;
-            output.stderr.push_str(&format!("tee: {path}: {MISSING}\n"));
-            continue;
+            return Err(format!("tee: {path}: {MISSING}"));
         }
-        if !args.has('a')
-            && let Some(old) = files.get_mut(path)
-        {
+        if let Some(old) = files.get_mut(path).filter(|_| !args.has('a')) {
             old.content.clear();
         }
         files.append(path, stdin);
-    }
-    output
+        Ok(String::new())
+    });
+    Output { stdout: lossy(stdin).into(), ..output }
 }
 
-fn touch(files: &mut Files, args: &Args<'_>) -> Result<(), String> {
+fn touch(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     for path in &args.words {
         if !files.has_folder(folder_of(path)) {
             return Err(format!("cannot touch '{path}': {MISSING}"));
@@ -379,7 +366,7 @@ mod tests {
     fn shown(files: &Files, path: &str) -> String {
         let file = files.get(path).unwrap();
         let owner = file.owner.as_deref().unwrap_or("root:root");
-        format!("{} {:o} {owner}", String::from_utf8_lossy(&file.content), file.mode)
+        format!("{} {:o} {owner}", lossy(&file.content), file.mode)
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! `kubectl get --raw=/metrics` on a control plane, sent to its own apiserver. Only the metric about
-//! deprecated APIs and the start time are simulated.
+//! deprecated APIs and the start time are simulated. The `kubectl` of k3s and RKE2 only asks for `/readyz`.
 
 use runtime::port::Output;
 
-use crate::cli::{CONNECTION_REFUSED, failure, success, unsupported};
+use crate::cli::{CONNECTION_REFUSED, ToolResult, failure, output, success, text, unsupported};
 use crate::faults::removed;
 use crate::node::process::Process;
 
@@ -25,12 +25,23 @@ pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
         let since = w.clock.wall().as_secs() - w.now().as_secs() - 90 * 24 * 3600;
         let minor = w.shape.minor();
         let used = w.nodes.get_mut(&process.node).and_then(|node| removed::used_api(node, minor));
-        let used = used.map_or(String::new(), |[group, version, resource, removed]| {
-            format!(
-                "apiserver_requested_deprecated_apis{{group=\"{group}\",removed_release=\"{removed}\",resource=\"{resource}\",subresource=\"\",version=\"{version}\"}} 1\n"
-            )
-        });
-        let help = "# HELP apiserver_requested_deprecated_apis [STABLE] Gauge of deprecated APIs that have been requested, broken out by API group, version, resource, subresource, and removed_release.\n# TYPE apiserver_requested_deprecated_apis gauge\n";
-        success(format!("{}{used}process_start_time_seconds {since}\n", if used.is_empty() { "" } else { help }))
+        let metric = |[group, version, resource, removed]: [&str; 4]| {
+            text!("kubectl.deprecated_api", group, version, resource, removed)
+        };
+        success(format!("{}process_start_time_seconds {since}\n", used.map(metric).unwrap_or_default()))
+    })
+}
+
+/// Runs `kubectl get --raw /readyz` of k3s and RKE2, against the server's own apiserver.
+pub(super) async fn ready(process: &Process, args: &[&str]) -> ToolResult {
+    let (["--kubeconfig", _, "get", "--raw", "/readyz"] | ["get", "--raw", "/readyz"]) = args else {
+        return Err(unsupported("kubectl", args));
+    };
+    process.busy(80, 200).await?;
+    let node = &process.node;
+    process.world(|w| match w.component_up(node, "kube-apiserver") {
+        true if w.etcd.answers(node) || !w.etcd.members.contains_key(node) => Ok(success("ok")),
+        true => Err(output!("kubectl.etcd_failed")),
+        false => Err(failure(1, CONNECTION_REFUSED)),
     })
 }

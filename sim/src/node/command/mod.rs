@@ -6,16 +6,16 @@ mod by_hand;
 pub(super) mod coreutils;
 mod crictl;
 mod ctr;
+mod curl;
 mod dnf;
 mod dns;
 mod dpkg;
 mod etcd;
 mod file_changes;
+mod installation;
 mod kubeadm;
 mod kubectl;
 mod rancher;
-mod registry;
-mod self_built;
 pub(super) mod sh;
 mod shell_syntax;
 mod system_upgrade;
@@ -29,60 +29,75 @@ use futures::future::{BoxFuture, FutureExt};
 use runtime::port::{Command, Output};
 
 use super::process::{CommandResult, Process};
-use super::{COMPONENTS, COPIED_KUBELET, CRICTL, Node, kubelet};
-use crate::cli::{failure, option, success};
+use super::{COMPONENTS, COPIED_KUBELET, CRICTL, Node, kubelet, self_built};
+use crate::cli::{ToolResult, failure, for_each, lines, output, success};
 use crate::faults::{FaultKind, swap};
 use crate::shape::{Distribution, PackageManager};
 use crate::world::World;
 
 /// Runs a program until it exits. `command` has its environment, its input and its rights.
 pub(super) async fn execute(process: &Process, argv: &[&str], command: &Command) -> CommandResult {
-    if process.on(|n| n.windows) {
-        return windows::windows(process, argv).boxed().await;
-    }
     let argv = match argv {
+        _ if process.on(|n| n.windows) => {
+            return finish(process, windows::windows(process, argv).boxed().await);
+        }
         ["env", words @ ..] if !words.is_empty() => {
             &words[words.iter().take_while(|word| word.contains('=')).count()..]
         }
         argv => argv,
     };
-    match at_once(process, argv, command) {
+    match run_instant(process, argv, command) {
         Some(output) => Ok(output),
-        None => in_time(process, argv, command).await,
+        None => finish(process, run_slow(process, argv, command).await),
+    }
+}
+
+/// Returns the output of a tool, unless it has ended early because the node went down.
+fn finish(process: &Process, result: ToolResult) -> CommandResult {
+    result.or_else(|output| process.alive().map(|()| output))
+}
+
+/// Returns whether a node lacks a program that other nodes have.
+fn is_missing(node: &Node, program: &str) -> bool {
+    match program {
+        "apt-get" | "apt-cache" | "apt-mark" | "dpkg" | "dpkg-query" => {
+            node.packages.manager != PackageManager::Apt
+        }
+        "dnf" | "rpm" | "needs-restarting" | "restorecon" => node.packages.manager != PackageManager::Dnf,
+        "kubeadm" => node.self_built,
+        "crictl" => node.self_built || !node.files.exists(CRICTL),
+        "etcdctl" | "etcdutl" => !node.serves_etcd(),
+        _ => false,
     }
 }
 
 /// Runs a program that answers at once, as most do. Returns `None` for other programs.
-fn at_once(process: &Process, argv: &[&str], command: &Command) -> Option<Output> {
+fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Output> {
     if !command.root
         && let Some(refused) = needs_root(argv)
     {
         return Some(refused);
     }
     Some(match argv {
+        [program, ..] if process.on(|n| is_missing(n, program)) => not_found(argv),
         ["env"] => process.on(|n| success(environment(n))),
         ["df", args @ ..] if process.on(|n| n.fault_occurs(FaultKind::DiskFull)) => {
             coreutils::df(args, 3_000_000_000)
         }
         ["cat", "/proc/uptime"] => {
-            let up = process.world(|w| w.now()).as_secs_f64();
+            let up = process.now().as_secs_f64();
             success(format!("{up:.2} {up:.2}\n"))
         }
-        ["date", format @ ("+%s" | "+%s.%N")] => {
-            let mut now = process.world(|w| w.clock.wall());
-            if process.on(|n| n.fault_occurs(FaultKind::ClockSkew)) {
-                now -= Duration::from_secs(300);
-            }
-            success(match *format {
-                "+%s" => format!("{}\n", now.as_secs()),
-                _ => format!("{}.{:09}\n", now.as_secs(), now.subsec_nanos()),
-            })
+        ["date", "+%s"] => success(format!("{}\n", date(process).as_secs())),
+        ["date", "+%s.%N"] => {
+            let now = date(process);
+            success(format!("{}.{:09}\n", now.as_secs(), now.subsec_nanos()))
         }
         ["dpkg-query", args @ ..] => process.on(|n| dpkg::query(&n.packages, args)),
         ["rpm", args @ ..] => process.on(|n| dnf::rpm(n, args)),
         ["needs-restarting", args @ ..] => process.on(|n| dnf::needs_restarting(n, args)),
         // A command line of the user can name services that `systemctl` first has to create.
-        ["systemctl", "show", args @ ..] if !process.is_user() => systemctl::show(process, args),
+        ["systemctl", "show", args @ ..] if !process.is_user => systemctl::show(process, args),
         ["systemd-run", args @ ..] => systemd_run::systemd_run(process, args),
         ["journalctl", args @ ..] => process.on(|n| systemctl::journalctl(n, args)),
         ["ps", "-e", "-o", "comm="] => process.world(|w| success(processes(w, &process.node))),
@@ -98,109 +113,92 @@ fn at_once(process: &Process, argv: &[&str], command: &Command) -> Option<Output
 }
 
 /// Runs any other program. The future is large, so only these programs have one.
-fn in_time<'a>(
-    process: &'a Process,
-    argv: &'a [&'a str],
-    command: &'a Command,
-) -> BoxFuture<'a, CommandResult> {
+fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) -> BoxFuture<'a, ToolResult> {
     async move {
-        if let [program, args @ ..] = argv
-            && let Some(ended) = rancher::binary(process, program, args).await
-        {
-            return ended;
+        let Some((&program, args)) = argv.split_first() else { return Ok(not_found(argv)) };
+        if let Some((name, version)) = process.on(|n| super::rancher::version_of(n, program)) {
+            return rancher::binary(process, &name, &version, args).await;
         }
-        if let Some(ended) = self_built::run(process, argv).await {
-            return ended;
+        if let Some(output) = process.world(|w| inspect_binaries(w, &process.node, argv)) {
+            return Ok(output);
         }
-        match argv {
-            ["apt-get", args @ ..] => apt::get(process, args).await,
-            ["apt-cache", args @ ..] => apt::cache(process, args).await,
-            ["apt-mark", args @ ..] => apt::mark(process, args).await,
-            ["/usr/lib/apt/apt-helper", args @ ..] => apt::helper(process, args).await,
-            ["dpkg", args @ ..] => dpkg::dpkg(process, args).await,
-            ["dnf", args @ ..] => dnf::dnf(process, args).await,
-            ["systemctl", args @ ..] => systemctl::systemctl(process, args).await,
-            ["swapoff", ..] => {
+        match (program, args) {
+            ("apt-get", _) => apt::get(process, args).await,
+            ("apt-cache", _) => apt::cache(process, args).await,
+            ("apt-mark", _) => apt::mark(process, args).await,
+            ("/usr/lib/apt/apt-helper", _) => apt::helper(process, args).await,
+            ("dpkg", _) => dpkg::dpkg(process, args).await,
+            ("dnf", _) => dnf::dnf(process, args).await,
+            ("systemctl", _) => systemctl::systemctl(process, args).await,
+            ("swapoff", _) => {
                 process.on(swap::turn_off);
-                systemctl::retry_kubelet(process);
+                kubelet::retry(process);
                 Ok(success(""))
             }
-            ["kubectl", args @ ..] => Ok(kubectl::kubectl(process, args)),
-            ["kubelet" | "/usr/bin/kubelet", "--version"] => {
-                Ok(process.on(|n| match n.packages.version("kubelet") {
-                    Some(release) => success(format!("Kubernetes v{release}\n")),
-                    None => not_found(&["kubelet"]),
-                }))
-            }
-            [COPIED_KUBELET, "--version"] => Ok(process.on(|n| match n.files.text(COPIED_KUBELET) {
-                Some(version) => success(format!("Kubernetes {version}")),
-                None => not_found(&[COPIED_KUBELET]),
-            })),
+            ("kubectl", _) => Ok(kubectl::kubectl(process, args)),
             // Its future is much larger than the others.
-            ["kubeadm", args @ ..] => kubeadm::kubeadm(process, args).boxed().await,
-            ["ctr", args @ ..] => ctr::ctr(process, args).await,
-            ["crictl", ..] if process.on(|n| !n.files.exists(CRICTL)) => Ok(not_found(&["crictl"])),
-            ["crictl", args @ ..] => crictl::crictl(process, args).await,
-            [tool @ ("etcdctl" | "etcdutl"), args @ ..] if process.on(|n| n.serves_etcd()) => {
+            ("kubeadm", _) => kubeadm::kubeadm(process, args).boxed().await,
+            ("ctr", _) => ctr::ctr(process, args).await,
+            ("crictl", _) => crictl::crictl(process, args).await,
+            ("etcdctl" | "etcdutl", _) => {
                 process.busy(20, 60).await?;
-                etcd::tool(process, tool, args).await
+                etcd::tool(process, program, args).await
             }
-            ["bash", "-c", script, _, server, query] if dns::is_query(script) => {
+            ("bash", ["-c", script, _, server, query]) if dns::is_query(script) => {
                 dns::ask(process, server, query).await
             }
-            ["sh", "-c", script, _, images @ ..] if script.contains("crictl pull") => {
+            ("sh", ["-c", script, _, images @ ..]) if script.contains("crictl pull") => {
                 crictl::pull_all(process, images).await
             }
-            ["sh", "-c", script] if script.contains("/var/log/pods/kube-system_etcd-") => {
+            ("sh", ["-c", script]) if script.contains("/var/log/pods/kube-system_etcd-") => {
                 Ok(process.on(etcd_log))
             }
-            [shell, args @ ..] if sh::is_shell(shell) => sh::shell(sh::Machine::Node(process), args, command).await,
-            ["curl", ..] if process.on(|n| has_only_a_proxy(n)) && process.is_unit() && !is_proxied(command) => {
-                process.busy(100, 400).await?;
-                Ok(failure(7, "curl: (7) Failed to connect to github.com port 443 after 130 ms: Couldn't connect to server\n"))
-            }
-            ["curl", args @ ..] if registry::is_request(args) => registry::curl(process, args).await,
-            ["curl", args @ ..] => rancher::curl(process, args).await,
-            ["restorecon", ..] if process.on(|n| n.packages.manager == PackageManager::Dnf) => Ok(success("")),
-            [path, args @ ..] if path.ends_with("/rke2/bin/kubectl") => rancher::kubectl(process, args).await,
-            [path, args @ ..] if path.starts_with('/') => sh::script(process, path, args, command).await,
-            other => Ok(not_found(other)),
+            _ if sh::is_shell(program) => Ok(sh::shell(sh::Machine::Node(process), args, command).await?),
+            ("curl", _) => curl::curl(process, args, command).await,
+            ("restorecon", _) => Ok(success("")),
+            _ if program.ends_with("/rke2/bin/kubectl") => kubectl::ready(process, args).await,
+            _ if program.starts_with('/') => Ok(sh::script(process, program, args, command).await?),
+            _ => Ok(not_found(argv)),
         }
     }
     .boxed()
 }
 
-/// Answers `curl` with the content of a URL: writes it to a file, prints it, or only checks that it exists.
-async fn download(
-    process: &Process,
-    args: &[&str],
-    content: Option<Vec<u8>>,
-    head: &str,
-    mode: u32,
-) -> CommandResult {
-    let Some(content) = content else {
-        return Ok(failure(22, "curl: (22) The requested URL returned error: 404\n"));
+/// Prints the version of a binary, or its inode on a self-built node. Returns `None` for other commands.
+fn inspect_binaries(world: &World, name: &str, argv: &[&str]) -> Option<Output> {
+    let node = &world.nodes[name];
+    let own = argv.first().and_then(|program| self_built::version_of(node, program));
+    let version = match (argv, own) {
+        (["stat", "-L", "-c", "%d:%i", paths @ ..], _) if node.self_built => {
+            let missing = |path: &str| format!("stat: cannot statx '{path}': No such file or directory");
+            return Some(for_each(paths, |path| {
+                self_built::inode(world, name, path).ok_or_else(|| missing(path))
+            }));
+        }
+        ([_, "--version"] | [_, "version", "--client"], Some((name, version))) if name == "kubectl" => {
+            return Some(success(format!("Client Version: {version}\nKustomize Version: v5.7.1\n")));
+        }
+        ([_, "--version"] | [_, "version", "--client"], Some((_, version))) => version,
+        (["kubelet" | "/usr/bin/kubelet", "--version"], _) => match node.packages.version("kubelet") {
+            Some(release) => format!("v{release}"),
+            None => return Some(not_found(&["kubelet"])),
+        },
+        ([COPIED_KUBELET, "--version"], _) => node.files.text(COPIED_KUBELET)?.trim_end().to_string(),
+        _ => return None,
     };
-    if args.contains(&"--head") {
-        return Ok(success(head));
-    }
-    let Some(path) = option(args, "--output") else {
-        return Ok(success(String::from_utf8_lossy(&content)));
-    };
-    process.busy(2000, 6000).await?;
-    process.on(|n| n.files.write(&super::windows::unix_path(n, path), content, mode));
-    Ok(success(""))
+    Some(success(format!("Kubernetes {version}\n")))
+}
+
+/// Returns the time since 1970 on the clock of the node.
+fn date(process: &Process) -> Duration {
+    let skew = if process.fault_occurs(FaultKind::ClockSkew) { 300 } else { 0 };
+    process.world(|w| w.clock.wall()) - Duration::from_secs(skew)
 }
 
 /// Returns the error in the log of an etcd that has exited because of old data (F19).
 fn etcd_log(node: &mut Node) -> Output {
-    match node.fault(FaultKind::OldStore) {
-        Some(fault) if fault.occurrences > 0 => success(
-            "2026-01-01T00:00:00.000000000Z stderr F {\"level\":\"fatal\",\"msg\":\"illegal v2store content\",\
-             \"error\":\"detected disallowed custom content in v2store\"}\n",
-        ),
-        Some(_) | None => failure(1, ""),
-    }
+    let has_exited = node.fault(FaultKind::OldStore).is_some_and(|fault| fault.occurrences > 0);
+    if has_exited { output!("etcd.old_store_log") } else { failure(1, "") }
 }
 
 /// Returns the environment variables of a login shell, including those of /etc/environment.
@@ -209,18 +207,9 @@ fn environment(node: &Node) -> String {
     format!("HOME=/root\nUSER=root\n{own}")
 }
 
-/// Returns whether the node can reach other hosts only through a proxy.
-fn has_only_a_proxy(node: &Node) -> bool {
-    environment(node).contains("https_proxy=")
-}
-
-fn is_proxied(command: &Command) -> bool {
-    command.env.iter().any(|(name, _)| name == "https_proxy")
-}
-
 /// Returns the names of the running processes, one per line. The kernel truncates names to 15 characters.
 fn processes(world: &World, name: &str) -> String {
-    let Some(node) = world.nodes.get(name) else { return String::new() };
+    let node = &world.nodes[name];
     let kubelet = match super::rancher::unit(node) {
         Some("k3s") => "k3s-server",
         Some(unit) if unit.starts_with("rke2") => "rke2",
@@ -232,7 +221,7 @@ fn processes(world: &World, name: &str) -> String {
     let components = COMPONENTS.into_iter().filter(|c| !inside && world.component_up(name, c));
     let kubelet = node.kubelet_active.then_some(kubelet);
     let all = ["systemd", "sshd"].into_iter().chain(kubelet).chain(etcd).chain(components);
-    all.map(|name| format!("{}\n", &name[..name.len().min(15)])).collect()
+    lines(all.map(|name| &name[..name.len().min(15)]))
 }
 
 /// Returns the error of a shell for an unknown program.
@@ -242,45 +231,20 @@ pub(super) fn not_found(argv: &[&str]) -> Output {
 
 /// Returns the error of a command that needs root. Users do not log in as root on the simulated nodes.
 fn needs_root(argv: &[&str]) -> Option<Output> {
-    match argv {
+    const DNF_CHANGES: [&str; 6] = ["install", "downgrade", "upgrade", "makecache", "add", "delete"];
+    Some(match argv {
         // `apt-get -s` takes no lock.
-        ["apt-get", args @ ..] if args.contains(&"-s") => None,
-        ["apt-get", ..] | ["dpkg", "--configure", ..] | ["apt-mark", "hold" | "unhold", ..] => Some(failure(
-            100,
-            "E: Could not open lock file /var/lib/dpkg/lock-frontend - open (13: Permission denied)\n\
-             E: Unable to acquire the dpkg frontend lock (/var/lib/dpkg/lock-frontend), are you root?\n",
-        )),
-        ["dnf", args @ ..]
-            if args.iter().any(|a| {
-                matches!(*a, "install" | "downgrade" | "upgrade" | "makecache" | "add" | "delete")
-            }) =>
-        {
-            Some(failure(
-                1,
-                "Error: This command has to be run with superuser privileges (under the root user on most systems).\n",
-            ))
+        ["apt-get", args @ ..] if args.contains(&"-s") => return None,
+        ["apt-get", ..] | ["dpkg", "--configure", ..] | ["apt-mark", "hold" | "unhold", ..] => {
+            output!("apt.not_root")
         }
+        ["dnf", args @ ..] if args.iter().any(|arg| DNF_CHANGES.contains(arg)) => output!("dnf.not_root"),
         ["systemctl", "restart" | "stop" | "start" | "daemon-reload" | "reset-failed" | "reboot", ..]
-        | ["systemd-run", ..] => {
-            Some(failure(1, "Failed to connect to bus: Interactive authentication required.\n"))
-        }
-        ["kubeadm", "certs" | "init" | "token" | "reset" | "join", ..] => {
-            Some(failure(1, "error: open /etc/kubernetes/admin.conf: permission denied\n"))
-        }
-        ["kubeadm", "upgrade", ..] => Some(failure(
-            2,
-            "error: [preflight] Some fatal errors occurred:\n\t[ERROR IsPrivilegedUser]: user is not running as root\n\
-             [preflight] If you know what you are doing, you can make a check non-fatal with `--ignore-preflight-errors=...`\n",
-        )),
-        ["ctr", ..] => Some(failure(
-            1,
-            "ctr: failed to dial \"/run/containerd/containerd.sock\": connection error: permission denied\n",
-        )),
-        ["crictl", ..] => Some(failure(
-            1,
-            "FATA[0000] validate service connection: validate CRI v1 runtime API for endpoint \
-             \"unix:///run/containerd/containerd.sock\": permission denied\n",
-        )),
-        _ => None,
-    }
+        | ["systemd-run", ..] => output!("systemctl.not_root"),
+        ["kubeadm", "certs" | "init" | "token" | "reset" | "join", ..] => output!("kubeadm.not_root"),
+        ["kubeadm", "upgrade", ..] => output!("kubeadm.upgrade_not_root"),
+        ["ctr", ..] => output!("ctr.not_root"),
+        ["crictl", ..] => output!("crictl.not_root"),
+        _ => return None,
+    })
 }

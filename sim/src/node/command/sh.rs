@@ -13,20 +13,20 @@ use runtime::port::{Command, Output};
 use super::shell_syntax::{FUNCTION, Link, Part, VARIABLE, parse};
 use super::{by_hand, coreutils, file_changes};
 use crate::cli::{failure, success};
-use crate::node::files::Files;
+use crate::node::files::{Files, lossy};
 use crate::node::process::{CommandResult, Killed, Process};
 use crate::scenario::{self, LOCAL};
 use crate::world::{Shared, World, lock};
 
 /// How many parsed lines each thread keeps.
-const KEPT: usize = 16;
+const PARSED_LINES: usize = 16;
 
 /// How long an unknown loop or a trusted probe takes. Both usually wait until something works again.
-const WAIT: Duration = Duration::from_secs(45);
+const UNKNOWN_WAIT: Duration = Duration::from_secs(45);
 
-/// A command has this variable once for each shell around it, and at most [`DEEPEST`] times.
+/// A command has this variable once for each shell around it, and at most [`MAX_DEPTH`] times.
 const LEVEL: &str = "SHLVL";
-const DEEPEST: usize = 4;
+const MAX_DEPTH: usize = 4;
 
 /// The variables and commands that give the name of a node.
 const HOST_NAMES: [&str; 5] = ["HOSTNAME", "hostname", "hostname -s", "hostname -f", "uname -n"];
@@ -52,11 +52,15 @@ impl Machine<'_> {
         }
     }
 
-    pub(super) fn world<T>(&self, act: impl FnOnce(&mut World) -> T) -> T {
+    pub(super) fn shared(&self) -> &Shared {
         match self {
-            Machine::Node(process) => process.world(act),
-            Machine::Local(shared) => act(&mut lock(shared)),
+            Machine::Node(process) => &process.shared,
+            Machine::Local(shared) => shared,
         }
+    }
+
+    pub(super) fn world<T>(&self, act: impl FnOnce(&mut World) -> T) -> T {
+        act(&mut lock(self.shared()))
     }
 
     pub(super) fn files<T>(&self, act: impl FnOnce(&mut Files) -> T) -> T {
@@ -73,12 +77,12 @@ impl Machine<'_> {
 }
 
 /// Parses a text, unless it is one of the last ones. kup sends the same long lines to all nodes.
-fn parse_again(text: &str) -> Arc<[Part]> {
+fn parse_cached(text: &str) -> Arc<[Part]> {
     PARSED.with_borrow_mut(|last| {
         if let Some((_, parsed)) = last.iter().find(|(known, _)| known == text) {
             return parsed.clone();
         }
-        if last.len() == KEPT {
+        if last.len() == PARSED_LINES {
             drop(last.remove(0));
         }
         let parsed: Arc<[Part]> = parse(text).into();
@@ -128,9 +132,7 @@ pub(super) async fn script(process: &Process, path: &str, args: &[&str], command
         Some(file) if file.mode & 0o111 == 0 => {
             Ok(failure(126, format!("sh: 1: {path}: Permission denied\n")))
         }
-        Some(file) => {
-            run(Machine::Node(process), &String::from_utf8_lossy(&file.content), args, command).await
-        }
+        Some(file) => run(Machine::Node(process), &lossy(&file.content), args, command).await,
         None if given && path.ends_with("/env") && args.iter().any(|arg| is_shell(arg)) => {
             let after = args.iter().take_while(|arg| !is_shell(arg)).count() + 1;
             shell(Machine::Node(process), &args[after..], command).await
@@ -154,20 +156,20 @@ pub(in crate::node) fn run<'a>(
         // A script that calls itself would never end, because the simulator does not know its conditions.
         let depth = command.env.iter().filter(|(name, _)| name == LEVEL).count();
         let command = &command.clone().with_env(LEVEL, "");
-        let parts = parse_again(if depth < DEEPEST { text } else { "" });
+        let parts = parse_cached(if depth < MAX_DEPTH { text } else { "" });
         let variables = (1..).zip(args).map(|(number, arg): (u32, _)| (number.to_string(), arg.to_string()));
         let is_single = matches!(&*parts, [only] if only.file.is_none());
         let mut shell = Shell { machine, command, variables: variables.collect(), is_single, folder: None };
         if let Some(answer) = shell.answer(text).await? {
             return Ok(answer);
         }
-        if let Some(output) = shell.all(&parts, text).await? {
+        if let Some(output) = shell.run_parts(&parts, text).await? {
             return Ok(output);
         }
         if !machine.world(|w| w.trusted_probes.contains(text)) {
             return Ok(failure(1, ""));
         }
-        machine.sleep(WAIT).await.map(|()| success(""))
+        machine.sleep(UNKNOWN_WAIT).await.map(|()| success(""))
     }
     .boxed()
 }
@@ -199,19 +201,19 @@ impl Shell<'_> {
     /// Returns the answer of the user to a line. It takes as long as an unknown command.
     async fn answer(&self, line: &str) -> Result<Option<Output>, Killed> {
         let answer = self.machine.world(|w| scenario::answer(w, self.machine.name(), line));
-        if answer.is_some() && self.unknown(line.split_whitespace().next().unwrap_or_default()) {
+        if answer.is_some() && self.note_unknown(line.split_whitespace().next().unwrap_or_default()) {
             self.machine.sleep(Duration::from_secs(1)).await?;
         }
         Ok(answer)
     }
 
     /// Runs all parts of a text. Returns `None` for a probe with an unknown command.
-    async fn all(&mut self, parts: &[Part], text: &str) -> Result<Option<Output>, Killed> {
+    async fn run_parts(&mut self, parts: &[Part], text: &str) -> Result<Option<Output>, Killed> {
         let (mut all, mut blocks) = (success(""), Vec::<Block>::new());
         let (mut is_skipped, mut ends_on_error, mut answered) = (false, false, None);
         // The output of the last command for a pipe. `None` if that command is unknown.
         let mut piped = Some(String::new());
-        for (place, part) in parts.iter().enumerate() {
+        for (index, part) in parts.iter().enumerate() {
             is_skipped = match part.link {
                 Link::Next => false,
                 Link::And => !all.ok(),
@@ -221,10 +223,10 @@ impl Shell<'_> {
             let runs = !is_skipped && blocks.last().is_none_or(|block| block.runs);
             if let Some(keyword) = part.keyword {
                 if follow(keyword, runs, &mut blocks, &mut all.code) {
-                    if !self.unknown(keyword) {
+                    if !self.note_unknown(keyword) {
                         return Ok(None);
                     }
-                    self.machine.sleep(WAIT).await?;
+                    self.machine.sleep(UNKNOWN_WAIT).await?;
                 }
                 continue;
             }
@@ -247,14 +249,14 @@ impl Shell<'_> {
                     ends_on_error = flags.map_or(ends_on_error, |flags| flags.starts_with('-'));
                     Some(success(""))
                 }
-                (None, _, Some(input)) => self.one(part, input).await?,
+                (None, _, Some(input)) => self.run_command(part, input).await?,
                 (None, _, None) => None,
             };
-            let next = parts.get(place + 1).map(|next| next.link).unwrap_or_default();
+            let next = parts.get(index + 1).map(|next| next.link).unwrap_or_default();
             piped = output.as_ref().filter(|_| next == Link::Pipe).map(|output| output.stdout.clone());
             let output = match output {
                 Some(output) => output,
-                None if self.unknown(by_hand::program(&part.words)) => {
+                None if self.note_unknown(by_hand::program(&part.words)) => {
                     self.machine.sleep(Duration::from_secs(1)).await.map(|()| success(""))?
                 }
                 None => return Ok(None),
@@ -270,7 +272,7 @@ impl Shell<'_> {
     }
 
     /// Notes a command that the simulator does not know. Returns whether the shell continues after it.
-    fn unknown(&self, program: &str) -> bool {
+    fn note_unknown(&self, program: &str) -> bool {
         if self.command.changes {
             let program = program.replace(VARIABLE, "$");
             self.machine.world(|w| w.unknown_commands.insert(program));
@@ -280,7 +282,7 @@ impl Shell<'_> {
 
     /// Replaces the variables in a word. Returns `None` if one of them is unknown.
     fn expand(&self, word: &str) -> Option<String> {
-        let value = |(place, text): (usize, &str)| match place % 2 {
+        let value = |(index, text): (usize, &str)| match index % 2 {
             0 => Some(text.to_string()),
             _ if HOST_NAMES.contains(&text) => Some(self.machine.name().to_string()),
             _ if text == "HOME" => Some(by_hand::HOME.to_string()),
@@ -290,7 +292,7 @@ impl Shell<'_> {
     }
 
     /// Runs one command. Returns `None` if the simulator does not know its result.
-    async fn one(&mut self, part: &Part, input: Option<String>) -> Result<Option<Output>, Killed> {
+    async fn run_command(&mut self, part: &Part, input: Option<String>) -> Result<Option<Output>, Killed> {
         let assignments = &part.words[usize::from(part.words[0] == "export")..];
         if assignments.iter().all(|word| by_hand::is_assignment(word)) {
             for (name, value) in assignments.iter().filter_map(|word| word.split_once('=')) {
@@ -315,21 +317,19 @@ impl Shell<'_> {
                 self.folder = Some(folder.to_string());
                 success("")
             }
-            argv => match self.known(argv, command).await? {
-                Some(output) => output,
-                None => return Ok(None),
-            },
+            argv => {
+                let Some(output) = self.run_program(argv, command).await? else { return Ok(None) };
+                output
+            }
         };
         if let Some((path, appends)) = &part.file {
             let stdout = std::mem::take(&mut output.stdout).into_bytes();
             let Some(path) = self.expand(path) else { return Ok(None) };
-            if path != "/dev/null" {
-                let (tee, command) = (["tee", if *appends { "-a" } else { "--" }, &path], command.clone());
-                if !command.changes
-                    || self.known(&tee, &Command { stdin: stdout, ..command }).await?.is_none()
-                {
-                    return Ok(None);
-                }
+            let tee = ["tee", if *appends { "-a" } else { "--" }, &path];
+            let command = Command { stdin: stdout, ..command.clone() };
+            if path != "/dev/null" && (!command.changes || self.run_program(&tee, &command).await?.is_none())
+            {
+                return Ok(None);
             }
         }
         output.code = if is_negated { i32::from(output.ok()) } else { output.code };
@@ -338,7 +338,7 @@ impl Shell<'_> {
 
     /// Runs a program. Returns `None` if the simulation has no real result: it has neither all programs, nor the files and the
     /// servers of the user.
-    async fn known(&self, argv: &[&str], command: &Command) -> Result<Option<Output>, Killed> {
+    async fn run_program(&self, argv: &[&str], command: &Command) -> Result<Option<Output>, Killed> {
         // The probes of kup's verbs ask about services that can be missing, so the simulation must not invent them.
         let is_user = command.changes || self.is_single;
         let output = match (by_hand::run(self.machine, argv, command).await?, self.machine) {

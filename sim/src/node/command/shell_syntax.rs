@@ -65,7 +65,7 @@ struct Parser {
     word: Option<String>,
     role: Role,
     line: usize,
-    /// The here-document that begins after this line: the place of its command, and the word that ends it.
+    /// The here-document that begins after this line: the index of its command, and the word that ends it.
     document: Option<(usize, String)>,
     /// Whether the next `{` begins the body of a function.
     is_function: bool,
@@ -192,7 +192,7 @@ impl Parser {
     fn end_line(&mut self, chars: &mut Peekable<Chars<'_>>) {
         self.end_part(Link::Next);
         self.line += 1;
-        let Some((place, end)) = self.document.take() else { return };
+        let Some((index, end)) = self.document.take() else { return };
         let mut input = String::new();
         while chars.peek().is_some() {
             let line: String = chars.take_while(|c| *c != '\n').collect();
@@ -202,7 +202,7 @@ impl Parser {
             }
             input.push_str(&format!("{line}\n"));
         }
-        if let Some(part) = self.parts.get_mut(place) {
+        if let Some(part) = self.parts.get_mut(index) {
             part.input = Some(input);
         }
     }

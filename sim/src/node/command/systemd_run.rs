@@ -3,112 +3,80 @@
 
 use runtime::port::{Command, Output};
 
-use crate::cli::{failure, success};
+use crate::cli::{Args, failure, output, success};
 use crate::node::process::Process;
 use crate::node::shell::run_recorded;
-use crate::node::transient_unit::TransientUnit;
+use crate::node::{TransientUnit, UnitState};
+
+/// The programs that a unit finds without a path. A host of etcd also has its tools.
+const PROGRAMS: &str = "apt-get crictl ctr curl dnf dpkg echo env false kubeadm sh systemctl true";
+
+/// The value of `PATH` in a unit.
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
+
+/// The spellings of the option that sets a property.
+const PROPERTY: [&str; 2] = ["-p", "--property"];
 
 /// Runs `systemd-run --unit=NAME -p K=V --setenv=K=V -q -- ARGV`.
 pub(super) fn systemd_run(process: &Process, args: &[&str]) -> Output {
-    let (mut name, mut remain, mut out, mut err) = (String::new(), false, None, None);
-    let mut env = Vec::new();
-    let mut args = args.iter();
-    let mut first = None;
-    while let Some(arg) = args.next() {
-        let property = match *arg {
-            "--" => break,
-            "-p" | "--property" => args.next().copied(),
-            "-q" | "--quiet" => None,
-            flag if flag.starts_with("--unit=") => {
-                name = flag["--unit=".len()..].trim_end_matches(".service").to_string();
-                None
-            }
-            flag if flag.starts_with("--setenv=") => {
-                env.extend(
-                    flag["--setenv=".len()..].split_once('=').map(|(k, v)| (k.to_string(), v.to_string())),
-                );
-                None
-            }
-            flag if flag.starts_with('-') => flag.strip_prefix("--property="),
-            program => {
-                first = Some(program.to_string());
-                break;
-            }
-        };
-        match property.and_then(|p| p.split_once('=')) {
-            Some(("RemainAfterExit", value)) => remain = value == "yes",
-            Some(("StandardOutput", to)) => out = to.split_once(':').map(|(_, path)| path.to_string()),
-            Some(("StandardError", to)) => err = to.split_once(':').map(|(_, path)| path.to_string()),
-            Some(_) | None => {}
-        }
-    }
-    let argv: Vec<String> = first.into_iter().chain(args.map(ToString::to_string)).collect();
-    let Some(program) = argv.first().cloned() else {
-        return failure(1, "Command line to execute required.\n");
-    };
+    let (options, argv) = split(args);
+    let Some(&program) = argv.first() else { return failure(1, "Command line to execute required.\n") };
+    let name = options.value(&["--unit"]).unwrap_or_default().trim_end_matches(".service").to_string();
     if process.on(|n| n.units.contains_key(&name)) {
-        let text = format!(
-            "Failed to start transient service unit: Unit {name}.service was already loaded or has a fragment file.\n"
-        );
-        return failure(1, text);
+        return output!("systemctl.already_loaded", name);
     }
-    const KNOWN: [&str; 13] = [
-        "kubeadm",
-        "apt-get",
-        "curl",
-        "dnf",
-        "sh",
-        "systemctl",
-        "crictl",
-        "ctr",
-        "true",
-        "false",
-        "echo",
-        "dpkg",
-        "env",
-    ];
-    let is_there = KNOWN.contains(&program.as_str())
-        || (["etcdctl", "etcdutl"].contains(&program.as_str()) && process.on(|n| n.serves_etcd()));
-    if !program.starts_with('/') && !is_there {
+    let is_etcd_tool = ["etcdctl", "etcdutl"].contains(&program) && process.on(|n| n.serves_etcd());
+    if !program.starts_with('/') && !is_etcd_tool && !PROGRAMS.split(' ').any(|known| known == program) {
         return failure(1, format!("Failed to find executable {program}: No such file or directory\n"));
     }
-    process.on(|n| {
-        for path in [&out, &err].into_iter().flatten() {
-            n.files.write(path, "", 0o644);
-        }
-    });
+    let file = |stream| Some(options.setting(&PROPERTY, stream)?.split_once(':')?.1.to_string());
+    let files = ["StandardOutput", "StandardError"].map(file);
+    process.on(|n| files.iter().flatten().for_each(|path| n.files.write(path, "", 0o644)));
+    let variables = options.values(&["--setenv"]).filter_map(|pair| pair.split_once('='));
+    let env: Vec<_> =
+        [("PATH", PATH)].into_iter().chain(variables).map(|(k, v)| (k.into(), v.into())).collect();
     // Variables are expanded only in the arguments, not in the name of the program.
-    env.insert(0, ("PATH".to_string(), "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin".to_string()));
-    let mut argv = expanded(&argv, &env);
-    match argv.first_mut() {
-        Some(first) => *first = program,
-        None => argv.push(program),
-    }
-    let own = process.detached(out.clone());
+    let argv = [vec![program.to_string()], expanded(&argv[1..], &env)].concat();
     let command = Command { argv, env, root: true, changes: true, stdin: Vec::new() };
-    let unit_name = name.clone();
-    let task = tokio::spawn(async move {
-        let Ok(output) = run_recorded(&own, &command).await else { return };
-        own.on(|n| {
-            if let Some(path) = &out {
-                n.files.append(path, output.stdout.as_bytes());
-            }
-            if let Some(path) = &err {
-                n.files.append(path, output.stderr.as_bytes());
-            }
-            if let Some(unit) = n.units.shift_remove(&unit_name).and_then(|u| u.ended(&output)) {
-                n.units.insert(unit_name, unit);
-            }
-        });
-    });
-    process.on(|n| n.units.insert(name, TransientUnit::new(remain, task.abort_handle())));
+    let remains = options.setting(&PROPERTY, "RemainAfterExit") == Some("yes");
+    let task =
+        tokio::spawn(run_unit(process.detached(files[0].clone()), command, name.clone(), files, remains));
+    process
+        .on(|n| n.units.insert(name, TransientUnit { state: UnitState::Running, task: task.abort_handle() }));
     success("")
+}
+
+/// Splits the arguments into the options of `systemd-run` and the command.
+fn split<'a>(args: &'a [&'a str]) -> (Args<'a>, &'a [&'a str]) {
+    let is_value = |at: usize| at > 0 && PROPERTY.contains(&args[at - 1]);
+    let end = (0..args.len()).find(|at| !is_value(*at) && (args[*at] == "--" || !args[*at].starts_with('-')));
+    let (options, command) = args.split_at(end.unwrap_or(args.len()));
+    (Args::parse(options, &PROPERTY), command.strip_prefix(&["--"]).unwrap_or(command))
+}
+
+/// Runs the command of a unit, and writes its two streams to their files. After a success, the unit stays loaded only if
+/// it `remains`.
+async fn run_unit(
+    process: Process,
+    command: Command,
+    name: String,
+    files: [Option<String>; 2],
+    remains: bool,
+) {
+    let Ok(Output { code, stdout, stderr }) = run_recorded(&process, &command).await else { return };
+    for (path, text) in files.iter().zip([stdout, stderr]) {
+        path.iter().for_each(|path| process.on(|n| n.files.append(path, text.as_bytes())));
+    }
+    let state = if code == 0 { UnitState::Exited } else { UnitState::Failed(code) };
+    if let Some(unit) = process.on(|n| n.units.shift_remove(&name)).filter(|_| code != 0 || remains) {
+        process.on(|n| n.units.insert(name, TransientUnit { state, ..unit }));
+    }
 }
 
 /// Expands variables as systemd does for `ExecStart=` (systemd.service(5), "Command lines"). An argument `$X`
 /// is replaced by the words of its value, or removed if there are none. `${X}` is replaced by its value
 /// anywhere in an argument. `$$` becomes `$`.
-fn expanded(argv: &[String], env: &[(String, String)]) -> Vec<String> {
+fn expanded(argv: &[&str], env: &[(String, String)]) -> Vec<String> {
     let value = |name: &str| {
         env.iter().rev().find(|(known, _)| known == name).map_or("", |(_, value)| value.as_str())
     };
@@ -126,33 +94,15 @@ fn expanded(argv: &[String], env: &[(String, String)]) -> Vec<String> {
 
 /// Replaces `${X}` and `$$` in an argument. Keeps any other `$`, also in `${X:-y}`, which systemd does not support.
 fn replaced<'e>(word: &str, value: impl Fn(&str) -> &'e str) -> String {
-    let mut out = String::new();
-    let mut rest = word;
-    while let Some(at) = rest.find('$') {
-        out.push_str(&rest[..at]);
-        let after = &rest[at + 1..];
-        rest = match after.chars().next() {
-            Some('$') => {
-                out.push('$');
-                &after[1..]
-            }
-            Some('{') => match after.find(['}', ':']) {
-                Some(end) if after[end..].starts_with('}') => {
-                    out.push_str(value(&after[1..end]));
-                    &after[end + 1..]
-                }
-                end => {
-                    let end = end.map_or(after.len(), |colon| colon + 1);
-                    out.push_str(&rest[at..=at + end]);
-                    &after[end..]
-                }
-            },
-            next => {
-                let end = next.map_or(0, char::len_utf8);
-                out.push_str(&rest[at..=at + end]);
-                &after[end..]
-            }
+    let (mut out, mut rest) = (String::new(), word);
+    while let Some((before, after)) = rest.split_once('$') {
+        let variable = after.strip_prefix('{').and_then(|inside| inside.split_once('}'));
+        let (text, next) = match variable.filter(|(name, _)| !name.contains(':')) {
+            Some((name, next)) => (value(name), next),
+            None => ("$", after.strip_prefix('$').unwrap_or(after)),
         };
+        out.extend([before, text]);
+        rest = next;
     }
     out + rest
 }
@@ -163,7 +113,7 @@ mod tests {
 
     fn runs(words: &[&str]) -> Vec<String> {
         let env = [("X", "a b%n"), ("Q", "'a b' c")].map(|(name, value)| (name.into(), value.into()));
-        expanded(&words.iter().map(ToString::to_string).collect::<Vec<_>>(), &env)
+        expanded(words, &env)
     }
 
     #[test]

@@ -1,117 +1,75 @@
 //! The PowerShell of a Windows worker: its cmdlets, one .NET method, and the programs of Windows and
 //! Kubernetes. Results of cmdlets are printed as `Format-List` prints them.
 
-use runtime::port::Output;
-
-use super::{kubeadm, systemctl};
-use crate::cli::{failure, sha256, success, unsupported};
-use crate::node::process::{CommandResult, Process};
-use crate::node::windows;
+use super::{curl, kubeadm};
+use crate::cli::{ToolResult, failure, output, sha256, success, unsupported};
+use crate::node::process::Process;
+use crate::node::{Node, kubelet, windows};
 
 /// Runs a command on a Windows node.
-pub(super) async fn windows(process: &Process, argv: &[&str]) -> CommandResult {
+pub(super) async fn windows(process: &Process, argv: &[&str]) -> ToolResult {
     match argv {
         ["hostname.exe"] => Ok(success(format!("{}\n", process.node))),
         ["where.exe", file] => {
-            let Some(file) = file.strip_prefix("$PATH:") else {
-                return Ok(unsupported("where.exe", &argv[1..]));
-            };
+            let file = file.strip_prefix("$PATH:").ok_or_else(|| unsupported("where.exe", &argv[1..]))?;
             let path = format!("{}\\{file}", windows::FOLDER);
-            Ok(match process.on(|n| windows::version_of(n, &path)) {
-                Some(_) => success(format!("{path}\n")),
-                None => failure(1, "INFO: Could not find files for the given pattern(s).\n"),
-            })
+            let found = process.on(|n| windows::version_of(n, &path)).map(|_| success(format!("{path}\n")));
+            found.ok_or_else(|| failure(1, "INFO: Could not find files for the given pattern(s).\n"))
         }
         ["Get-FileHash", "-Algorithm", "SHA256", "-LiteralPath", path] => {
             process.busy(300, 900).await?;
-            Ok(match process.on(|n| n.files.read(&windows::unix_path(n, path)).map(sha256)) {
-                Some(hash) => success(format!(
-                    "\nAlgorithm : SHA256\nHash      : {}\nPath      : {path}\n\n",
-                    hash.to_uppercase()
-                )),
-                None => failure(1, format!("Cannot find path '{path}' because it does not exist.\n")),
-            })
+            let hash = process.on(|n| n.files.read(&windows::unix_path(n, path)).map(sha256));
+            let missing = || failure(1, format!("Cannot find path '{path}' because it does not exist.\n"));
+            Ok(output!("windows.file_hash", path, hash = hash.ok_or_else(missing)?.to_uppercase()))
         }
-        ["[IO.File]::Replace", from, to, kept] => Ok(process.on(|n| {
-            let refused = |why: &str| {
-                failure(1, format!("Exception calling \"Replace\" with \"3\" argument(s): \"{why}\"\n"))
-            };
-            let [from, to, kept] = [from, to, kept].map(|path| windows::unix_path(n, path));
-            // Windows locks the file of a running program.
-            if n.kubelet_active && to.ends_with("/kubelet.exe") {
-                return refused(
-                    "The process cannot access the file because it is being used by another process.",
-                );
-            }
-            let (Some(new), Some(old)) = (n.files.text(&from), n.files.text(&to)) else {
-                return refused("Unable to find the specified file.");
-            };
-            n.files.write(&kept, old, 0o755);
-            n.files.write(&to, new, 0o755);
-            n.files.remove(&from);
-            windows::update_installed(n);
-            success("")
-        })),
+        ["[IO.File]::Replace", from, to, backup] => process.on(|n| replace(n, [from, to, backup])),
         ["Get-Service", "-Name", "kubelet"] => {
             // nssm pauses the service if its program exits at once (service.cpp, throttle_restart).
-            let status = process.on(|n| match (n.kubelet_active, &n.kubelet_failure) {
-                (true, _) => "Running",
-                (false, Some(_)) => "Paused",
-                (false, None) => "Stopped",
+            let (status, can) = process.on(|n| match (n.kubelet_active, &n.kubelet_failure) {
+                (true, _) => ("Running", "True"),
+                (false, Some(_)) => ("Paused", "True"),
+                (false, None) => ("Stopped", "False"),
             });
-            let yes = if status == "Stopped" { "False" } else { "True" };
-            Ok(success(format!(
-                "\n\nName                : kubelet\nDisplayName         : kubelet\nStatus              : {status}\n\
-                 DependentServices   : {{}}\nServicesDependedOn  : {{containerd}}\nCanPauseAndContinue : {yes}\n\
-                 CanShutdown         : {yes}\nCanStop             : {yes}\nServiceType         : Win32OwnProcess\n\n\n"
-            )))
+            Ok(output!("windows.service", status, can))
         }
-        ["Stop-Service", "-Name", "kubelet"] => {
-            process.busy(400, 1200).await?;
-            systemctl::stop_kubelet(process);
-            Ok(success(""))
+        ["Stop-Service", "-Name", "kubelet"] => process.after(400, 1200, kubelet::stop).await,
+        ["Restart-Service", "-Name", "kubelet"] => process.after(800, 2000, kubelet::restart).await,
+        ["curl.exe", args @ ..] => {
+            let url =
+                args.iter().find(|arg| arg.contains("://")).ok_or_else(|| unsupported("curl.exe", args))?;
+            curl::download(process, args, &[url], (2000, 6000)).await
         }
-        ["Restart-Service", "-Name", "kubelet"] => {
-            process.busy(800, 2000).await?;
-            systemctl::restart_kubelet(process);
-            Ok(success(""))
-        }
-        ["curl.exe", args @ ..] => curl(process, args).await,
-        [path, args @ ..] if path.starts_with("C:") => match process.on(|n| windows::version_of(n, path)) {
-            Some((name, version)) => program(process, &name, &version, args).await,
-            None => Ok(not_recognized(path)),
-        },
-        other => Ok(not_recognized(other.first().unwrap_or(&""))),
+        [path, args @ ..] if path.starts_with("C:") => program(process, path, args).await,
+        other => Err(output!("windows.not_recognized", program = other.first().unwrap_or(&""))),
     }
 }
 
-async fn program(process: &Process, name: &str, version: &str, args: &[&str]) -> CommandResult {
-    match (name, args) {
+/// Replaces a program, and keeps the old one as a backup.
+fn replace(node: &mut Node, paths: [&str; 3]) -> ToolResult {
+    let [from, to, backup] = paths.map(|path| windows::unix_path(node, path));
+    // Windows locks the file of a running program.
+    if node.kubelet_active && to.ends_with("/kubelet.exe") {
+        return Err(output!("windows.locked"));
+    }
+    let (new, old) =
+        node.files.text(&from).zip(node.files.text(&to)).ok_or_else(|| output!("windows.no_file"))?;
+    node.files.write(&backup, old, 0o755);
+    node.files.write(&to, new, 0o755);
+    node.files.remove(&from);
+    windows::update_installed(node);
+    Ok(success(""))
+}
+
+/// Runs a Kubernetes program by its path.
+async fn program(process: &Process, path: &str, args: &[&str]) -> ToolResult {
+    let found = process.on(|n| windows::version_of(n, path));
+    let (file, version) = found.ok_or_else(|| output!("windows.not_recognized", program = path))?;
+    match (file.trim_end_matches(".exe"), args) {
         ("kubelet", ["--version"]) => Ok(success(format!("Kubernetes {version}\n"))),
         ("kubeadm", ["version", "-o", "short"]) => Ok(success(format!("{version}\n"))),
         ("kubeadm", ["upgrade", "node"]) => kubeadm::kubeadm(process, args).await,
-        _ => Ok(unsupported(name, args)),
+        (name, _) => Err(unsupported(name, args)),
     }
-}
-
-/// Runs `curl.exe`: downloads a file, prints it to standard output, or only checks that it exists.
-async fn curl(process: &Process, args: &[&str]) -> CommandResult {
-    let Some(url) = args.iter().find(|arg| arg.contains("://")) else {
-        return Ok(unsupported("curl.exe", args));
-    };
-    process.busy(100, 400).await?;
-    let content = process.on(|n| windows::released(n, url));
-    super::download(process, args, content, "HTTP/1.1 200 OK\n\n", 0o755).await
-}
-
-fn not_recognized(program: &str) -> Output {
-    failure(
-        1,
-        format!(
-            "The term '{program}' is not recognized as the name of a cmdlet, function, script file, or operable program. \
-             Check the spelling of the name, or if a path was included, verify that the path is correct and try again.\n"
-        ),
-    )
 }
 
 #[cfg(test)]

@@ -4,134 +4,75 @@
 
 use std::time::Duration;
 
+use runtime::port::Output;
 use serde_json::{Value, json};
 
-use crate::cli::{failure, success, unsupported};
-use crate::clock::stamp;
-use crate::node::kubelet::CERTIFICATE_LIFETIME;
-use crate::node::process::{CommandResult, Process};
-use crate::node::release::Release;
-
-/// The certificates that kubeadm renews, with their authorities and their descriptions in the output of `renew`.
-const LEAVES: [(&str, &str, &str); 11] = [
-    (
-        "admin.conf",
-        "ca",
-        "certificate embedded in the kubeconfig file for the admin to use and for kubeadm itself",
-    ),
-    ("apiserver", "ca", "certificate for serving the Kubernetes API"),
-    ("apiserver-etcd-client", "etcd-ca", "certificate the apiserver uses to access etcd"),
-    ("apiserver-kubelet-client", "ca", "certificate for the API server to connect to kubelet"),
-    (
-        "controller-manager.conf",
-        "ca",
-        "certificate embedded in the kubeconfig file for the controller manager to use",
-    ),
-    ("etcd-healthcheck-client", "etcd-ca", "certificate for liveness probes to healthcheck etcd"),
-    ("etcd-peer", "etcd-ca", "certificate for etcd nodes to communicate with each other"),
-    ("etcd-server", "etcd-ca", "certificate for serving etcd"),
-    ("front-proxy-client", "front-proxy-ca", "certificate for the front proxy client"),
-    ("scheduler.conf", "ca", "certificate embedded in the kubeconfig file for the scheduler manager to use"),
-    ("super-admin.conf", "ca", "certificate embedded in the kubeconfig file for the super-admin"),
-];
+use super::facts::{Certificate, FACTS};
+use super::{Run, fail};
+use crate::cli::{ToolResult, lines, object, output, pretty_json, text, unsupported};
+use crate::clock::{epoch, stamp};
 
 const AUTHORITIES: [&str; 3] = ["ca", "etcd-ca", "front-proxy-ca"];
 
 /// How long a certificate authority is valid.
 const TEN_YEARS: Duration = Duration::from_secs(3650 * 24 * 3600);
 
-pub(super) async fn certs(process: &Process, own: Release, args: &[&str]) -> CommandResult {
+/// Runs `kubeadm certs`.
+pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
+    let process = run.process;
     if !process.on(|n| n.control_plane) {
-        return Ok(failure(
-            1,
-            "error: failed to load existing certificate apiserver: open /etc/kubernetes/pki/apiserver.crt: no such file or directory\nTo see the stack trace of this error execute with --v=5 or higher\n",
-        ));
+        return Err(fail(text!("kubeadm.no_certificate")));
     }
+    // With an external etcd, kubeadm has no certificates of etcd (kubernetes/kubernetes,
+    // cmd/kubeadm/app/phases/certs/renewal/manager.go).
+    let authorities: Vec<&str> =
+        AUTHORITIES.into_iter().filter(|ca| *ca != "etcd-ca" || process.on(|n| n.etcd)).collect();
+    let leaves: Vec<_> = FACTS.certificates.iter().filter(|c| authorities.contains(&&*c.authority)).collect();
     match args {
         ["renew", "all"] => {
             process.busy(900, 2500).await?;
-            process.world(|w| {
-                let ends = w.now() + CERTIFICATE_LIFETIME;
-                if let Some(node) = w.nodes.get_mut(&process.node) {
-                    node.certificates = ends;
-                }
-            });
-            let stacked = process.on(|n| n.etcd);
-            let renewed: String = leaves(stacked).map(|(_, _, what)| format!("{what} renewed\n")).collect();
-            Ok(success(format!(
-                "[renew] Reading configuration from the \"kubeadm-config\" ConfigMap in namespace \"kube-system\"...\n\
-                 [renew] Use 'kubeadm init phase upload-config kubeadm --config your-config-file' to re-upload it.\n\n{renewed}\n\
-                 Done renewing certificates. You must restart the kube-apiserver, kube-controller-manager, kube-scheduler and \
-                 etcd, so that they can use the new certificates.\n"
-            )))
+            run.renew_certificates();
+            let renewed = lines(leaves.iter().map(|leaf| format!("{} renewed", leaf.description)));
+            Ok(output!("kubeadm.renewed", renewed))
         }
         // https://github.com/kubernetes/kubernetes/pull/123372
-        ["check-expiration", "-o", _] if own.minor < 30 => Ok(failure(
-            1,
-            "unknown shorthand flag: 'o' in -o\nTo see the stack trace of this error execute with --v=5 or higher\n",
-        )),
+        ["check-expiration", "-o", _] if run.version.minor < 30 => Err(output!("kubeadm.no_output_flag")),
         ["check-expiration", format @ ..] if matches!(format, [] | ["-o", "json"]) => {
             process.busy(300, 800).await?;
-            Ok(process.world(|w| {
-                let ends = w.nodes.get(&process.node).map_or(Duration::ZERO, |n| n.certificates);
-                let stacked = w.nodes.get(&process.node).is_some_and(|n| n.etcd);
-                let all = expiration(w.now(), ends, stacked);
-                success(if format.is_empty() { table(&all) } else { format!("{all:#}\n") })
-            }))
+            let print = if format.is_empty() { table } else { document };
+            Ok(print(&leaves, &authorities, process.now(), process.on(|n| n.certificates)))
         }
-        _ => Ok(unsupported("kubeadm", &[&["certs"], args].concat())),
+        _ => Err(unsupported("kubeadm", &[&["certs"], args].concat())),
     }
 }
 
-/// Returns the certificates that kubeadm renews. With an external etcd, these do not include the etcd
-/// certificates (kubernetes/kubernetes, cmd/kubeadm/app/phases/certs/renewal/manager.go).
-fn leaves(stacked: bool) -> impl Iterator<Item = &'static (&'static str, &'static str, &'static str)> {
-    LEAVES.iter().filter(move |(_, authority, _)| stacked || *authority != "etcd-ca")
-}
-
-fn expiration(now: Duration, ends: Duration, stacked: bool) -> Value {
-    let one = |name: &str, ends: Duration| {
-        json!({
-            "name": name, "expirationDate": stamp(ends), "residualTime": ends.saturating_sub(now).as_secs(),
-            "externallyManaged": false, "missing": false,
-        })
+/// Prints the expiry dates as JSON. The certificates expire at `end`.
+fn document(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: Duration) -> Output {
+    let entry = |name: &str, end: Duration| {
+        object!("kubeadm.certificate", name, date = stamp(end), seconds = end.saturating_sub(now).as_secs())
     };
-    let leaf = |(name, authority, _): &(&str, &str, &str)| {
-        let mut leaf = one(name, ends);
-        leaf["caName"] = json!(authority);
+    let leaf = |certificate: &&Certificate| {
+        let mut leaf = entry(&certificate.name, end);
+        leaf["caName"] = json!(certificate.authority);
         leaf
     };
-    json!({
-        "kind": "CertificateExpirationInfo", "apiVersion": "output.kubeadm.k8s.io/v1alpha3",
-        "certificates": leaves(stacked).map(leaf).collect::<Vec<_>>(),
-        "certificateAuthorities": AUTHORITIES
-            .iter()
-            .filter(|name| stacked || **name != "etcd-ca")
-            .map(|name| one(name, TEN_YEARS))
-            .collect::<Vec<_>>(),
-    })
+    let certificates: Value = leaves.iter().map(leaf).collect();
+    let authorities: Value = authorities.iter().map(|name| entry(name, TEN_YEARS)).collect();
+    pretty_json(object!("kubeadm.expiration", certificates, authorities))
 }
 
-/// Formats the same data as a table (kubernetes: cmd/kubeadm/app/cmd/certs.go, `certTextPrinter`).
-fn table(all: &Value) -> String {
-    let cells = |one: &Value| {
-        let text = |key: &str| one[key].as_str().unwrap_or_default().to_string();
-        let date = text("expirationDate").parse::<jiff::Timestamp>().unwrap_or_default();
-        let days = one["residualTime"].as_u64().unwrap_or_default() / 86400;
+/// Prints the same data as a table (kubernetes: cmd/kubeadm/app/cmd/certs.go, `certTextPrinter`).
+fn table(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: Duration) -> Output {
+    let cells = |end: Duration| {
+        let date = jiff::Timestamp::UNIX_EPOCH + Duration::from_secs(epoch(end));
+        let days = end.saturating_sub(now).as_secs() / 86400;
         let left = if days >= 2 * 365 { format!("{}y", days / 365) } else { format!("{days}d") };
-        (text("name"), date.strftime("%b %d, %Y %H:%M UTC").to_string(), left, text("caName"))
+        format!("{:<22}   {left:<13}", date.strftime("%b %d, %Y %H:%M UTC").to_string())
     };
-    let mut out = "[check-expiration] Reading configuration from the cluster...\n\nCERTIFICATE                EXPIRES                  RESIDUAL TIME   CERTIFICATE AUTHORITY   EXTERNALLY MANAGED\n".to_string();
-    for one in all["certificates"].as_array().into_iter().flatten() {
-        let (name, date, left, by) = cells(one);
-        out += &format!("{name:<24}   {date:<22}   {left:<13}   {by:<21}   no      \n");
-    }
-    out += "\nCERTIFICATE AUTHORITY   EXPIRES                  RESIDUAL TIME   EXTERNALLY MANAGED\n";
-    for one in all["certificateAuthorities"].as_array().into_iter().flatten() {
-        let (name, date, left, _) = cells(one);
-        out += &format!("{name:<21}   {date:<22}   {left:<13}   no      \n");
-    }
-    out
+    let leaf = |c: &&Certificate| format!("{:<24}   {}   {:<21}   no      ", c.name, cells(end), c.authority);
+    let authorities =
+        lines(authorities.iter().map(|name| format!("{name:<21}   {}   no      ", cells(TEN_YEARS))));
+    output!("kubeadm.expiration", certificates = lines(leaves.iter().map(leaf)), authorities)
 }
 
 #[cfg(test)]

@@ -1,34 +1,25 @@
 //! `kubeadm init phase control-plane COMPONENT --config FILE` and `kubeadm init phase etcd local`. They write
 //! new manifests from a configuration file. The kubelet then restarts the pods.
 
-use std::time::Duration;
-
+use runtime::port::Output;
 use serde_json::Value;
 
-use super::{Run, Stop, fail, version_of};
+use super::facts::FACTS;
+use super::{Run, fail, version_of};
+use crate::cli::unsupported;
 use crate::node::{Node, Release, image, kubelet, manifest, manifest_path};
 use crate::world::World;
 
 /// Runs one of the phases.
-pub(super) async fn phase(run: &mut Run<'_>, args: &[&str]) -> Result<(), Stop> {
-    let (component, path) = match args {
-        ["etcd", "local", "--config", path] => ("etcd", path),
-        ["control-plane", "apiserver", "--config", path] => ("kube-apiserver", path),
-        ["control-plane", "controller-manager", "--config", path] => ("kube-controller-manager", path),
-        ["control-plane", "scheduler", "--config", path] => ("kube-scheduler", path),
-        _ => {
-            return Err(Stop::Failed(
-                64,
-                format!("kubeadm: the simulation does not know `init phase {}`\n", args.join(" ")),
-            ));
-        }
-    };
-    run.busy(300, 900).await?;
-    let Some(text) = run.process.on(|n| n.files.text(path)) else {
-        return Err(fail(&format!(
-            "unable to read config from \"{path}\": open {path}: no such file or directory"
-        )));
-    };
+pub(super) async fn phase(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+    let unknown = || unsupported("kubeadm", &[&["init", "phase"], args].concat());
+    let [phase @ .., "--config", path] = args else { return Err(unknown()) };
+    let (component, facts) =
+        FACTS.components.iter().find(|(_, c)| c.phase == phase.join(" ")).ok_or_else(unknown)?;
+    run.process.busy(300, 900).await?;
+    let missing =
+        || fail(format!("unable to read config from \"{path}\": open {path}: no such file or directory"));
+    let text = run.process.on(|n| n.files.text(path)).ok_or_else(missing)?;
     let configuration = document(&text, "ClusterConfiguration");
     let Some(to) = version_of(&text) else {
         return Err(fail("no ClusterConfiguration, and the internet is not asked here for a version"));
@@ -41,24 +32,15 @@ pub(super) async fn phase(run: &mut Run<'_>, args: &[&str]) -> Result<(), Stop> 
     if component != "etcd" {
         run.say("[control-plane] Using manifest folder \"/etc/kubernetes/manifests\"");
     }
-    run.say(&format!("[control-plane] Creating static Pod manifest for \"{component}\""));
+    run.say(format!("[control-plane] Creating static Pod manifest for \"{component}\""));
     run.options.patches = own["patches"]["directory"].as_str().map(str::to_string);
     let new = run.process.on(|node| new_manifest(&configuration, node, component, to));
     let new = run.patched("control-plane", component, new)?;
-    let changed = run.process.on(|n| {
-        let old = n.files.text(&manifest_path(component));
-        n.files.write(&manifest_path(component), new.clone(), 0o600);
-        old.as_deref() != Some(&new)
-    });
-    if changed {
-        let back = match component {
-            "etcd" => 11,
-            "kube-apiserver" => 22,
-            _ => 6,
-        };
-        let (stop, back) = (Duration::from_secs(2), Duration::from_secs(back));
-        kubelet::restart_static_pod(run.process, component, stop, back);
+    let path = manifest_path(component);
+    if run.process.on(|n| n.files.text(&path)).as_ref() != Some(&new) {
+        kubelet::restart_static_pod(run.process, component, 2, facts.seconds.serving);
     }
+    run.process.on(|n| n.files.write(&path, new, 0o600));
     Ok(())
 }
 
@@ -74,7 +56,7 @@ pub(super) fn new_manifest(configuration: &Value, node: &Node, component: &str, 
         Some(tag) if component == "etcd" => format!("registry.k8s.io/etcd:{tag}"),
         Some(_) | None => image(component, to),
     };
-    manifest(node, component, &image, &lines(configuration, component))
+    manifest(node, component, &image, &extra_flags(configuration, component))
 }
 
 /// Returns the first document of a kind in a file.
@@ -83,15 +65,11 @@ pub(super) fn document(text: &str, kind: &str) -> Value {
     documents.into_iter().find(|document| document["kind"] == kind).unwrap_or_default()
 }
 
-fn lines(configuration: &Value, component: &str) -> String {
-    let part = match component {
-        "etcd" => &configuration["etcd"]["local"],
-        "kube-apiserver" => &configuration["apiServer"],
-        "kube-controller-manager" => &configuration["controllerManager"],
-        _ => &configuration["scheduler"],
-    };
+/// Returns the lines of a manifest for the `extraArgs` of a component.
+fn extra_flags(configuration: &Value, component: &str) -> String {
+    let section = configuration.pointer(&FACTS.components[component].section).unwrap_or(&Value::Null);
     // `extraArgs` is a list of names and values since v1beta4, and was a map before.
-    let mut flags: Vec<(String, String)> = match &part["extraArgs"] {
+    let mut flags: Vec<(String, String)> = match &section["extraArgs"] {
         Value::Array(list) => list.iter().map(|one| (word(&one["name"]), word(&one["value"]))).collect(),
         Value::Object(map) => map.iter().map(|(name, value)| (name.clone(), word(value))).collect(),
         _ => Vec::new(),

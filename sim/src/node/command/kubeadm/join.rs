@@ -1,16 +1,17 @@
 //! Adding and removing nodes: `kubeadm token create`, `kubeadm init phase upload-certs`, `kubeadm reset` and
 //! `kubeadm join --config FILE`.
 
-use std::time::Duration;
+use runtime::port::Output;
+use serde_json::Value;
 
 use super::init::{cluster_configuration, document, new_manifest};
-use super::{Run, Stop, configuration, fail, fail_in_phase, preflight, version_of};
-use crate::etcd::Data;
-use crate::node::{COMPONENTS, ETCD_DATA_DIR, kubelet, manifest_path};
+use super::{Run, configuration, fail, fail_in_phase, preflight, version_of};
+use crate::cli::{failure, text};
+use crate::node::{COMPONENTS, KUBELET_CONFIG, Release, kubelet, manifest_path};
 use crate::world::World;
 
 /// The files and directories that kubeadm creates on a node.
-const OWN: [&str; 7] = [
+const CREATED_PATHS: [&str; 7] = [
     "/etc/kubernetes/admin.conf",
     "/etc/kubernetes/kubelet.conf",
     "/etc/kubernetes/manifests",
@@ -21,44 +22,33 @@ const OWN: [&str; 7] = [
 ];
 
 /// Runs `kubeadm token create --ttl TTL --print-join-command`.
-pub(super) async fn token(run: &mut Run<'_>) -> Result<(), Stop> {
-    run.busy(300, 900).await?;
+pub(super) async fn token(run: &mut Run<'_>) -> Result<(), Output> {
+    run.process.busy(300, 900).await?;
     run.api("failed to create a token").await?;
-    let token = run.process.world(|w| {
-        let token = format!("{}.{}", w.random.hex(6), w.random.hex(16));
-        w.tokens.push(token.clone());
-        token
-    });
-    run.say(&format!(
-        "kubeadm join api.sim:6443 --token {token} --discovery-token-ca-cert-hash sha256:{} ",
-        "0f".repeat(32)
-    ));
+    let token = run.process.world(|w| format!("{}.{}", w.random.hex(6), w.random.hex(16)));
+    run.say(text!("kubeadm.join_command", token));
+    run.process.world(|w| w.tokens.push(token));
     Ok(())
 }
 
 /// Runs `kubeadm init phase upload-certs --upload-certs`.
-pub(super) async fn upload_certs(run: &mut Run<'_>) -> Result<(), Stop> {
-    run.busy(300, 900).await?;
+pub(super) async fn upload_certs(run: &mut Run<'_>) -> Result<(), Output> {
+    run.process.busy(300, 900).await?;
     run.api("error execution phase upload-certs").await?;
-    let key = run.process.world(|w| {
-        let key = w.random.hex(64);
-        w.certificate_key = Some(key.clone());
-        key
-    });
-    run.say("[upload-certs] Storing the certificates in Secret \"kubeadm-certs\" in the \"kube-system\" Namespace");
-    run.say("[upload-certs] Using certificate key:");
-    run.say(&key);
+    let key = run.process.world(|w| w.random.hex(64));
+    run.say(text!("kubeadm.certificate_key", key));
+    run.process.world(|w| w.certificate_key = Some(key));
     Ok(())
 }
 
 /// Runs `kubeadm reset --force`.
-pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Stop> {
+pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
     if !args.iter().any(|a| matches!(*a, "-f" | "--force")) {
         run.say("[reset] Are you sure you want to proceed? [y/N]: ");
         return Err(fail("aborted reset operation"));
     }
     run.say("[preflight] Running pre-flight checks");
-    run.busy(2000, 5000).await?;
+    run.process.busy(2000, 5000).await?;
     run.say("[reset] Stopping the kubelet service");
     let name = run.process.node.clone();
     run.process.world(|w| {
@@ -67,92 +57,81 @@ pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Stop> 
         }
         let Some(node) = w.nodes.get_mut(&name) else { return };
         (node.kubelet_active, node.etcd) = (false, false);
-        for path in OWN {
-            node.files.remove(path);
-        }
+        CREATED_PATHS.iter().for_each(|path| _ = node.files.remove(path));
         w.etcd.set_up(&name, false);
         w.static_pods.retain(|(node, _), _| *node != name);
         w.nodes_changed();
     });
-    run.say("[reset] Deleting contents of directories: [/etc/kubernetes/manifests /var/lib/kubelet /etc/kubernetes/pki]");
-    run.say("The reset process does not perform cleanup of CNI plugin configuration,");
+    run.say(text!("kubeadm.reset"));
     Ok(())
 }
 
 /// Runs `kubeadm join --config FILE`.
-pub(super) async fn join(run: &mut Run<'_>, args: &[&str]) -> Result<(), Stop> {
+pub(super) async fn join(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
     let ["--config", path] = args else {
-        return Err(Stop::Failed(64, "kubeadm: the simulation joins by a file alone\n".to_string()));
+        return Err(failure(64, "kubeadm: the simulation joins by a file alone\n"));
     };
-    let Some(text) = run.process.on(|n| n.files.text(path)) else {
-        return Err(fail(&format!("unable to read config from \"{path}\": no such file or directory")));
-    };
-    let given = document(&text, "JoinConfiguration");
-    run.say("[preflight] Running pre-flight checks");
-    run.busy(1000, 3000).await?;
-    let name = run.process.node.clone();
-    if run.process.on(|n| n.files.exists("/etc/kubernetes/kubelet.conf")) {
-        let text = "/etc/kubernetes/kubelet.conf already exists".to_string();
-        return Err(preflight(&[("FileAvailable--etc-kubernetes-kubelet.conf", text)]));
+    let missing = || fail(format!("unable to read config from \"{path}\": no such file or directory"));
+    let given = document(&run.process.on(|n| n.files.text(path)).ok_or_else(missing)?, "JoinConfiguration");
+    let to = check_cluster(run, &given).await?;
+    let is_control_plane = given["controlPlane"].is_object();
+    if is_control_plane {
+        prepare_control_plane(run, given["controlPlane"]["certificateKey"].as_str()).await?;
     }
-    run.api("error execution phase preflight: couldn't validate the identity of the API Server").await?;
-    let token = given["discovery"]["bootstrapToken"]["token"].as_str().unwrap_or_default().to_string();
-    if !run.process.world(|w| w.tokens.contains(&token)) {
-        return Err(fail_in_phase(
-            "preflight",
-            "couldn't validate the identity of the API Server: invalid token",
-        ));
-    }
-    let to = run.process.world(|w| configuration(w).and_then(|text| version_of(&text)));
-    let Some(to) = to else { return Err(fail("configmaps \"kubeadm-config\" not found")) };
-    if run.version.minor != to.minor {
-        return Err(fail(&format!(
-            "this version of kubeadm only supports deploying clusters with the control plane version >= 1.{}.0. Current version: v{to}",
-            run.version.minor
-        )));
-    }
-    let plane = &given["controlPlane"];
-    let stacked = run.process.world(|w| w.shape.has_stacked_etcd());
-    if plane.is_object() {
-        let key = plane["certificateKey"].as_str().map(str::to_string);
-        if key.is_none() || run.process.world(|w| w.certificate_key != key) {
-            return Err(fail_in_phase(
-                "control-plane-prepare/download-certs",
-                "error downloading certs: error decoding certificate key: invalid key",
-            ));
-        }
-        run.say("[control-plane] Using manifest folder \"/etc/kubernetes/manifests\"");
-        run.busy(4000, 9000).await?;
-        if stacked && !run.process.world(|w| w.etcd.quorum()) {
-            return Err(fail_in_phase(
-                "control-plane-join/etcd",
-                "error creating local etcd static pod manifest file: etcdserver: re-configuration failed due to not enough started members",
-            ));
-        }
-    }
-    let is_plane = plane.is_object();
     run.options.patches = given["patches"]["directory"].as_str().map(str::to_string);
     // Fails before anything is written if the directory of patches does not exist.
     run.patched("control-plane-prepare/control-plane", "", String::new())?;
-    run.process.world(|w| write_node_files(w, &name, to, is_plane, stacked));
+    run.process.world(|w| write_node_files(w, &run.process.node, to, is_control_plane));
     patch(run)?;
     run.say("[kubelet-start] Starting the kubelet");
-    let started = run.process.clone();
-    run.process.later(Duration::from_secs(2), move |w| {
-        if kubelet::start(w, &started.node) {
-            crate::initial_objects::register_node(w, &started.node);
-            kubelet::run_static_pods(w, &started.node);
+    run.process.later(2, |w, name| {
+        if kubelet::start(w, name) {
+            crate::initial_objects::register_node(w, name);
+            kubelet::run_static_pods(w, name);
         }
     });
-    run.busy(6000, 12_000).await?;
+    run.process.busy(6000, 12_000).await?;
     run.say("This node has joined the cluster:");
     Ok(())
 }
 
+/// Runs the preflight checks of `join`. Returns the version of the cluster.
+async fn check_cluster(run: &mut Run<'_>, given: &Value) -> Result<Release, Output> {
+    const FAILED: &str = "error execution phase preflight: couldn't validate the identity of the API Server";
+    run.say("[preflight] Running pre-flight checks");
+    run.process.busy(1000, 3000).await?;
+    if run.process.on(|n| n.files.exists("/etc/kubernetes/kubelet.conf")) {
+        let why = "/etc/kubernetes/kubelet.conf already exists".to_string();
+        return Err(preflight("FileAvailable--etc-kubernetes-kubelet.conf", why));
+    }
+    run.api(FAILED).await?;
+    if !run.process.world(|w| w.tokens.iter().any(|t| given["discovery"]["bootstrapToken"]["token"] == *t)) {
+        return Err(fail(format!("{FAILED}: invalid token")));
+    }
+    match run.process.world(|w| version_of(&configuration(w)?)) {
+        Some(to) if to.minor == run.version.minor => Ok(to),
+        Some(to) => Err(fail(text!("kubeadm.other_minor", minor = run.version.minor, to))),
+        None => Err(fail("configmaps \"kubeadm-config\" not found")),
+    }
+}
+
+/// Downloads the certificates with their key, and checks that etcd accepts a member.
+async fn prepare_control_plane(run: &mut Run<'_>, key: Option<&str>) -> Result<(), Output> {
+    if key.is_none() || run.process.world(|w| w.certificate_key.as_deref() != key) {
+        return Err(fail_in_phase("control-plane-prepare/download-certs", text!("kubeadm.bad_key")));
+    }
+    run.say("[control-plane] Using manifest folder \"/etc/kubernetes/manifests\"");
+    run.process.busy(4000, 9000).await?;
+    if run.process.world(|w| w.shape.has_stacked_etcd() && !w.etcd.quorum()) {
+        return Err(fail_in_phase("control-plane-join/etcd", text!("kubeadm.no_quorum")));
+    }
+    Ok(())
+}
+
 /// Applies the patches to the written files.
-fn patch(run: &Run<'_>) -> Result<(), Stop> {
+fn patch(run: &Run<'_>) -> Result<(), Output> {
     let pods = COMPONENTS.into_iter().map(|component| (component, manifest_path(component)));
-    let kubelet = ("kubeletconfiguration", "/var/lib/kubelet/config.yaml".to_string());
+    let kubelet = ("kubeletconfiguration", KUBELET_CONFIG.to_string());
     for (target, path) in pods.chain([kubelet]) {
         let Some(text) = run.process.on(|n| n.files.text(&path)) else { continue };
         let text = run.patched("control-plane-prepare/control-plane", target, text)?;
@@ -162,36 +141,19 @@ fn patch(run: &Run<'_>) -> Result<(), Stop> {
 }
 
 /// Writes the files of the new node, and adds its etcd member.
-fn write_node_files(world: &mut World, name: &str, to: crate::node::Release, plane: bool, stacked: bool) {
-    let own = COMPONENTS.into_iter().filter(|component| stacked || *component != "etcd");
-    let configuration = cluster_configuration(world);
-    let now = world.now();
+fn write_node_files(world: &mut World, name: &str, to: Release, is_control_plane: bool) {
+    let (configuration, now, data) = (cluster_configuration(world), world.now(), world.etcd.data());
     let Some(node) = world.nodes.get_mut(name) else { return };
-    let manifest = |component| (manifest_path(component), new_manifest(&configuration, node, component, to));
-    let manifests: Vec<(String, String)> = own.map(manifest).collect();
-    node.etcd = plane && stacked;
-    node.files.write("/var/lib/kubelet/config.yaml", kubelet::config(to), 0o644);
-    node.files.write("/etc/kubernetes/kubelet.conf", "kind: Config\n", 0o600);
+    node.etcd = is_control_plane && world.shape.has_stacked_etcd();
     (node.kubelet_since, node.kubelet_failure) = (now, None);
-    if !plane {
-        return;
+    node.write_kubelet_files(to);
+    if is_control_plane {
+        node.certificates = now + kubelet::CERTIFICATE_LIFETIME;
+        node.write_control_plane_files(data, |node, c| new_manifest(&configuration, node, c, to));
     }
-    node.certificates = now + kubelet::CERTIFICATE_LIFETIME;
-    node.files.write("/etc/kubernetes/admin.conf", "kind: Config\n", 0o600);
-    if !stacked {
-        // kubeadm downloads these files with the other certificates.
-        node.write_etcd_client();
-    }
-    for (path, text) in manifests {
-        node.files.write(&path, text, 0o600);
-    }
-    if stacked {
+    if node.etcd {
         world.etcd.join(name, to.etcd().trim_end_matches("-0"), node.address.clone());
         world.etcd.set_up(name, false);
-        let data = world.etcd.data();
-        if let Some(node) = world.nodes.get_mut(name) {
-            node.files.write(&Data::path(ETCD_DATA_DIR), data.to_string(), 0o600);
-        }
     }
 }
 

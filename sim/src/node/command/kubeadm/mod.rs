@@ -4,6 +4,7 @@
 
 mod certs;
 mod control_plane;
+mod facts;
 mod init;
 mod join;
 mod options;
@@ -12,52 +13,45 @@ mod plan;
 mod policy;
 mod upgrade;
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use runtime::port::Output;
 use serde_json::Value;
 
 use self::options::Options;
-use crate::cli::{success, unsupported};
+use crate::cli::{ToolResult, lines, output, success, text, unsupported};
 use crate::faults::FaultKind;
-use crate::node::process::{CommandResult, Killed, Process};
+use crate::node::process::Process;
 use crate::node::release::Release;
-use crate::node::{Node, OTHER_KUBEADM};
+use crate::node::{Node, OTHER_KUBEADM, kubelet};
 use crate::world::World;
 
-pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> CommandResult {
-    let Some(version) = process.on(|n| first_on_path(n)) else {
-        return Ok(super::not_found(&["kubeadm"]));
-    };
-    // Unknown flags are an error, because ignoring them would be wrong. For example, `--dry-run` must not
-    // upgrade anything.
-    const FLAGS: [&str; 6] = ["-o", "-o=json", "-y", "--yes", "-f", "--force"];
-    let mut run = Run { process, version, options: Options::default(), stdout: String::new() };
-    let mut words = args.to_vec();
-    if args.first() == Some(&"upgrade") {
-        (run.options, words) = Options::take(args);
-        if words.iter().any(|a| a.starts_with('-') && !FLAGS.contains(a)) {
-            return Ok(unsupported("kubeadm", args));
-        }
-        if let Err(stop) = run.options.check(words.get(1).copied().unwrap_or_default(), version) {
-            return run.end(Err(stop));
-        }
-    }
+/// The beginning of the errors of the phase `preflight`.
+const PREFLIGHT: &str = "error execution phase preflight:";
+
+/// Runs `kubeadm`.
+pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
+    let version = process.on(|n| first_on_path(n)).ok_or_else(|| super::not_found(&["kubeadm"]))?;
+    let options =
+        if args.first() == Some(&"upgrade") { Options::parse(args, version)? } else { Options::default() };
+    let mut run = Run { process, version, options, stdout: String::new() };
+    let words = if args.first() == Some(&"upgrade") { run.options.args.words.clone() } else { args.to_vec() };
     let done = match words.as_slice() {
         ["version", "-o", "short"] | ["version", "-o=short"] => return Ok(success(format!("v{version}\n"))),
-        ["certs", rest @ ..] => return certs::certs(process, version, rest).await,
+        ["certs", rest @ ..] => return certs::certs(&run, rest).await,
         ["token", "create", "--ttl", _, "--print-join-command"] => join::token(&mut run).await,
         ["init", "phase", "upload-certs", "--upload-certs"] => join::upload_certs(&mut run).await,
         ["init", "phase", rest @ ..] => init::phase(&mut run, rest).await,
         ["reset", rest @ ..] => join::reset(&mut run, rest).await,
         ["join", rest @ ..] => join::join(&mut run, rest).await,
-        ["upgrade", "plan", rest @ ..] => plan::plan(&mut run, rest).await,
+        ["upgrade", "plan", rest @ ..] => return plan::plan(&mut run, rest).await,
         ["upgrade", "apply", rest @ ..] => upgrade::apply(&mut run, rest).await,
         ["upgrade", "node", "phase", "kubelet-config", ..] => upgrade::kubelet_config(&mut run).await,
         ["upgrade", "node", ..] => upgrade::node(&mut run).await,
-        _ => return Ok(unsupported("kubeadm", args)),
+        _ => Err(unsupported("kubeadm", args)),
     };
-    run.end(done)
+    done.map(|()| success(&run.stdout)).map_err(|error| Output { stdout: run.stdout, ..error })
 }
 
 /// Returns the version of the kubeadm that is first on the PATH.
@@ -71,65 +65,44 @@ struct Run<'a> {
     process: &'a Process,
     /// The version of kubeadm.
     version: Release,
-    options: Options,
+    options: Options<'a>,
     stdout: String,
 }
 
-/// The reason why a command stops early.
-enum Stop {
-    /// The node went down.
-    Killed,
-    /// The command exits with this code and error message.
-    Failed(i32, String),
-}
-
-impl From<Killed> for Stop {
-    fn from(_: Killed) -> Stop {
-        Stop::Killed
-    }
-}
-
 impl Run<'_> {
-    fn say(&mut self, line: &str) {
-        self.process.print(&mut self.stdout, line);
+    fn say(&mut self, line: impl AsRef<str>) {
+        self.process.print(&mut self.stdout, line.as_ref());
     }
 
-    async fn busy(&self, least: u64, most: u64) -> Result<(), Stop> {
-        Ok(self.process.busy(least, most).await?)
-    }
-
-    fn end(self, done: Result<(), Stop>) -> CommandResult {
-        match done {
-            Ok(()) => Ok(success(self.stdout)),
-            Err(Stop::Failed(code, stderr)) => Ok(Output { code, stdout: self.stdout, stderr }),
-            Err(Stop::Killed) => Err(Killed),
-        }
+    /// Renews the certificates of the node.
+    fn renew_certificates(&self) {
+        let end = self.process.now() + kubelet::CERTIFICATE_LIFETIME;
+        self.process.on(|node| node.certificates = end);
     }
 
     /// Returns the text of a manifest or configuration after applying the patches from `--patches`.
-    fn patched(&self, phase: &str, target: &str, text: String) -> Result<String, Stop> {
+    fn patched(&self, phase: &str, target: &str, text: String) -> Result<String, Output> {
         let Some(folder) = &self.options.patches else { return Ok(text) };
         let patched =
             self.process.on(|n| patches::apply(&n.files, folder.trim_end_matches('/'), target, text));
-        patched.map_err(|why| fail_in_phase(phase, &format!("failed to patch {target}: {why}")))
+        patched.map_err(|why| fail_in_phase(phase, format!("failed to patch {target}: {why}")))
     }
 
     /// Reads the version from the ClusterConfiguration, as every command does first.
-    async fn configured(&mut self) -> Result<Release, Stop> {
-        self.say("[upgrade] Reading configuration from the \"kubeadm-config\" ConfigMap in namespace \"kube-system\"...");
-        self.say("[upgrade] Use 'kubeadm init phase upload-config kubeadm --config your-config-file' to re-upload it.");
-        self.busy(200, 600).await?;
+    async fn configured(&mut self) -> Result<Release, Output> {
+        self.say(text!("kubeadm.reading"));
+        self.process.busy(200, 600).await?;
         const FAILED: &str = "unable to fetch the kubeadm-config ConfigMap: failed to get config map";
         self.api(FAILED).await?;
         if let Some(why) = self.process.world(|w| refusal(w, &self.process.node)) {
-            return Err(fail(&format!("{FAILED}: {why}")));
+            return Err(fail(format!("{FAILED}: {why}")));
         }
         let version = self.process.world(|w| configuration(w).and_then(|text| version_of(&text)));
-        version.ok_or_else(|| fail(&format!("{FAILED}: configmaps \"kubeadm-config\" not found")))
+        version.ok_or_else(|| fail(format!("{FAILED}: configmaps \"kubeadm-config\" not found")))
     }
 
     /// Waits for an API that does not respond. Fails after one minute, as kubeadm does.
-    async fn api(&mut self, what: &str) -> Result<(), Stop> {
+    async fn api(&self, what: &str) -> Result<(), Output> {
         for _ in 0..12 {
             if self.process.world(|w| w.api_up()) {
                 return Ok(());
@@ -138,35 +111,35 @@ impl Run<'_> {
         }
         let quorum = self.process.world(|w| w.etcd.quorum());
         let why = if quorum { "connection refused" } else { "etcdserver: request timed out" };
-        Err(fail(&format!("{what}: {why}")))
+        Err(fail(format!("{what}: {why}")))
     }
 }
 
 /// Returns an error with exit code 1.
-fn fail(why: &str) -> Stop {
-    Stop::Failed(
-        1,
-        format!("error: {why}\nTo see the stack trace of this error execute with --v=5 or higher\n"),
-    )
+fn fail(why: impl Display) -> Output {
+    output!("kubeadm.failed", why)
 }
 
 /// Returns an error in a phase, with exit code 1.
-fn fail_in_phase(phase: &str, why: &str) -> Stop {
-    fail(&format!("error execution phase {phase}: {why}"))
+fn fail_in_phase(phase: &str, why: impl Display) -> Output {
+    fail(format!("error execution phase {phase}: {why}"))
 }
 
-/// Returns a preflight error. Its exit code is 1, because it occurs inside a phase. Only an error outside of
-/// a phase has code 2 (cmd/kubeadm/app/util/error.go).
-fn preflight(checks: &[(&str, String)]) -> Stop {
-    let lines: String = checks.iter().map(|(name, why)| format!("\t[ERROR {name}]: {why}\n")).collect();
-    Stop::Failed(
-        1,
-        format!(
-            "error: error execution phase preflight: [preflight] Some fatal errors occurred:\n{lines}\
-             [preflight] If you know what you are doing, you can make a check non-fatal with `--ignore-preflight-errors=...`\n\
-             To see the stack trace of this error execute with --v=5 or higher\n"
-        ),
-    )
+/// Returns the error for a check that has failed. Its exit code is 1, because it occurs inside a phase. Only an error outside
+/// of a phase has code 2 (cmd/kubeadm/app/util/error.go).
+fn preflight(check: &str, why: String) -> Output {
+    checks_failed(PREFLIGHT, &[(check, why)])
+}
+
+/// Returns the error for several checks. `context` begins the message.
+fn checks_failed(context: &str, checks: &[(&str, String)]) -> Output {
+    let errors = lines(checks.iter().map(|(name, why)| format!("\t[ERROR {name}]: {why}")));
+    output!("kubeadm.checks_failed", context, errors)
+}
+
+/// Parses the version in an argument.
+fn parse_version(text: &str) -> Result<Release, Output> {
+    Release::parse(text).ok_or_else(|| fail(text!("kubeadm.bad_version", text)))
 }
 
 /// Returns why the API refuses the admin.conf of a control plane (F36 and F38).
@@ -175,16 +148,9 @@ fn refusal(world: &mut World, name: &str) -> Option<String> {
     let node = world.nodes.get_mut(name).filter(|node| node.control_plane)?;
     if node.certificates <= now {
         let (now, end) = (crate::clock::stamp(now), crate::clock::stamp(node.certificates));
-        return Some(format!(
-            "Get \"https://api.sim:6443/api/v1/namespaces/kube-system/configmaps/kubeadm-config?timeout=10s\": tls: failed to verify \
-             certificate: x509: certificate has expired or is not yet valid: current time {now} is after {end}"
-        ));
+        return Some(text!("kubeadm.expired", now, end));
     }
-    node.fault_occurs(FaultKind::AdminRights).then(|| {
-        "configmaps \"kubeadm-config\" is forbidden: User \"kubernetes-admin\" cannot get resource \"configmaps\" in API group \"\" \
-         in the namespace \"kube-system\""
-            .to_string()
-    })
+    node.fault_occurs(FaultKind::AdminRights).then(|| text!("kubeadm.admin_forbidden"))
 }
 
 /// Returns the text of the ClusterConfiguration.
@@ -213,13 +179,13 @@ fn configure(world: &mut World, release: Release) {
 /// Returns the release that a static pod of a control plane runs. Returns `None` if its image tag is not a
 /// release of Kubernetes.
 fn running(world: &World, node: &str, component: &str) -> Option<Release> {
-    let pod = world.static_pod(node, component)?;
-    Release::parse(pod.image.rsplit(':').next()?)
+    Release::of_image(&world.static_pod(node, component)?.image)
 }
 
-/// Returns the names of the control planes.
-fn control_planes(world: &World) -> Vec<String> {
-    world.nodes.values().filter(|n| n.control_plane).map(|n| n.name.clone()).collect()
+/// Returns the image of an add-on.
+fn addon_image<'w>(world: &'w World, resource: &str, name: &str) -> Option<&'w str> {
+    world.store.get(resource, "kube-system", name)?["spec"]["template"]["spec"]["containers"][0]["image"]
+        .as_str()
 }
 
 #[cfg(test)]

@@ -1,93 +1,70 @@
 //! `--patches DIR`: kubeadm applies the patch files in a directory to the files that it writes
 //! (cmd/kubeadm/app/util/patches/patches.go).
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use crate::node::files::Files;
-
-const KNOWN: [&str; 7] = [
-    "etcd",
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kube-scheduler",
-    "kubeletconfiguration",
-    "corednsdeployment",
-    "kubeproxydaemonset",
-];
+use super::facts::FACTS;
+use crate::cli::text;
+use crate::node::files::{Files, name_of};
 
 /// Returns a text after applying the patches for a target. Returns it unchanged if there are none.
 pub(super) fn apply(files: &Files, folder: &str, target: &str, text: String) -> Result<String, String> {
     if !files.exists(folder) {
-        return Err(format!(
-            "could not list patch files for path \"{folder}\": lstat {folder}: no such file or directory"
-        ));
+        return Err(text!("kubeadm.no_patches", folder));
     }
     let mut object: Option<Value> = None;
     for path in files.under(folder) {
-        let name = path.rsplit('/').next().unwrap_or(path);
-        let Some(known) = KNOWN.iter().find(|known| name.starts_with(**known)) else { continue };
+        let name = name_of(path);
+        let Some(known) = FACTS.patch_targets.iter().find(|known| name.starts_with(*known)) else { continue };
         if !name.ends_with(".yaml") && !name.ends_with(".json") {
             continue;
         }
         let kind = name.split_once('+').map(|(_, kind)| kind.split('.').next().unwrap_or(kind));
         if !matches!(kind, None | Some("json" | "merge" | "strategic")) {
-            return Err(
-                "unknown or missing patch type after '+', must be one of [json merge strategic]".to_string()
-            );
+            return Err(text!("kubeadm.bad_patch_type"));
         }
-        if *known != target {
+        if known != target {
             continue;
         }
         let patches: Vec<Value> = serde_saphyr::from_multiple(&files.text(path).unwrap_or_default())
             .map_err(|why| format!("could not convert patch to JSON: {why}"))?;
         for patch in patches.into_iter().filter(|patch| !patch.is_null()) {
             let object = object.get_or_insert_with(|| serde_saphyr::from_str(&text).unwrap_or_default());
-            let failed = |why: String| {
-                format!("could not apply the following patch of type to target \"{target}\": {why}")
-            };
-            match kind {
-                Some("json") => {
-                    let patch: json_patch::Patch =
-                        serde_json::from_value(patch).map_err(|e| failed(e.to_string()))?;
-                    json_patch::patch(object, &patch).map_err(|e| failed(e.to_string()))?;
-                }
-                Some("merge") => json_patch::merge(object, &patch),
-                _ => strategic(object, &patch),
-            }
+            apply_one(object, kind, patch).map_err(|why| text!("kubeadm.patch_failed", target, why))?;
         }
     }
-    match object {
-        Some(object) => serde_saphyr::to_string(&object).map_err(|why| why.to_string()),
-        None => Ok(text),
+    object.map_or(Ok(text), |object| serde_saphyr::to_string(&object).map_err(|why| why.to_string()))
+}
+
+/// Applies a patch of the type in the name of its file.
+fn apply_one(object: &mut Value, kind: Option<&str>, patch: Value) -> Result<(), Box<dyn std::error::Error>> {
+    match kind {
+        Some("json") => json_patch::patch(object, &serde_json::from_value::<json_patch::Patch>(patch)?)?,
+        Some("merge") => json_patch::merge(object, &patch),
+        _ => strategic(object, &patch),
     }
+    Ok(())
 }
 
 /// Merges objects by key, and lists by the names of their items. Replaces everything else.
 fn strategic(into: &mut Value, patch: &Value) {
-    match patch {
-        Value::Object(fields) => {
-            if !into.is_object() {
-                *into = Value::Object(Map::new());
-            }
+    match (&mut *into, patch) {
+        (Value::Object(map), Value::Object(fields)) => {
             for (key, value) in fields {
-                if value.is_null() {
-                    if let Some(map) = into.as_object_mut() {
-                        map.remove(key);
-                    }
-                } else {
-                    strategic(&mut into[key], value);
+                match value {
+                    Value::Null => drop(map.remove(key)),
+                    value => strategic(map.entry(key).or_insert(Value::Null), value),
                 }
             }
         }
-        Value::Array(items) if items.iter().all(|item| item["name"].is_string()) && into.is_array() => {
+        (Value::Array(list), Value::Array(items)) if items.iter().all(|item| item["name"].is_string()) => {
             for item in items {
-                let Some(list) = into.as_array_mut() else { continue };
-                match list.iter().position(|one| one["name"] == item["name"]) {
-                    Some(at) => strategic(&mut list[at], item),
+                match list.iter_mut().find(|old| old["name"] == item["name"]) {
+                    Some(old) => strategic(old, item),
                     None => list.push(item.clone()),
                 }
             }
         }
-        other => *into = other.clone(),
+        _ => json_patch::merge(into, patch),
     }
 }

@@ -1,143 +1,94 @@
 //! `kubeadm upgrade plan VERSION -o json`.
 
+use indexmap::IndexMap;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::upgrade::cluster_health;
-use super::{Run, Stop, control_planes, fail, running};
-use crate::node::release::Release;
+use super::{Run, addon_image, parse_version, running};
+use crate::cli::{ToolResult, lines, object, output, pretty_json};
+use crate::node::{COMPONENTS, Release};
 use crate::world::World;
 
-pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> Result<(), Stop> {
-    let wanted = args.iter().find(|a| a.starts_with('v') || a.starts_with(|c: char| c.is_ascii_digit()));
-    let json_wanted = args.windows(2).any(|w| w == ["-o", "json"]) || args.contains(&"-o=json");
-    let to = match wanted {
-        Some(text) => Release::parse(text).ok_or_else(|| {
-            fail(&format!("couldn't parse Kubernetes version \"{text}\": version string could not be parsed"))
-        })?,
-        None => run.version,
-    };
-    // With `-o json`, the real command prints its messages to stderr. Here they are omitted.
-    let mut talk = Run {
-        process: run.process,
-        version: run.version,
-        options: run.options.clone(),
-        stdout: String::new(),
-    };
-    talk.configured().await?;
-    // `plan` has no phases, so its error message is different.
-    cluster_health(&mut talk).map_err(|stop| match stop {
-        Stop::Failed(code, text) => Stop::Failed(
-            code,
-            text.replacen("error execution phase preflight:", "[upgrade/health] FATAL:", 1),
-        ),
-        Stop::Killed => Stop::Killed,
-    })?;
-    talk.busy(2000, 4000).await?;
-    let answer = run.process.world(|w| upgrades(w, run.version, to));
-    if json_wanted {
-        run.stdout = format!("{:#}\n", if run.version.minor < 30 { to_v1alpha2(answer) } else { answer });
-        return Ok(());
-    }
-    run.stdout = format!("{}\nCOMPONENT                 NODE      CURRENT    TARGET\n", talk.stdout);
-    let components = answer["availableUpgrades"][0]["components"].as_array().cloned().unwrap_or_default();
-    for c in components {
-        let of = |key: &str| c[key].as_str().unwrap_or("").to_string();
-        run.stdout.push_str(&format!(
-            "{:<25} {:<9} {:<10} {}\n",
-            of("name"),
-            of("nodeName"),
-            of("currentVersion"),
-            of("newVersion")
-        ));
-    }
-    Ok(())
+/// A component in the plan.
+#[derive(PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Row<'a> {
+    name: &'a str,
+    current_version: String,
+    new_version: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    node_name: &'a str,
 }
 
-/// Converts the plan to the format of 1.29 and earlier: one list, in which all kubelets of the same version
-/// are one row (kubernetes: cmd/kubeadm/app/cmd/upgrade/plan_test.go of v1.29).
-fn to_v1alpha2(plan: Value) -> Value {
-    let mut rows: Vec<(Value, usize)> = Vec::new();
-    for mut row in plan["availableUpgrades"][0]["components"].as_array().cloned().unwrap_or_default() {
-        if let Some(row) = row.as_object_mut() {
-            row.shift_remove("nodeName");
+/// Runs `kubeadm upgrade plan`.
+pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
+    let wanted = args.iter().find(|a| a.starts_with(|c: char| c == 'v' || c.is_ascii_digit()));
+    let to = wanted.map_or(Ok(run.version), |text| parse_version(text))?;
+    // With `-o json`, the real command prints its messages to stderr. Here they are omitted.
+    run.configured().await?;
+    // `plan` has no phases, so its error message is different.
+    cluster_health(run, "[upgrade/health] FATAL:")?;
+    run.process.busy(2000, 4000).await?;
+    let (is_json, target) = (run.options.args.value(&["-o"]) == Some("json"), format!("v{to}"));
+    run.process.world(|world| {
+        let rows = rows(world, run.version, to, &target);
+        if is_json {
+            return Ok(pretty_json(if run.version.minor < 30 {
+                v1alpha2(rows)
+            } else {
+                v1alpha3(world, rows, to)
+            }));
         }
-        match rows.iter_mut().find(|(known, _)| *known == row) {
-            Some((_, count)) => *count += 1,
-            None => rows.push((row, 1)),
-        }
-    }
-    let row = |(mut row, count): (Value, usize)| {
-        if row["name"] == "kubelet" {
-            row["currentVersion"] =
-                json!(format!("{count} x {}", row["currentVersion"].as_str().unwrap_or("")));
-        }
-        row
-    };
-    json!({
-        "kind": "UpgradePlan",
-        "apiVersion": "output.kubeadm.k8s.io/v1alpha2",
-        "components": rows.into_iter().map(row).collect::<Vec<_>>(),
-        "configVersions": plan["configVersions"],
+        let line = |r: &Row<'_>| {
+            format!("{:<25} {:<9} {:<10} {}", r.name, r.node_name, r.current_version, r.new_version)
+        };
+        Ok(output!("kubeadm.plan", messages = run.stdout, rows = lines(rows.iter().map(line))))
     })
 }
 
-fn upgrades(world: &World, own: Release, to: Release) -> Value {
-    let mut components = Vec::new();
-    let (target, mut all_new) = (format!("v{to}"), true);
-    let mut row = |name: &str, node: Option<&str>, current: String, new: String| {
-        all_new &= current == new;
-        let mut row = json!({"name": name, "currentVersion": current, "newVersion": new});
-        if let Some(node) = node {
-            row["nodeName"] = json!(node);
-        }
-        components.push(row);
-    };
-    for node in world.nodes.values().filter(|n| !n.outside_cluster) {
-        row("kubelet", Some(&node.name), node.kubelet_running.clone(), target.clone());
+/// Returns all components, or none if all have the new version. `target` is `to` as a text.
+fn rows<'a>(world: &'a World, own: Release, to: Release, target: &'a str) -> Vec<Row<'a>> {
+    let row =
+        |name, node_name, current_version, new_version| Row { name, current_version, new_version, node_name };
+    let nodes = world.nodes.values().filter(|node| !node.outside_cluster);
+    let mut rows: Vec<_> =
+        nodes.map(|n| row("kubelet", &n.name, n.kubelet_running.clone(), target)).collect();
+    for component in &COMPONENTS[1..] {
+        let of_node =
+            |node| Some(row(component, node, format!("v{}", running(world, node, component)?), target));
+        rows.extend(world.control_plane().filter_map(of_node));
     }
-    for component in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
-        for node in control_planes(world) {
-            if let Some(current) = running(world, &node, component) {
-                row(component, Some(&node), format!("v{current}"), target.clone());
-            }
-        }
-    }
-    let image = |resource: &str, name: &str| {
-        let object = world.store.get(resource, "kube-system", name)?;
-        let image = object["spec"]["template"]["spec"]["containers"][0]["image"].as_str()?;
-        image.rsplit(':').next().map(ToString::to_string)
-    };
-    if let Some(current) = image("daemonsets", "kube-proxy") {
-        row("kube-proxy", None, current, target.clone());
-    }
-    if let Some(current) = image("deployments", "coredns") {
-        row("CoreDNS", None, current, to.coredns().to_string());
-    }
-    if own < to {
-        row("kubeadm", None, format!("v{own}"), target.clone());
-    }
+    let tag = |resource, name| addon_image(world, resource, name)?.rsplit(':').next().map(str::to_string);
+    rows.extend(tag("daemonsets", "kube-proxy").map(|tag| row("kube-proxy", "", tag, target)));
+    rows.extend(tag("deployments", "coredns").map(|tag| row("CoreDNS", "", tag, to.coredns())));
+    rows.extend((own < to).then(|| row("kubeadm", "", format!("v{own}"), target)));
     // kubeadm does not upgrade an external etcd, so the plan has no row for it.
-    let stacked = |node: &String| world.nodes.get(node).is_some_and(|n| !n.serves_etcd());
-    for (node, member) in world.etcd.members.iter().filter(|(node, _)| stacked(node)) {
-        row("etcd", Some(node), format!("{}-0", member.version), to.etcd().to_string());
-    }
+    let stacked = world.etcd.members.iter().filter(|(node, _)| !world.nodes[*node].serves_etcd());
+    rows.extend(stacked.map(|(node, member)| row("etcd", node, format!("{}-0", member.version), to.etcd())));
+    if rows.iter().all(|row| row.current_version == row.new_version) { Vec::new() } else { rows }
+}
+
+/// Returns the plan in the format of 1.30 and later.
+fn v1alpha3(world: &World, rows: Vec<Row<'_>>, to: Release) -> Value {
     let series =
-        world.nodes.values().next().and_then(|n| running(world, &n.name, "kube-apiserver")).unwrap_or(to);
+        world.nodes.keys().next().and_then(|node| running(world, node, "kube-apiserver")).unwrap_or(to);
     let description = match series.minor == to.minor {
         true => format!("version in the v1.{} series", to.minor),
         false => "stable version".to_string(),
     };
-    let available = match all_new {
-        true => json!([]),
-        false => json!([{"description": description, "components": components}]),
+    let upgrade = (!rows.is_empty()).then(|| json!({"description": description, "components": rows}));
+    object!("kubeadm.plan", upgrades = upgrade.as_slice())
+}
+
+/// Returns the plan in the format of 1.29 and earlier: one list, in which all kubelets of the same version
+/// are one row (kubernetes: cmd/kubeadm/app/cmd/upgrade/plan_test.go of v1.29).
+fn v1alpha2(rows: Vec<Row<'_>>) -> Value {
+    let mut counts: IndexMap<Row<'_>, usize> = IndexMap::new();
+    rows.into_iter().for_each(|row| *counts.entry(Row { node_name: "", ..row }).or_default() += 1);
+    let row = |(row, count): (Row<'_>, usize)| match row.name {
+        "kubelet" => json!(Row { current_version: format!("{count} x {}", row.current_version), ..row }),
+        _ => json!(row),
     };
-    json!({
-        "kind": "UpgradePlan",
-        "apiVersion": "output.kubeadm.k8s.io/v1alpha3",
-        "availableUpgrades": available,
-        "configVersions": [
-            {"group": "kubeproxy.config.k8s.io", "currentVersion": "v1alpha1", "preferredVersion": "v1alpha1", "manualUpgradeRequired": false},
-            {"group": "kubelet.config.k8s.io", "currentVersion": "v1beta1", "preferredVersion": "v1beta1", "manualUpgradeRequired": false},
-        ],
-    })
+    object!("kubeadm.old_plan", components = counts.into_iter().map(row).collect::<Value>())
 }

@@ -1,6 +1,9 @@
 //! The versions to which kubeadm allows an upgrade (kubeadm's policy.go).
 
-use super::{Stop, fail_in_phase};
+use runtime::port::Output;
+
+use super::fail_in_phase;
+use crate::cli::{lines, text};
 use crate::node::release::Release;
 
 /// The versions that the policy compares.
@@ -12,71 +15,34 @@ pub(super) struct Versions {
 
 impl Versions {
     /// Checks the target version. `force` ignores errors that are not mandatory.
-    pub(super) fn check(&self, to: Release, force: bool) -> Result<(), Stop> {
-        let (mandatory, skippable) = self.errors(to);
-        let list = |errors: &[String]| errors.iter().map(|e| format!("\t- {e}\n")).collect::<String>();
+    pub(super) fn check(&self, to: Release, force: bool) -> Result<(), Output> {
+        let Versions { cluster, kubeadm, kubelets } = self;
+        let (minor, own) = (to.minor, kubeadm.minor);
+        let old: Vec<_> = kubelets.iter().filter(|k| k.minor + 3 < minor).map(|k| format!("v{k}")).collect();
+        let mandatory = list([
+            (minor > cluster.minor + 1).then(|| text!("kubeadm.too_high", to)),
+            (minor + 1 < cluster.minor).then(|| text!("kubeadm.too_low", to)),
+            (minor > own).then(|| text!("kubeadm.higher_minor", to, minor, own)),
+        ]);
+        let skippable = list([
+            (to > *kubeadm).then(|| text!("kubeadm.higher_patch", to, kubeadm)),
+            (own > minor).then(|| text!("kubeadm.lower_minor", kubeadm, own)),
+            (!old.is_empty()).then(|| text!("kubeadm.old_kubelets", old = old.join(" "))),
+        ]);
         if !mandatory.is_empty() {
-            return Err(fail_in_phase(
-                "preflight",
-                &format!(
-                    "the version argument is invalid due to these fatal errors:\n\n{}\nPlease fix the misalignments highlighted above and try upgrading again",
-                    list(&mandatory)
-                ),
-            ));
+            return Err(fail_in_phase("preflight", text!("kubeadm.fatal_versions", errors = mandatory)));
         }
-        if skippable.is_empty() || force {
-            return Ok(());
+        if !skippable.is_empty() && !force {
+            return Err(fail_in_phase("preflight", text!("kubeadm.bad_versions", errors = skippable)));
         }
-        Err(fail_in_phase(
-            "preflight",
-            &format!(
-                "the version argument is invalid due to these errors:\n\n{}\nCan be bypassed if you pass the --force flag",
-                list(&skippable)
-            ),
-        ))
-    }
-
-    fn errors(&self, to: Release) -> (Vec<String>, Vec<String>) {
-        let (mut mandatory, mut skippable) = (Vec::new(), Vec::new());
-        if to.minor > self.cluster.minor + 1 {
-            mandatory.push(format!(
-                "Specified version to upgrade to \"v{to}\" is too high; kubeadm can upgrade only 1 minor version at a time"
-            ));
-        }
-        if to.minor + 1 < self.cluster.minor {
-            mandatory.push(format!(
-                "Specified version to downgrade to \"v{to}\" is too low; kubeadm can downgrade only 1 minor version at a time"
-            ));
-        }
-        if to.minor > self.kubeadm.minor {
-            mandatory.push(format!(
-                "Specified version to upgrade to \"v{to}\" is at least one minor release higher than the kubeadm minor release ({} > {}). Such an upgrade is not supported",
-                to.minor, self.kubeadm.minor
-            ));
-        } else if to > self.kubeadm {
-            skippable.push(format!(
-                "Specified version to upgrade to \"v{to}\" is higher than the kubeadm version \"v{}\". Upgrade kubeadm first using the tool you used to install kubeadm",
-                self.kubeadm
-            ));
-        }
-        if self.kubeadm.minor > to.minor {
-            skippable.push(format!(
-                "Kubeadm version v{} can only be used to upgrade to Kubernetes version 1.{}",
-                self.kubeadm, self.kubeadm.minor
-            ));
-        }
-        let old: Vec<String> =
-            self.kubelets.iter().filter(|k| k.minor + 3 < to.minor).map(|k| format!("v{k}")).collect();
-        if !old.is_empty() {
-            skippable.push(format!(
-                "There are kubelets in this cluster that are too old that have these versions [{}]",
-                old.join(" ")
-            ));
-        }
-        (mandatory, skippable)
+        Ok(())
     }
 }
 
+/// Returns one line for each rule that is broken.
+fn list(errors: [Option<String>; 3]) -> String {
+    lines(errors.into_iter().flatten().map(|error| format!("\t- {error}")))
+}
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,8 +53,7 @@ mod tests {
             Versions { cluster: read(cluster), kubeadm: read(kubeadm), kubelets: vec![read(kubelet)] };
         let said = match versions.check(read(to), false) {
             Ok(()) => "fine".to_string(),
-            Err(Stop::Failed(code, text)) => format!("{code} {text}"),
-            Err(Stop::Killed) => "killed".to_string(),
+            Err(output) => format!("{} {}", output.code, output.stderr),
         };
         assert!(said.contains(wanted), "{said}");
     }

@@ -1,119 +1,86 @@
 //! `kubeadm upgrade apply VERSION --yes` and `kubeadm upgrade node`, phase by phase.
 
-use serde_json::json;
+use runtime::port::Output;
+use serde_json::{Value, json};
 
 use super::policy::Versions;
-use super::{Run, Stop, configure, control_plane, control_planes, fail, fail_in_phase, preflight, running};
+use super::{PREFLIGHT, Run, addon_image, checks_failed, configure, control_plane, fail};
+use super::{fail_in_phase, parse_version, preflight, running};
+use crate::cli::text;
 use crate::faults::{FaultKind, image_pull};
-use crate::node::process::Killed;
+use crate::node::process::{Killed, Process};
 use crate::node::release::Release;
-use crate::node::{Node, UNKNOWN_PLUGIN, image, kubelet, manifest_path, power};
+use crate::node::{KUBELET_CONFIG, Node, UNKNOWN_PLUGIN, image, kubelet, manifest_path, power};
+use crate::pod;
 use crate::world::World;
 
-pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Stop> {
-    let Some(text) = args.iter().find(|a| !a.starts_with('-')) else {
-        return Err(fail("missing one or more required arguments. Required arguments: [version]"));
-    };
-    let Some(to) = Release::parse(text) else {
-        return Err(fail(&format!(
-            "couldn't parse Kubernetes version \"{text}\": version string could not be parsed"
-        )));
-    };
+pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+    let missing = || fail("missing one or more required arguments. Required arguments: [version]");
+    let to = parse_version(args.first().ok_or_else(missing)?)?;
     if !run.process.on(|n| n.files.exists("/etc/kubernetes/admin.conf")) {
-        return Err(fail(
-            "couldn't create a Kubernetes client from file \"/etc/kubernetes/admin.conf\": failed to load admin kubeconfig: open /etc/kubernetes/admin.conf: no such file or directory",
-        ));
+        return Err(fail(text!("kubeadm.no_admin_conf")));
     }
     run.configured().await?;
     if !run.options.skips("preflight") {
-        preflight_of_apply(run, args, to).await?;
+        preflight_of_apply(run, to).await?;
     }
-    run.say(&format!(
-        "[upgrade/control-plane] Upgrading your static Pod-hosted control plane to version \"v{to}\" (timeout: 5m0s)..."
-    ));
+    run.say(text!("kubeadm.applying", to));
     control_plane::upgrade(run, to).await?;
-    run.say("[upgrade/control-plane] The control plane instance for this node was successfully upgraded!");
     run.api("error execution phase upload-config").await?;
-    run.say("[upload-config] Storing the configuration used in ConfigMap \"kubeadm-config\" in the \"kube-system\" Namespace");
-    run.busy(500, 1500).await?;
+    run.say(text!("kubeadm.storing_config"));
+    run.process.busy(500, 1500).await?;
     run.process.world(|w| configure(w, to));
-    run.say("[kubelet] Creating a ConfigMap \"kubelet-config\" in namespace kube-system with the configuration for the kubelets in the cluster");
+    run.say(text!("kubeadm.storing_kubelet_config"));
     write_kubelet_config(run, to).await?;
     run.say("[bootstrap-token] Configured RBAC rules to allow Node Bootstrap tokens to get nodes");
     addons(run, to).await?;
-    run.say("");
-    run.say(&format!("[upgrade] SUCCESS! A control plane node of your cluster was upgraded to \"v{to}\"."));
-    run.say("");
-    run.say(
-        "[upgrade] Now please proceed with upgrading the rest of the nodes by following the right order.",
-    );
+    run.say(text!("kubeadm.applied", to));
     Ok(())
 }
 
-async fn preflight_of_apply(run: &mut Run<'_>, args: &[&str], to: Release) -> Result<(), Stop> {
+async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
     run.say("[upgrade/preflight] Running preflight checks");
     run.say("[upgrade] Running cluster health checks");
-    cluster_health(run)?;
-    run.busy(2000, 4000).await?;
-    let force = args.iter().any(|a| matches!(*a, "-f" | "--force"));
-    if !force && !args.iter().any(|a| matches!(*a, "-y" | "--yes")) {
+    cluster_health(run, PREFLIGHT)?;
+    run.process.busy(2000, 4000).await?;
+    let force = run.options.args.has(&["-f", "--force"]);
+    if !force && !run.options.args.has(&["-y", "--yes"]) {
         run.say("[upgrade] Are you sure you want to proceed? [y/N]: ");
-        return Err(fail(
-            "error execution phase preflight: won't proceed; the user didn't answer (Y|y) in order to continue",
-        ));
+        return Err(fail(text!("kubeadm.not_confirmed")));
     }
-    run.say(&format!("[upgrade/preflight] You have chosen to upgrade the cluster version to \"v{to}\""));
+    run.say(format!("[upgrade/preflight] You have chosen to upgrade the cluster version to \"v{to}\""));
+    let kubelet = |node: &Node| Release::parse(&node.kubelet_running).filter(|_| !node.outside_cluster);
     let versions = run.process.world(|w| Versions {
         cluster: w.first_up("kube-apiserver").and_then(|n| running(w, n, "kube-apiserver")).unwrap_or(to),
         kubeadm: run.version,
-        kubelets: w
-            .nodes
-            .values()
-            .filter(|n| !n.outside_cluster)
-            .filter_map(|n| Release::parse(&n.kubelet_running))
-            .collect(),
+        kubelets: w.nodes.values().filter_map(kubelet).collect(),
     });
-    run.say(&format!("[upgrade/versions] Cluster version: {}", versions.cluster));
-    run.say(&format!("[upgrade/versions] kubeadm version: v{}", run.version));
+    run.say(format!("[upgrade/versions] Cluster version: {}", versions.cluster));
+    run.say(format!("[upgrade/versions] kubeadm version: v{}", run.version));
     versions.check(to, force)?;
     pull_images(run, to).await
 }
 
-pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Stop> {
+pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
     let to = run.configured().await?;
     run.say("[upgrade/preflight] Running pre-flight checks");
-    if to.minor > run.version.minor {
-        return Err(fail_in_phase(
-            "preflight",
-            &format!(
-                "Specified version to upgrade to \"v{to}\" is at least one minor release higher than the kubeadm minor release ({} > {}). Such an upgrade is not supported",
-                to.minor, run.version.minor
-            ),
-        ));
+    let (minor, own) = (to.minor, run.version.minor);
+    if minor > own {
+        return Err(fail_in_phase("preflight", text!("kubeadm.higher_minor", to, minor, own)));
     }
     let control_plane_node = run.process.on(|n| n.files.exists(&manifest_path("kube-apiserver")));
     if control_plane_node {
         pull_images(run, to).await?;
-        run.say(&format!(
-            "[upgrade/control-plane] Upgrading your Static Pod-hosted control plane instance to version \"v{to}\"..."
-        ));
+        run.say(text!("kubeadm.upgrading_node", to));
         control_plane::upgrade(run, to).await?;
-        run.say(
-            "[upgrade/control-plane] The control plane instance for this node was successfully upgraded!",
-        );
     } else {
         run.say("[upgrade/preflight] Skipping prepull. Not a control plane node.");
         run.say("[upgrade/control-plane] Skipping phase. Not a control plane node.");
     }
     run.api("error execution phase kubelet-config").await?;
     if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
-        run.busy(300, 700).await?;
-        return Err(fail_in_phase(
-            "kubelet-config",
-            &format!(
-                "could not retrieve the kubelet configuration from ConfigMap \"kubelet-config\": {forbidden}"
-            ),
-        ));
+        run.process.busy(300, 700).await?;
+        return Err(fail_in_phase("kubelet-config", text!("kubeadm.no_kubelet_config", forbidden)));
     }
     write_kubelet_config(run, to).await?;
     if control_plane_node {
@@ -122,111 +89,85 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Stop> {
         run.say("[upgrade/addon] Skipping the addon/coredns phase. Not a control plane node.");
         run.say("[upgrade/addon] Skipping the addon/kube-proxy phase. Not a control plane node.");
     }
-    run.say("[upgrade] The configuration for this node was successfully upgraded!");
-    run.say("[upgrade] Now you should go ahead and upgrade the kubelet package using your package manager.");
+    run.say(text!("kubeadm.node_upgraded"));
     Ok(())
 }
 
 /// Returns the error for the ConfigMap `kubelet-config` if fault F37 occurs.
 fn kubelet_config_forbidden(node: &mut Node) -> Option<String> {
-    node.fault_occurs(FaultKind::KubeletConfig).then(|| {
-        format!(
-            "configmaps \"kubelet-config\" is forbidden: User \"system:node:{0}\" cannot get resource \"configmaps\" in API \
-             group \"\" in the namespace \"kube-system\": no relationship found between node '{0}' and this object",
-            node.name
-        )
-    })
+    node.fault_occurs(FaultKind::KubeletConfig)
+        .then(|| text!("kubeadm.kubelet_config_forbidden", node = node.name))
 }
 
 /// Reboots the node during the kubeadm command if fault F41 is set.
-pub(super) fn maybe_reboot(run: &Run<'_>) -> Result<(), Stop> {
-    if !run.process.on(|n| n.fault_occurs(FaultKind::Reboot)) {
-        return Ok(());
+pub(super) fn maybe_reboot(process: &Process) -> Result<(), Killed> {
+    if process.fault_occurs(FaultKind::Reboot) {
+        power::reboot(&process.shared, &process.node);
     }
-    power::reboot(run.process.shared(), &run.process.node);
-    Err(Stop::from(Killed))
+    process.alive()
 }
 
-/// Runs the health checks of the cluster that `plan` and `apply` have in common.
-pub(super) fn cluster_health(run: &mut Run<'_>) -> Result<(), Stop> {
-    if let Some(why) = run.process.world(|w| unsupported_plugin(w))
-        && !run.options.ignores("CoreDNSUnsupportedPlugins")
-    {
-        return Err(preflight(&[("CoreDNSUnsupportedPlugins", why)]));
+/// Runs the health checks of the cluster that `plan` and `apply` have in common. `context` begins the error message.
+pub(super) fn cluster_health(run: &Run<'_>, context: &str) -> Result<(), Output> {
+    const PLUGINS: &str = "CoreDNSUnsupportedPlugins";
+    let process = run.process;
+    if let Some(why) = process.world(|w| unsupported_plugin(w)).filter(|_| !run.options.ignores(PLUGINS)) {
+        return Err(checks_failed(context, &[(PLUGINS, why)]));
     }
-    let (away, cordoned, missing) = run.process.world(|w| {
-        let of = |name: &str| w.store.get("nodes", "", name);
-        let not_ready = |name: &String| {
-            let up = w.nodes.get(name).is_some_and(|n| n.up);
-            let conditions = of(name).and_then(|n| n["status"]["conditions"].as_array().cloned());
-            let condition = conditions.into_iter().flatten().find(|c| c["type"] == "Ready");
-            !condition.map_or(up, |c| c["status"] == "True")
-        };
-        let away: Vec<String> = control_planes(w).into_iter().filter(not_ready).collect();
-        let mut nodes = w.nodes.values().filter(|n| !n.outside_cluster).map(|n| &n.name);
-        let cordoned = nodes.all(|n| of(n).is_some_and(|n| n["spec"]["unschedulable"] == true));
-        let node = w.nodes.get(&run.process.node);
-        let missing: Vec<&str> = node
-            .into_iter()
-            .flat_map(|n| n.components().filter(|c| !n.files.exists(&manifest_path(c))))
-            .collect();
-        (away, cordoned, missing)
-    });
     let mut errors = Vec::new();
     // Up to 1.34, kubeadm runs the check as a Job. The Job cannot be scheduled if all nodes are cordoned.
-    if run.version.minor < 35 && (cordoned || run.process.on(|n| n.fault_occurs(FaultKind::HealthJob))) {
-        errors.push((
-            "CreateJob",
-            "Job \"upgrade-health-check-7k2vd\" in the namespace \"kube-system\" did not complete in 15s: client rate limiter Wait returned an error: context deadline exceeded".to_string(),
-        ));
+    if run.version.minor < 35
+        && (process.world(|w| all_cordoned(w)) || process.fault_occurs(FaultKind::HealthJob))
+    {
+        errors.push(("CreateJob", text!("kubeadm.health_job")));
     }
-    if !away.is_empty() {
-        errors.push((
-            "ControlPlaneNodesReady",
-            format!("there are NotReady control-planes in the cluster: [{}]", away.join(" ")),
-        ));
+    let not_ready =
+        process.world(|w| w.control_plane().filter(|n| !is_ready(w, n)).collect::<Vec<_>>().join(" "));
+    if !not_ready.is_empty() {
+        let why = format!("there are NotReady control-planes in the cluster: [{not_ready}]");
+        errors.push(("ControlPlaneNodesReady", why));
     }
+    let missing: Vec<_> =
+        process.on(|n| n.components().map(manifest_path).filter(|p| !n.files.exists(p)).collect());
     if !missing.is_empty() {
-        let paths: Vec<String> = missing.iter().map(|c| manifest_path(c)).collect();
-        errors.push(("StaticPodManifest", format!("manifest files not found: [{}]", paths.join(" "))));
+        errors.push(("StaticPodManifest", format!("manifest files not found: [{}]", missing.join(" "))));
     }
     errors.retain(|(check, _)| !run.options.ignores(check));
-    if errors.is_empty() { Ok(()) } else { Err(preflight(&errors)) }
+    if errors.is_empty() { Ok(()) } else { Err(checks_failed(context, &errors)) }
+}
+
+fn all_cordoned(world: &World) -> bool {
+    let mut nodes = world.nodes.values().filter(|node| !node.outside_cluster);
+    nodes.all(|n| world.store.get("nodes", "", &n.name).is_some_and(|n| n["spec"]["unschedulable"] == true))
+}
+
+/// Returns whether a node is Ready. A node that the API does not have counts as Ready while it runs.
+fn is_ready(world: &World, name: &str) -> bool {
+    world.store.get("nodes", "", name).map_or(world.nodes[name].up, |node| pod::condition(node, "Ready"))
 }
 
 /// Returns the error of kubeadm for a plugin of CoreDNS whose configuration it cannot migrate.
 fn unsupported_plugin(world: &World) -> Option<String> {
     let map = world.store.get("configmaps", "kube-system", "coredns")?;
-    let deployment = world.store.get("deployments", "kube-system", "coredns")?;
-    let image = deployment["spec"]["template"]["spec"]["containers"][0]["image"].as_str()?;
-    let version = image.rsplit(":v").next()?;
+    let version = addon_image(world, "deployments", "coredns")?.rsplit(":v").next()?;
     let has_plugin = map["data"]["Corefile"].as_str().is_some_and(|text| text.contains(UNKNOWN_PLUGIN));
-    has_plugin.then(|| {
-        format!(
-            "CoreDNS cannot migrate the following plugins:\n[Plugin \"{UNKNOWN_PLUGIN}\" is unsupported by this migration tool in {version}.]"
-        )
-    })
+    has_plugin.then(|| text!("kubeadm.unknown_plugin", plugin = UNKNOWN_PLUGIN, version))
 }
 
-async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Stop> {
-    run.say("[upgrade/preflight] Pulling images required for setting up a Kubernetes cluster");
-    run.say("[upgrade/preflight] This might take a minute or two, depending on the speed of your internet connection");
-    run.say(
-        "[upgrade/preflight] You can also perform this action beforehand using 'kubeadm config images pull'",
-    );
+async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+    run.say(text!("kubeadm.pulling"));
     let missing: Vec<String> =
         run.process.on(|n| n.images_for(to).into_iter().filter(|image| !n.images.contains(image)).collect());
     if missing.is_empty() {
-        return run.busy(100, 300).await;
+        return Ok(run.process.busy(100, 300).await?);
     }
-    run.busy(6000, 12_000).await?;
+    run.process.busy(6000, 12_000).await?;
     if run.options.ignores("ImagePull") {
         return Ok(());
     }
     for image in missing {
         if let Some(why) = run.process.on(|n| image_pull::error(n, &image)) {
-            let why = format!("failed to pull image {image}: {why}");
-            return Err(preflight(&[("ImagePull", why)]));
+            return Err(preflight("ImagePull", format!("failed to pull image {image}: {why}")));
         }
         run.process.on(|n| n.images.insert(image));
     }
@@ -234,69 +175,58 @@ async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Stop> {
 }
 
 /// Runs `kubeadm upgrade node phase kubelet-config`.
-pub(super) async fn kubelet_config(run: &mut Run<'_>) -> Result<(), Stop> {
+pub(super) async fn kubelet_config(run: &mut Run<'_>) -> Result<(), Output> {
     let to = run.configured().await?;
     if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
-        return Err(fail_in_phase("kubelet-config", &forbidden));
+        return Err(fail_in_phase("kubelet-config", forbidden));
     }
     write_kubelet_config(run, to).await
 }
 
-async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Stop> {
+async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
     if run.options.skips("kubelet-config") {
         return Ok(());
     }
-    run.busy(300, 600).await?;
-    maybe_reboot(run)?;
+    run.process.busy(300, 600).await?;
+    maybe_reboot(run.process)?;
     let kept = run.process.world(|w| {
         let map = w.store.get("configmaps", "kube-system", "kubelet-config")?;
         map["data"]["kubelet"].as_str().map(|text| format!("{text}# kubeadm v1.{}\n", to.minor))
     });
     let new =
         run.patched("kubelet-config", "kubeletconfiguration", kept.unwrap_or_else(|| kubelet::config(to)))?;
-    let backup = run.process.on(|node| {
-        let folder = format!("/etc/kubernetes/tmp/kubeadm-kubelet-config{}", node.random.below(1 << 31));
-        let path = "/var/lib/kubelet/config.yaml";
-        let old = node.files.text(path).unwrap_or_default();
-        node.files.write(&format!("{folder}/config.yaml"), old, 0o600);
-        node.files.write(path, new, 0o644);
-        folder
+    let backup =
+        format!("/etc/kubernetes/tmp/kubeadm-kubelet-config{}", run.process.on(|n| n.random.below(1 << 31)));
+    run.process.on(|node| {
+        let old = node.files.text(KUBELET_CONFIG).unwrap_or_default();
+        node.files.write(&format!("{backup}/config.yaml"), old, 0o600);
+        node.files.write(KUBELET_CONFIG, new, 0o644);
     });
-    run.say(&format!("[upgrade] Backing up kubelet config file to {backup}/config.yaml"));
-    run.say("[kubelet-start] Writing kubelet configuration to file \"/var/lib/kubelet/config.yaml\"");
-    run.say("[upgrade/kubelet-config] The kubelet configuration for this node was successfully upgraded!");
-    run.busy(200, 400).await
+    run.say(text!("kubeadm.kubelet_config_written", backup));
+    Ok(run.process.busy(200, 400).await?)
 }
 
 /// Upgrades CoreDNS and kube-proxy, but only together with the last control plane.
-async fn addons(run: &mut Run<'_>, to: Release) -> Result<(), Stop> {
-    let behind: Vec<String> = run.process.world(|w| {
-        control_planes(w).into_iter().filter(|n| running(w, n, "kube-apiserver") != Some(to)).collect()
-    });
-    if !behind.is_empty() {
-        run.say(&format!(
-            "[upgrade/addon] Skipping upgrade of addons because control plane instances [{}] have not been upgraded",
-            behind.join(" ")
-        ));
+async fn addons(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+    let is_old = |w: &World, node: &str| running(w, node, "kube-apiserver") != Some(to);
+    let nodes =
+        run.process.world(|w| w.control_plane().filter(|n| is_old(w, n)).collect::<Vec<_>>().join(" "));
+    if !nodes.is_empty() {
+        run.say(text!("kubeadm.addons_later", nodes));
         return Ok(());
     }
-    run.busy(1000, 2500).await?;
-    let all = [("deployments", "coredns", "CoreDNS"), ("daemonsets", "kube-proxy", "kube-proxy")];
-    let wanted: Vec<_> =
-        all.into_iter().filter(|(_, name, _)| !run.options.skips(&format!("addon/{name}"))).collect();
-    run.process.world(|w| {
-        for (resource, name, _) in &wanted {
-            let image = image(name, to);
-            w.store.update(resource, "kube-system", name, |object| {
-                let container = &mut object["spec"]["template"]["spec"]["containers"][0];
-                if container.is_object() {
-                    container["image"] = json!(image);
-                }
-            });
+    run.process.busy(1000, 2500).await?;
+    for (resource, title) in [("deployments", "CoreDNS"), ("daemonsets", "kube-proxy")] {
+        let name = title.to_lowercase();
+        let set_image = |object: &mut Value| {
+            if let Some(container) = object.pointer_mut("/spec/template/spec/containers/0") {
+                container["image"] = json!(image(&name, to));
+            }
+        };
+        if !run.options.skips(&format!("addon/{name}")) {
+            run.process.world(|w| w.store.update(resource, "kube-system", &name, set_image));
+            run.say(format!("[addons] Applied essential addon: {title}"));
         }
-    });
-    for (_, _, title) in wanted {
-        run.say(&format!("[addons] Applied essential addon: {title}"));
     }
     Ok(())
 }

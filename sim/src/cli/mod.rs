@@ -1,0 +1,83 @@
+//! Arguments, results, fixed texts and checksums, which all simulated command line tools share.
+
+mod args;
+pub(crate) mod texts;
+
+use std::fmt::Display;
+
+use runtime::port::Output;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+pub(crate) use args::{Args, option};
+pub(crate) use texts::{object, output, text};
+
+/// The result of a tool. Both variants are its output. `Err` lets `?` end the tool early, as `exit` does.
+pub(crate) type ToolResult = Result<Output, Output>;
+
+/// The error of `kubectl` on a control plane whose own apiserver does not run.
+pub(crate) const CONNECTION_REFUSED: &str =
+    "The connection to the server 127.0.0.1:6443 was refused - did you specify the right host or port?\n";
+
+/// Returns a successful result with a text on standard output.
+pub(crate) fn success(stdout: impl Into<String>) -> Output {
+    Output { code: 0, stdout: stdout.into(), stderr: String::new() }
+}
+
+/// Returns a failed result with a text on standard error.
+pub(crate) fn failure(code: i32, stderr: impl Into<String>) -> Output {
+    Output { code, stdout: String::new(), stderr: stderr.into() }
+}
+
+/// Returns the result of etcd's tools and of helm after an error.
+pub(crate) fn error(message: impl Display) -> Output {
+    failure(1, format!("Error: {message}\n"))
+}
+
+/// Returns an error for arguments that the simulator does not support. An error is better than a wrong answer.
+pub(crate) fn unsupported(program: &str, args: &[&str]) -> Output {
+    failure(64, format!("{program}: the simulation does not know `{}`\n", args.join(" ")))
+}
+
+/// Returns a result with texts on both streams.
+pub(crate) fn exit(code: i32, stdout: impl Into<String>, stderr: impl Into<String>) -> Output {
+    Output { code, stdout: stdout.into(), stderr: stderr.into() }
+}
+
+/// Returns a successful result with JSON in one line.
+pub(crate) fn json_line(value: Value) -> Output {
+    success(format!("{value}\n"))
+}
+
+/// Returns a successful result with indented JSON.
+pub(crate) fn pretty_json(value: Value) -> Output {
+    success(format!("{value:#}\n"))
+}
+
+/// Prints a text or an error for each argument. The exit code is 1 after an error.
+pub(crate) fn for_each(args: &[&str], mut print: impl FnMut(&str) -> Result<String, String>) -> Output {
+    let mut output = Output::default();
+    for arg in args {
+        match print(arg) {
+            Ok(text) => output.stdout.push_str(&text),
+            Err(why) => output = exit(1, output.stdout, output.stderr + &why + "\n"),
+        }
+    }
+    output
+}
+
+/// Returns a text with one line for each item.
+pub(crate) fn lines(items: impl IntoIterator<Item = impl Display>) -> String {
+    items.into_iter().map(|item| format!("{item}\n")).collect()
+}
+
+/// Returns the SHA-256 checksum of a content in hexadecimal digits.
+pub(crate) fn sha256(content: impl AsRef<[u8]>) -> String {
+    hex(&Sha256::digest(content))
+}
+
+/// Formats bytes as hexadecimal digits.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+}

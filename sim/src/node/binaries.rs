@@ -1,0 +1,53 @@
+//! The programs that no package installs, and the pages from which they are downloaded. The content of such a file is the
+//! name of the program and its version.
+
+use sha2::{Digest, Sha512};
+
+use super::files::lossy;
+use super::{Node, Release, rancher, self_built, windows};
+use crate::cli::{hex, sha256};
+use crate::faults::mirror;
+
+/// The download address of releases: <https://kubernetes.io/releases/download/>
+const RELEASE_PAGE: &str = "https://dl.k8s.io/release/";
+
+/// Returns the content of a binary.
+pub(super) fn content(name: &str, version: &str) -> String {
+    format!("{name} {version}\n")
+}
+
+/// Returns the name and version of an executable binary, found by its path or by its name in a folder.
+pub(super) fn read(node: &Node, folder: &str, program: &str) -> Option<(String, String)> {
+    let path = if program.contains('/') { program.to_string() } else { format!("{folder}/{program}") };
+    let file = node.files.get(&path).filter(|file| node.windows || file.mode & 0o111 != 0)?;
+    let text = lossy(&file.content);
+    let (name, version) = text.trim_end().split_once(' ')?;
+    version.starts_with('v').then(|| (name.to_string(), version.to_string()))
+}
+
+/// Returns whether a version exists, and the mirror of the node has it.
+pub(super) fn is_released(node: &mut Node, version: &str) -> bool {
+    Release::parse(version).is_some_and(|release| release.exists() && mirror::has(node, release.minor))
+}
+
+/// Returns the file at a URL of a release page or at a `file://` URL of this node: a binary or its checksum.
+pub(super) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
+    if !node.windows && !node.self_built {
+        return rancher::download(node, url).map(String::into_bytes);
+    }
+    if let Some(path) = url.strip_prefix(if node.windows { "file:///" } else { "file://" }) {
+        return node.files.read(&windows::unix_path(node, path)).map(<[u8]>::to_vec);
+    }
+    let folder = if node.windows { "/bin/windows/amd64/" } else { "/bin/linux/amd64/" };
+    let (version, file) = url.strip_prefix(RELEASE_PAGE)?.split_once(folder)?;
+    let (name, bits) = file.split_once(".sha").unzip();
+    let name = name.unwrap_or(file);
+    let is_known = if node.windows { windows::is_program(name) } else { self_built::is_program(name) };
+    let binary = (is_released(node, version) && is_known).then(|| content(name, version))?;
+    match bits {
+        None => Some(binary.into_bytes()),
+        Some("256") => Some(sha256(binary).into_bytes()),
+        Some("512") if !node.windows => Some(hex(&Sha512::digest(binary)).into_bytes()),
+        Some(_) => None,
+    }
+}
