@@ -138,12 +138,6 @@ pub struct Node {
     pub random: Random,
 }
 
-impl Default for Random {
-    fn default() -> Random {
-        Random::new(0)
-    }
-}
-
 /// The role of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {

@@ -41,30 +41,7 @@ fn apply_one(object: &mut Value, kind: Option<&str>, patch: Value) -> Result<(),
     match kind {
         Some("json") => json_patch::patch(object, &serde_json::from_value::<json_patch::Patch>(patch)?)?,
         Some("merge") => json_patch::merge(object, &patch),
-        _ => strategic(object, &patch),
+        _ => runtime::merge_patch::strategic(object, &patch),
     }
     Ok(())
-}
-
-/// Merges objects by key, and lists by the names of their items. Replaces everything else.
-fn strategic(into: &mut Value, patch: &Value) {
-    match (&mut *into, patch) {
-        (Value::Object(map), Value::Object(fields)) => {
-            for (key, value) in fields {
-                match value {
-                    Value::Null => drop(map.remove(key)),
-                    value => strategic(map.entry(key).or_insert(Value::Null), value),
-                }
-            }
-        }
-        (Value::Array(list), Value::Array(items)) if items.iter().all(|item| item["name"].is_string()) => {
-            for item in items {
-                match list.iter_mut().find(|old| old["name"] == item["name"]) {
-                    Some(old) => strategic(old, item),
-                    None => list.push(item.clone()),
-                }
-            }
-        }
-        _ => json_patch::merge(into, patch),
-    }
 }
