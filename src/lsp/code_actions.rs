@@ -4,13 +4,12 @@
 use dsl::diagnostic::{Diagnostic, Patch};
 use dsl::source::Loader;
 use dsl::span::{FileId, Span};
-use lsp_types::{
-    CodeAction, CodeActionKind, CodeActionOrCommand, CodeActionParams, DocumentFormattingParams, TextEdit,
-    WorkspaceEdit,
+use ls_types::{
+    CodeAction, CodeActionKind, CodeActionParams, DocumentFormattingParams, TextEdit, WorkspaceEdit,
 };
 
 use super::diagnostic::diagnostic;
-use super::document::{Document, Lines};
+use super::document::Document;
 use super::workspace::Workspace;
 use crate::cli::compile::Files;
 use crate::cli::escape::one_line;
@@ -21,32 +20,22 @@ pub(crate) const FIX_ALL: &str = "source.fixAll.kup";
 
 impl Workspace {
     /// Returns the fixes for the diagnostics in a range, and one action that fixes the whole document.
-    pub(crate) fn code_actions(&self, params: CodeActionParams) -> Option<Vec<CodeActionOrCommand>> {
+    pub(crate) fn code_actions(&self, params: CodeActionParams) -> Option<Vec<CodeAction>> {
         let (analysis, document) = self.document(&params.text_document)?;
         let (from, to) = (document.byte(params.range.start), document.byte(params.range.end));
-        let wanted = |kind: &CodeActionKind| {
-            let asked = params.context.only.as_ref();
-            // A kind includes all kinds that start with it, such as `source` and `source.fixAll`.
-            let begins = |only: &CodeActionKind| {
-                let rest = kind.as_str().strip_prefix(only.as_str());
-                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-            };
-            asked.is_none_or(|only| only.iter().any(begins))
-        };
+        let only = params.context.only.as_ref();
+        let wanted = |kind: &CodeActionKind| only.is_none_or(|all| all.iter().any(|one| includes(one, kind)));
         let own = analysis.diagnostics().iter().filter_map(|d| Some((d, d.patch.as_deref()?)));
         let own: Vec<(&Diagnostic, &Patch)> = own.filter(|(_, p)| p.span.file == FileId(0)).collect();
         let mut actions = Vec::new();
         if wanted(&CodeActionKind::QUICKFIX) {
             let touches = |s: Span| s.start as usize <= to && from <= s.end as usize && s.file == FileId(0);
             for (d, patch) in own.iter().filter(|(d, _)| d.span.is_some_and(touches)) {
-                let (uri, text) = (&document.uri, document.text());
-                let lines = Lines::of(text);
-                let range = document.range(patch.span.start as usize, patch.span.end as usize);
-                let edit = TextEdit { range, new_text: patch.with.clone() };
+                let edit = TextEdit::new(document.range_of(patch.span), patch.with.clone());
                 actions.push(CodeAction {
                     title: title(analysis.sources().slice(patch.span), &patch.with),
                     kind: Some(CodeActionKind::QUICKFIX),
-                    diagnostics: Some(vec![diagnostic(d, uri, text, &lines, self.related())]),
+                    diagnostics: Some(vec![diagnostic(d, document, self.related)]),
                     edit: Some(edits(document, vec![edit])),
                     is_preferred: Some(true),
                     ..CodeAction::default()
@@ -56,7 +45,7 @@ impl Workspace {
         let all = CodeActionKind::from(FIX_ALL.to_string());
         if wanted(&all)
             && !own.is_empty()
-            && let Some(edit) = changed(document, &self.fixed(&params.text_document.uri, document))
+            && let Some(edit) = changed(document, &self.fixed(document))
         {
             actions.push(CodeAction {
                 title: "apply all certain fixes".to_string(),
@@ -65,12 +54,12 @@ impl Workspace {
                 ..CodeAction::default()
             });
         }
-        Some(actions.into_iter().map(CodeActionOrCommand::CodeAction).collect())
+        Some(actions)
     }
 
     /// Returns the text after applying the same fixes as `kup check --fix`.
-    fn fixed(&self, uri: &lsp_types::Uri, document: &Document) -> String {
-        let (path, others) = (self.path(uri), self.files());
+    fn fixed(&self, document: &Document) -> String {
+        let (path, others) = (self.path(&document.uri), self.files());
         let check = |text: &str| {
             let unsaved = |of: &str| if of == path { Some(text.to_string()) } else { others.load(of).ok() };
             dsl::check_any(&path, &Files { unsaved, libraries: &[] }, stdlib::PRELUDE)
@@ -81,9 +70,14 @@ impl Workspace {
     /// Returns the edit that formats a document, or `None` if the document has syntax errors.
     pub(crate) fn formatting(&self, params: DocumentFormattingParams) -> Option<Vec<TextEdit>> {
         let (_, document) = self.document(&params.text_document)?;
-        let new = dsl::format(&self.path(&params.text_document.uri), document.text()).ok()?;
+        let new = dsl::format(&self.path(&document.uri), document.text()).ok()?;
         Some(changed(document, &new).into_iter().collect())
     }
+}
+
+/// Returns whether a kind includes another one, as `source` includes `source.fixAll`.
+fn includes(general: &CodeActionKind, kind: &CodeActionKind) -> bool {
+    kind.as_str().strip_prefix(general.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// Describes a fix.
@@ -96,10 +90,9 @@ fn title(was: &str, is: &str) -> String {
     }
 }
 
-#[expect(clippy::mutable_key_type, reason = "a type of the protocol; the addresses never change")]
+/// Returns the edit of the workspace for the edits of one document.
 pub(super) fn edits(document: &Document, edits: Vec<TextEdit>) -> WorkspaceEdit {
-    let changes = [(document.uri.clone(), edits)].into();
-    WorkspaceEdit { changes: Some(changes), ..WorkspaceEdit::default() }
+    WorkspaceEdit::new([(document.uri.clone(), edits)].into())
 }
 
 /// Returns the smallest edit of whole lines that changes the document to a new text, or `None` if the texts
@@ -127,7 +120,7 @@ mod tests {
 
     #[test]
     fn only_the_lines_that_change_are_changed() {
-        let uri: lsp_types::Uri = "file:///a.kup".parse().unwrap();
+        let uri: ls_types::Uri = "file:///a.kup".parse().unwrap();
         let texts = ["", "a\n", "a\nb\nc\n", "a\nB\nc\n", "a\nc\n", "a\nb\nb\nc", "ü\r\nb\n"];
         for old in texts {
             for new in texts {
@@ -136,7 +129,7 @@ mod tests {
                     assert_eq!(old, new);
                     continue;
                 };
-                let change = lsp_types::TextDocumentContentChangeEvent {
+                let change = ls_types::TextDocumentContentChangeEvent {
                     range: Some(edit.range),
                     range_length: None,
                     text: edit.new_text,

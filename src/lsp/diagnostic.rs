@@ -1,11 +1,9 @@
 //! Converts diagnostics to the types of the protocol.
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use lsp_types::{
-    DiagnosticRelatedInformation, DiagnosticSeverity, DiagnosticTag, Location, NumberOrString, Range, Uri,
-};
+use ls_types::{DiagnosticRelatedInformation, DiagnosticSeverity, DiagnosticTag, Location, NumberOrString};
 
-use super::document::Lines;
+use super::document::Document;
 use crate::cli::diagnostics::named_hint;
 
 /// The codes for unused declarations. Editors show them in a faded color.
@@ -13,50 +11,37 @@ const UNUSED: [&str; 3] = ["K0215", "K0216", "K0217"];
 
 /// Converts a diagnostic. If the editor does not support related information, the label and the hints are
 /// added to the message.
-pub(crate) fn diagnostic(
-    d: &Diagnostic,
-    uri: &Uri,
-    text: &str,
-    lines: &Lines,
-    related: bool,
-) -> lsp_types::Diagnostic {
-    let range = match d.span {
-        Some(span) => lines.range(text, span.start as usize, span.end as usize),
-        // A diagnostic about the whole text is shown on the first line.
-        None => lines.range(text, 0, text.lines().next().map_or(0, str::len)),
-    };
-    let mut message = d.message.clone();
-    if !related {
-        message.extend(beside(d).map(|line| format!("\n{line}")));
+pub(crate) fn diagnostic(d: &Diagnostic, document: &Document, related: bool) -> ls_types::Diagnostic {
+    // A diagnostic about the whole text is shown on the first line.
+    let first_line = || document.range(0, document.text().lines().next().map_or(0, str::len));
+    let range = d.span.map_or_else(first_line, |span| document.range_of(span));
+    let (mut message, mut information) = (d.message.clone(), Vec::new());
+    for detail in details(d) {
+        let location = Location::new(document.uri.clone(), range);
+        match related {
+            true => information.push(DiagnosticRelatedInformation { location, message: detail }),
+            false => message.push_str(&format!("\n{detail}")),
+        }
     }
-    lsp_types::Diagnostic {
-        range,
+    ls_types::Diagnostic {
         severity: Some(match d.severity {
             Severity::Warning => DiagnosticSeverity::WARNING,
             Severity::Error => DiagnosticSeverity::ERROR,
         }),
         code: Some(NumberOrString::String(d.code.to_string())),
-        code_description: None,
         source: Some("kup".to_string()),
-        message,
-        related_information: related.then(|| related_to(d, uri, range)).filter(|all| !all.is_empty()),
+        related_information: Some(information).filter(|all| !all.is_empty()),
         tags: UNUSED.contains(&d.code).then(|| vec![DiagnosticTag::UNNECESSARY]),
-        data: None,
+        ..ls_types::Diagnostic::new_simple(range, message)
     }
 }
 
 /// Returns the label and the hints.
-fn beside(d: &Diagnostic) -> impl Iterator<Item = String> {
+fn details(d: &Diagnostic) -> impl Iterator<Item = String> {
     let label = Some(&d.label).filter(|label| !label.is_empty()).cloned();
     let hint = |hint: &String| match named_hint(hint) {
         Some(_) => hint.clone(),
         None => format!("hint: {hint}"),
     };
     label.into_iter().chain(d.hints.iter().map(hint))
-}
-
-fn related_to(d: &Diagnostic, uri: &Uri, range: Range) -> Vec<DiagnosticRelatedInformation> {
-    let at =
-        |message| DiagnosticRelatedInformation { location: Location { uri: uri.clone(), range }, message };
-    beside(d).map(at).collect()
 }

@@ -4,9 +4,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use lsp_types::Uri;
+use ls_types::Uri;
 
 use super::uri;
+use crate::cli::atomic_write;
 
 /// The folder with the files of the shipped modules.
 pub(crate) struct ModuleCache {
@@ -38,15 +39,11 @@ impl ModuleCache {
     }
 }
 
-/// Writes a file atomically, because two editors may write it at the same time.
+/// Writes a read-only file atomically, because two editors may write it at the same time.
 fn write(file: &Path, text: &str) -> std::io::Result<()> {
-    let folder = file.parent().unwrap_or(file);
-    fs::create_dir_all(folder)?;
-    let draft =
-        folder.join(format!(".{}-{}", file.file_name().unwrap_or_default().display(), std::process::id()));
-    fs::write(&draft, text)?;
-    let mut rights = fs::metadata(&draft)?.permissions();
-    rights.set_readonly(true);
-    fs::set_permissions(&draft, rights)?;
+    fs::create_dir_all(file.parent().unwrap_or(file))?;
+    let name = format!(".{}-{}", file.file_name().unwrap_or_default().display(), std::process::id());
+    let draft = file.with_file_name(name);
+    atomic_write::create(&draft, text.as_bytes(), 0o444)?;
     fs::rename(&draft, file)
 }

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use dsl::ide::Analysis;
 use dsl::source::Loader;
 use dsl::span::FileId;
-use lsp_types::{
-    Diagnostic, DidChangeTextDocumentParams, PublishDiagnosticsParams, TextDocumentIdentifier,
-    TextDocumentItem, Uri,
+use ls_types::{
+    Diagnostic, DidChangeTextDocumentParams, DidCloseTextDocumentParams, DidOpenTextDocumentParams,
+    PublishDiagnosticsParams, TextDocumentIdentifier, Uri,
 };
 
 use super::diagnostic::diagnostic;
-use super::document::{Document, Lines};
+use super::document::Document;
 use super::module_cache::ModuleCache;
 use super::uri;
 use crate::cli::compile::Files;
@@ -20,14 +20,14 @@ use crate::plan::example_clusters;
 
 /// The size in bytes up to which a playbook is planned after each change, to find broken laws. `kup check` judges larger
 /// ones.
-const JUDGED: usize = 64 << 10;
+const MAX_JUDGED_SIZE: usize = 64 << 10;
 
 /// The open documents with their analyses.
 pub(crate) struct Workspace {
     /// The open documents by path.
     open: BTreeMap<String, Document>,
     /// The analysis of each open document, which is checked as a separate playbook or module.
-    analyses: BTreeMap<String, Analysis>,
+    pub(super) analyses: BTreeMap<String, Analysis>,
     /// The files of the shipped modules.
     modules: ModuleCache,
     /// Documents whose diagnostics must be published again.
@@ -35,7 +35,7 @@ pub(crate) struct Workspace {
     /// The last published diagnostics of each file that has any.
     published: BTreeMap<String, Vec<Diagnostic>>,
     /// Whether the editor supports related information for diagnostics.
-    related: bool,
+    pub(super) related: bool,
 }
 
 /// Returns the loader for the open documents and all files.
@@ -56,20 +56,16 @@ impl Workspace {
         self.modules.module(&path).map_or(path, str::to_string)
     }
 
-    /// Returns whether the editor supports related information for diagnostics.
-    pub(crate) fn related(&self) -> bool {
-        self.related
-    }
-
     /// Returns an open document with its analysis.
     pub(crate) fn document(&self, text: &TextDocumentIdentifier) -> Option<(&Analysis, &Document)> {
         let path = self.path(&text.uri);
         Some((self.analyses.get(&path)?, self.open.get(&path)?))
     }
 
-    /// Returns the analyses of all open documents.
-    pub(crate) fn analyses(&self) -> impl Iterator<Item = &Analysis> {
-        self.analyses.values()
+    /// Returns a file of an analysis as a document. It does not have to be open.
+    pub(crate) fn source(&self, analysis: &Analysis, file: FileId) -> Option<Document> {
+        let sources = analysis.sources();
+        Some(Document::new(self.uri(sources.path(file))?, 0, sources.text(file).to_string()))
     }
 
     /// Returns the loader for all texts.
@@ -78,7 +74,8 @@ impl Workspace {
     }
 
     /// Opens a document.
-    pub(crate) fn open(&mut self, item: TextDocumentItem) {
+    pub(crate) fn open(&mut self, opened: DidOpenTextDocumentParams) {
+        let item = opened.text_document;
         let path = self.path(&item.uri);
         self.open.insert(path, Document::new(item.uri, item.version, item.text));
         self.mark_all_stale();
@@ -98,8 +95,8 @@ impl Workspace {
     }
 
     /// Closes a document.
-    pub(crate) fn close(&mut self, uri: &Uri) {
-        let path = self.path(uri);
+    pub(crate) fn close(&mut self, closed: DidCloseTextDocumentParams) {
+        let path = self.path(&closed.text_document.uri);
         self.open.remove(&path);
         self.analyses.remove(&path);
         self.mark_all_stale();
@@ -123,7 +120,7 @@ impl Workspace {
             let analysis = analysis.or_insert_with(|| Analysis::new(root, stdlib::PRELUDE));
             analysis.read(&files(&self.open));
             let text = self.open.get(root).map_or("", Document::text);
-            if let Some(program) = analysis.program().filter(|_| text.len() < JUDGED) {
+            if let Some(program) = analysis.program().filter(|_| text.len() < MAX_JUDGED_SIZE) {
                 let broken = example_clusters::judge(program);
                 analysis.add(broken);
             }
@@ -148,27 +145,23 @@ impl Workspace {
     fn findings(&self) -> BTreeMap<String, Vec<Diagnostic>> {
         let mut found: BTreeMap<String, Vec<Diagnostic>> = BTreeMap::new();
         for analysis in self.analyses.values() {
-            let sources = analysis.sources();
-            let mut own: BTreeMap<&str, Vec<Diagnostic>> = BTreeMap::new();
-            let mut lines: BTreeMap<u32, (Option<Uri>, Lines)> = BTreeMap::new();
+            let mut by_file: BTreeMap<FileId, Vec<_>> = BTreeMap::new();
             for d in analysis.diagnostics() {
-                let file = d.span.map_or(FileId(0), |span| span.file);
-                let (path, text) = (sources.path(file), sources.text(file));
-                let (uri, lines) = lines.entry(file.0).or_insert_with(|| (self.uri(path), Lines::of(text)));
-                let Some(uri) = uri else { continue };
-                own.entry(path).or_default().push(diagnostic(d, uri, text, lines, self.related));
+                by_file.entry(d.span.map_or(FileId(0), |span| span.file)).or_default().push(d);
             }
-            for (path, mut findings) in own {
-                let known = found.entry(path.to_string()).or_default();
-                findings.retain(|finding| !known.contains(finding));
-                known.append(&mut findings);
+            for (file, own) in by_file {
+                let Some(document) = self.source(analysis, file) else { continue };
+                let known = found.entry(analysis.sources().path(file).to_string()).or_default();
+                let own = own.into_iter().map(|d| diagnostic(d, &document, self.related));
+                let new: Vec<Diagnostic> = own.filter(|finding| !known.contains(finding)).collect();
+                known.extend(new);
             }
         }
         found
     }
 
     /// Returns the URI of a path. For an open document, this is the URI that the editor uses.
-    pub(crate) fn uri(&self, path: &str) -> Option<Uri> {
+    fn uri(&self, path: &str) -> Option<Uri> {
         match self.open.get(path) {
             Some(document) => Some(document.uri.clone()),
             None => self.modules.uri(path).or_else(|| uri::from_path(path)),

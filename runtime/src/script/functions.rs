@@ -2,6 +2,7 @@
 
 use dsl::eval::parse_value;
 use dsl::value::{Type, Value};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rhai::{Array, Dynamic, Engine, EvalAltResult, ImmutableString, Map};
 
 use super::sandbox::{MAX_TEXT, Transcript};
@@ -9,7 +10,7 @@ use super::secret_placeholder::{Encoding, with_encoding};
 use super::{Answer, Request, Verdict, value};
 
 /// The default time until a waiting script is run again, in milliseconds.
-const AGAIN: u64 = 15_000;
+const POLL_INTERVAL: u64 = 15_000;
 
 type Result<T> = std::result::Result<T, Box<EvalAltResult>>;
 
@@ -20,13 +21,11 @@ pub(super) fn register(engine: &mut Engine, transcript: &Transcript) {
     let t = transcript.clone();
     engine.register_fn("stop", move |reason: &str| t.decide(Verdict::Stop(reason.to_string())));
     let t = transcript.clone();
-    engine.register_fn("wait", move |reason: &str| {
-        t.decide(Verdict::Wait { reason: reason.to_string(), again: AGAIN })
-    });
+    engine
+        .register_fn("wait", move |reason: String| t.decide(Verdict::Wait { reason, again: POLL_INTERVAL }));
     let t = transcript.clone();
-    engine.register_fn("wait", move |reason: &str, again: &str| {
-        let again = again_after(again)?;
-        t.decide(Verdict::Wait { reason: reason.to_string(), again })
+    engine.register_fn("wait", move |reason: String, again: &str| {
+        t.decide(Verdict::Wait { reason, again: again_after(again)? })
     });
     let t = transcript.clone();
     engine.register_fn("http_get", move |url: &str| http(&t, false, url, &Map::new(), String::new()));
@@ -42,7 +41,7 @@ pub(super) fn register(engine: &mut Engine, transcript: &Transcript) {
     });
     let t = transcript.clone();
     engine.register_fn("kube_get", move |path: &str| -> Result<Map> {
-        let map = answer(&t.ask(Request::Kube(path.to_string()))?)?;
+        let map = answer(&t.ask(Request::Kube(path.to_string()))?);
         let error = map.get("error").map(value::text).unwrap_or_default();
         // Without this a script would stumble over the missing `json`, and not say why it is missing.
         if error.starts_with(TOO_LARGE) { Err(error.into()) } else { Ok(map) }
@@ -51,8 +50,7 @@ pub(super) fn register(engine: &mut Engine, transcript: &Transcript) {
         // The plan must list all approvals before the run starts, and it cannot look into a script.
         Err("a script cannot ask a person: write `approve \"question\"` at the step or the scope that waits for it".into())
     });
-    engine
-        .register_fn("from_json", |text: &str| from_json(text, MAX_TEXT).map_err(Box::<EvalAltResult>::from));
+    engine.register_fn("from_json", |text: &str| -> Result<Dynamic> { Ok(from_json(text, MAX_TEXT)?) });
     engine.register_fn("to_json", |of: Map| to_json(&of.into()));
     engine.register_fn("to_json", |of: Array| to_json(&of.into()));
     engine.register_fn("url_encode", |text: &str| -> ImmutableString {
@@ -70,54 +68,45 @@ fn again_after(text: &str) -> Result<u64> {
 }
 
 fn post(transcript: &Transcript, url: &str, headers: &Map, body: &Dynamic) -> Result<Map> {
-    match body.clone().into_string() {
-        Ok(text) => http(transcript, true, url, headers, text),
-        Err(_) => {
-            let mut headers = headers.clone();
-            headers.entry("content-type".into()).or_insert_with(|| "application/json".into());
-            http(transcript, true, url, &headers, to_json(body)?.to_string())
-        }
+    if let Ok(text) = body.clone().into_string() {
+        return http(transcript, true, url, headers, text);
     }
+    let mut headers = headers.clone();
+    headers.entry("content-type".into()).or_insert_with(|| "application/json".into());
+    http(transcript, true, url, &headers, to_json(body)?.to_string())
 }
 
 fn http(transcript: &Transcript, post: bool, url: &str, headers: &Map, body: String) -> Result<Map> {
     let headers = headers.iter().map(|(name, value)| (name.to_string(), value::text(value))).collect();
-    answer(&transcript.ask(Request::Http { post, url: url.to_string(), headers, body })?)
+    Ok(answer(&transcript.ask(Request::Http { post, url: url.to_string(), headers, body })?))
 }
 
 /// Converts an answer to a map with the fields `ok`, `status`, `body`, `json` and `error`.
-fn answer(answer: &Answer) -> Result<Map> {
+fn answer(answer: &Answer) -> Map {
     let ok = (200..300).contains(&answer.status);
-    let mut body = answer.body.clone();
-    if body.len() > MAX_TEXT / 2 {
-        let end = (0..=MAX_TEXT / 2).rev().find(|i| body.is_char_boundary(*i)).unwrap_or(0);
-        body.truncate(end);
-    }
-    let error = match (ok, answer.error.as_str()) {
-        (true, _) => String::new(),
-        (false, "") => format!("the status is {}", answer.status),
-        (false, why) => why.to_string(),
-    };
-    let mut map = Map::new();
-    map.insert("ok".into(), ok.into());
-    map.insert("status".into(), i64::from(answer.status).into());
+    let body = &answer.body[..answer.body.floor_char_boundary(MAX_TEXT / 2)];
     // The body has the other half of the room.
     let json = from_json(&answer.body, MAX_TEXT / 2);
-    // A body that is not JSON is valid. JSON that is too large for a script is an error.
     let error = match &json {
-        Err(why) if ok && !why.starts_with(NO_JSON) => why.clone(),
-        _ => error,
+        _ if !ok && answer.error.is_empty() => format!("the status is {}", answer.status),
+        _ if !ok => answer.error.clone(),
+        // A body that is not JSON is valid. JSON that is too large for a script is an error.
+        Err(why) if !why.starts_with(NO_JSON) => why.clone(),
+        Ok(_) | Err(_) => String::new(),
     };
-    map.insert("json".into(), json.unwrap_or(Dynamic::UNIT));
-    map.insert("body".into(), body.into());
-    map.insert("error".into(), error.into());
-    Ok(map)
+    Map::from([
+        ("ok".into(), ok.into()),
+        ("status".into(), i64::from(answer.status).into()),
+        ("json".into(), json.unwrap_or(Dynamic::UNIT)),
+        ("body".into(), body.into()),
+        ("error".into(), error.into()),
+    ])
 }
 
 /// The beginning of the error message for text that is not JSON.
 const NO_JSON: &str = "this is not JSON";
 
-/// How the complaint about JSON begins that a script cannot hold.
+/// The beginning of the error message for JSON that a script cannot hold.
 const TOO_LARGE: &str = "the JSON";
 
 fn from_json(text: &str, longest: usize) -> std::result::Result<Dynamic, String> {
@@ -126,17 +115,12 @@ fn from_json(text: &str, longest: usize) -> std::result::Result<Dynamic, String>
 }
 
 fn to_json(of: &Dynamic) -> Result<ImmutableString> {
-    Ok(with_encoding(&value::to_json(of)?, Encoding::Json).into())
+    let json = serde_json::to_string(of).map_err(|e| e.to_string())?;
+    Ok(with_encoding(&json, Encoding::Json).into())
 }
 
 /// Encodes a text for the query of a URL.
 pub(crate) fn url_encoded(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => out.push(byte as char),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }

@@ -25,11 +25,8 @@ pub(super) fn dynamic(value: &Value) -> Result<Dynamic, String> {
         }
         Value::Record(fields) => {
             fits(fields.len(), MAX_ELEMENTS)?;
-            let mut map = Map::new();
-            for (name, field) in fields {
-                map.insert(name.as_str().into(), dynamic(field)?);
-            }
-            map.into()
+            let fields = fields.iter().map(|(name, field)| Ok((name.as_str().into(), dynamic(field)?)));
+            fields.collect::<Result<Map, String>>()?.into()
         }
         Value::Text(_)
         | Value::Path(_)
@@ -71,7 +68,7 @@ struct Room {
 }
 
 /// The hint for an answer that is too large.
-const LESS: &str = "ask for less, of the API server with `?labelSelector=` or `?limit=`";
+const HINT: &str = "ask for less, of the API server with `?labelSelector=` or `?limit=`";
 
 fn nested(value: &serde_json::Value, depth: usize, room: &mut Room) -> Result<Dynamic, String> {
     use serde_json::Value as Json;
@@ -82,19 +79,16 @@ fn nested(value: &serde_json::Value, depth: usize, room: &mut Room) -> Result<Dy
         room.elements += more;
         match room.elements <= MAX_ELEMENTS {
             true => Ok(()),
-            false => Err(format!("has more than the {MAX_ELEMENTS} elements that a script can hold; {LESS}")),
+            false => Err(format!("has more than the {MAX_ELEMENTS} elements that a script can hold; {HINT}")),
         }
     };
     Ok(match value {
         Json::Null => Dynamic::UNIT,
         Json::Bool(b) => (*b).into(),
-        Json::Number(n) => match n.as_i64() {
-            Some(n) => n.into(),
-            None => n.as_f64().unwrap_or(f64::NAN).into(),
-        },
+        Json::Number(n) => n.as_i64().map_or_else(|| n.as_f64().unwrap_or(f64::NAN).into(), Dynamic::from),
         Json::String(text) => {
             let left = room.text.checked_sub(text.len());
-            room.text = left.ok_or_else(|| format!("has more text than a script can hold; {LESS}"))?;
+            room.text = left.ok_or_else(|| format!("has more text than a script can hold; {HINT}"))?;
             text.clone().into()
         }
         Json::Array(values) => {
@@ -110,11 +104,6 @@ fn nested(value: &serde_json::Value, depth: usize, room: &mut Room) -> Result<Dy
             map.into()
         }
     })
-}
-
-/// Converts a value of a script to JSON.
-pub(super) fn to_json(value: &Dynamic) -> Result<String, String> {
-    serde_json::to_string(value).map_err(|e| e.to_string())
 }
 
 /// Converts a value of a script to text for display. The unit value becomes an empty text.
