@@ -52,13 +52,10 @@ impl Transcript {
     /// Returns the answer to a request. If there is none yet, the script ends here with the request.
     pub(super) fn ask(&self, request: Request) -> Result<Answer, Box<EvalAltResult>> {
         let mut entries = self.entries();
-        match entries.answers.next() {
-            Some(answer) => Ok(answer),
-            None => {
-                entries.wants = Some(request);
-                Err(ended())
-            }
-        }
+        entries.answers.next().ok_or_else(|| {
+            entries.wants = Some(request);
+            ended()
+        })
     }
 
     /// Ends the script with a verdict.
@@ -117,16 +114,13 @@ fn no_sleep() -> Box<EvalAltResult> {
 
 /// Parses a script that may use the variables `names`.
 pub(super) fn parse(text: &str, names: &[&str]) -> Result<AST, BadScript> {
-    let mut scope = Scope::new();
     let all: BTreeSet<&str> = names.iter().copied().chain(NAMES).collect();
-    for name in all {
-        scope.push_dynamic(name, Dynamic::UNIT);
-    }
+    let scope: Scope = all.into_iter().map(|name| (name, Dynamic::UNIT)).collect();
     let transcript = Transcript::new(Vec::new());
-    engine(&transcript).compile_with_scope(&scope, text).map_err(|error| bad(text, &error))
+    engine(&transcript).compile_with_scope(&scope, text).map_err(|error| bad_script(text, &error))
 }
 
-fn bad(text: &str, error: &ParseError) -> BadScript {
+fn bad_script(text: &str, error: &ParseError) -> BadScript {
     let message = error.err_type().to_string();
     let mut chars = message.chars();
     let message = chars.next().map_or(String::new(), |c| c.to_lowercase().chain(chars).collect());
@@ -151,10 +145,7 @@ pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: T
     engine.on_print(move |text| print.say(text));
     let debug = transcript.clone();
     engine.on_debug(move |text, _, _| debug.say(text));
-    let mut scope = Scope::new();
-    for name in NAMES {
-        scope.push_dynamic(name, Dynamic::UNIT);
-    }
+    let mut scope: Scope = NAMES.into_iter().map(|name| (name, Dynamic::UNIT)).collect();
     for (name, seen) in variables {
         match value::dynamic(seen) {
             Ok(seen) => scope.set_or_push(name.as_str(), seen),
@@ -179,11 +170,8 @@ pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: T
 }
 
 /// Returns the reason why a script failed.
-fn broken(error: EvalAltResult, took: Duration) -> String {
-    let at = match error.position().line() {
-        Some(line) => format!(" in line {line}"),
-        None => String::new(),
-    };
+fn broken(mut error: EvalAltResult, took: Duration) -> String {
+    let at = error.take_position().line().map_or(String::new(), |line| format!(" in line {line}"));
     let why = match error {
         EvalAltResult::ErrorTerminated(..) => {
             format!("it took longer than {}", Value::Duration(took.as_millis() as u64))
@@ -191,15 +179,9 @@ fn broken(error: EvalAltResult, took: Duration) -> String {
         EvalAltResult::ErrorTooManyOperations(_) => format!("it took more than {MAX_OPERATIONS} operations"),
         EvalAltResult::ErrorStackOverflow(_) => "its functions call each other too deeply".to_string(),
         EvalAltResult::ErrorRuntime(thrown, _) => value::text(&thrown),
-        other => {
-            let mut other = other;
-            other.set_position(Position::NONE);
-            other.to_string()
-        }
+        other => other.to_string(),
     };
-    let mut why: String = why.chars().take(1000).collect();
-    why.push_str(&at);
-    why
+    why.chars().take(1000).collect::<String>() + &at
 }
 
 /// Returns whether a script calls one of these functions. Outside strings and comments, a call is a name
@@ -209,9 +191,7 @@ pub(super) fn calls(text: &str, functions: &[&str]) -> bool {
     let mut word_before = false;
     while let Some(c) = rest.chars().next() {
         let skipped = match c {
-            '"' => quoted(rest, '"'),
-            '`' => quoted(rest, '`'),
-            '\'' => quoted(rest, '\''),
+            '"' | '`' | '\'' => quoted(rest, c),
             '/' if rest.starts_with("//") => rest.find('\n').unwrap_or(rest.len()),
             '/' if rest.starts_with("/*") => rest.find("*/").map_or(rest.len(), |end| end + 2),
             _ if c.is_alphabetic() || c == '_' => {

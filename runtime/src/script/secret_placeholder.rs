@@ -17,20 +17,12 @@ use crate::secret::MASK;
 
 const OPEN: &str = "KUPSECRET";
 
-/// An encoding that was applied to a placeholder: JSON string or URL.
+/// An encoding that was applied to a placeholder: JSON string or URL. The placeholder has a letter for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
 pub(super) enum Encoding {
-    Json,
-    Url,
-}
-
-impl Encoding {
-    fn letter(self) -> char {
-        match self {
-            Encoding::Json => 'j',
-            Encoding::Url => 'u',
-        }
-    }
+    Json = b'j',
+    Url = b'u',
 }
 
 /// The secrets of one script. Its placeholders cannot be guessed, so the answer of a server cannot request a secret.
@@ -62,9 +54,7 @@ impl Placeholders {
             Value::Secret(secret) => {
                 let known = self.secrets.iter().position(|known| *known == secret);
                 let number = known.unwrap_or(self.secrets.len());
-                if known.is_none() {
-                    self.secrets.push(secret);
-                }
+                self.secrets.extend(known.is_none().then_some(secret));
                 Value::Text(format!("{OPEN}{}X{number}XZ", self.nonce))
             }
             Value::List(items) => Value::List(items.into_iter().map(|item| self.put(item)).collect()),
@@ -77,16 +67,17 @@ impl Placeholders {
 
     /// Returns the secrets whose placeholders occur in a text.
     pub fn of<'m>(&'m self, text: &str) -> Vec<&'m Secret> {
-        placeholders(text)
-            .filter(|placeholder| placeholder.nonce == self.nonce)
-            .filter_map(|found| self.secrets.get(found.number))
-            .collect()
+        placeholders(text).filter_map(|placeholder| self.secret(&placeholder)).collect()
+    }
+
+    fn secret(&self, placeholder: &Placeholder<'_>) -> Option<&Secret> {
+        self.secrets.get(placeholder.number).filter(|_| placeholder.nonce == self.nonce)
     }
 
     /// Replaces the placeholders in a text by the contents of their secrets.
     pub fn fill(&self, text: &str, content: impl Fn(&Secret) -> String) -> String {
         replaced(text, |placeholder| {
-            let secret = self.secrets.get(placeholder.number).filter(|_| placeholder.nonce == self.nonce)?;
+            let secret = self.secret(placeholder)?;
             Some(placeholder.encodings.chars().fold(content(secret), |content, form| match form {
                 'j' => {
                     let quoted = serde_json::Value::String(content).to_string();
@@ -105,14 +96,8 @@ pub fn masked(text: &str) -> String {
 
 /// Records that all placeholders in a text were encoded in this form.
 pub(super) fn with_encoding(text: &str, encoding: Encoding) -> String {
-    replaced(text, |placeholder| {
-        Some(format!(
-            "{OPEN}{}X{}X{}{}Z",
-            placeholder.nonce,
-            placeholder.number,
-            placeholder.encodings,
-            encoding.letter()
-        ))
+    replaced(text, |Placeholder { nonce, number, encodings, .. }| {
+        Some(format!("{OPEN}{nonce}X{number}X{encodings}{}Z", char::from(encoding as u8)))
     })
 }
 
