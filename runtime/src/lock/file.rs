@@ -2,8 +2,8 @@
 //! process ends, for whatever reason.
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -30,9 +30,11 @@ pub fn holder(root: &Path, cluster: &str) -> Option<Holder> {
     if !matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
         return None;
     }
-    let mut text = String::new();
-    file.read_to_string(&mut text).ok()?;
-    serde_json::from_str(&text).ok()
+    read_holder(&mut file)
+}
+
+fn read_holder(file: &mut File) -> Option<Holder> {
+    serde_json::from_str(&io::read_to_string(file).ok()?).ok()
 }
 
 fn path(root: &Path, cluster: &str) -> PathBuf {
@@ -50,19 +52,14 @@ pub(super) fn acquire(
     who: &LockOwner,
     wall: Duration,
 ) -> Result<(File, Option<String>), LockError> {
-    let folder = root.join("locks");
     let path = path(root, cluster);
     let failed = |source: io::Error| LockError::File { path: path.display().to_string(), source };
-    DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(failed)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(root.join("locks")).map_err(failed)?;
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false).mode(0o600);
     let mut file = options.open(&path).map_err(failed)?;
     let locked = lock_alone(&file);
-    let mut text = String::new();
-    let last: Option<Holder> = match file.read_to_string(&mut text) {
-        Ok(_) => serde_json::from_str(&text).ok(),
-        Err(_) => None,
-    };
+    let last = read_holder(&mut file);
     match locked {
         Ok(()) => {}
         Err(TryLockError::Error(source)) => return Err(failed(source)),
@@ -82,14 +79,10 @@ pub(super) fn acquire(
         since: super::lease::stamp(Duration::from_secs(wall.as_secs())).replace(".000000", ""),
     };
     let text = serde_json::to_string(&holder).unwrap_or_default() + "\n";
-    let written =
-        file.set_len(0).and_then(|()| file.rewind()).and_then(|()| file.write_all(text.as_bytes())).and_then(
-            |()| match cluster.is_empty() {
-                // The previous owner matters only if there is also a lease.
-                true => Ok(()),
-                false => file.sync_all(),
-            },
-        );
-    written.map_err(failed)?;
+    file.set_len(0).and_then(|()| file.write_all_at(text.as_bytes(), 0)).map_err(failed)?;
+    // The previous owner matters only if there is also a lease.
+    if !cluster.is_empty() {
+        file.sync_all().map_err(failed)?;
+    }
     Ok((file, last.map(|last| last.run)))
 }

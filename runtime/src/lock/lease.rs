@@ -12,28 +12,28 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::{LockError, LockOwner};
-use crate::port::Clock;
-use crate::port::api_message;
+use super::LockError;
+use crate::port::{Clock, api_message};
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kup";
 /// How long a lease is valid without a renewal.
-const LASTS: Duration = Duration::from_secs(60);
+const DURATION: Duration = Duration::from_secs(60);
 /// The interval between renewals.
-const RENEW: Duration = Duration::from_secs(15);
+const RENEW_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The lease, as used by one run.
 #[derive(Clone)]
 pub(super) struct Lease {
     api: Api<Object>,
     clock: Arc<dyn Clock>,
+    /// The run, its host and its user: `RUN@HOST (USER)`.
     holder: String,
     /// Whether this process is the only one that can continue the run.
     owns_run: bool,
 }
 
-/// What to do if another run holds the lease.
+/// The reaction to a lease that another run holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnConflict {
     /// Fail, unless the other run no longer renews the lease.
@@ -76,15 +76,8 @@ fn timestamp(wall: Duration) -> Timestamp {
 }
 
 impl Lease {
-    pub(super) fn new(
-        client: kube::Client,
-        clock: Arc<dyn Clock>,
-        run: &str,
-        who: &LockOwner,
-        owns_run: bool,
-    ) -> Lease {
-        let holder = format!("{run}@{} ({})", who.host, who.user);
-        Lease { api: Api::namespaced(client, NAMESPACE), clock, holder, owns_run }
+    pub(super) fn new(kube: kube::Client, clock: Arc<dyn Clock>, holder: String, owns_run: bool) -> Lease {
+        Lease { api: Api::namespaced(kube, NAMESPACE), clock, holder, owns_run }
     }
 
     /// Acquires the lease.
@@ -96,7 +89,7 @@ impl Lease {
         let mut from = None;
         // A lost round means that another client was faster. This does not happen many times in a row.
         for _ in 0..8 {
-            let taken = match self.look().await? {
+            let taken = match self.read().await? {
                 None => self.create(1).await?,
                 Some(seen) if self.may_take(&seen) => self.take(&seen).await?,
                 Some(seen) if on_conflict == OnConflict::TakeOver => {
@@ -105,31 +98,8 @@ impl Lease {
                     self.take(&seen).await?
                 }
                 Some(seen) => {
-                    match self.rest(&seen) {
-                        Some(rest) if on_conflict != OnConflict::Fail => {
-                            let seconds = rest.as_secs().max(1);
-                            report(&format!("the lock of `{}` expires in {seconds} s", seen.holder));
-                            self.clock.sleep(rest).await;
-                        }
-                        Some(rest) => return Err(held(&seen, rest)),
-                        None => {}
-                    }
                     from = Some(seen.holder.clone());
-                    let seconds = seen.lasts.as_secs();
-                    report(&format!(
-                        "the lock of `{}` looks abandoned; watching it for {seconds} s",
-                        seen.holder
-                    ));
-                    self.clock.sleep(seen.lasts).await;
-                    match self.look().await? {
-                        Some(now) if now.version == seen.version => {
-                            report(&format!("taking the lock of `{}`, which has expired", seen.holder));
-                            self.take(&now).await?
-                        }
-                        // The lease was renewed, whatever its timestamps say.
-                        Some(now) if now.holder == seen.holder => return Err(held(&now, now.lasts)),
-                        Some(_) | None => None,
-                    }
+                    self.take_if_abandoned(&seen, on_conflict, report).await?
                 }
             };
             if let Some(transitions) = taken {
@@ -137,6 +107,34 @@ impl Lease {
             }
         }
         Err(LockError::Api("it keeps changing".to_string()))
+    }
+
+    /// Waits until the lease of another run has expired, and takes it if it then stays unchanged for its full duration.
+    async fn take_if_abandoned(
+        &self,
+        seen: &LeaseState,
+        on_conflict: OnConflict,
+        report: &mut (dyn FnMut(&str) + Send),
+    ) -> Result<Option<i32>, LockError> {
+        let LeaseState { holder, lasts, .. } = seen;
+        if let Some(left) = self.time_left(seen) {
+            if on_conflict == OnConflict::Fail {
+                return Err(held(seen, left));
+            }
+            report(&format!("the lock of `{holder}` expires in {} s", left.as_secs().max(1)));
+            self.clock.sleep(left).await;
+        }
+        report(&format!("the lock of `{holder}` looks abandoned; watching it for {} s", lasts.as_secs()));
+        self.clock.sleep(*lasts).await;
+        match self.read().await? {
+            Some(now) if now.version == seen.version => {
+                report(&format!("taking the lock of `{holder}`, which has expired"));
+                self.take(&now).await
+            }
+            // The lease was renewed, whatever its timestamps say.
+            Some(now) if now.holder == *holder => Err(held(&now, now.lasts)),
+            Some(_) | None => Ok(None),
+        }
     }
 
     /// Returns whether the lease is free, or belongs to this run on this host. In the second case it is safe
@@ -150,14 +148,14 @@ impl Lease {
 
     /// Returns how long the lease is still valid, according to the clocks of both hosts. Returns `None` if it
     /// has expired, or if the clocks differ so much that only watching the lease can help.
-    fn rest(&self, seen: &LeaseState) -> Option<Duration> {
+    fn time_left(&self, seen: &LeaseState) -> Option<Duration> {
         let now = timestamp(self.clock.wall());
         let age = now.duration_since(seen.renewed?);
         let age = Duration::try_from(age).ok()?;
         seen.lasts.checked_sub(age).filter(|rest| !rest.is_zero())
     }
 
-    async fn look(&self) -> Result<Option<LeaseState>, LockError> {
+    async fn read(&self) -> Result<Option<LeaseState>, LockError> {
         let Some(object) = self.api.get_opt(NAME).await.map_err(error)? else { return Ok(None) };
         let spec = object.spec.unwrap_or_default();
         let lasts = spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
@@ -166,7 +164,7 @@ impl Lease {
             holder: spec.holder_identity.unwrap_or_default(),
             acquired: spec.acquire_time.map(|t| t.0),
             renewed: spec.renew_time.map(|t| t.0),
-            lasts: lasts.map_or(LASTS, Duration::from_secs),
+            lasts: lasts.map_or(DURATION, Duration::from_secs),
             transitions: spec.lease_transitions.unwrap_or_default(),
         }))
     }
@@ -175,7 +173,7 @@ impl Lease {
         let now = stamp(self.clock.wall());
         json!({
             "holderIdentity": self.holder,
-            "leaseDurationSeconds": LASTS.as_secs(),
+            "leaseDurationSeconds": DURATION.as_secs(),
             "acquireTime": now,
             "renewTime": now,
             "leaseTransitions": transitions,
@@ -230,9 +228,8 @@ impl Lease {
         transitions: Option<i32>,
         watched: &mut Option<Watched>,
     ) -> Result<Recovered, LockError> {
-        let seen = match self.look().await? {
-            None => return Ok(Recovered::Ours(self.create(transitions.unwrap_or(1)).await?)),
-            Some(seen) => seen,
+        let Some(seen) = self.read().await? else {
+            return Ok(Recovered::Ours(self.create(transitions.unwrap_or(1)).await?));
         };
         if transitions == Some(seen.transitions) && seen.holder == self.holder {
             return Ok(Recovered::Ours(transitions));
@@ -253,7 +250,7 @@ impl Lease {
                 let transitions = seen.transitions.max(transitions.unwrap_or_default());
                 Ok(Recovered::Ours(self.take(&LeaseState { transitions, ..seen }).await?))
             }
-            None if older && self.rest(&seen).is_none() => {
+            None if older && self.time_left(&seen).is_none() => {
                 *watched = Some(Watched { version: seen.version, since: now });
                 Ok(Recovered::Ours(None))
             }
@@ -333,8 +330,7 @@ impl Keeper {
 
     pub(super) async fn release(self) {
         self.task.abort();
-        let number = self.fencing();
-        let free = self.lease.update(number, "holderIdentity", "");
+        let free = self.lease.update(self.fencing(), "holderIdentity", "");
         let freed = tokio::select! {
             freed = free => freed.map(drop).map_err(|e| e.to_string()),
             () = self.lease.clock.sleep(Duration::from_secs(10)) => Err("no answer".to_string()),
@@ -359,7 +355,7 @@ async fn keep(
 ) {
     let mut watched = None;
     loop {
-        lease.clock.sleep(RENEW).await;
+        lease.clock.sleep(RENEW_INTERVAL).await;
         let renewed = match held {
             Some(n) => lease.update(n, "renewTime", &stamp(lease.clock.wall())).await,
             None => Ok(None),

@@ -48,7 +48,7 @@ pub enum LockError {
     /// Another run holds the lock.
     #[error(
         "`{holder}` holds the lock of this cluster since {since}{}\nhint: check it with `kup status` on that host, wait \
-         until it ends, then run again{}", expiry(*expires_in), instead(*expires_in)
+         until it ends, then run again{}", expiry(*expires_in), takeover_hint(*expires_in)
     )]
     Held {
         /// The run, its host and its user.
@@ -86,13 +86,10 @@ fn expiry(expires_in: Option<Duration>) -> String {
 
 /// Suggests a takeover. This is only possible for a lease, because a file lock means that the other run is
 /// active on this host.
-fn instead(expires_in: Option<Duration>) -> &'static str {
-    match expires_in {
-        Some(_) => {
-            "\nhint: if its host is lost, `kup takeover RUN` continues it here after the lease has expired"
-        }
-        None => "",
-    }
+fn takeover_hint(expires_in: Option<Duration>) -> &'static str {
+    let hint =
+        "\nhint: if its host is lost, `kup takeover RUN` continues it here after the lease has expired";
+    if expires_in.is_some() { hint } else { "" }
 }
 
 impl Lock {
@@ -124,18 +121,15 @@ impl Lock {
             return Ok(Lock { lease: None, from: None, _file: file });
         };
         let owns_run = on_conflict == OnConflict::TakeOwn;
-        let lease = Lease::new(client.clone(), ports.clock.clone(), run, who, owns_run);
-        let mut from = None;
-        let held = match lease.acquire(on_conflict, report).await {
-            Ok(taken) => {
-                from = taken.from;
-                Some(taken.transitions)
-            }
+        let holder = format!("{run}@{} ({})", who.host, who.user);
+        let lease = Lease::new(client.clone(), ports.clock.clone(), holder, owns_run);
+        let (held, from) = match lease.acquire(on_conflict, report).await {
+            Ok(taken) => (Some(taken.transitions), taken.from),
             // A run that broke the only API server must be able to repair it. The lock file or the journal shows that
             // this run held the lock before. So it continues, and acquires the lease as soon as the API answers.
             Err(LockError::Api(reason)) if owns_run || last.as_deref() == Some(run) => {
                 report(&format!("the API does not answer ({reason}); using only the lock file of this host"));
-                None
+                (None, None)
             }
             Err(e) => return Err(e),
         };
