@@ -1,7 +1,7 @@
 //! Reads the files that a user names: text in common encodings, and pipes such as `<(command)`, which can be
 //! read only once.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::FileTypeExt;
@@ -16,7 +16,7 @@ pub const MAX_SETTINGS: u64 = 16 << 20;
 
 /// The content of the pipes that this process has read. It is not written to disk, because people use pipes
 /// to keep secrets off the disk.
-static PIPES: Mutex<Option<HashMap<PathBuf, Vec<u8>>>> = Mutex::new(None);
+static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
 
 /// Reads a file of any size. A pipe is read only once, and later calls return the same content.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
@@ -33,7 +33,6 @@ pub fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
         return read_all(File::open(path)?, limit);
     }
     let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
-    let pipes = pipes.get_or_insert_with(HashMap::new);
     if let Some(content) = pipes.get(path) {
         return Ok(content.clone());
     }

@@ -73,11 +73,9 @@ pub trait Shell: Send + Sync {
     /// Runs a command at most once. A marker file on the host records that the command was started
     /// ([`STARTED`]) and that it ended with exit code 0 ([`SUCCEEDED`]). A command that failed may run again.
     async fn once(&self, command: &Command, marker: &str) -> Result<OnceOutput, ShellError> {
-        match self.read(marker).await? {
-            Some(said) if !said.starts_with(NOT_STARTED.as_bytes()) => {
-                return Ok(OnceOutput::StartedBefore(String::from_utf8_lossy(&said).into_owned()));
-            }
-            Some(_) | None => {}
+        if let Some(text) = self.read(marker).await?.filter(|text| !text.starts_with(NOT_STARTED.as_bytes()))
+        {
+            return Ok(OnceOutput::StartedBefore(String::from_utf8_lossy(&text).into_owned()));
         }
         let note = async |word: &str| self.write(marker, format!("{word}\n").as_bytes(), 0o600).await;
         note(STARTED).await?;
@@ -129,7 +127,7 @@ pub const SUCCEEDED: &str = "ended";
 pub const NOT_STARTED: &str = "none";
 
 /// A command: a program with its arguments, without shell syntax.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Command {
     /// The program and its arguments. The shell port quotes them.
     pub argv: Vec<String>,
@@ -146,13 +144,7 @@ pub struct Command {
 impl Command {
     /// Creates a command that only reads.
     pub fn read<S: Into<String>>(argv: impl IntoIterator<Item = S>) -> Command {
-        Command {
-            argv: argv.into_iter().map(Into::into).collect(),
-            env: Vec::new(),
-            root: false,
-            changes: false,
-            stdin: Vec::new(),
-        }
+        Command { argv: argv.into_iter().map(Into::into).collect(), ..Command::default() }
     }
 
     /// Creates a command that changes something and runs as root.
@@ -161,9 +153,8 @@ impl Command {
     }
 
     /// Makes the command run as root.
-    pub fn as_root(mut self) -> Command {
-        self.root = true;
-        self
+    pub fn as_root(self) -> Command {
+        Command { root: true, ..self }
     }
 
     /// Adds an environment variable.
@@ -230,11 +221,10 @@ pub trait Clock: Send + Sync {
 
 /// Returns the message of an API or a proxy as one line. More lines could look like the output of kup.
 pub fn api_message(status: &kube::core::Status) -> String {
-    status
-        .message
-        .split(['\n', '\r'])
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
-        .collect::<Vec<_>>()
-        .join(" / ")
+    join_lines(&status.message.replace('\r', "\n"), " / ")
+}
+
+/// Joins the lines of a text that are not empty.
+pub(crate) fn join_lines(text: &str, separator: &str) -> String {
+    text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(separator)
 }

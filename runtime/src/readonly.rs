@@ -13,13 +13,8 @@ use crate::port::{Command, Encryption, OnceOutput, Output, Ports, Shell, ShellEr
 /// Returns the same ports without the ability to change anything. Like every function that creates a client,
 /// this must be called within a tokio runtime.
 pub fn read_only(ports: Ports) -> Ports {
-    Ports {
-        kube: ports.kube.map(read_only_client),
-        server: ports.server,
-        shells: Arc::new(ReadOnlyShells(ports.shells)),
-        clock: ports.clock,
-        http: None,
-    }
+    let shells = Arc::new(ReadOnlyShells(ports.shells));
+    Ports { kube: ports.kube.map(read_only_client), shells, http: None, ..ports }
 }
 
 /// Wraps a client in a guard. A refused request never leaves this process.

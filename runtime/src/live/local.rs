@@ -28,8 +28,7 @@ pub struct Local;
 #[async_trait]
 impl Shell for Local {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
-        let is_root = command.root && is_root().await;
-        let words = quote::words(command, is_root)?;
+        let words = quote::words(command, rustix::process::geteuid().is_root())?;
         let unreachable = |e: io::Error| ShellError::Unreachable {
             host: HERE.to_string(),
             reason: e.to_string(),
@@ -75,7 +74,7 @@ impl Shell for Local {
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
         let mut part = Part::create(Path::new(path), None).await?;
         part.write_all(content).await.map_err(refused("write", &part.path))?;
-        part.place(mode).await.map(drop)
+        part.commit(mode).await.map(drop)
     }
 
     async fn fetch(
@@ -87,7 +86,7 @@ impl Shell for Local {
         let mut from = File::open(path).await.map_err(refused("read", Path::new(path)))?;
         let mut part = Part::create(into, encryption).await?;
         tokio::io::copy(&mut from, &mut part).await.map_err(refused("write", into))?;
-        part.place(0o600).await
+        part.commit(0o600).await
     }
 }
 
@@ -116,8 +115,8 @@ impl Part {
     }
 
     /// Syncs the file to disk and renames it to its destination. Returns its size.
-    pub(super) async fn place(mut self, mode: u32) -> Result<u64, ShellError> {
-        let placed = async {
+    pub(super) async fn commit(mut self, mode: u32) -> Result<u64, ShellError> {
+        let committed = async {
             if let Some(encrypted) = self.encrypted.take() {
                 encrypted.finish()?;
             }
@@ -130,13 +129,13 @@ impl Part {
             sync(folder.unwrap_or(Path::new(".")))?;
             Ok(size)
         };
-        placed.await.map_err(refused("write", &self.path))
+        committed.await.map_err(refused("write", &self.path))
     }
 }
 
 impl Drop for Part {
     fn drop(&mut self) {
-        // If the caller has given up, no incomplete file must remain. After `place`, the file has another name.
+        // If the caller has given up, no incomplete file must remain. After `commit`, the file has another name.
         let _ = std::fs::remove_file(&self.part);
     }
 }
@@ -158,11 +157,6 @@ impl AsyncWrite for Part {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll_flush(cx)
     }
-}
-
-async fn is_root() -> bool {
-    let asked = tokio::process::Command::new("id").arg("-u").stdin(Stdio::null()).output().await;
-    asked.is_ok_and(|id| id.stdout.trim_ascii() == b"0")
 }
 
 fn refused(what: &str, path: &Path) -> impl FnOnce(io::Error) -> ShellError {
@@ -188,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_is_replaced_whole() {
+    async fn a_file_is_recommitted_whole() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a b");
         let name = path.to_str().unwrap();

@@ -8,6 +8,7 @@ mod local;
 mod secret_sources;
 mod ssh;
 
+use std::error::Error;
 use std::sync::Arc;
 
 pub use clock::SystemClock;
@@ -35,16 +36,18 @@ pub fn http_client() -> Arc<dyn HttpClient> {
     Arc::new(http_client::SystemHttpClient)
 }
 
+/// Returns an error and all its causes.
+fn chain(error: &dyn Error) -> impl Iterator<Item = &dyn Error> {
+    std::iter::successors(Some(error), |&error| error.source())
+}
+
 /// Returns the message of an error together with those of its causes.
-fn with_causes(error: &dyn std::error::Error) -> String {
+fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(e) = cause {
-        let more = e.to_string();
+    for more in chain(error).skip(1).map(ToString::to_string) {
         if !text.contains(&more) {
             text = format!("{text}: {more}");
         }
-        cause = e.source();
     }
     text
 }

@@ -12,7 +12,7 @@ use crate::secret::SecretSource;
 use engine::local_path;
 
 /// The timeout of a command that prints a secret. The user may have to touch a security key.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads secrets on the local host.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ fn output(mut command: Command, line: &str) -> Result<String, String> {
     let stdout = child.stdout.take();
     let reader =
         std::thread::spawn(move || file::text(file::read_all(stdout?, file::MAX_SETTINGS).ok()?).ok());
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let status = loop {
         match child.try_wait().map_err(|e| format!("`{line}`: {e}"))? {
             Some(status) => break status,
@@ -72,7 +72,7 @@ fn output(mut command: Command, line: &str) -> Result<String, String> {
             None => {
                 // Errors are ignored here, because the timeout is reported in any case.
                 let _ = child.kill().and_then(|()| child.wait());
-                return Err(format!("`{line}` did not end within {}s", PATIENCE.as_secs()));
+                return Err(format!("`{line}` did not end within {}s", TIMEOUT.as_secs()));
             }
         }
     };

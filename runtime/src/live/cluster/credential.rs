@@ -12,11 +12,11 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value as Json, json};
 use tokio::process::Command;
 
-use super::kubeconfig::{SelectedContext, reason, text};
+use super::kubeconfig::{SelectedContext, optional, reason, text};
 use super::oidc;
 
 /// How long the content of a token file is used before the file is read again.
-const TOKEN_FILE: SignedDuration = SignedDuration::from_secs(60);
+const TOKEN_FILE_MAX_AGE: SignedDuration = SignedDuration::from_secs(60);
 
 /// A certificate with its key, both in PEM.
 pub(super) type Identity = (Vec<u8>, Vec<u8>);
@@ -94,27 +94,21 @@ pub(super) type ExpiringToken = (String, Option<Timestamp>);
 /// Returns the token of a user. The file has precedence, because its content may be renewed.
 fn token(user: &Json) -> Result<Option<ExpiringToken>, String> {
     let (written, file) = (text(user, "token"), text(user, "tokenFile"));
-    let read = match file {
-        "" => None,
-        file => match crate::file::read_text(file.as_ref()) {
-            Ok(content) => Some(content.trim().to_string()).filter(|token| !token.is_empty()),
-            Err(_) if !written.is_empty() => None,
-            Err(e) => return Err(format!("cannot read its token file `{file}`: {}", reason(&e))),
-        },
+    let fallback = Some((written.to_string(), None)).filter(|_| !written.is_empty());
+    if file.is_empty() {
+        return Ok(fallback);
+    }
+    let why = match crate::file::read_text(file.as_ref()).as_deref().map(str::trim) {
+        Ok("") => format!("its token file `{file}` is empty"),
+        Ok(token) => return Ok(Some((token.to_string(), Some(Timestamp::now() + TOKEN_FILE_MAX_AGE)))),
+        Err(e) => format!("cannot read its token file `{file}`: {}", reason(e)),
     };
-    Ok(match read {
-        Some(token) => Some((token, Some(Timestamp::now() + TOKEN_FILE))),
-        None if !written.is_empty() => Some((written.to_string(), None)),
-        None if !file.is_empty() => return Err(format!("its token file `{file}` is empty")),
-        None => None,
-    })
+    fallback.map(Some).ok_or(why)
 }
 
 /// Returns the client certificate of a user with its key.
 fn identity(user: &Json) -> Result<Option<Identity>, String> {
-    let certificate = pem(user, "client-certificate")?;
-    let key = pem(user, "client-key")?;
-    match (certificate, key) {
+    match (pem(user, "client-certificate")?, pem(user, "client-key")?) {
         (Some(certificate), Some(key)) => Ok(Some((certificate, key))),
         (None, None) => Ok(None),
         (Some(_), None) => Err("it has a client certificate and no key".to_string()),
@@ -132,10 +126,8 @@ pub(super) fn pem(map: &Json, field: &str) -> Result<Option<Vec<u8>>, String> {
     if file.is_empty() {
         return Ok(None);
     }
-    let content = crate::file::read_text(file.as_ref());
-    content
-        .map(|text| Some(text.into_bytes()))
-        .map_err(|e| format!("cannot read its {field} `{file}`: {}", reason(&e)))
+    let failed = |e| format!("cannot read its {field} `{file}`: {}", reason(&e));
+    Ok(Some(crate::file::read_text(file.as_ref()).map_err(failed)?.into_bytes()))
 }
 
 /// Runs a credential plugin. <https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins>
@@ -145,20 +137,15 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, S
     if name.is_empty() {
         return Err("its `exec` names no command".to_string());
     }
-    let is_interactive = match text(exec, "interactiveMode") {
-        "Never" => false,
-        "Always" if !(asks && std::io::stdin().is_terminal()) => {
-            return Err(about("must ask for a login, but there is no terminal\nhint: log in by hand".into()));
-        }
-        _ => asks && std::io::stdin().is_terminal(),
-    };
-    let words = |list: &Json| list.as_array().cloned().unwrap_or_default();
+    let mode = text(exec, "interactiveMode");
+    let is_interactive = mode != "Never" && asks && std::io::stdin().is_terminal();
+    if mode == "Always" && !is_interactive {
+        return Err(about("must ask for a login, but there is no terminal\nhint: log in by hand".into()));
+    }
+    let items = |list: &str| exec[list].as_array().into_iter().flatten();
     let mut command = Command::new(name);
-    command.args(words(&exec["args"]).iter().filter_map(Json::as_str));
-    command.envs(words(&exec["env"]).iter().map(|one| {
-        let (name, value) = (text(one, "name"), text(one, "value"));
-        (name.to_string(), value.to_string())
-    }));
+    command.args(items("args").filter_map(Json::as_str));
+    command.envs(items("env").map(|one| (text(one, "name"), text(one, "value"))));
     command.env("KUBERNETES_EXEC_INFO", info(exec, cluster, is_interactive)?.to_string());
     command.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
     // Instructions such as the URL for a login help only before the run starts.
@@ -177,25 +164,26 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, S
         let code = output.status.code().map_or("a signal".to_string(), |code| format!("exit code {code}"));
         return Err(about(format!("ended with {code}{}{said}", if said.is_empty() { "" } else { ": " })));
     }
-    let said: Json = serde_saphyr::from_slice(&output.stdout)
-        .map_err(|_| about("did not print an ExecCredential".to_string()))?;
-    let status = &said["status"];
+    parse_credential(&output.stdout, name)
+}
+
+/// Parses the `ExecCredential` that a plugin has printed.
+fn parse_credential(printed: &[u8], plugin: &str) -> Result<Credential, String> {
+    let about = |why: &str| format!("the credential plugin `{plugin}` {why}");
+    let printed: Json =
+        serde_saphyr::from_slice(printed).map_err(|_| about("did not print an ExecCredential"))?;
+    let status = &printed["status"];
     let (certificate, key) = (text(status, "clientCertificateData"), text(status, "clientKeyData"));
-    let header = match text(status, "token") {
-        "" => None,
-        token => Some(bearer(token)?),
-    };
+    let header = optional(status, "token").map(|token| bearer(&token)).transpose()?;
     if certificate.is_empty() != key.is_empty() {
-        return Err(about(
-            "returned a certificate without its key, or a key without its certificate".to_string(),
-        ));
+        return Err(about("returned a certificate without its key, or a key without its certificate"));
     }
     if header.is_none() && certificate.is_empty() {
-        return Err(about("returned neither a token nor a certificate".to_string()));
+        return Err(about("returned neither a token nor a certificate"));
     }
     let until = match text(status, "expirationTimestamp") {
         "" => None,
-        at => Some(at.parse().map_err(|_| about(format!("returned the invalid expiration time `{at}`")))?),
+        at => Some(at.parse().map_err(|_| about(&format!("returned the invalid expiration time `{at}`")))?),
     };
     let identity = (!key.is_empty()).then(|| (certificate.as_bytes().to_vec(), key.as_bytes().to_vec()));
     Ok(Credential { header, identity, until })
@@ -205,19 +193,19 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, S
 fn info(exec: &Json, cluster: &Json, is_interactive: bool) -> Result<Json, String> {
     let mut spec = json!({ "interactive": is_interactive });
     if exec["provideClusterInfo"] == true {
-        let mut told = json!({ "server": text(cluster, "server") });
+        let mut details = json!({ "server": text(cluster, "server") });
         for field in ["tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression"] {
             if let Some(value) = cluster.get(field).filter(|value| !value.is_null()) {
-                told[field] = value.clone();
+                details[field] = value.clone();
             }
         }
         if let Some(authority) = pem(cluster, "certificate-authority")? {
-            told["certificate-authority-data"] = STANDARD.encode(authority).into();
+            details["certificate-authority-data"] = STANDARD.encode(authority).into();
         }
         let own = |one: &&Json| text(one, "name") == "client.authentication.k8s.io/exec";
         let config = cluster["extensions"].as_array().and_then(|all| all.iter().find(own));
-        told["config"] = config.map_or(Json::Null, |config| config["extension"].clone());
-        spec["cluster"] = told;
+        details["config"] = config.map_or(Json::Null, |config| config["extension"].clone());
+        spec["cluster"] = details;
     }
     Ok(json!({ "kind": "ExecCredential", "apiVersion": text(exec, "apiVersion"), "spec": spec }))
 }

@@ -7,13 +7,14 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Map, Value as Json};
+use indexmap::IndexMap;
+use serde_json::{Value as Json, json};
 
 use super::{ConnectError, list, unusable};
 use crate::{file, syntax};
 
 /// The fields whose values must be texts, or lists of texts (client-go: tools/clientcmd/api/v1/types.go).
-const TEXTS: &str = "cluster user namespace server tls-server-name proxy-url certificate-authority \
+const TEXT_FIELDS: &str = "cluster user namespace server tls-server-name proxy-url certificate-authority \
     certificate-authority-data client-certificate client-certificate-data client-key client-key-data token tokenFile \
     username password as as-uid as-groups command args name value client-id client-secret id-token refresh-token";
 
@@ -21,7 +22,7 @@ const TEXTS: &str = "cluster user namespace server tls-server-name proxy-url cer
 #[derive(Clone, Debug, Default)]
 pub(super) struct Kubeconfig {
     current: String,
-    contexts: Vec<(String, Json)>,
+    contexts: IndexMap<String, Json>,
     clusters: HashMap<String, Json>,
     users: HashMap<String, (Json, PathBuf)>,
     /// The first name that is not a text. It explains why an entry is missing.
@@ -29,7 +30,7 @@ pub(super) struct Kubeconfig {
 }
 
 /// A selected context with its cluster and its user.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct SelectedContext {
     /// The name of the context.
     pub(super) context: String,
@@ -60,8 +61,8 @@ impl Kubeconfig {
 
     fn add(&mut self, mut document: Json, path: &Path) {
         let wrong_name = ["contexts", "clusters", "users"].into_iter().find_map(|list| {
-            let place = document[list].as_array()?.iter().position(|entry| is_no_text(&entry["name"]))?;
-            Some(format!("{list}[{place}].name"))
+            let index = document[list].as_array()?.iter().position(|entry| is_no_text(&entry["name"]))?;
+            Some(format!("{list}[{index}].name"))
         });
         let wrong_name =
             wrong_name.or(is_no_text(&document["current-context"]).then(|| "current-context".into()));
@@ -72,19 +73,17 @@ impl Kubeconfig {
             self.current = text(&document, "current-context").to_string();
         }
         for (name, context) in entries(&mut document, "contexts", "context") {
-            if self.contexts.iter().all(|(known, _)| *known != name) {
-                self.contexts.push((name, context));
-            }
+            self.contexts.entry(name).or_insert(context);
         }
         for (name, mut cluster) in entries(&mut document, "clusters", "cluster") {
-            begin_at(path, &mut cluster, &["certificate-authority"]);
+            resolve_paths(path, &mut cluster, &["certificate-authority"]);
             self.clusters.entry(name).or_insert(cluster);
         }
         for (name, mut user) in entries(&mut document, "users", "user") {
-            begin_at(path, &mut user, &["client-certificate", "client-key", "tokenFile"]);
+            resolve_paths(path, &mut user, &["client-certificate", "client-key", "tokenFile"]);
             // A command without a slash is searched in `PATH`.
             if text(&user["exec"], "command").contains('/') {
-                begin_at(path, &mut user["exec"], &["command"]);
+                resolve_paths(path, &mut user["exec"], &["command"]);
             }
             self.users.entry(name).or_insert((user, path.to_path_buf()));
         }
@@ -99,39 +98,32 @@ impl Kubeconfig {
         };
         let selected =
             self.find(wanted).map_err(|error| self.wrong_name.as_deref().map_or(error, no_text))?;
-        let name = &selected.context;
-        let context = self.contexts.iter().find(|(known, _)| known == name).map(|(_, context)| context);
-        for (what, entry) in [
-            ("", context),
-            ("the cluster of ", Some(&selected.cluster)),
-            ("the user of ", Some(&selected.user)),
-        ] {
-            if let Some(field) = entry.and_then(field_without_text) {
+        let SelectedContext { context: name, cluster, user, .. } = &selected;
+        let entries = [("", &self.contexts[name]), ("the cluster of ", cluster), ("the user of ", user)];
+        for (what, entry) in entries {
+            if let Some(field) = field_without_text(entry) {
                 return Err(no_text(&format!("`{field}` of {what}the context `{name}`")));
             }
         }
         Ok(selected)
     }
 
+    /// Explains why there is no context with a name.
+    fn no_context(&self, name: &str) -> String {
+        let hint = format!("hint: choose one with `--context`: {}", list(self.contexts.keys()));
+        match (self.contexts.is_empty(), name) {
+            (true, _) => {
+                "the kubeconfig has no contexts\nhint: give another one with `--kubeconfig FILE`".into()
+            }
+            (false, "") => format!("the kubeconfig has no current context\n{hint}"),
+            (false, name) => format!("no context `{name}` in the kubeconfig\n{hint}"),
+        }
+    }
+
     fn find(&self, wanted: Option<&str>) -> Result<SelectedContext, ConnectError> {
         let name = wanted.unwrap_or(&self.current);
-        let Some((_, context)) = self.contexts.iter().find(|(known, _)| known == name && !name.is_empty())
-        else {
-            let known: Vec<String> = self.contexts.iter().map(|(name, _)| name.clone()).collect();
-            return Err(ConnectError::Invalid(match (known.is_empty(), name) {
-                (true, _) => {
-                    "the kubeconfig has no contexts\nhint: give another one with `--kubeconfig FILE`".into()
-                }
-                (false, "") => format!(
-                    "the kubeconfig has no current context\nhint: choose one with `--context`: {}",
-                    list(&known)
-                ),
-                (false, name) => format!(
-                    "no context `{name}` in the kubeconfig\nhint: choose one with `--context`: {}",
-                    list(&known)
-                ),
-            }));
-        };
+        let context = self.contexts.get(name).filter(|_| !name.is_empty());
+        let context = context.ok_or_else(|| ConnectError::Invalid(self.no_context(name)))?;
         let lacks = |what: &str, named: &str| match named {
             "" => unusable(name, &format!("it has no {what}")),
             named => unusable(name, &format!("the kubeconfig has no {what} `{named}`")),
@@ -139,13 +131,13 @@ impl Kubeconfig {
         let (cluster, user) = (text(context, "cluster"), text(context, "user"));
         let (user, file) = match (user, self.users.get(user)) {
             // A context without a user means anonymous access.
-            ("", _) => (Json::Object(Map::new()), PathBuf::new()),
+            ("", _) => (json!({}), PathBuf::new()),
             (_, Some((user, file))) => (user.clone(), file.clone()),
             (named, None) => return Err(lacks("user", named)),
         };
         Ok(SelectedContext {
             context: name.to_string(),
-            namespace: Some(text(context, "namespace")).filter(|n| !n.is_empty()).unwrap_or("default").into(),
+            namespace: optional(context, "namespace").unwrap_or_else(|| "default".to_string()),
             cluster: self.clusters.get(cluster).cloned().ok_or_else(|| lacks("cluster", cluster))?,
             user,
             file,
@@ -164,6 +156,11 @@ pub(super) fn text<'a>(map: &'a Json, field: &str) -> &'a str {
     map.get(field).and_then(Json::as_str).unwrap_or_default()
 }
 
+/// Returns a text field of a map, unless it is missing or empty.
+pub(super) fn optional(map: &Json, field: &str) -> Option<String> {
+    Some(text(map, field).to_string()).filter(|text| !text.is_empty())
+}
+
 fn is_no_text(value: &Json) -> bool {
     value.is_number()
         || value.is_boolean()
@@ -176,7 +173,7 @@ fn field_without_text(entry: &Json) -> Option<&str> {
         Json::Array(items) => items.iter().find_map(field_without_text),
         Json::Object(fields) => {
             fields.iter().filter(|(name, _)| *name != "extensions").find_map(|(name, value)| {
-                let is_wrong = is_no_text(value) && TEXTS.split_whitespace().any(|field| field == name);
+                let is_wrong = is_no_text(value) && TEXT_FIELDS.split_whitespace().any(|field| field == name);
                 if is_wrong { Some(name.as_str()) } else { field_without_text(value) }
             })
         }
@@ -190,13 +187,13 @@ fn entries(document: &mut Json, list: &str, field: &str) -> Vec<(String, Json)> 
     let named = items.into_iter().filter_map(|mut item| {
         let name = item.get("name").and_then(Json::as_str)?.to_string();
         let value = item.get_mut(field).map(Json::take).filter(Json::is_object);
-        Some((name, value.unwrap_or_else(|| Json::Object(Map::new()))))
+        Some((name, value.unwrap_or_else(|| json!({}))))
     });
     named.collect()
 }
 
 /// Resolves the paths in some fields relative to the directory of a file.
-fn begin_at(file: &Path, map: &mut Json, fields: &[&str]) {
+fn resolve_paths(file: &Path, map: &mut Json, fields: &[&str]) {
     for field in fields {
         let path = text(map, field);
         if !path.is_empty()
@@ -226,8 +223,8 @@ fn documents(path: &Path) -> Result<Vec<Json>, ConnectError> {
     };
     let read = syntax::yaml(&text, options);
     let at = |error: &serde_saphyr::Error| {
-        let place = error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
-        broken(format!("it is not a kubeconfig{}", place.unwrap_or_default()))
+        let position = error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
+        broken(format!("it is not a kubeconfig{}", position.unwrap_or_default()))
     };
     let documents = read.map_err(|e| at(&e))?;
     if documents.iter().all(is_kubeconfig) {

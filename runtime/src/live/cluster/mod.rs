@@ -21,13 +21,13 @@ use kube::config::AuthInfo;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use thiserror::Error;
 use tower::{BoxError, ServiceBuilder};
 use tower_http::decompression::DecompressionLayer;
 
 use self::credential::{Credential, Identity, pem};
-use self::kubeconfig::{Kubeconfig, SelectedContext, text};
+use self::kubeconfig::{Kubeconfig, SelectedContext, optional, text};
 use self::renewal::RenewingClient;
 use super::http_client::connector::Connector;
 use super::http_client::proxy;
@@ -85,11 +85,9 @@ pub enum ConnectError {
     },
 }
 
-fn list(names: &[String]) -> String {
-    match names.is_empty() {
-        true => "none".to_string(),
-        false => names.iter().map(|n| format!("`{n}`")).collect::<Vec<_>>().join(", "),
-    }
+fn list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    let names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
+    if names.is_empty() { "none".to_string() } else { names.join(", ") }
 }
 
 /// Returns the error for a context that refers to a missing entry, or whose values are invalid.
@@ -114,10 +112,11 @@ pub async fn connect_inside() -> Result<Cluster, ConnectError> {
     connect_to(Source { files: Vec::new(), context: None, inside: true }).await
 }
 
-async fn connect_to(source: Source) -> Result<Cluster, ConnectError> {
+async fn connect_to(mut source: Source) -> Result<Cluster, ConnectError> {
     let target = source.read()?;
     let server = target.server.to_string().trim_end_matches('/').to_string();
-    let source = source.only(&target.selected.context);
+    // The context stays the same for the whole run, even if the current context in the file changes.
+    source.context = Some(target.selected.context.clone()).filter(|context| !context.is_empty());
     let origin = Arc::new((source.clone(), target.clone()));
     let client = RenewingClient::start(source, target).await?;
     Ok(Cluster { client, server, origin })
@@ -179,23 +178,15 @@ pub(super) struct Target {
 
 impl Source {
     fn of(options: &Connect) -> Source {
-        let context = options.context.clone();
         let named = std::env::var_os("KUBECONFIG");
         let named: Vec<PathBuf> =
             named.iter().flat_map(std::env::split_paths).filter(|p| !p.as_os_str().is_empty()).collect();
-        match (&options.kubeconfig, named.is_empty()) {
-            (Some(path), _) => Source { files: vec![path.clone()], context, inside: false },
-            (None, false) => Source { files: named, context, inside: false },
-            (None, true) => {
-                let path = std::env::home_dir().unwrap_or_default().join(".kube/config");
-                Source { files: vec![path], context, inside: true }
-            }
-        }
-    }
-
-    /// Fixes the context for the whole run, even if the current context in the file changes.
-    fn only(self, context: &str) -> Source {
-        Source { context: Some(context.to_string()).filter(|context| !context.is_empty()), ..self }
+        let (files, inside) = match &options.kubeconfig {
+            Some(path) => (vec![path.clone()], false),
+            None if !named.is_empty() => (named, false),
+            None => (vec![std::env::home_dir().unwrap_or_default().join(".kube/config")], true),
+        };
+        Source { files, context: options.context.clone(), inside }
     }
 
     /// Reads the kubeconfig files.
@@ -240,19 +231,17 @@ impl Target {
         config.default_namespace.clone_from(&selected.namespace);
         config.accept_invalid_certs = cluster["insecure-skip-tls-verify"] == true;
         config.disable_compression = cluster["disable-compression"] == true;
-        config.tls_server_name = Some(text(cluster, "tls-server-name").to_string()).filter(|n| !n.is_empty());
+        config.tls_server_name = optional(cluster, "tls-server-name");
         let authority = pem(cluster, "certificate-authority").map_err(unusable)?;
         config.root_cert = authority.map(|pem| authorities(&pem)).transpose().map_err(unusable)?;
+        let no_proxy = || unusable("its `proxy-url` is not a URL of a proxy".into());
         let proxy = match text(cluster, "proxy-url") {
             "" => proxy::by_go(&server, proxy::variable),
-            url => Some(
-                proxy::named(url, "", &server)
-                    .ok_or_else(|| unusable("its `proxy-url` is not a URL of a proxy".into()))?,
-            ),
+            url => Some(proxy::named(url, "", &server).ok_or_else(no_proxy)?),
         };
         config.auth_info = AuthInfo {
-            impersonate: Some(text(user, "as").to_string()).filter(|name| !name.is_empty()),
-            impersonate_uid: Some(text(user, "as-uid").to_string()).filter(|uid| !uid.is_empty()),
+            impersonate: optional(user, "as"),
+            impersonate_uid: optional(user, "as-uid"),
             impersonate_groups: serde_json::from_value(user["as-groups"].clone()).unwrap_or_default(),
             impersonate_user_extra: serde_json::from_value(user["as-user-extra"].clone()).unwrap_or_default(),
             ..AuthInfo::default()
@@ -263,14 +252,8 @@ impl Target {
     /// Returns the cluster in which kup runs, with the service account of its pod.
     fn inside(mut config: kube::Config) -> Target {
         let file = std::mem::take(&mut config.auth_info).token_file;
-        let selected = SelectedContext {
-            context: String::new(),
-            namespace: config.default_namespace.clone(),
-            cluster: Json::Null,
-            user: json!({ "tokenFile": file }),
-            file: PathBuf::new(),
-            is_only: false,
-        };
+        let (namespace, user) = (config.default_namespace.clone(), json!({ "tokenFile": file }));
+        let selected = SelectedContext { namespace, user, ..SelectedContext::default() };
         Target { selected, server: config.cluster_url.clone(), proxy: None, config }
     }
 

@@ -25,12 +25,12 @@ use crate::port::Shell;
 use crate::script::{Answer, url_encoded};
 
 /// How long before its expiry a token is replaced, because clocks differ.
-const EARLY: SignedDuration = SignedDuration::from_secs(10);
+const EXPIRY_MARGIN: SignedDuration = SignedDuration::from_secs(10);
 
 /// Returns a valid token and the time when it expires. `file` is the kubeconfig.
 pub(super) async fn token(config: &Json, file: &Path) -> Result<ExpiringToken, String> {
     let known = text(config, "id-token");
-    if let Some(until) = end(known).filter(|until| Timestamp::now() < *until) {
+    if let Some(until) = expiry(known).filter(|until| Timestamp::now() < *until) {
         return Ok((known.to_string(), Some(until)));
     }
     let refresh = text(config, "refresh-token");
@@ -46,17 +46,17 @@ pub(super) async fn token(config: &Json, file: &Path) -> Result<ExpiringToken, S
     if id.is_empty() {
         return Err("the provider issued no id token: log in with the scope `openid`".to_string());
     }
-    keep(file, &[(known, id), (refresh, text(&given, "refresh_token"))]).await;
-    Ok((id.to_string(), end(id)))
+    save_tokens(file, &[(known, id), (refresh, text(&given, "refresh_token"))]).await;
+    Ok((id.to_string(), expiry(id)))
 }
 
 /// Returns the time when a token must be replaced.
-fn end(token: &str) -> Option<Timestamp> {
+fn expiry(token: &str) -> Option<Timestamp> {
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
     let claims: Json = serde_json::from_slice(&claims).ok()?;
     #[expect(clippy::cast_possible_truncation, reason = "a time in seconds that some write as a fraction")]
     let seconds = claims["exp"].as_i64().or_else(|| Some(claims["exp"].as_f64()? as i64))?;
-    Timestamp::from_second(seconds).ok()?.checked_sub(EARLY).ok()
+    Timestamp::from_second(seconds).ok()?.checked_sub(EXPIRY_MARGIN).ok()
 }
 
 /// Requests new tokens from the provider.
@@ -80,9 +80,7 @@ async fn exchange(config: &Json, refresh: &str) -> Result<Json, String> {
     }
     let mut fields = grant.to_vec();
     fields.push(("client_id", id));
-    if !secret.is_empty() {
-        fields.push(("client_secret", secret));
-    }
+    fields.extend((!secret.is_empty()).then_some(("client_secret", secret)));
     json(ask(config, post().body(form(&fields))).await?)
 }
 
@@ -97,16 +95,14 @@ fn json(answer: Answer) -> Result<Json, String> {
 async fn ask(config: &Json, request: http::Result<Request<String>>) -> Result<Answer, String> {
     let request = request.map_err(|e| e.to_string())?;
     let mut trust = kube::Config::new(request.uri().clone());
-    if let Some(authority) = pem(config, "idp-certificate-authority")? {
-        trust.root_cert = Some(authorities(&authority)?);
-    }
+    trust.root_cert = pem(config, "idp-certificate-authority")?.map(|pem| authorities(&pem)).transpose()?;
     let tls = super::server_certificate::tls(&trust).map_err(|e| e.to_string())?;
     let proxy = proxy::by_go(request.uri(), proxy::variable);
     http_client::send(Connector { tls: Arc::new(tls), name: None, proxy }, request).await
 }
 
 /// Replaces old tokens in a kubeconfig by new ones. Everything else stays unchanged.
-async fn keep(file: &Path, tokens: &[(&str, &str)]) {
+async fn save_tokens(file: &Path, tokens: &[(&str, &str)]) {
     let replaced = async {
         let file = std::fs::canonicalize(file)?;
         let mut content = std::fs::read_to_string(&file)?;

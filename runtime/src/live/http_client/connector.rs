@@ -1,21 +1,24 @@
 //! Connections for HTTP: direct or through a proxy, with TLS or without.
 
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures::FutureExt;
 use http::{HeaderValue, Uri};
+use hyper::body::Body;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
+use hyper_util::client::legacy::connect::{Connect, Connected, Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::TokioExecutor;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tower::{BoxError, Service, ServiceExt};
+use tower::{BoxError, ServiceExt, service_fn};
 
 /// The timeout for opening a connection.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,12 +36,13 @@ pub(crate) struct Connector {
 
 impl Connector {
     /// Creates a client with these settings. It keeps at most `idle` unused connections per host for later requests.
-    pub(crate) fn client<B>(self, idle: usize) -> Client<Connector, B>
-    where
-        B: hyper::body::Body + Send,
-        B::Data: Send,
-    {
-        Client::builder(TokioExecutor::new()).pool_max_idle_per_host(idle).build(self)
+    pub(crate) fn client<B: Body<Data: Send> + Send>(self, idle: usize) -> Client<impl Connect + Clone, B> {
+        let late = |_| format!("no connection within {} s", TIMEOUT.as_secs());
+        let connect = service_fn(move |target| {
+            let stream = self.clone().connect(target);
+            async move { tokio::time::timeout(TIMEOUT, stream).await.map_err(late)? }.boxed()
+        });
+        Client::builder(TokioExecutor::new()).pool_max_idle_per_host(idle).build(connect)
     }
 
     /// Returns the `Proxy-Authorization` header. Only a proxy that reads the requests itself needs it.
@@ -54,28 +58,25 @@ impl Connector {
             return Ok(Stream::new(self.with_tls(http).oneshot(target).await?));
         };
         let (address, to_proxy) = (proxy.uri().clone(), Connector { name: None, ..self.clone() });
-        match address.scheme_str() {
-            Some("socks5" | "socks5h") => {
+        match address.scheme_str().unwrap_or_default() {
+            "socks5" | "socks5h" => {
                 let mut socks = SocksV5::new(address, http);
                 if let Some((user, password)) = proxy.raw_auth() {
                     socks = socks.with_auth(user.to_string(), password.to_string());
                 }
                 Ok(Stream::new(self.with_tls(socks).oneshot(target).await?))
             }
-            Some("http" | "https") if target.scheme_str() == Some("http") => {
-                let stream = Stream::new(to_proxy.with_tls(http).oneshot(address).await?);
-                Ok(Stream { is_proxied: true, ..stream })
+            "http" | "https" if target.scheme_str() == Some("http") => {
+                Ok(Stream { io: Box::new(to_proxy.with_tls(http).oneshot(address).await?), is_proxied: true })
             }
-            Some("http" | "https") => {
+            "http" | "https" => {
                 let mut tunnel = Tunnel::new(address, to_proxy.with_tls(http));
                 if let Some(login) = proxy.basic_auth() {
                     tunnel = tunnel.with_auth(login.clone());
                 }
                 Ok(Stream::new(self.with_tls(tunnel).oneshot(target).await?))
             }
-            other => {
-                Err(format!("the proxy protocol `{}` is not supported", other.unwrap_or_default()).into())
-            }
+            other => Err(format!("the proxy protocol `{other}` is not supported").into()),
         }
     }
 
@@ -89,30 +90,12 @@ impl Connector {
     }
 }
 
-impl Service<Uri> for Connector {
-    type Response = Stream;
-    type Error = BoxError;
-    type Future = Pin<Box<dyn Future<Output = Result<Stream, BoxError>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, target: Uri) -> Self::Future {
-        let connector = self.clone();
-        Box::pin(async move {
-            let late = |_| format!("no connection within {} s", TIMEOUT.as_secs());
-            tokio::time::timeout(TIMEOUT, connector.connect(target)).await.map_err(late)?
-        })
-    }
-}
-
 /// The traits that a connection must implement.
 trait Io: Read + Write + Connection + Send + Unpin {}
 impl<T: Read + Write + Connection + Send + Unpin> Io for T {}
 
 /// A connection. Requests to a proxy that reads them must contain absolute URLs.
-pub(crate) struct Stream {
+struct Stream {
     io: Box<dyn Io>,
     is_proxied: bool,
 }
@@ -134,25 +117,21 @@ impl Read for Stream {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: ReadBufCursor<'_>,
-    ) -> Poll<std::io::Result<()>> {
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_read(cx, buffer)
     }
 }
 
 impl Write for Stream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &[u8],
-    ) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, buffer)
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(cx, bytes)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_flush(cx)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_shutdown(cx)
     }
 }

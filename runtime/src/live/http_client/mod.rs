@@ -79,9 +79,5 @@ pub(super) async fn send(connector: Connector, mut request: Request<String>) -> 
 
 /// Returns the innermost cause of an error, because a message such as `client error (Connect)` does not help.
 fn innermost(error: &dyn std::error::Error) -> String {
-    let mut at = error;
-    while let Some(source) = at.source() {
-        at = source;
-    }
-    at.to_string()
+    super::chain(error).last().unwrap_or(error).to_string()
 }

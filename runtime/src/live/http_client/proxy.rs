@@ -36,12 +36,11 @@ pub(crate) fn by_go(target: &Uri, variable: impl Fn(&str) -> Option<String>) -> 
             _ => (entry, None),
         };
         let name = name.trim_start_matches('[').trim_end_matches(']');
-        match name.strip_prefix('*').unwrap_or(name) {
-            _ if entry == "*" => return None,
-            name if only.is_none_or(|only| only == port) && name.strip_prefix('.') != Some(host.as_str()) => {
-                names.push(name);
-            }
-            _ => {}
+        let name = name.strip_prefix('*').unwrap_or(name);
+        if entry == "*" {
+            return None;
+        } else if only.is_none_or(|only| only == port) && name.strip_prefix('.') != Some(host.as_str()) {
+            names.push(name);
         }
     }
     named(&proxy, &names.join(","), target)

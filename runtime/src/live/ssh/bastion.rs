@@ -10,6 +10,7 @@ use tokio::process::Command;
 use tokio::sync::OnceCell;
 
 use super::login_gate::LoginGate;
+use super::socket_folder::entries;
 
 /// Messages that ssh prints if the other side, or a host on the way, closes the connection before its first
 /// message. An sshd does this if too many logins are in progress (`MaxStartups` in sshd_config(5): it begins
@@ -18,7 +19,7 @@ use super::login_gate::LoginGate;
 const TURNED_AWAY: [&str; 2] = ["kex_exchange_identification: ", "banner exchange: "];
 
 /// Signs of a refused login, in lower case.
-const LOGIN: [&str; 6] = [
+const LOGIN_REFUSED: [&str; 6] = [
     "permission denied",
     "host key verification failed",
     "identification has changed",
@@ -28,7 +29,7 @@ const LOGIN: [&str; 6] = [
 ];
 
 /// Signs of other errors for which a retry does not help, in lower case.
-const FINAL: [&str; 13] = [
+const PERMANENT: [&str; 13] = [
     "could not resolve",
     "name or service not known",
     "connection refused",
@@ -51,14 +52,14 @@ fn is_turned_away(said: &str) -> bool {
 
 /// Returns whether a connection failed only because too many were opened at the same time.
 pub(super) fn is_crowded(said: &str) -> bool {
-    let small = said.to_lowercase();
-    is_turned_away(said) && !LOGIN.iter().chain(&FINAL).any(|sign| small.contains(sign))
+    let lower = said.to_lowercase();
+    is_turned_away(said) && !LOGIN_REFUSED.iter().chain(&PERMANENT).any(|sign| lower.contains(sign))
 }
 
 /// Returns whether a login was refused. A retry would only count as another failed login.
 pub(super) fn is_refused(said: &str) -> bool {
-    let small = said.to_lowercase();
-    LOGIN.iter().any(|sign| small.contains(sign))
+    let lower = said.to_lowercase();
+    LOGIN_REFUSED.iter().any(|sign| lower.contains(sign))
 }
 
 /// Returns whether the bastion refused the login, and not the target host.
@@ -84,16 +85,16 @@ impl Bastions {
         if let Some(config) = config {
             ssh.arg("-F").arg(config);
         }
-        let told = ssh.arg(host).output().await.ok()?;
-        let told = String::from_utf8_lossy(&told.stdout).into_owned();
-        let way = told.lines().find_map(|line| {
+        let output = ssh.arg(host).output().await.ok()?;
+        let settings = String::from_utf8_lossy(&output.stdout);
+        let proxy = settings.lines().find_map(|line| {
             line.strip_prefix("proxyjump ").or_else(|| line.strip_prefix("proxycommand "))
         })?;
-        if way == "none" {
+        if proxy == "none" {
             return None;
         }
         let mut gates = self.gates.lock().unwrap_or_else(PoisonError::into_inner);
-        Some(gates.entry(way.to_string()).or_default().clone())
+        Some(gates.entry(proxy.to_string()).or_default().clone())
     }
 }
 
@@ -101,36 +102,28 @@ impl Bastions {
 /// this takes some milliseconds for each host.
 fn may_have_any(config: Option<&Path>) -> bool {
     let home = std::env::home_dir().unwrap_or_default().join(".ssh");
-    match config {
-        Some(file) => mentions_any(file, &home, 0),
-        None => {
-            let system = Path::new("/etc/ssh");
-            mentions_any(&home.join("config"), &home, 0)
-                || mentions_any(&system.join("ssh_config"), system, 0)
-        }
+    if let Some(file) = config {
+        return mentions_any(file, &home, 0);
     }
+    let system = Path::new("/etc/ssh");
+    mentions_any(&home.join("config"), &home, 0) || mentions_any(&system.join("ssh_config"), system, 0)
 }
 
 /// Returns whether a file, or one that it includes, contains such an option. Relative names of included files
 /// refer to `folder`.
 fn mentions_any(file: &Path, folder: &Path, depth: usize) -> bool {
     // The same limit as in ssh (READCONF_MAX_DEPTH in OpenSSH's readconf.c).
-    const DEEPEST: usize = 16;
+    const MAX_DEPTH: usize = 16;
     // ssh needs the content of a pipe itself.
     let text = if file.is_file() { fs::read(file).unwrap_or_default() } else { Vec::new() };
+    let any_of = |files: Vec<PathBuf>| files.iter().any(|file| mentions_any(file, folder, depth + 1));
+    let may_mention = |name: &str| included(name, folder).is_none_or(any_of);
+    let is_separator = |c: char| c.is_whitespace() || c == '=' || c == '"';
     String::from_utf8_lossy(&text).lines().any(|line| {
-        let mut words =
-            line.split(|c: char| c.is_whitespace() || c == '=' || c == '"').filter(|w| !w.is_empty());
+        let mut words = line.split(is_separator).filter(|word| !word.is_empty());
         match words.next().map(str::to_lowercase).as_deref() {
             Some("proxyjump" | "proxycommand") => true,
-            Some("include") => {
-                depth >= DEEPEST
-                    || words.any(|name| {
-                        included(name, folder).is_none_or(|files| {
-                            files.iter().any(|file| mentions_any(file, folder, depth + 1))
-                        })
-                    })
-            }
+            Some("include") => depth >= MAX_DEPTH || words.any(may_mention),
             _ => false,
         }
     })
@@ -146,10 +139,7 @@ fn included(name: &str, folder: &Path) -> Option<Vec<PathBuf>> {
     let parent = path.parent()?;
     match (is_plain(&path.to_string_lossy()), is_plain(&parent.to_string_lossy())) {
         (true, _) => Some(vec![path]),
-        (false, true) => {
-            let files = fs::read_dir(parent).map(|files| files.flatten().map(|file| file.path()).collect());
-            Some(files.unwrap_or_default())
-        }
+        (false, true) => Some(entries(parent).map(|file| file.path()).collect()),
         (false, false) => None,
     }
 }

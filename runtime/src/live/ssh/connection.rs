@@ -5,21 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openssh::{Child, Error, Session, Stdio};
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 
 use super::control_master::ControlMaster;
 use super::persistent_shell::{PersistentShell, RawOutput};
 use super::quote::Invocation;
 use super::sudo::{Sudo, SudoMarks, SudoStart};
+use crate::live::local::Part;
 use crate::live::with_causes;
-use crate::port::{Command, ShellError};
+use crate::port::{Command, ShellError, join_lines};
 
 /// The maximum size of a command's output.
-pub(super) const MAX_OUTPUT: u64 = 64 << 20;
+const MAX_OUTPUT: u64 = 64 << 20;
 
 /// How long a command waits until sshd accepts another channel.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CHANNEL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An open connection.
 #[derive(Clone)]
@@ -37,6 +38,10 @@ pub(super) struct Connection {
 /// A separate channel with a program that runs in it.
 pub(super) type Channel = Child<Arc<Session>>;
 
+/// The channel of a command that runs as root, and the part of its stderr that was already read. If sudo has refused,
+/// the error is its answer.
+type RootChannel = Result<(Channel, Vec<u8>), RawOutput>;
+
 /// The reason why a command has no exit code.
 pub(super) enum SshError {
     /// The command was not started.
@@ -47,6 +52,9 @@ pub(super) enum SshError {
     Output(String),
 }
 
+/// The result of a command, or of another request over a connection.
+pub(super) type SshResult<T = RawOutput> = Result<T, SshError>;
+
 impl From<ShellError> for SshError {
     fn from(error: ShellError) -> SshError {
         SshError::NotStarted(error.to_string())
@@ -54,13 +62,10 @@ impl From<ShellError> for SshError {
 }
 
 impl Connection {
-    pub(super) fn new(
-        master: ControlMaster,
-        is_root: Result<bool, String>,
-        shell: Option<PersistentShell>,
-    ) -> Connection {
+    /// Creates a connection that assumes that the login user is not root.
+    pub(super) fn new(master: ControlMaster, shell: Option<PersistentShell>) -> Connection {
         let shell = Arc::new(Mutex::new(shell));
-        Connection { master: Arc::new(master), is_root, shell, root_shell: Arc::default() }
+        Connection { master: Arc::new(master), is_root: Ok(false), shell, root_shell: Arc::default() }
     }
 
     /// Returns whether the connection still works. An idle persistent shell shows this without a round trip.
@@ -76,26 +81,21 @@ impl Connection {
         self.master.is_alive().await
     }
 
-    /// Returns the id of the login user. The inner error is the reason why the id is unknown. A node without a POSIX
-    /// shell may run Windows.
-    pub(super) async fn user(&self) -> Result<Result<String, String>, SshError> {
+    /// Asks the node whether the login user is root. A node without a POSIX shell may run Windows.
+    pub(super) async fn find_user(mut self) -> SshResult<Connection> {
         let id = Invocation::new(&Command::read(["id", "-u"]), true)?;
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_string();
-        Ok(match self.output(id, None, &[]).await? {
-            (0, id, _) => Ok(text(id)),
+        self.is_root = match self.run(id, None, &[]).await? {
+            (0, id, _) => Ok(text(id) == "0"),
             (code, _, errors) => Err(format!("`id -u` ended with {code}: {}", text(errors))),
-        })
+        };
+        Ok(self)
     }
 
     /// Runs a command, and returns its exit code, output and errors. With `sudo`, it runs as root, and sudo may ask
     /// for a password. This uses a persistent shell, or a separate channel if that shell is busy or the command
     /// reads input.
-    pub(super) async fn output(
-        &self,
-        command: Invocation,
-        sudo: Option<&Sudo>,
-        stdin: &[u8],
-    ) -> Result<RawOutput, SshError> {
+    pub(super) async fn run(&self, command: Invocation, sudo: Option<&Sudo>, stdin: &[u8]) -> SshResult {
         let shell = if sudo.is_some() { &self.root_shell } else { &self.shell };
         if stdin.is_empty()
             && let Ok(mut idle) = shell.try_lock()
@@ -103,11 +103,9 @@ impl Connection {
             // Take the shell out, so that a cancelled call does not leave it in the middle of an answer.
             let shell = match (idle.take().and_then(PersistentShell::if_waiting), sudo) {
                 (Some(shell), _) => Some(shell),
-                (None, None) => {
-                    PersistentShell::start(&self.master.session).await.ok().map(|(shell, _)| shell)
-                }
+                (None, None) => PersistentShell::start(&self.master.session).await.ok(),
                 (None, Some(sudo)) => match self.start_as_root(Invocation::shell(), sudo).await? {
-                    Ok((channel, _)) => Some(PersistentShell::within(channel).await?.0),
+                    Ok((channel, _)) => Some(PersistentShell::within(channel).await?),
                     Err(refused) => return Ok(refused),
                 },
             };
@@ -117,44 +115,32 @@ impl Connection {
                 return Ok(output);
             }
         }
-        let mut output = Vec::new();
-        let (code, errors) = self.copy(command, sudo, stdin, MAX_OUTPUT, &mut output).await?;
-        Ok((code, output, errors))
+        self.run_in_channel(command, sudo, stdin, None).await
     }
 
-    /// Runs a command in a separate channel, and copies its standard output to `sink`. Returns the exit code and the
-    /// standard error output.
-    pub(super) async fn copy(
+    /// Runs a command in a separate channel. If there is a `file`, it receives the standard output.
+    pub(super) async fn run_in_channel(
         &self,
         command: Invocation,
         sudo: Option<&Sudo>,
         stdin: &[u8],
-        limit: u64,
-        sink: &mut (dyn AsyncWrite + Send + Unpin),
-    ) -> Result<(i32, Vec<u8>), SshError> {
-        match sudo {
-            None => self.copy_line(&command.line()?, stdin, limit, sink).await,
-            Some(sudo) => match self.start_as_root(command, sudo).await? {
-                Ok((channel, errors)) => finish(channel, stdin, errors, limit, sink).await,
-                Err((code, _, why)) => Ok((code, why)),
-            },
+        file: Option<&mut Part>,
+    ) -> SshResult {
+        let Some(sudo) = sudo else { return self.run_line(&command.line()?, stdin, file).await };
+        match self.start_as_root(command, sudo).await? {
+            Ok((channel, errors)) => finish(channel, stdin, errors, file).await,
+            Err((code, _, why)) => Ok((code, Vec::new(), why)),
         }
     }
 
-    /// Like [`Connection::copy`], but runs a line in the login shell, whatever shell that is.
-    pub(super) async fn copy_line(
-        &self,
-        line: &str,
-        stdin: &[u8],
-        limit: u64,
-        sink: &mut (dyn AsyncWrite + Send + Unpin),
-    ) -> Result<(i32, Vec<u8>), SshError> {
+    /// Like [`Connection::run_in_channel`], but runs a line in the login shell, whatever shell that is.
+    pub(super) async fn run_line(&self, line: &str, stdin: &[u8], file: Option<&mut Part>) -> SshResult {
         let input = if stdin.is_empty() { Stdio::null() } else { Stdio::piped() };
-        finish(self.channel(line, input).await?, stdin, Vec::new(), limit, sink).await
+        finish(self.channel(line, input).await?, stdin, Vec::new(), file).await
     }
 
     /// Starts a command line in a separate channel.
-    async fn channel(&self, line: &str, stdin: Stdio) -> Result<Channel, SshError> {
+    async fn channel(&self, line: &str, stdin: Stdio) -> SshResult<Channel> {
         let mut command = self.master.session.clone().arc_raw_command(line);
         command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         let start = tokio::time::Instant::now();
@@ -162,7 +148,7 @@ impl Connection {
         loop {
             match command.spawn().await {
                 Ok(child) => return Ok(child),
-                Err(e) if is_full(&e) && start.elapsed() < PATIENCE => {
+                Err(e) if is_full(&e) && start.elapsed() < CHANNEL_TIMEOUT => {
                     // Close the idle persistent shells, because each of them uses a channel.
                     for shell in [&self.shell, &self.root_shell] {
                         if let Ok(mut idle) = shell.try_lock() {
@@ -179,13 +165,8 @@ impl Connection {
         }
     }
 
-    /// Starts a command as root, with a sudo that may ask for a password. Returns its channel, and the part of its
-    /// stderr that was already read. If sudo refuses, the inner error is its answer.
-    async fn start_as_root(
-        &self,
-        command: Invocation,
-        sudo: &Sudo,
-    ) -> Result<Result<(Channel, Vec<u8>), RawOutput>, SshError> {
+    /// Starts a command as root, with a sudo that may ask for a password.
+    async fn start_as_root(&self, command: Invocation, sudo: &Sudo) -> SshResult<RootChannel> {
         if let Some(why) = sudo.refusal().await {
             return Ok(Err((1, Vec::new(), why)));
         }
@@ -195,10 +176,8 @@ impl Connection {
             return Err(SshError::NotStarted("sudo has no streams".to_string()));
         };
         let started = sudo.authenticate(&marks, &mut stdin, &mut stderr).await;
-        let lost = |e: io::Error| {
-            SshError::NotStarted(format!("lost sudo before the command started: {}", message(&e)))
-        };
-        match started.map_err(lost)? {
+        let lost = |e: io::Error| format!("lost sudo before the command started: {}", message(&e));
+        match started.map_err(lost).map_err(SshError::NotStarted)? {
             SudoStart::Started(errors) => {
                 *channel.stdin() = Some(stdin);
                 *channel.stderr() = Some(stderr);
@@ -207,24 +186,18 @@ impl Connection {
             SudoStart::Refused(why) => {
                 // sudo stops asking when its input ends.
                 drop(stdin);
-                let mut output = Vec::new();
-                let ended = finish(channel, &[], Vec::new(), MAX_OUTPUT, &mut output).await;
-                Ok(Err((ended.map_or(1, |(code, _)| code.max(1)), output, why)))
+                let (code, output, _) = finish(channel, &[], Vec::new(), None).await.unwrap_or_default();
+                Ok(Err((code.max(1), output, why)))
             }
         }
     }
 }
 
-/// Sends the input of a program, and reads its output to the end. `errors_before` is the part of its stderr that was
-/// already read.
-async fn finish(
-    mut channel: Channel,
-    stdin: &[u8],
-    errors_before: Vec<u8>,
-    limit: u64,
-    sink: &mut (dyn AsyncWrite + Send + Unpin),
-) -> Result<(i32, Vec<u8>), SshError> {
-    let (input, output, errors) = (channel.stdin().take(), channel.stdout().take(), channel.stderr().take());
+/// Sends the input of a program, and reads its output to the end, or copies it to `file`. `errors` is the part of its
+/// stderr that was already read.
+async fn finish(mut child: Channel, stdin: &[u8], mut errors: Vec<u8>, file: Option<&mut Part>) -> SshResult {
+    let (input, stdout, stderr) = (child.stdin().take(), child.stdout().take(), child.stderr().take());
+    let mut output = Vec::new();
     let feed = async {
         if let Some(mut input) = input {
             // A program may exit before it has read all its input. Its exit code shows whether that was an error.
@@ -232,32 +205,39 @@ async fn finish(
             let _ = input.shutdown().await;
         }
     };
-    let copy = async {
-        let Some(output) = output else { return Ok(false) };
-        let copied = tokio::io::copy(&mut output.take(limit), sink).await?;
-        sink.flush().await?;
-        Ok::<bool, io::Error>(copied == limit)
+    let read_output = async {
+        match (stdout, file) {
+            (Some(mut stdout), Some(file)) => tokio::io::copy(&mut stdout, file).await.map(drop),
+            (Some(stdout), None) => stdout.take(MAX_OUTPUT).read_to_end(&mut output).await.map(drop),
+            (None, _) => Ok(()),
+        }
     };
     let read_errors = async {
-        let mut text = errors_before;
-        if let Some(errors) = errors {
-            let _ = errors.take(MAX_OUTPUT).read_to_end(&mut text).await;
+        if let Some(stderr) = stderr {
+            let _ = stderr.take(MAX_OUTPUT).read_to_end(&mut errors).await;
         }
-        text
     };
-    let ((), is_too_long, errors) = tokio::join!(feed, copy, read_errors);
-    if is_too_long.map_err(|e| SshError::Output(e.to_string()))? {
-        return Err(SshError::Output("printed more than 64 MiB".to_string()));
-    }
-    match channel.wait().await {
+    let ((), read, ()) = tokio::join!(feed, read_output, read_errors);
+    read.map_err(|e| SshError::Output(e.to_string()))?;
+    check_size(&output)?;
+    match child.wait().await {
         // Without an exit code, the remote shell was killed: by a signal, or together with its host.
-        Ok(status) => {
-            status.code().map(|code| (code, errors)).ok_or(SshError::Lost("no exit code".to_string()))
-        }
+        Ok(status) => Ok((status.code().ok_or_else(no_exit_code)?, output, errors)),
         // The `openssh` crate reports the exit code 127 as an error.
-        Err(Error::Remote(e)) if e.kind() == io::ErrorKind::NotFound => Ok((127, errors)),
+        Err(Error::Remote(e)) if e.kind() == io::ErrorKind::NotFound => Ok((127, output, errors)),
         Err(e) => Err(SshError::Lost(message(&e))),
     }
+}
+
+/// Fails if the output of a command has reached its limit.
+pub(super) fn check_size(output: &[u8]) -> SshResult<()> {
+    let is_too_long = output.len() as u64 >= MAX_OUTPUT;
+    if is_too_long { Err(SshError::Output("printed more than 64 MiB".to_string())) } else { Ok(()) }
+}
+
+/// Returns the error for a command whose end is unknown.
+pub(super) fn no_exit_code() -> SshError {
+    SshError::Lost("no exit code".to_string())
 }
 
 /// Returns whether sshd has reached its limit of channels, `MaxSessions`. The text is from OpenSSH's mux.c,
@@ -269,6 +249,5 @@ fn is_full(error: &Error) -> bool {
 
 /// Returns the message of ssh together with its causes, on one line.
 pub(super) fn message(error: &dyn std::error::Error) -> String {
-    let text = with_causes(error);
-    text.lines().map(str::trim).filter(|l| !l.is_empty()).collect::<Vec<_>>().join("; ")
+    join_lines(&with_causes(error), "; ")
 }

@@ -18,6 +18,7 @@ use tokio::process::{Child, Command};
 use super::connection::message;
 use super::persistent_shell::{Greeting, PersistentShell};
 use super::quote::Invocation;
+use crate::port::join_lines;
 
 /// How long an unused connection stays open. ssh closes it without help, even after kup was killed. So kup
 /// does not have to wait until fifty connections and their sshd processes have ended.
@@ -64,7 +65,7 @@ impl SshTarget<'_> {
     pub(super) async fn connect_with_shell(
         &self,
         first: Option<&Invocation>,
-    ) -> Result<Option<(ControlMaster, PersistentShell, Greeting)>, String> {
+    ) -> Result<Option<(ControlMaster, Greeting)>, String> {
         static MADE: AtomicUsize = AtomicUsize::new(0);
         let failed = |e: io::Error| format!("cannot start ssh: {e}");
         let dir = SocketDir(self.folder.join(MADE.fetch_add(1, Ordering::Relaxed).to_string()));
@@ -79,11 +80,8 @@ impl SshTarget<'_> {
         // A separate process group, because input at the terminal is meant for kup.
         ssh.process_group(0).kill_on_drop(true);
         ssh.args(["-M", "-T", "-a", "-x", "-S"]).arg(&socket).arg("-E").arg(&log);
-        for option in
-            ["BatchMode=yes", "StrictHostKeyChecking=yes", "ControlPersist=no", "RemoteCommand=none"]
-        {
-            ssh.args(["-o", option]);
-        }
+        ssh.args(["-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=yes"]);
+        ssh.args(["-o", "ControlPersist=no", "-o", "RemoteCommand=none"]);
         ssh.arg("-o").arg(format!("ConnectTimeout={}", CONNECT_TIMEOUT.as_secs()));
         ssh.arg("-o").arg(format!("ServerAliveInterval={}", ALIVE_INTERVAL.as_secs()));
         if let Some(config) = self.config {
@@ -99,14 +97,14 @@ impl SshTarget<'_> {
         // can start in parallel on the worker threads that already exist.
         let started = tokio::spawn(async move { ssh.spawn() }).await;
         let mut ssh = started.map_err(|e| e.to_string())?.map_err(failed)?;
-        let Ok((shell, greeting)) = PersistentShell::of(&mut ssh, first).await else {
+        let Ok(greeting) = PersistentShell::of(&mut ssh, first).await else {
             return match ssh.wait().await.map_err(failed)?.code() {
                 Some(SSH_FAILED) => Err(reason(&log)),
                 _ => Ok(None),
             };
         };
         let session = Session::resume_mux(socket.into_boxed_path(), Some(log.into_boxed_path()));
-        Ok(Some((ControlMaster::new(session, dir, Some(ssh))?, shell, greeting)))
+        Ok(Some((ControlMaster::new(session, dir, Some(ssh))?, greeting)))
     }
 
     /// Connects without starting a shell.
@@ -130,13 +128,8 @@ impl SshTarget<'_> {
 
 /// Returns the error messages of ssh and of the programs on the way, on one line.
 fn reason(log: &Path) -> String {
-    let said = fs::read(log).unwrap_or_default();
-    let said = String::from_utf8_lossy(&said);
-    let lines: Vec<_> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    match lines.is_empty() {
-        true => format!("ssh ended with {SSH_FAILED} and no message"),
-        false => lines.join("; "),
-    }
+    let said = join_lines(&String::from_utf8_lossy(&fs::read(log).unwrap_or_default()), "; ");
+    if said.is_empty() { format!("ssh ended with {SSH_FAILED} and no message") } else { said }
 }
 
 impl ControlMaster {

@@ -11,11 +11,7 @@ const MESSAGE: &str = "kup: refused because of ";
 
 /// Compares the numbers, and then runs the command. If the file cannot be written, the command still runs. The explicit
 /// `exit` has the same reason as in `quote::WRAP`.
-const SCRIPT: &str = r#"f=$1; n=$2; shift 2; seen=0
-[ ! -r "$f" ] || IFS= read -r seen < "$f"
-if [ "$seen" -gt "$n" ] 2> /dev/null; then echo "kup: refused because of $f" >&2; exit 76; fi
-[ "$seen" = "$n" ] || { mkdir -p -m 0700 "${f%/*}" && echo "$n" > "$f.$$" && mv -f "$f.$$" "$f"; } 2> /dev/null
-"$@"; exit $?"#;
+const SCRIPT: &str = include_str!("fence.sh").trim_ascii_end();
 
 /// The number of this process.
 pub(super) struct Fence {

@@ -14,12 +14,7 @@ enum Known {
     /// An attempt was accepted.
     Accepted,
     /// An attempt was refused.
-    Refused {
-        /// The reason.
-        why: String,
-        /// The time of the refusal.
-        at: Instant,
-    },
+    Refused { why: String, at: Instant },
 }
 
 /// Coordinates attempts that are expected to have the same result. They run one at a time until one of them

@@ -22,9 +22,10 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::timeout;
 
 use self::bastion::Bastions;
-use self::connection::{Connection, MAX_OUTPUT, SshError};
+use self::connection::{Connection, SshError, no_exit_code};
 use self::control_master::{IDLE_TIMEOUT, SshTarget};
 use self::fence::Fence;
 use self::login_gate::LoginGate;
@@ -43,14 +44,14 @@ const MAX_CHANNELS: usize = 8;
 /// the other side, and for acknowledgements that TCP delays.
 const MAX_CONNECTING: usize = 64;
 /// How long a login is retried that sshd rejects because there are too many at once.
-const CROWDED: Duration = Duration::from_secs(30);
+const CROWDED_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum delay before the first of these retries. It doubles with each retry, up to four seconds.
 const FIRST_DELAY: Duration = Duration::from_millis(250);
 /// How long no other login is tried after a host, or the bastion that leads to it, has refused one. Later it
 /// is tried again, because the key may be renewed while a run continues.
 const REFUSAL_MEMORY: Duration = Duration::from_secs(60);
 /// How long other logins at a bastion wait for the first one.
-const FIRST_LOGIN: Duration = Duration::from_secs(10);
+const FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The options for connecting to nodes.
 #[derive(Clone, Debug, Default)]
@@ -95,6 +96,9 @@ struct SshShell {
     // This field comes after the connection, because the last owner deletes the directory.
     shared: Arc<Shared>,
 }
+
+/// A connection, and the output of the command that was sent along with its greeting.
+type Connected = (Connection, Option<RawOutput>);
 
 impl Ssh {
     /// Creates the shells. Connections are opened later.
@@ -185,19 +189,14 @@ impl SshShell {
 
     /// Returns the command with which a user can connect in the same way as kup.
     fn by_hand(&self, options: &str) -> String {
-        let quoted =
-            |word: &str| shlex::try_quote(word).map_or_else(|_| word.to_string(), |word| word.into_owned());
+        let quoted = |word: &str| shlex::try_quote(word).unwrap_or(word.into()).into_owned();
         let config = self.shared.options.config.as_deref();
         let config = config.map_or(String::new(), |file| format!("-F {} ", quoted(&file.to_string_lossy())));
         format!("ssh {config}{options}{}", quoted(&self.name))
     }
 
-    /// Returns a connection that works. If it is new, the command `first` was sent along with the greeting, and
-    /// its output is returned.
-    async fn connection(
-        &self,
-        first: Option<Invocation>,
-    ) -> Result<(Connection, Option<RawOutput>), ShellError> {
+    /// Returns a connection that works. If it is new, the command `first` is sent along with the greeting.
+    async fn connection(&self, first: Option<Invocation>) -> Result<Connected, ShellError> {
         let mut connection = self.connection.lock().await;
         if let Some(open) = &*connection
             && open.is_alive().await
@@ -210,10 +209,7 @@ impl SshShell {
         Ok((open, output))
     }
 
-    async fn connect(
-        &self,
-        first: Option<&Invocation>,
-    ) -> Result<(Connection, Option<RawOutput>), ShellError> {
+    async fn connect(&self, first: Option<&Invocation>) -> Result<Connected, ShellError> {
         // ssh would treat such a name as an option, for example `-oProxyCommand=..`.
         if self.name.is_empty() || self.name.starts_with('-') || self.name.contains(char::is_whitespace) {
             return Err(ShellError::Refused(format!("`{}` is not a host", self.name.escape_debug())));
@@ -223,18 +219,16 @@ impl SshShell {
         let bastion = self.shared.bastions.of(&self.name, config).await;
         let at_bastion = match &bastion {
             // After this time, the login no longer waits for the first one.
-            Some(gate) => match tokio::time::timeout(FIRST_LOGIN, gate.attempt(REFUSAL_MEMORY)).await {
-                Ok(attempt) => Some(attempt.map_err(|why| self.unreachable(why))?),
-                Err(_) => None,
-            },
+            Some(gate) => timeout(FIRST_LOGIN_TIMEOUT, gate.attempt(REFUSAL_MEMORY)).await.ok(),
             None => None,
         };
-        let _place = self.shared.connecting.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
+        let at_bastion = at_bastion.transpose().map_err(|why| self.unreachable(why))?;
+        let _permit = self.shared.connecting.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
         let folder = self.shared.sockets().await;
         let folder = folder.map_err(|e| self.unreachable(format!("cannot create a control socket: {e}")))?;
         let target = SshTarget { host: &self.name, config, folder };
         // The connect timeout applies to each hop, and a proxy command has none. This limits the total time.
-        let connected = tokio::time::timeout(Duration::from_secs(60), connect(&target, first)).await;
+        let connected = timeout(Duration::from_secs(60), connect(&target, first)).await;
         if let Some(attempt) = at_bastion {
             match &connected {
                 Ok(Err(said)) if bastion::is_refused_by_bastion(said) => {
@@ -265,28 +259,21 @@ impl SshShell {
         // With a strict configuration, ssh asks only if this option is set.
         let connect = self.by_hand("-o StrictHostKeyChecking=ask ");
         if let Some((key, forget)) = changed_key(said) {
-            return format!(
-                "{key}; if the host was reinstalled, `{forget}`, then connect once with `{connect}`"
-            );
-        }
-        if said.contains("Host key verification failed") {
-            return format!("{said}; connect once by hand with `{connect}` and compare the key");
-        }
-        if said.contains("Permission denied") {
+            format!("{key}; if the host was reinstalled, `{forget}`, then connect once with `{connect}`")
+        } else if said.contains("Host key verification failed") {
+            format!("{said}; connect once by hand with `{connect}` and compare the key")
+        } else if said.contains("Permission denied") {
             let connect = self.by_hand("-o BatchMode=yes ");
-            return format!("{said}; kup cannot enter passwords: `{connect} true` must work");
+            format!("{said}; kup cannot enter passwords: `{connect} true` must work")
+        } else {
+            said.to_string()
         }
-        said.to_string()
     }
 
     /// Returns whether the login is root. If sudo needs a password to become root, the command runs as root with the
     /// returned sudo.
-    async fn login(
-        &self,
-        connection: &Connection,
-        as_root: bool,
-    ) -> Result<(bool, Option<&Sudo>), ShellError> {
-        match (&connection.is_root, &self.sudo) {
+    async fn login(&self, open: &Connection, as_root: bool) -> Result<(bool, Option<&Sudo>), ShellError> {
+        match (&open.is_root, &self.sudo) {
             (Ok(false), Some(sudo)) if as_root => Ok((true, Some(sudo))),
             (Ok(is_root), _) => Ok((*is_root, None)),
             (Err(reason), _) => {
@@ -306,18 +293,16 @@ impl SshShell {
         let _channel = self.channels.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
         // Files that all users can read have the same content for each login, and reading them is fast.
         let first = Some(invocation(true)?).filter(|first| !command.root && first.is_cat());
-        match self.connection(first).await? {
-            (_, Some(output)) => Ok(output),
-            (connection, None) => {
-                let (is_root, sudo) = self.login(&connection, command.root).await?;
-                let output = connection.output(invocation(is_root)?, sudo, &command.stdin).await;
-                output.map_err(|e| self.error(e))
-            }
-        }
+        let connection = match self.connection(first).await? {
+            (_, Some(output)) => return Ok(output),
+            (connection, None) => connection,
+        };
+        let (is_root, sudo) = self.login(&connection, command.root).await?;
+        connection.run(invocation(is_root)?, sudo, &command.stdin).await.map_err(|e| self.error(e))
     }
 
     async fn run_raw(&self, command: &Command) -> Result<RawOutput, ShellError> {
-        if powershell::speaks(command) {
+        if powershell::is_command(command) {
             return self.on_windows(&[powershell::line(command)?]).await;
         }
         let command = self.fenced(command)?;
@@ -341,14 +326,13 @@ impl SshShell {
         let (connection, _) = self.connection(None).await?;
         let mut last = (0, Vec::new(), Vec::new());
         for line in lines {
-            let mut output = Vec::new();
-            let ended = connection.copy_line(line, &[], MAX_OUTPUT, &mut output).await;
-            let (code, errors) = ended.map_err(|e| self.error(e))?;
+            let ended = connection.run_line(line, &[], None).await;
+            let (code, output, errors) = ended.map_err(|e| self.error(e))?;
             last = match powershell::ended(&output) {
                 Some((code, output)) => (code, output, errors),
                 // There is no PowerShell, or it was killed.
                 None if code != 0 && output.is_empty() => (127, output, errors),
-                None => return Err(self.error(SshError::Lost("no exit code".to_string()))),
+                None => return Err(self.error(no_exit_code())),
             };
             if last.0 != 0 {
                 break;
@@ -359,33 +343,29 @@ impl SshShell {
 }
 
 /// Connects, and retries if the server has rejected the login because there were too many at once.
-async fn connect(
-    target: &SshTarget<'_>,
-    first: Option<&Invocation>,
-) -> Result<(Connection, Option<RawOutput>), String> {
+async fn connect(target: &SshTarget<'_>, first: Option<&Invocation>) -> Result<Connected, String> {
     let mut longest = FIRST_DELAY;
     let started = Instant::now();
     let connected = loop {
         match target.connect_with_shell(first).await {
             // The random delay prevents all rejected logins from being retried at the same moment.
-            Err(e) if bastion::is_crowded(&e) && started.elapsed() < CROWDED => {
+            Err(e) if bastion::is_crowded(&e) && started.elapsed() < CROWDED_TIMEOUT => {
                 tokio::time::sleep(longest.mul_f64(random() as f64 / u64::MAX as f64)).await;
                 longest = (longest * 2).min(FIRST_DELAY * 16);
             }
             connected => break connected?,
         }
     };
-    if let Some((master, shell, greeting)) = connected {
-        let connection = Connection::new(master, Ok(greeting.user == "0"), Some(shell));
+    if let Some((master, greeting)) = connected {
+        let mut connection = Connection::new(master, Some(greeting.shell));
+        connection.is_root = Ok(greeting.user == "0");
         return Ok((connection, greeting.first));
     }
     // There is no POSIX shell, so this may be Windows.
-    let mut connection = Connection::new(target.connect().await?, Ok(false), None);
-    connection.is_root = match connection.user().await {
-        Ok(user) => user.map(|id| id == "0"),
-        Err(SshError::NotStarted(e) | SshError::Lost(e) | SshError::Output(e)) => return Err(e),
-    };
-    Ok((connection, None))
+    match Connection::new(target.connect().await?, None).find_user().await {
+        Ok(connection) => Ok((connection, None)),
+        Err(SshError::NotStarted(e) | SshError::Lost(e) | SshError::Output(e)) => Err(e),
+    }
 }
 
 /// Returns the message of ssh about a changed host key, without its long warning, and the command that
@@ -407,33 +387,29 @@ impl Shell for SshShell {
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
-        if powershell::is_path(path) {
-            return match self.on_windows(&[powershell::read(path)?]).await? {
-                (0, said, _) => match powershell::content(&said) {
-                    Some(content) => Ok(Some(content)),
-                    None => Err(failed("read", path, &self.name, b"the content is not base64")),
-                },
-                (powershell::MISSING, _, _) => Ok(None),
-                (_, _, errors) => Err(failed("read", path, &self.name, &errors)),
-            };
-        }
-        let cat = quote::cat(path)?;
-        match self.output(&cat, |is_root| Invocation::bytes(&cat, is_root)).await? {
+        let output = if powershell::is_path(path) {
+            self.on_windows(&[powershell::read(path)?]).await?
+        } else {
+            let cat = quote::cat(path)?;
+            self.output(&cat, |is_root| Invocation::bytes(&cat, is_root)).await?
+        };
+        let failed = |errors: &[u8]| failed("read", path, &self.name, errors);
+        match output {
+            (0, encoded, _) if powershell::is_path(path) => {
+                powershell::content(&encoded).map(Some).ok_or_else(|| failed(b"the content is not base64"))
+            }
             (0, content, _) => Ok(Some(content)),
             (quote::MISSING, _, _) => Ok(None),
-            (_, _, errors) => Err(failed("read", path, &self.name, &errors)),
+            (_, _, errors) => Err(failed(&errors)),
         }
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
-        let wrote = match powershell::is_path(path) {
+        let (code, _, errors) = match powershell::is_path(path) {
             true => self.on_windows(&powershell::write(path, content)?).await?,
             false => self.run_raw(&quote::replace(path, content, mode)?).await?,
         };
-        match wrote {
-            (0, _, _) => Ok(()),
-            (_, _, errors) => Err(failed("write", path, &self.name, &errors)),
-        }
+        if code == 0 { Ok(()) } else { Err(failed("write", path, &self.name, &errors)) }
     }
 
     async fn fetch(
@@ -447,11 +423,10 @@ impl Shell for SshShell {
         let (connection, _) = self.connection(None).await?;
         let (is_root, sudo) = self.login(&connection, true).await?;
         let cat = Invocation::new(&quote::cat(path)?, is_root)?;
-        match connection.copy(cat, sudo, &[], u64::MAX, &mut part).await {
-            Ok((0, _)) => part.place(0o600).await,
-            Ok((quote::MISSING, _)) => Err(ShellError::Refused(format!("{} has no `{path}`", self.name))),
-            Ok((_, errors)) => Err(failed("read", path, &self.name, &errors)),
-            Err(error) => Err(self.error(error)),
+        match connection.run_in_channel(cat, sudo, &[], Some(&mut part)).await.map_err(|e| self.error(e))? {
+            (0, _, _) => part.commit(0o600).await,
+            (quote::MISSING, _, _) => Err(ShellError::Refused(format!("{} has no `{path}`", self.name))),
+            (_, _, errors) => Err(failed("read", path, &self.name, &errors)),
         }
     }
 

@@ -19,12 +19,12 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 
-use futures::FutureExt;
+use futures::{FutureExt, TryFutureExt};
 use openssh::{Session, Stdio};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::process;
 
-use super::connection::{Channel, MAX_OUTPUT, SshError, message};
+use super::connection::{Channel, SshError, SshResult, check_size, message, no_exit_code};
 use super::quote::{self, Invocation};
 
 /// A shell that waits for its next command. A caller that no longer waits for an answer must drop the shell.
@@ -40,8 +40,9 @@ pub(super) struct PersistentShell {
 /// The exit code of a command, its output, and its errors.
 pub(super) type RawOutput = (i32, Vec<u8>, Vec<u8>);
 
-/// The greeting of a shell: the id of its user, and the answer to the command that was sent along.
+/// A shell that has just started, the id of its user, and the answer to the command that was sent along.
 pub(super) struct Greeting {
+    pub(super) shell: PersistentShell,
     pub(super) user: String,
     pub(super) first: Option<RawOutput>,
 }
@@ -51,16 +52,16 @@ impl PersistentShell {
     pub(super) const LINE: &str = "exec sh";
 
     /// Starts the shell in a new channel of an open connection.
-    pub(super) async fn start(session: &Arc<Session>) -> Result<(PersistentShell, Greeting), SshError> {
+    pub(super) async fn start(session: &Arc<Session>) -> SshResult<PersistentShell> {
         let mut shell = session.clone().arc_raw_command(PersistentShell::LINE);
         shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         PersistentShell::within(shell.spawn().await.map_err(|e| SshError::Lost(message(&e)))?).await
     }
 
     /// Uses a shell that was already started in a channel.
-    pub(super) async fn within(mut shell: Channel) -> Result<(PersistentShell, Greeting), SshError> {
+    pub(super) async fn within(mut shell: Channel) -> SshResult<PersistentShell> {
         let (stdin, stdout) = (shell.stdin().take(), shell.stdout().take());
-        PersistentShell::greeted(stdin, stdout, Some(shell), None).await
+        Ok(PersistentShell::greeted(stdin, stdout, Some(shell), None).await?.shell)
     }
 
     /// Returns the shell if it is still waiting for a command.
@@ -70,10 +71,7 @@ impl PersistentShell {
 
     /// Uses the shell in the first session of an ssh process, which may still be connecting. The command
     /// `first` is sent along with the greeting.
-    pub(super) async fn of(
-        ssh: &mut process::Child,
-        first: Option<&Invocation>,
-    ) -> Result<(PersistentShell, Greeting), SshError> {
+    pub(super) async fn of(ssh: &mut process::Child, first: Option<&Invocation>) -> SshResult<Greeting> {
         PersistentShell::greeted(ssh.stdin.take(), ssh.stdout.take(), None, first).await
     }
 
@@ -82,7 +80,7 @@ impl PersistentShell {
         stdout: Option<impl AsyncRead + Send + Sync + Unpin + 'static>,
         channel: Option<Channel>,
         first: Option<&Invocation>,
-    ) -> Result<(PersistentShell, Greeting), SshError> {
+    ) -> SshResult<Greeting> {
         let (Some(stdin), Some(stdout)) = (stdin, stdout) else {
             return Err(SshError::Lost("a shell without its streams".to_string()));
         };
@@ -91,15 +89,14 @@ impl PersistentShell {
             PersistentShell { stdin: Box::new(stdin), stdout: Box::new(stdout), mark, _channel: channel };
         let mut said = shell.ask(&quote::greeting(&shell.mark, first)?).await?;
         // Ignore what the login has printed before.
-        let began = quote::began(&shell.mark);
-        let user = cut(&mut said, began.as_bytes()).and_then(|mut said| {
-            let rest = cut(&mut said, b"\n")?;
+        let user = cut(&mut said, &quote::began(&shell.mark)).and_then(|mut said| {
+            let rest = cut(&mut said, "\n")?;
             Some((String::from_utf8(said).ok().filter(|user| !user.is_empty())?, rest))
         });
         let (user, rest) =
             user.ok_or_else(|| SshError::Lost("the shell did not report its user".to_string()))?;
         let first = first.map(|_| shell.output(rest)).transpose()?;
-        Ok((shell, Greeting { user, first }))
+        Ok(Greeting { shell, user, first })
     }
 
     /// Returns whether the shell is still waiting for a command: its output is open, and there is nothing to read.
@@ -108,42 +105,37 @@ impl PersistentShell {
     }
 
     /// Runs a command to its end.
-    pub(super) async fn run(&mut self, command: &Invocation) -> Result<RawOutput, SshError> {
+    pub(super) async fn run(&mut self, command: &Invocation) -> SshResult {
         let said = self.ask(&command.persistent_line(&self.mark)?).await?;
         self.output(said)
     }
 
     /// Splits an answer into exit code, output and errors.
-    fn output(&self, mut output: Vec<u8>) -> Result<RawOutput, SshError> {
-        let lost = || SshError::Lost("no exit code".to_string());
-        let mut errors = cut(&mut output, format!("\n{} errors\n", self.mark).as_bytes()).ok_or_else(lost)?;
+    fn output(&self, mut output: Vec<u8>) -> SshResult {
+        let mut errors = cut(&mut output, &format!("\n{} errors\n", self.mark)).ok_or_else(no_exit_code)?;
         if !errors.is_empty() {
             errors.push(b'\n'); // like all text output, it ends with a newline
         }
         // A background process of the command may print more bytes after the exit code. They belong to this
         // command, too.
-        let mut code = cut(&mut output, format!("\n{} ", self.mark).as_bytes()).ok_or_else(lost)?;
-        let rest = cut(&mut code, b"\n").ok_or_else(lost)?;
+        let mut code = cut(&mut output, &format!("\n{} ", self.mark)).ok_or_else(no_exit_code)?;
+        let rest = cut(&mut code, "\n").ok_or_else(no_exit_code)?;
         output.extend_from_slice(&rest);
-        let code = std::str::from_utf8(&code).ok().and_then(|code| code.parse().ok()).ok_or_else(lost)?;
-        Ok((code, output, errors))
+        Ok((String::from_utf8_lossy(&code).parse().map_err(|_| no_exit_code())?, output, errors))
     }
 
     /// Sends a line, and returns the output up to the end mark.
-    async fn ask(&mut self, line: &str) -> Result<Vec<u8>, SshError> {
+    async fn ask(&mut self, line: &str) -> SshResult<Vec<u8>> {
         let end = format!("\n{} end\n", self.mark);
-        let feed = async {
-            let fed = self.stdin.write_all(line.as_bytes()).await;
-            fed.map_err(|e| SshError::Lost(message(&e)))
-        };
+        let feed = self.stdin.write_all(line.as_bytes()).map_err(|e| SshError::Lost(message(&e)));
         let ((), said) = tokio::try_join!(feed, until(&mut self.stdout, end.as_bytes()))?;
         Ok(said)
     }
 }
 
 /// Splits bytes at a mark. `bytes` keeps the part before it, and the part after it is returned.
-fn cut(bytes: &mut Vec<u8>, mark: &[u8]) -> Option<Vec<u8>> {
-    let at = bytes.windows(mark.len()).position(|part| part == mark)?;
+fn cut(bytes: &mut Vec<u8>, mark: &str) -> Option<Vec<u8>> {
+    let at = bytes.windows(mark.len()).position(|part| part == mark.as_bytes())?;
     let rest = bytes.split_off(at + mark.len());
     bytes.truncate(at);
     Some(rest)
@@ -155,15 +147,12 @@ pub(super) fn random() -> u64 {
 }
 
 /// Reads up to an end mark, and returns everything before it.
-async fn until(stream: &mut (dyn AsyncRead + Send + Unpin), end: &[u8]) -> Result<Vec<u8>, SshError> {
+async fn until(stream: &mut (dyn AsyncRead + Send + Unpin), end: &[u8]) -> SshResult<Vec<u8>> {
     let mut read = Vec::new();
     while !read.ends_with(end) {
         match stream.read_buf(&mut read).await {
             Ok(0) => return Err(SshError::Lost("the shell on the node has ended".to_string())),
-            Ok(_) if read.len() as u64 >= MAX_OUTPUT => {
-                return Err(SshError::Output("printed more than 64 MiB".to_string()));
-            }
-            Ok(_) => {}
+            Ok(_) => check_size(&read)?,
             Err(e) => return Err(SshError::Lost(message(&e))),
         }
     }

@@ -15,7 +15,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::quote::is_variable;
+use super::quote::{MISSING, check_variable, program_of, refuse};
 use crate::port::{Command, ShellError};
 
 /// The maximum length of a command line. The limit of cmd.exe is only slightly higher:
@@ -38,9 +38,6 @@ const BEGIN: &str = "$ErrorActionPreference='Stop';$ProgressPreference='Silently
 const FINISH: &str = "}catch{[Console]::Error.WriteLine($_.Exception.Message)};\
     [Console]::Out.Write(\"`nkup ended with $c`n\");exit $c";
 
-/// The exit code of [`read`] if the file does not exist.
-pub(super) const MISSING: i32 = 66;
-
 /// The kind of a command, according to its first word.
 enum Kind {
     /// A cmdlet such as `Get-Service`. Its parameters are PowerShell words, and its result is printed as
@@ -52,21 +49,24 @@ enum Kind {
     Program,
 }
 
+fn is_letters(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphabetic())
+}
+
 fn kind(program: &str) -> Option<Kind> {
-    let letters = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphabetic());
     if program.to_ascii_lowercase().ends_with(".exe") {
         return Some(Kind::Program);
     }
     if let Some((class, method)) = program.strip_prefix('[').and_then(|rest| rest.split_once("]::")) {
-        return (class.split('.').all(letters) && letters(method)).then_some(Kind::Method);
+        return (class.split('.').all(is_letters) && is_letters(method)).then_some(Kind::Method);
     }
     let (verb, noun) = program.split_once('-')?;
-    let begins = |word: &str| word.starts_with(|c: char| c.is_ascii_uppercase()) && letters(word);
+    let begins = |word: &str| word.starts_with(|c: char| c.is_ascii_uppercase()) && is_letters(word);
     (begins(verb) && begins(noun)).then_some(Kind::Cmdlet)
 }
 
 /// Returns whether a command is for Windows: its first word is a cmdlet, a .NET method, or ends in `.exe`.
-pub(super) fn speaks(command: &Command) -> bool {
+pub(super) fn is_command(command: &Command) -> bool {
     command.argv.first().is_some_and(|program| kind(program).is_some())
 }
 
@@ -77,9 +77,7 @@ pub(super) fn is_path(path: &str) -> bool {
 
 /// Returns a command line that works in every login shell.
 pub(super) fn line(command: &Command) -> Result<String, ShellError> {
-    let Some((program, args)) = command.argv.split_first() else {
-        return refuse("a command needs a program");
-    };
+    let (program, args) = (program_of(command)?, &command.argv[1..]);
     let Some(kind) = kind(program) else {
         return refuse(format!("`{}` is not a Windows command", program.escape_debug()));
     };
@@ -88,37 +86,27 @@ pub(super) fn line(command: &Command) -> Result<String, ShellError> {
     }
     let mut script = String::new();
     for (name, value) in &command.env {
-        if !is_variable(name) {
-            return refuse(format!("`{}` is not the name of a variable", name.escape_debug()));
-        }
+        check_variable(name)?;
         script.push_str(&format!("$env:{name}={};", text(value)));
     }
-    match kind {
+    let joined = |separator| args.iter().map(|word| text(word)).collect::<Vec<_>>().join(separator);
+    let call = match kind {
         Kind::Cmdlet => {
             let words: Vec<String> = args.iter().map(|word| parameter(word)).collect();
             let (words, width) = (words.join(" "), 4096); // by default it wraps lines at the width of a screen
-            script.push_str(&format!(
-                "[Console]::Out.Write(({program} {words}|Format-List|Out-String -Width {width}));$c=0"
-            ));
+            format!("[Console]::Out.Write(({program} {words}|Format-List|Out-String -Width {width}));$c=0")
         }
-        Kind::Method => {
-            let words: Vec<String> = args.iter().map(|word| text(word)).collect();
-            script.push_str(&format!("{program}({});$c=0", words.join(",")));
-        }
+        Kind::Method => format!("{program}({});$c=0", joined(",")),
         Kind::Program => {
-            if let Some(word) = command.argv.iter().find(|word| !arrives(word)) {
+            if let Some(word) = command.argv.iter().find(|word| !is_passed_unchanged(word)) {
                 let word = word.escape_debug();
                 return refuse(format!("PowerShell cannot pass `{word}` to a program unchanged"));
             }
-            let words: Vec<String> = args.iter().map(|word| text(word)).collect();
-            script.push_str(&format!(
-                "& {} {}|ForEach-Object{{[Console]::Out.WriteLine($_)}};$c=$LASTEXITCODE",
-                text(program),
-                words.join(" ")
-            ));
+            let (program, words) = (text(program), joined(" "));
+            format!("& {program} {words}|ForEach-Object{{[Console]::Out.WriteLine($_)}};$c=$LASTEXITCODE")
         }
-    }
-    encoded(&script)
+    };
+    encoded(&(script + &call))
 }
 
 /// Returns the command line that prints a file as base64.
@@ -134,15 +122,12 @@ pub(super) fn read(path: &str) -> Result<String, ShellError> {
 /// file, and rename it when it is complete. The file inherits its access rights from its directory.
 pub(super) fn write(path: &str, content: &[u8]) -> Result<Vec<String>, ShellError> {
     let (to, part) = (text(path), text(&format!("{path}.kup-new")));
-    let mut parts: Vec<&[u8]> = content.chunks(CHUNK).collect();
-    if parts.is_empty() {
-        parts.push(&[]);
-    }
+    let parts: Vec<&[u8]> = if content.is_empty() { vec![&[]] } else { content.chunks(CHUNK).collect() };
     let last = parts.len() - 1;
     let lines = parts.into_iter().enumerate().map(|(at, bytes)| {
         let mode = if at == 0 { "Create" } else { "Append" };
         let (bytes, whole) = (STANDARD.encode(bytes), content.len());
-        let place = match at == last {
+        let rename = match at == last {
             true => format!(
                 "$p={to};if(([IO.FileInfo]$n).Length -ne {whole}){{throw 'the file is incomplete'}};\
                  if([IO.File]::Exists($p)){{[IO.File]::Replace($n,$p,[NullString]::Value)}}else{{[IO.File]::Move($n,$p)}};"
@@ -151,7 +136,7 @@ pub(super) fn write(path: &str, content: &[u8]) -> Result<Vec<String>, ShellErro
         };
         encoded(&format!(
             "$n={part};$f=[IO.File]::Open($n,'{mode}');$b=[Convert]::FromBase64String('{bytes}');\
-             $f.Write($b,0,$b.Length);$f.Close();{place}$c=0"
+             $f.Write($b,0,$b.Length);$f.Close();{rename}$c=0"
         ))
     });
     lines.collect()
@@ -179,17 +164,14 @@ fn text(word: &str) -> String {
 /// Returns the name of a parameter unchanged, and other words as an expression. As in other shells, a value
 /// that looks like a parameter is one.
 fn parameter(word: &str) -> String {
-    let is_name = word
-        .strip_prefix('-')
-        .is_some_and(|name| !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphabetic()));
-    if is_name { word.to_string() } else { text(word) }
+    if word.strip_prefix('-').is_some_and(is_letters) { word.to_string() } else { text(word) }
 }
 
 /// Returns whether PowerShell 5.1 passes a word to a program unchanged. It drops empty words and does not
 /// escape quotation marks. It puts words with spaces in quotation marks, where a backslash at the end would
 /// escape the closing one.
 /// <https://learn.microsoft.com/en-us/powershell/module/microsoft.powershell.core/about/about_parsing>
-fn arrives(word: &str) -> bool {
+fn is_passed_unchanged(word: &str) -> bool {
     let blank = word.contains(char::is_whitespace);
     !(word.is_empty() || word.contains(['"', '\0']) || blank && word.ends_with('\\'))
 }
@@ -206,10 +188,6 @@ fn encoded(script: &str) -> Result<String, ShellError> {
         true => refuse(format!("a command of {} characters is too long for Windows", line.len())),
         false => Ok(line),
     }
-}
-
-fn refuse<T>(why: impl Into<String>) -> Result<T, ShellError> {
-    Err(ShellError::Refused(why.into()))
 }
 
 #[cfg(test)]
@@ -272,7 +250,7 @@ mod tests {
             // A program receives the word unchanged, or the command is refused.
             match line(&Command::read(["a.exe", &word])) {
                 Ok(line) => assert_eq!(tried(&line).1[1], word),
-                Err(_) => assert!(!arrives(&word) || word.len() > 500, "{word:?}"),
+                Err(_) => assert!(!is_passed_unchanged(&word) || word.len() > 500, "{word:?}"),
             }
             let file = write(&format!("C:\\{word}"), word.as_bytes());
             let all_harmless = |lines: Vec<String>| lines.iter().all(|line| harmless(line));
@@ -296,7 +274,7 @@ mod tests {
         for argv in [&["sh", "-c", "id"][..], &["cat"], &["get-it"], &["[a;b]::c"], &["A-B;c"], &["x.exe;y"]]
         {
             assert!(line(&Command::read(argv.iter().copied())).is_err(), "{argv:?}");
-            assert!(!speaks(&Command::read(argv.iter().copied())), "{argv:?}");
+            assert!(!is_command(&Command::read(argv.iter().copied())), "{argv:?}");
         }
         let mut fed = Command::read(["Get-Item"]);
         fed.stdin = b"x".to_vec();

@@ -9,13 +9,12 @@ use crate::port::{Command, OnceOutput, Output, ShellError};
 /// look like a lost connection.
 const WRAP: &str = r#""$@"; exit $?"#;
 
+const HAS_NUL: &str = "an argument contains a NUL byte";
+
 /// Returns the words that run a command, with sudo and environment variables. The first word is the name of a
 /// program.
 pub(in crate::live) fn words(command: &Command, is_root: bool) -> Result<Vec<String>, ShellError> {
-    let refuse = |why: String| Err(ShellError::Refused(why));
-    let Some(program) = command.argv.first() else {
-        return refuse("a command needs a program".to_string());
-    };
+    let program = program_of(command)?;
     // `env` and `sudo` treat a first word with `=` as a variable, and one that starts with `-` as an option.
     if program.is_empty() || program.contains('=') || program.starts_with('-') {
         return refuse(format!("`{}` is not the name of a program", program.escape_debug()));
@@ -28,22 +27,30 @@ pub(in crate::live) fn words(command: &Command, is_root: bool) -> Result<Vec<Str
         words.push("env".to_string()); // after sudo, which clears the environment
     }
     for (name, value) in &command.env {
-        if !is_variable(name) {
-            return refuse(format!("`{}` is not the name of a variable", name.escape_debug()));
-        }
+        check_variable(name)?;
         words.push(format!("{name}={value}"));
     }
     words.extend(command.argv.iter().cloned());
-    match words.iter().any(|word| word.contains('\0')) {
-        true => refuse("an argument contains a NUL byte".to_string()),
-        false => Ok(words),
+    if words.iter().any(|word| word.contains('\0')) { refuse(HAS_NUL) } else { Ok(words) }
+}
+
+/// Returns the first word of a command.
+pub(super) fn program_of(command: &Command) -> Result<&String, ShellError> {
+    command.argv.first().map_or_else(|| refuse("a command needs a program"), Ok)
+}
+
+/// Fails if a text cannot be the name of an environment variable.
+pub(super) fn check_variable(name: &str) -> Result<(), ShellError> {
+    let is_plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
+    match is_plain && !name.is_empty() && !name.as_bytes()[0].is_ascii_digit() {
+        true => Ok(()),
+        false => refuse(format!("`{}` is not the name of a variable", name.escape_debug())),
     }
 }
 
-/// Returns whether a text can be the name of an environment variable.
-pub(super) fn is_variable(name: &str) -> bool {
-    let is_plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
-    is_plain && !name.is_empty() && !name.as_bytes()[0].is_ascii_digit()
+/// Refuses to run a command.
+pub(super) fn refuse<T>(why: impl Into<String>) -> Result<T, ShellError> {
+    Err(ShellError::Refused(why.into()))
 }
 
 /// A program with its arguments, to be run by a shell.
@@ -114,10 +121,12 @@ impl Invocation {
     pub(super) fn persistent_line(&self, mark: &str) -> Result<String, ShellError> {
         let words = join(self.words.iter().map(String::as_str))?;
         let ended = format!("\\n{mark} %d\\n");
-        let heard = |run: String| format!("{{ {run}; printf '%s{ended}' \"$said\" $? >&4; }} 2>&1");
+        let collected = |run: String| format!("{{ {run}; printf '%s{ended}' \"$said\" $? >&4; }} 2>&1");
         let run = match &self.kind {
-            Kind::Text => heard(format!("kup_run {words}")),
-            Kind::Once(marker) => heard(format!("kup_once {} {words}", join([marker.as_str()].into_iter())?)),
+            Kind::Text => collected(format!("kup_run {words}")),
+            Kind::Once(marker) => {
+                collected(format!("kup_once {} {words}", join([marker.as_str()].into_iter())?))
+            }
             Kind::Bytes => {
                 let run = format!("{{ printf %s \"$said\"; (exec {words}); printf '{ended}' $?; }}");
                 format!("{{ {run} 2>&3 3>&- 4>&- | cat >&4; }} 3>&1")
@@ -144,7 +153,7 @@ impl Invocation {
 
 /// Returns the words of a shell that runs a command at most once.
 fn once_words(marker: String, words: Vec<String>) -> Vec<String> {
-    let script = format!("{SPOKEN}\n{ONCE}\nkup_once \"$@\"");
+    let script = format!("{PRINT}\n{ONCE}\nkup_once \"$@\"");
     ["sh".to_string(), "-c".into(), script, "sh".into(), marker].into_iter().chain(words).collect()
 }
 
@@ -153,7 +162,7 @@ fn line(words: &[String]) -> Result<String, ShellError> {
 }
 
 fn join<'w>(words: impl Iterator<Item = &'w str>) -> Result<String, ShellError> {
-    shlex::try_join(words).map_err(|_| ShellError::Refused("an argument contains a NUL byte".to_string()))
+    shlex::try_join(words).or_else(|_| refuse(HAS_NUL))
 }
 
 /// Finds the id of the user. A user who can change the host name is root (0). For others, Linux provides the
@@ -163,25 +172,12 @@ while read -r key _ user _; do [ "$key" != Uid: ] || break; done 2> /dev/null < 
 fi"#;
 
 /// Shell functions that print a line, and that run a command.
-const SPOKEN: &str = r#"kup_say() { echo "$1"; }
+const PRINT: &str = r#"kup_say() { echo "$1"; }
 kup_run() { (exec "$@"); }"#;
 
 /// Shell functions that collect the output in a variable. This output is always lines of text. Plain files
 /// are read without a new process.
-const HEARD: &str = r#"kup_say() { said="$said$1
-"; }
-kup_run() {
-output=$(exec "$@" 4>&-); code=$?
-[ -z "$output" ] || kup_say "$output"
-return $code
-}
-kup_cat() {
-for file; do [ -f "$file" ] && [ -r "$file" ] || return; done
-before=$said
-for file; do
-  while IFS= read -r line || [ -n "$line" ]; do kup_say "$line"; done < "$file" || { said=$before; return 1; }
-done
-}"#;
+const COLLECT: &str = include_str!("collect.sh").trim_ascii_end();
 
 /// Returns the first lines for a persistent shell. From then on, its output is file descriptor 4. The shell
 /// prints the id of its user after [`began`], and the answer to `first`, both in one write. This answer ends
@@ -190,7 +186,7 @@ pub(super) fn greeting(mark: &str, first: Option<&Invocation>) -> Result<String,
     let nothing = || Ok(format!("printf '%s\\n{mark} end\\n' \"$said\"; said=\n"));
     let first = first.map_or_else(nothing, |first| first.persistent_line(mark))?;
     let hello = format!("{USER}\nsaid='{}'${{user:-$(id -u)}}'\n'", began(mark));
-    Ok(format!("exec 4>&1; export LC_ALL=C\n{HEARD}\n{ONCE}\n{hello}\n{first}"))
+    Ok(format!("exec 4>&1; export LC_ALL=C\n{COLLECT}\n{ONCE}\n{hello}\n{first}"))
 }
 
 /// Returns the text before the first answer of a persistent shell. Everything before this text was printed by
@@ -199,7 +195,7 @@ pub(super) fn began(mark: &str) -> String {
     format!("\n{mark} begin\n")
 }
 
-/// The exit code of the scripts below if the file does not exist.
+/// The exit code of a script that reads a file, if the file does not exist.
 pub(super) const MISSING: i32 = 66;
 
 /// Returns a command that prints a file.
@@ -212,29 +208,14 @@ pub(super) fn cat(path: &str) -> Result<Command, ShellError> {
 pub(super) fn replace(path: &str, content: &[u8], mode: u32) -> Result<Command, ShellError> {
     let script = r#"umask 077; cat > "$1.kup-new" && chmod -- "$2" "$1.kup-new" && mv -f -- "$1.kup-new" "$1" || { rm -f -- "$1.kup-new"; exit 1; }"#;
     let mode = format!("{mode:04o}");
-    let mut command = Command::change(["sh", "-c", script, "sh", absolute(path)?, &mode]);
-    command.stdin = content.to_vec();
-    Ok(command)
+    let command = Command::change(["sh", "-c", script, "sh", absolute(path)?, &mode]);
+    Ok(Command { stdin: content.to_vec(), ..command })
 }
 
 /// Runs a command unless its marker file exists. The first line of the output says whether it ran. Only the
 /// process that creates the marker file runs the command: `set -C` lets only one process create it, which
 /// writes into it a moment later.
-const ONCE: &str = r#"kup_once() {
-m=$1; shift
-if [ -e "$m" ]; then IFS= read -r word < "$m"; [ "$word" != none ] || rm -f -- "$m"; fi
-[ -d "${m%/*}" ] || mkdir -p -m 0700 -- "${m%/*}" || return
-set -C; { echo begun > "$m"; } 2> /dev/null; made=$?; set +C
-if [ $made != 0 ]; then
-  [ -e "$m" ] || { true > "$m"; return 1; }
-  kup_say was
-  [ -s "$m" ] || sleep 1
-  kup_run cat -- "$m"; return
-fi
-kup_say new; kup_run "$@"; code=$?
-if [ $code = 0 ]; then echo ended > "$m"; else rm -f -- "$m"; fi
-return $code
-}"#;
+const ONCE: &str = include_str!("once.sh").trim_ascii_end();
 
 /// Parses the output of such a command. Returns `None` if the command has not run, neither now nor before.
 pub(super) fn once_output(output: Output) -> Option<OnceOutput> {
@@ -248,7 +229,7 @@ pub(super) fn once_output(output: Output) -> Option<OnceOutput> {
 fn absolute(path: &str) -> Result<&str, ShellError> {
     match path.starts_with('/') {
         true => Ok(path),
-        false => Err(ShellError::Refused(format!("`{}` is not an absolute path", path.escape_debug()))),
+        false => refuse(format!("`{}` is not an absolute path", path.escape_debug())),
     }
 }
 

@@ -27,10 +27,8 @@ impl SocketFolder {
         loop {
             let path = below.join(format!("kup-{}-{n}", std::process::id()));
             // ssh would expand `%` in the path of a socket.
-            if !path.is_absolute()
-                || path.as_os_str().len() > MAX_SOCKET_DIR
-                || path.to_string_lossy().contains('%')
-            {
+            let is_expanded = path.to_string_lossy().contains('%');
+            if is_expanded || !path.is_absolute() || path.as_os_str().len() > MAX_SOCKET_DIR {
                 return Err(io::ErrorKind::InvalidFilename.into());
             }
             match DirBuilder::new().mode(0o700).create(&path) {
@@ -59,7 +57,7 @@ fn lock(folder: &Path) -> Option<File> {
 
 /// Removes the folders of this user whose process has ended. An error does no harm.
 fn remove_abandoned(below: &Path) {
-    for entry in fs::read_dir(below).into_iter().flatten().flatten() {
+    for entry in entries(below) {
         let Some(pid) = entry.file_name().to_str().and_then(process_of) else { continue };
         let is_private = |about: fs::Metadata| {
             about.is_dir() && about.uid() == geteuid().as_raw() && about.mode() & 0o777 == 0o700
@@ -74,6 +72,11 @@ fn remove_abandoned(below: &Path) {
     }
 }
 
+/// Returns the entries of a folder that can be read.
+pub(super) fn entries(folder: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten()
+}
+
 fn process_of(name: &str) -> Option<Pid> {
     let (pid, number) = name.strip_prefix("kup-")?.split_once('-')?;
     number.parse::<u16>().ok()?;
@@ -82,11 +85,10 @@ fn process_of(name: &str) -> Option<Pid> {
 
 /// Returns whether a folder has nothing but the folders of connections. A person can use the same name for other files.
 fn has_only_connections(folder: &Path) -> bool {
-    let names = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
     let is_of_ssh = |file: fs::DirEntry| {
         file.file_name().to_str().is_some_and(|name| name == "log" || name.starts_with("master"))
     };
-    names(folder).all(|connection| connection.path().is_dir() && names(&connection.path()).all(is_of_ssh))
+    entries(folder).all(|connection| connection.path().is_dir() && entries(&connection.path()).all(is_of_ssh))
 }
 
 #[cfg(test)]
