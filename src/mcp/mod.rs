@@ -10,7 +10,7 @@ pub(crate) mod untrusted;
 use std::io::{BufRead, stdin};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ const VERSION: &str = "2026-07-28";
 /// The versions that begin with `initialize`, the newest first.
 const OLDER: [&str; 4] = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"];
 
-/// What the server says about itself to the model.
+/// The server describes itself to the model with this text.
 const INSTRUCTIONS: &str = "kup upgrades Kubernetes clusters from playbooks. These tools only read. Only a person starts, \
                             resumes or approves a run. To propose a run, make a plan, and give the person the command \
                             with the hash of this plan.";
@@ -36,33 +36,31 @@ const WRONG_PARAMS: i32 = -32602;
 const OTHER_VERSION: i32 = -32022;
 
 /// How long requests may continue after an agent has closed stdin.
-const GRACE: Duration = Duration::from_secs(2);
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// A script sends its requests, closes stdin within this time, and then reads the answers. Its requests have no time limit.
-const AT_ONCE: Duration = Duration::from_millis(300);
+const SCRIPT_TIME: Duration = Duration::from_millis(300);
 
 /// Answers the messages on stdin until it is closed. Requests are answered side by side, because a plan can take minutes.
 /// A cancelled request is ended, and gets no answer.
 pub(crate) fn serve(console: Console, tools: &Tools) -> std::io::Result<()> {
     let closed = &OnceLock::<Instant>::new();
-    let mut running: Vec<(Value, Weak<AtomicBool>)> = Vec::new();
+    let mut running: Vec<(Value, Arc<AtomicBool>)> = Vec::new();
     thread::scope(|scope| {
         let read = stdin().lock().split(b'\n').try_for_each(|line| {
             let line = line?;
             let message: Value = serde_json::from_slice(&line).unwrap_or_default();
-            running.retain(|(_, cancelled)| cancelled.strong_count() > 0);
+            running.retain(|(_, cancelled)| Arc::strong_count(cancelled) > 1);
             if message["method"] == "notifications/cancelled" {
-                let named =
-                    running.iter().filter(|(id, _)| !id.is_null() && *id == message["params"]["requestId"]);
-                named
-                    .filter_map(|(_, cancelled)| cancelled.upgrade())
-                    .for_each(|one| one.store(true, Relaxed));
+                let wanted = &message["params"]["requestId"];
+                let named = running.iter().filter(|(id, _)| !id.is_null() && id == wanted);
+                named.for_each(|(_, cancelled)| cancelled.store(true, Relaxed));
             }
             let cancelled = Arc::new(AtomicBool::new(false));
-            running.push((message["id"].clone(), Arc::downgrade(&cancelled)));
+            running.push((message["id"].clone(), cancelled.clone()));
             let read_at = Instant::now();
             scope.spawn(move || {
-                let has_left = |at: &Instant| at.duration_since(read_at) > AT_ONCE && at.elapsed() > GRACE;
+                let has_left = |at: &Instant| *at > read_at + SCRIPT_TIME && at.elapsed() > GRACE_PERIOD;
                 let stops = || cancelled.load(Relaxed) || closed.get().is_some_and(has_left);
                 if let Some(answer) = answer(tools, &line, &stops).filter(|_| !cancelled.load(Relaxed)) {
                     console.text(&format!("{answer}\n"));
@@ -104,24 +102,23 @@ fn error(code: i32, message: &str) -> Value {
     json!({"code": code, "message": message})
 }
 
-/// Returns the result of a request, or its error.
-fn perform(tools: &Tools, method: &str, params: &Value, stops: &dyn Fn() -> bool) -> Result<Value, Value> {
-    let meta = &params["_meta"];
+/// Fails if a request has another version, or lacks what the newest revision requires.
+fn check_version(method: &str, meta: &Value) -> Result<(), Value> {
     let has_capabilities = meta["io.modelcontextprotocol/clientCapabilities"].is_object();
     match meta["io.modelcontextprotocol/protocolVersion"].as_str() {
         Some(version) if version != VERSION => {
-            let mut error = error(OTHER_VERSION, "unsupported protocol version");
-            error["data"] = json!({"supported": [VERSION], "requested": version});
-            return Err(error);
+            let data = json!({"supported": [VERSION], "requested": version});
+            Err(json!({"code": OTHER_VERSION, "message": "unsupported protocol version", "data": data}))
         }
-        Some(_) if !has_capabilities => {
-            return Err(error(WRONG_PARAMS, "`_meta` has no client capabilities"));
-        }
-        None if method == "server/discover" => {
-            return Err(error(WRONG_PARAMS, "`_meta` has no protocol version"));
-        }
-        Some(_) | None => {}
+        Some(_) if !has_capabilities => Err(error(WRONG_PARAMS, "`_meta` has no client capabilities")),
+        None if method == "server/discover" => Err(error(WRONG_PARAMS, "`_meta` has no protocol version")),
+        Some(_) | None => Ok(()),
     }
+}
+
+/// Returns the result of a request, or its error.
+fn perform(tools: &Tools, method: &str, params: &Value, stops: &dyn Fn() -> bool) -> Result<Value, Value> {
+    check_version(method, &params["_meta"])?;
     let server = json!({"name": "kup", "version": env!("CARGO_PKG_VERSION")});
     let mut result = match method {
         "server/discover" => json!({"supportedVersions": [VERSION]}),

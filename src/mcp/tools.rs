@@ -4,126 +4,58 @@
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{LazyLock, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::Global;
 
+/// The content of `tools.toml`.
+#[derive(Deserialize)]
+struct Table {
+    tool: Vec<Tool>,
+}
+
 /// A tool, with the name of its command.
+#[derive(Deserialize)]
 struct Tool {
-    name: &'static str,
-    about: &'static str,
-    arguments: &'static [Argument],
+    name: String,
+    about: String,
+    arguments: Vec<Argument>,
     /// Whether the answer is JSON. The others are pages for readers.
     is_json: bool,
 }
 
 /// An argument of a tool.
+#[derive(Deserialize)]
 struct Argument {
-    name: &'static str,
-    about: &'static str,
+    name: String,
+    about: String,
     kind: Kind,
-    is_required: bool,
 }
 
-/// The type of an argument, and how the command line contains it.
+/// The type of an argument, and how the command line contains it. An option has the name of its argument.
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 enum Kind {
     /// A word of the command.
     Word,
-    /// A playbook. Other files are refused, because an error message could contain a part of them.
+    /// A playbook, which is required. Other files are refused, because an error message could contain a part of them.
     Playbook,
-    /// The size of a simulated cluster. A file is refused for the same reason.
+    /// An option with the size of a simulated cluster. A file is refused for the same reason.
     Shape,
-    /// Texts, each for this option.
-    Texts(&'static str),
-    /// Names with values, each for this option.
-    Pairs(&'static str),
+    /// An option for each text of a list.
+    Texts,
+    /// An option for each name with its value.
+    Pairs,
 }
 
-const fn argument(name: &'static str, kind: Kind, is_required: bool, about: &'static str) -> Argument {
-    Argument { name, about, kind, is_required }
-}
-
-const PLAYBOOK: Argument = argument(
-    "playbook",
-    Kind::Playbook,
-    true,
-    "A .kup file, or a playbook that kup ships, e.g. `std/kubeadm-minor`.",
-);
-const RUN: Argument =
-    argument("run", Kind::Word, false, "The ID of a run, or its beginning. Default: the last run.");
-
-static TOOLS: [Tool; 6] = [
-    Tool {
-        name: "check",
-        about: "Checks a playbook for mistakes, also on example clusters. Runs nothing and needs no cluster. Returns \
-                each mistake with its place and a hint.",
-        arguments: &[PLAYBOOK],
-        is_json: true,
-    },
-    Tool {
-        name: "plan",
-        about: "Makes the plan of a playbook, and changes nothing. Returns the steps, the findings that block the run, \
-                and the hash of the plan. To propose a run, give a person the command `kup run` with the same playbook \
-                and parameters, and `--plan HASH`.",
-        arguments: &[
-            PLAYBOOK,
-            argument(
-                "set",
-                Kind::Pairs("--set"),
-                false,
-                "An object with the parameters of the playbook as texts.",
-            ),
-            argument(
-                "without",
-                Kind::Texts("--without"),
-                false,
-                "A list of workers to leave out, e.g. broken ones.",
-            ),
-            argument(
-                "sim",
-                Kind::Shape,
-                false,
-                "The size of a simulated cluster, CONTROL_PLANES+WORKERS@VERSION, e.g. `3+5@v1.33.4`. Default: the real \
-                 cluster.",
-            ),
-        ],
-        is_json: true,
-    },
-    Tool {
-        name: "status",
-        about: "Returns the progress of a run, what it waits for, its failures, and the next commands for a person.",
-        arguments: &[RUN],
-        is_json: true,
-    },
-    Tool {
-        name: "why",
-        about: "Explains why a run or a node waits or failed, down to the root cause.",
-        arguments: &[RUN, argument("node", Kind::Word, false, "A node of the run.")],
-        is_json: true,
-    },
-    Tool {
-        name: "explain",
-        about: "Explains the code of a mistake in a playbook, with an example. Without a code, lists all codes.",
-        arguments: &[argument("code", Kind::Word, false, "The code, e.g. `K0201`.")],
-        is_json: false,
-    },
-    Tool {
-        name: "doc",
-        about: "Returns a page of the documentation, a verb, a module or a playbook. Without a topic, lists all topics.",
-        arguments: &[argument(
-            "topic",
-            Kind::Word,
-            false,
-            "A topic, e.g. `language`, `kubeadm upgrade apply`, `std/kubeadm` or `std/kubeadm-minor`.",
-        )],
-        is_json: false,
-    },
-];
+static TOOLS: LazyLock<Vec<Tool>> =
+    LazyLock::new(|| toml::from_str::<Table>(include_str!("tools.toml")).expect("a test reads it").tool);
 
 /// The tools for one cluster. The person who starts the server chooses it, and not the agent.
 pub(crate) struct Tools {
@@ -158,22 +90,65 @@ pub(crate) fn global_options(global: &Global) -> Vec<OsString> {
 
 /// Returns the definitions of the tools for `tools/list`.
 pub(super) fn definitions() -> Vec<Value> {
-    let definition = |tool: &Tool| {
-        let property = |argument: &Argument| {
-            let mut schema = match argument.kind {
-                Kind::Word | Kind::Playbook | Kind::Shape => json!({"type": "string"}),
-                Kind::Texts(_) => json!({"type": "array", "items": {"type": "string"}}),
-                Kind::Pairs(_) => json!({"type": "object", "additionalProperties": {"type": "string"}}),
-            };
-            schema["description"] = argument.about.into();
-            (argument.name.to_string(), schema)
-        };
-        let properties: Map<String, Value> = tool.arguments.iter().map(property).collect();
-        let required = tool.arguments.iter().filter(|argument| argument.is_required);
-        let required: Vec<&str> = required.map(|argument| argument.name).collect();
+    TOOLS.iter().map(Tool::definition).collect()
+}
+
+impl Tools {
+    /// Runs a tool and returns its result for `tools/call`. Returns `None` if there is no such tool.
+    pub(super) fn call(&self, name: &str, given: &Value, stops: &dyn Fn() -> bool) -> Option<Value> {
+        let tool = TOOLS.iter().find(|tool| tool.name == name)?;
+        let answer = tool.words(given).and_then(|words| run(self.command(tool).args(words), stops));
+        let (texts, is_error) = answer.unwrap_or_else(|why| (vec![why], true));
+        let texts = texts.into_iter().map(|text| json!({"type": "text", "text": text}));
+        Some(json!({"content": texts.collect::<Vec<Value>>(), "isError": is_error}))
+    }
+
+    /// Returns the command of a tool, without the arguments of the agent.
+    fn command(&self, tool: &Tool) -> Command {
+        let mut command = Command::new(&self.kup);
+        command.arg(&tool.name).args(&self.global).args(tool.is_json.then_some("--json"));
+        if tool.name == "check" {
+            command.args(&self.libraries);
+        } else if tool.name == "plan" {
+            command.args(&self.libraries).args(&self.plan).arg("--untrusted");
+        }
+        command
+    }
+}
+
+/// Runs the command of a tool. Returns what it printed, and whether it failed. A playbook with mistakes or a plan
+/// that is blocked is an answer.
+fn run(command: &mut Command, stops: &dyn Fn() -> bool) -> Result<(Vec<String>, bool), String> {
+    let broken = |e: std::io::Error| format!("cannot start kup: {e}; start `kup mcp` again");
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let child = command.spawn().map_err(broken)?;
+    let (pid, (sender, ended)) = (Pid::from_child(&child), mpsc::channel());
+    thread::spawn(move || sender.send(child.wait_with_output()));
+    let output = loop {
+        if let Ok(output) = ended.recv_timeout(Duration::from_millis(50)) {
+            break output.map_err(broken)?;
+        }
+        if stops() {
+            // It has only read, so nothing is left half done.
+            let _ = kill_process(pid, Signal::TERM);
+            let why = "the command was ended, because stdin is closed; keep it open until the answer arrives";
+            return Err(why.to_string());
+        }
+    };
+    let texts = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).trim().to_string());
+    let is_error = !output.status.success() && texts[0].is_empty();
+    Ok((texts.into_iter().filter(|text| !text.is_empty()).collect(), is_error))
+}
+
+impl Tool {
+    fn definition(&self) -> Value {
+        let properties: Map<_, _> =
+            self.arguments.iter().map(|one| (one.name.clone(), one.schema())).collect();
+        let required = self.arguments.iter().filter(|argument| argument.kind == Kind::Playbook);
+        let required: Vec<&String> = required.map(|argument| &argument.name).collect();
         json!({
-            "name": tool.name,
-            "description": tool.about,
+            "name": self.name,
+            "description": self.about,
             "inputSchema": {
                 "type": "object",
                 "properties": properties,
@@ -182,117 +157,63 @@ pub(super) fn definitions() -> Vec<Value> {
             },
             "annotations": {"readOnlyHint": true},
         })
-    };
-    TOOLS.iter().map(definition).collect()
-}
-
-impl Tools {
-    /// Runs a tool and returns its result for `tools/call`. Returns `None` if there is no such tool.
-    pub(super) fn call(&self, name: &str, given: &Value, stops: &dyn Fn() -> bool) -> Option<Value> {
-        let tool = TOOLS.iter().find(|tool| tool.name == name)?;
-        let (texts, is_error) = match tool.words(given).and_then(|words| self.run(tool, &words, stops)) {
-            Ok(answer) => answer,
-            Err(why) => (vec![why], true),
-        };
-        let texts = texts.into_iter().map(|text| json!({"type": "text", "text": text}));
-        Some(json!({"content": texts.collect::<Vec<Value>>(), "isError": is_error}))
     }
 
-    /// Runs the command of a tool. Returns what it printed, and whether it failed. A playbook with mistakes or a plan
-    /// that is blocked is an answer.
-    fn run(
-        &self,
-        tool: &Tool,
-        words: &[OsString],
-        stops: &dyn Fn() -> bool,
-    ) -> Result<(Vec<String>, bool), String> {
-        let mut command = Command::new(&self.kup);
-        command.arg(tool.name).args(&self.global).args(tool.is_json.then_some("--json"));
-        if ["check", "plan"].contains(&tool.name) {
-            command.args(&self.libraries);
-        }
-        if tool.name == "plan" {
-            command.args(&self.plan).arg("--untrusted");
-        }
-        let broken = |e: std::io::Error| format!("cannot start kup: {e}; start `kup mcp` again");
-        command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let child = command.spawn().map_err(broken)?;
-        let (pid, (sender, ended)) = (Pid::from_child(&child), mpsc::channel());
-        thread::spawn(move || sender.send(child.wait_with_output()));
-        let output = loop {
-            if let Ok(output) = ended.recv_timeout(Duration::from_millis(50)) {
-                break output.map_err(broken)?;
-            }
-            if stops() {
-                // It has only read, so nothing is left half done.
-                let _ = kill_process(pid, Signal::TERM);
-                return Err(
-                    "the command was ended, because stdin is closed; keep it open until the answer arrives"
-                        .into(),
-                );
-            }
-        };
-        let texts =
-            [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).trim().to_string());
-        let is_error = !output.status.success() && texts[0].is_empty();
-        Ok((texts.into_iter().filter(|text| !text.is_empty()).collect(), is_error))
-    }
-}
-
-impl Tool {
     /// Returns the arguments as words of the command line. No text of an agent can become another option: each follows
     /// the name of its option, or `--`.
     fn words(&self, given: &Value) -> Result<Vec<OsString>, String> {
-        let none = Map::new();
-        let given = match given {
-            Value::Null => &none,
-            Value::Object(given) => given,
-            _ => return Err("the arguments must be an object".to_string()),
-        };
-        let names: Vec<&str> = self.arguments.iter().map(|argument| argument.name).collect();
-        if let Some(name) = given.keys().find(|name| !names.contains(&name.as_str())) {
+        if !given.is_null() && !given.is_object() {
+            return Err("the arguments must be an object".to_string());
+        }
+        let names: Vec<&str> = self.arguments.iter().map(|argument| argument.name.as_str()).collect();
+        let mut given_names = given.as_object().into_iter().flat_map(Map::keys);
+        if let Some(name) = given_names.find(|name| !names.contains(&name.as_str())) {
             return Err(format!("there is no argument `{name}`; there are: {}", names.join(", ")));
         }
         let (mut options, mut words) = (Vec::new(), vec![OsString::from("--")]);
-        for Argument { name, about, kind, is_required } in self.arguments {
-            let Some(value) = given.get(*name) else {
-                if *is_required {
-                    return Err(format!("`{name}` is missing: {about}"));
-                }
-                continue;
+        for Argument { name, about, kind } in &self.arguments {
+            let texts = match given.get(name) {
+                Some(value) => kind.texts(value).ok_or(format!("`{name}` cannot be `{value}`: {about}"))?,
+                None if *kind == Kind::Playbook => return Err(format!("`{name}` is missing: {about}")),
+                None => continue,
             };
-            let wrong = || format!("`{name}` cannot be `{value}`: {about}");
-            let text = |value: &Value| value.as_str().map(str::to_string).ok_or_else(wrong);
             match kind {
-                Kind::Word => words.push(text(value)?.into()),
-                Kind::Playbook => {
-                    let playbook = text(value)?;
-                    if !playbook.starts_with("std/") && !playbook.ends_with(".kup") {
-                        return Err(wrong());
-                    }
-                    words.push(playbook.into());
-                }
-                Kind::Shape => {
-                    let shape = text(value)?;
-                    if shape.to_ascii_lowercase().ends_with(".toml") {
-                        return Err(wrong());
-                    }
-                    options.push(option("--sim", shape));
-                }
-                Kind::Texts(repeated) => {
-                    for one in value.as_array().ok_or_else(wrong)? {
-                        options.push(option(repeated, text(one)?));
-                    }
-                }
-                Kind::Pairs(repeated) => {
-                    for (name, value) in value.as_object().ok_or_else(wrong)? {
-                        options.push(option(repeated, format!("{name}={}", text(value)?)));
-                    }
+                Kind::Word | Kind::Playbook => words.extend(texts.into_iter().map(OsString::from)),
+                Kind::Shape | Kind::Texts | Kind::Pairs => {
+                    options.extend(texts.iter().map(|text| option(&format!("--{name}"), text)));
                 }
             }
         }
-        options.append(&mut words);
-        Ok(options)
+        Ok([options, words].concat())
+    }
+}
+
+impl Argument {
+    fn schema(&self) -> Value {
+        let mut schema = match self.kind {
+            Kind::Word | Kind::Playbook | Kind::Shape => json!({"type": "string"}),
+            Kind::Texts => json!({"type": "array", "items": {"type": "string"}}),
+            Kind::Pairs => json!({"type": "object", "additionalProperties": {"type": "string"}}),
+        };
+        schema["description"] = json!(self.about);
+        schema
+    }
+}
+
+impl Kind {
+    /// Returns the texts in a value, or `None` if an argument of this kind cannot have the value.
+    fn texts(self, value: &Value) -> Option<Vec<String>> {
+        let only_if = |is_allowed: fn(&str) -> bool| {
+            value.as_str().filter(|text| is_allowed(text)).map(|text| vec![text.to_string()])
+        };
+        let pair = |(name, value): (&String, &Value)| Some(format!("{name}={}", value.as_str()?));
+        match self {
+            Kind::Word => only_if(|_| true),
+            Kind::Playbook => only_if(|text| text.starts_with("std/") || text.ends_with(".kup")),
+            Kind::Shape => only_if(|text| !text.to_ascii_lowercase().ends_with(".toml")),
+            Kind::Texts => Vec::deserialize(value).ok(),
+            Kind::Pairs => value.as_object()?.iter().map(pair).collect(),
+        }
     }
 }
 
@@ -337,7 +258,7 @@ mod tests {
 
     #[test]
     fn no_tool_changes_a_run() {
-        let names: Vec<&str> = TOOLS.iter().map(|tool| tool.name).collect();
+        let names: Vec<&str> = TOOLS.iter().map(|tool| tool.name.as_str()).collect();
         assert_eq!(names, ["check", "plan", "status", "why", "explain", "doc"]);
         for definition in definitions() {
             assert_eq!(definition["annotations"]["readOnlyHint"], true);

@@ -27,10 +27,8 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
     let names = set.iter().filter_map(|pair| pair.split_once('=')).map(|(name, _)| name.trim());
     for name in names {
         if let Some(param) = program.params.iter().find(|param| param.name == name && param.ty.is_secret()) {
-            return Some((
-                format!("a person must set the secret `{name}`, which can be a command"),
-                param.span,
-            ));
+            let why = format!("a person must set the secret `{name}`, which can be a command");
+            return Some((why, param.span));
         }
     }
     let mut values: Vec<&Expr> = program.params.iter().filter_map(|param| param.default.as_ref()).collect();
