@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use dsl::explanation::explanations;
+use serde::Serialize;
 
 use crate::cli::console::{BOLD, Console, DIM, GREEN, RESET, Style};
 use crate::cli::error::Error;
@@ -46,52 +47,44 @@ pub(crate) fn doc(
         (Some(page), true) => {
             console.say(&format!("note: there is also a page with this name: kup doc {}.md", page.topic()));
         }
-        (Some(page), false) => print_page(console, page, source),
+        (Some(page), false) => print(console, &PageLine::from(page), || page_text(page, source)),
         (None, true) => {}
         (None, false) => print_words(console, &reference, &topic)?,
     }
     Ok(Exit::Done)
 }
 
+/// Prints an object as JSON, or its text for people.
+fn print(console: Console, object: &impl Serialize, text: impl FnOnce() -> String) {
+    match console.style {
+        Style::Json => console.result(&line(object)),
+        Style::Human | Style::Plain => console.result(&text()),
+    }
+}
+
 /// Prints the module, the playbook or the verbs with a name. Returns false if there are none.
-fn print_reference(
-    console: Console,
-    reference: &Reference,
-    wanted: &str,
-    source: bool,
-) -> Result<bool, Error> {
-    let print = |text: &str| console.result(text.trim_end());
-    let playbook = reference.playbooks.iter().find(|playbook| playbook.name == wanted);
-    if let Some(module) = reference.modules.iter().find(|module| module.name == wanted) {
+fn print_reference(console: Console, reference: &Reference, name: &str, source: bool) -> Result<bool, Error> {
+    let playbook = reference.playbooks.iter().find(|playbook| playbook.name == name);
+    if let Some(module) = reference.modules.iter().find(|module| module.name == name) {
         if source {
-            print(module.text);
+            console.result(module.text.trim_end());
         } else {
-            playbook.into_iter().for_each(|playbook| print_both(console, playbook));
-            verbs(console, module.verbs.iter());
+            playbook.into_iter().for_each(|playbook| print(console, playbook, || same_name(playbook)));
+            verbs(console, &module.verbs);
         }
-    } else if let Some(text) = shipped::text(wanted) {
-        print(text);
+    } else if let Some(text) = shipped::text(name) {
+        console.result(text.trim_end());
     } else if let Some(playbook) = playbook {
-        match console.style {
-            Style::Json => console.result(&line(playbook)),
-            Style::Human | Style::Plain => print(playbook.text),
-        }
-    } else if let Some(unknown) = shipped::find(Path::new(wanted)) {
+        print(console, playbook, || playbook.text.trim_end().to_string());
+    } else if let Some(unknown) = shipped::find(Path::new(name)) {
         unknown?;
-    } else if let Some(verb) = reference.verbs().find(|verb| verb.name == wanted) {
+    } else if let Some(verb) = reference.verbs().find(|verb| verb.name == name) {
         match reference.modules.iter().find(|module| source && module.name == verb.module) {
-            Some(module) => print(module.text),
-            None if console.style == Style::Json => console.result(&line(verb)),
-            None => {
-                let Verb { name, module, doc, header, .. } = verb;
-                console.result(&format!("{BOLD}{name}{RESET}  {DIM}{module}{RESET}\n"));
-                doc.lines().for_each(|line| console.result(&format!("  {line}")));
-                console.result("");
-                header.lines().for_each(|line| console.result(&format!("  {line}")));
-            }
+            Some(module) => console.result(module.text.trim_end()),
+            None => print(console, verb, || verb_text(verb)),
         }
     } else {
-        let start = format!("{wanted} ");
+        let start = format!("{name} ");
         let longer: Vec<&Verb> = reference.verbs().filter(|verb| verb.name.starts_with(&start)).collect();
         verbs(console, longer.iter().copied());
         return Ok(!longer.is_empty());
@@ -99,14 +92,14 @@ fn print_reference(
     Ok(true)
 }
 
-fn print_page(console: Console, page: &Page, source: bool) {
-    match (console.style, source) {
-        (Style::Json, _) => console.result(&line(&PageLine::from(page))),
-        (Style::Human | Style::Plain, true) => console.result(page.text.trim_end()),
-        (Style::Human | Style::Plain, false) => {
-            console.result(terminal::formatted(page, terminal::width()).trim_end());
-        }
-    }
+fn verb_text(Verb { name, module, doc, header, .. }: &Verb) -> String {
+    let indented = |text: &str| text.lines().map(|line| format!("\n  {line}")).collect::<String>();
+    format!("{BOLD}{name}{RESET}  {DIM}{module}{RESET}\n{}\n{}", indented(doc), indented(header))
+}
+
+fn page_text(page: &Page, source: bool) -> String {
+    let text = if source { page.text.to_string() } else { terminal::formatted(page, terminal::width()) };
+    text.trim_end().to_string()
 }
 
 /// Prints the words of the language with a name. Fails if there are none.
@@ -117,13 +110,8 @@ fn print_words(console: Console, reference: &Reference, topic: &str) -> Result<(
         return Err(unknown(reference, topic));
     }
     for word in found {
-        match console.style {
-            Style::Json => console.result(&line(&Word::from(word))),
-            Style::Human | Style::Plain => {
-                console
-                    .result(&format!("{BOLD}{}{RESET}  {DIM}{}{RESET}  {}", word.name, word.kind, word.doc));
-            }
-        }
+        let text = || format!("{BOLD}{}{RESET}  {DIM}{}{RESET}  {}", word.name, word.kind, word.doc);
+        print(console, &Word::from(word), text);
     }
     console.say("next: kup doc language");
     Ok(())
@@ -131,7 +119,7 @@ fn print_words(console: Console, reference: &Reference, topic: &str) -> Result<(
 
 /// Returns the error for an unknown topic, with a similar name and the pages with a section about it.
 fn unknown(reference: &Reference, topic: &str) -> Error {
-    const MOST_PAGES: usize = 3;
+    const MAX_PAGES: usize = 3;
     let error = Error::usage(format!("there is no page, verb, module or playbook `{topic}`"));
     let code = topic.to_uppercase();
     if explanations().iter().any(|page| page.code == code) {
@@ -144,9 +132,8 @@ fn unknown(reference: &Reference, topic: &str) -> Error {
     let names = reference.verbs().map(|verb| verb.name.as_str());
     let names = names.chain(reference.modules.iter().map(|module| module.name));
     let near = dsl::nearest(topic, names.chain(pages::all().map(|page| page.topic())));
-    let about = pages::with_heading(topic);
-    let about: Vec<String> =
-        about.iter().take(MOST_PAGES).map(|page| format!("`kup doc {}`", page.clear_topic())).collect();
+    let command = |page: &Page| format!("`kup doc {}`", page.clear_topic());
+    let about: Vec<String> = pages::with_heading(topic).into_iter().take(MAX_PAGES).map(command).collect();
     if near.is_none() && about.is_empty() {
         return error.hint("`kup doc` lists them all");
     }
@@ -155,18 +142,14 @@ fn unknown(reference: &Reference, topic: &str) -> Error {
 }
 
 /// Explains that a name refers to both a module and a playbook.
-fn print_both(console: Console, playbook: &Playbook) {
-    if console.style == Style::Json {
-        console.result(&line(playbook));
-        return;
-    }
+fn same_name(playbook: &Playbook) -> String {
     let name = &playbook.name;
     let about = playbook.doc.lines().next().unwrap_or_default().trim();
-    console.result(&format!(
+    format!(
         "`{name}` is the name of a playbook and of a module.\n\n\
          The playbook: {about}\n  to run it:   kup run {name}\n  to read it:  kup doc {name}.kup\n\n\
          The module has the verbs below; `use {name}` brings them into a playbook of your own.\n"
-    ));
+    )
 }
 
 /// Lists all pages, playbooks and verbs. The JSON output has the verbs, the playbooks and the words of the language.
@@ -197,16 +180,11 @@ fn all(console: Console, reference: &Reference) {
     verbs(console, reference.verbs());
 }
 
-fn verbs<'v>(console: Console, verbs: impl Iterator<Item = &'v Verb>) {
-    for verb in verbs {
-        match console.style {
-            Style::Json => console.result(&line(verb)),
-            Style::Human | Style::Plain => {
-                let first = verb.first_sentence();
-                console
-                    .result(&format!("{BOLD}{:<24}{RESET} {first}  {DIM}{}{RESET}", verb.name, verb.module));
-            }
-        }
+fn verbs<'v>(console: Console, verbs: impl IntoIterator<Item = &'v Verb>) {
+    for verb @ Verb { name, module, .. } in verbs {
+        print(console, verb, || {
+            format!("{BOLD}{name:<24}{RESET} {}  {DIM}{module}{RESET}", verb.first_sentence())
+        });
     }
 }
 

@@ -7,7 +7,7 @@ use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 
 /// The number of suggestions for an unknown code.
-const OFFERED: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 
 /// Prints one page, or all titles.
 pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit, Error> {
@@ -18,23 +18,17 @@ pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit, Erro
         return Ok(Exit::Done);
     };
     let wanted = code.trim().to_uppercase();
-    match explanations().iter().find(|p| p.code == wanted) {
-        Some(page) => {
-            console.result(&page_text(page));
-            Ok(Exit::Done)
-        }
-        None if is_finding(code) => {
-            Err(Error::usage(format!("`{code}` is a finding of a check, and not a code"))
-                .hint("`kup doc findings` explains the findings"))
-        }
-        None => {
-            let offered: Vec<String> = near(&wanted).into_iter().map(|c| format!("`{c}`")).collect();
-            let error = Error::usage(format!("there is no code `{code}`"));
-            Err(error
-                .hint(format!("did you mean one of {}?", offered.join(", ")))
-                .hint("`kup explain` lists them all"))
-        }
+    if let Some(page) = explanations().iter().find(|page| page.code == wanted) {
+        console.result(&page_text(page));
+        return Ok(Exit::Done);
     }
+    if is_finding(code) {
+        return Err(Error::usage(format!("`{code}` is a finding of a check, and not a code"))
+            .hint("`kup doc findings` explains the findings"));
+    }
+    Err(Error::usage(format!("there is no code `{code}`"))
+        .hint(format!("did you mean one of `{}`?", near(&wanted).join("`, `")))
+        .hint("`kup explain` lists them all"))
 }
 
 /// Returns whether a text is the name of a finding, such as `disk-space` or `disk-space@w3`.
@@ -50,17 +44,13 @@ fn near(wanted: &str) -> Vec<&'static str> {
     // Codes have four digits, and users often omit the leading zero.
     let digits = format!("{digits:0>4}");
     let number: u64 = digits.parse().unwrap_or(0);
-    let mut codes: Vec<(usize, u64, &str)> = explanations()
-        .iter()
-        .map(|page| {
-            let own = &page.code[1..];
-            let other = own.bytes().zip(digits.bytes()).filter(|(a, b)| a != b).count();
-            let length = own.len().abs_diff(digits.len());
-            (other + length, own.parse().unwrap_or(0u64).abs_diff(number), page.code)
-        })
-        .collect();
-    codes.sort_unstable();
-    codes.into_iter().take(OFFERED).map(|(_, _, code)| code).collect()
+    let mut codes: Vec<&str> = explanations().iter().map(|page| page.code).collect();
+    codes.sort_by_key(|code| {
+        let own = &code[1..];
+        let different = own.bytes().zip(digits.bytes()).filter(|(a, b)| a != b).count();
+        (different + own.len().abs_diff(digits.len()), own.parse().unwrap_or(0u64).abs_diff(number), *code)
+    });
+    codes.into_iter().take(MAX_SUGGESTIONS).collect()
 }
 
 /// Formats a page for a terminal.
@@ -98,6 +88,6 @@ mod tests {
         assert_eq!(near("K0200"), ["K0201", "K0202", "K0203"]);
         assert_eq!(near("E203")[0], "K0203");
         assert_eq!(near("K9301")[0], "K0301");
-        assert_eq!(near("").len(), OFFERED);
+        assert_eq!(near("").len(), MAX_SUGGESTIONS);
     }
 }

@@ -12,12 +12,12 @@ pub(super) struct Target {
     pub(super) address: Option<String>,
     /// For a terminal: the web address, the command that prints the text, or the path in the repository. Empty if the
     /// link leads to a section of the same page.
-    pub(super) place: String,
+    pub(super) in_terminal: String,
 }
 
 /// Finds the target of a link in the page with the path `from`.
 pub(super) fn target(from: &str, link: &str) -> Target {
-    let to = |address: String, place: String| Target { address: Some(address), place };
+    let to = |address: String, in_terminal: String| Target { address: Some(address), in_terminal };
     if link.contains("://") {
         return to(link.to_string(), link.to_string());
     }
@@ -32,15 +32,14 @@ pub(super) fn target(from: &str, link: &str) -> Target {
     if matches!(path.as_str(), "README.md" | "docs/README.md" | "docs") {
         return to(file_of("index"), "kup doc".to_string());
     }
-    if let Some(playbook) = shipped::all().find(|playbook| path == format!("playbooks/{}.kup", playbook.name))
-    {
+    if let Some(playbook) = shipped::all().find(|one| path == format!("playbooks/{}.kup", one.name)) {
         let name = format!("std/{}", playbook.name);
         return to(playbook_file(&name), format!("kup doc {name}"));
     }
     if let Some(code) = path.strip_prefix("dsl/pages/").and_then(|name| name.strip_suffix(".md")) {
         return to(format!("codes.html#{}", code.to_lowercase()), format!("kup explain {code}"));
     }
-    Target { address: None, place: path }
+    Target { address: None, in_terminal: path }
 }
 
 /// Returns the path in the repository for a relative path in a file.
@@ -68,8 +67,8 @@ mod tests {
     #[test]
     fn a_link_leads_to_a_page_and_to_the_command_that_prints_it() {
         let leads = |from: &str, link: &str| {
-            let Target { address, place } = target(from, link);
-            format!("{} | {place}", address.unwrap_or_default())
+            let Target { address, in_terminal } = target(from, link);
+            format!("{} | {in_terminal}", address.unwrap_or_default())
         };
         assert_eq!(leads("docs/access.md", "hosts.md#roles"), "hosts.html#roles | kup doc hosts");
         assert_eq!(leads("docs/guides/a.md", "../../dsl/reference.md"), "language.html | kup doc language");
@@ -92,8 +91,8 @@ mod tests {
         for page in pages::all() {
             for event in Parser::new(page.text) {
                 let Event::Start(Tag::Link { dest_url, .. }) = event else { continue };
-                let Target { address, place } = target(page.path, &dest_url);
-                let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(&place);
+                let Target { address, in_terminal } = target(page.path, &dest_url);
+                let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(&in_terminal);
                 assert!(address.is_some() || file.exists(), "{} links to `{dest_url}`", page.path);
             }
         }

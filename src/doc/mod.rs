@@ -12,6 +12,7 @@ use std::path::Path;
 use dsl::program::{self, Effect, TaskBody};
 use dsl::source::{LoadError, Loader, Sources};
 use dsl::value::{Type, Value};
+use pulldown_cmark::{CodeBlockKind, Event};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::compile;
@@ -233,6 +234,17 @@ fn default(expr: &program::Expr, sources: &Sources) -> String {
         (program::ExprKind::Literal(Value::None), Type::Optional(_)) => "none".to_string(),
         _ => sources.slice(expr.span).to_string(),
     }
+}
+
+/// Reads the rest of a block of code in Markdown. Returns its language and its text. A note can follow the language:
+/// `kup wrong`.
+fn code_block<'t>(kind: CodeBlockKind, events: &mut impl Iterator<Item = Event<'t>>) -> (String, String) {
+    let language = if let CodeBlockKind::Fenced(language) = kind { language.into() } else { String::new() };
+    let mut code = String::new();
+    while let Some(Event::Text(text)) = events.next() {
+        code += &text;
+    }
+    (language, code.trim_end().to_string())
 }
 
 fn effect(effect: Effect) -> &'static str {

@@ -15,55 +15,42 @@ thread_local! {
 
 /// Renders kup code as HTML, with a `span` around each highlighted part. The code can be incomplete.
 pub(super) fn painted(text: &str) -> String {
-    highlighted(text, |class, part| {
-        let class = match class {
-            None => return escaped(part),
-            Some(TokenClass::Keyword) => "k",
-            Some(TokenClass::Function) => "f",
-            Some(TokenClass::Parameter | TokenClass::Property) => "p",
-            Some(TokenClass::Variable | TokenClass::Namespace) => "v",
-            Some(TokenClass::EnumMember | TokenClass::Number | TokenClass::Type) => "n",
-            Some(TokenClass::String) => "s",
-            Some(TokenClass::Comment) => "c",
-        };
-        format!("<span class={class}>{}</span>", escaped(part))
-    })
+    highlighted(text, escaped, |(class, _), part| format!("<span class={class}>{}</span>", escaped(part)))
 }
 
 /// Colors kup code for a terminal. The code can be incomplete.
 pub(super) fn colored(text: &str) -> String {
-    highlighted(text, |class, part| {
-        let color = match class {
-            Some(TokenClass::Keyword) => BOLD,
-            Some(TokenClass::Function) => CYAN,
-            Some(TokenClass::String) => GREEN,
-            Some(TokenClass::Comment) => DIM,
-            None
-            | Some(
-                TokenClass::Parameter
-                | TokenClass::Property
-                | TokenClass::Variable
-                | TokenClass::Namespace
-                | TokenClass::EnumMember
-                | TokenClass::Number
-                | TokenClass::Type,
-            ) => return part.to_string(),
-        };
-        format!("{color}{part}{RESET}")
-    })
+    let paint =
+        |(_, color): Style, part: &str| color.map_or(part.into(), |color| format!("{color}{part}{RESET}"));
+    highlighted(text, str::to_string, paint)
 }
 
-/// Renders each part of the text. A part without a meaning has no class.
-fn highlighted(text: &str, render: impl Fn(Option<TokenClass>, &str) -> String) -> String {
+/// A class in HTML, and a color in a terminal.
+type Style = (&'static str, Option<&'static str>);
+
+fn style(class: TokenClass) -> Style {
+    match class {
+        TokenClass::Keyword => ("k", Some(BOLD)),
+        TokenClass::Function => ("f", Some(CYAN)),
+        TokenClass::Parameter | TokenClass::Property => ("p", None),
+        TokenClass::Variable | TokenClass::Namespace => ("v", None),
+        TokenClass::EnumMember | TokenClass::Number | TokenClass::Type => ("n", None),
+        TokenClass::String => ("s", Some(GREEN)),
+        TokenClass::Comment => ("c", Some(DIM)),
+    }
+}
+
+/// Renders the parts of the text that have a meaning with `paint`, and the others with `plain`.
+fn highlighted(text: &str, plain: fn(&str) -> String, paint: fn(Style, &str) -> String) -> String {
     PAGE.with_borrow_mut(|page| {
         page.read(&Shipped(text));
         let (mut out, mut done) = (String::with_capacity(text.len() * 3), 0);
         for part in page.highlights() {
-            out.push_str(&render(None, &text[done..part.start]));
-            out.push_str(&render(Some(part.class), &text[part.start..part.end]));
+            out.push_str(&plain(&text[done..part.start]));
+            out.push_str(&paint(style(part.class), &text[part.start..part.end]));
             done = part.end;
         }
-        out.push_str(&render(None, &text[done..]));
+        out.push_str(&plain(&text[done..]));
         out
     })
 }

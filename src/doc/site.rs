@@ -2,18 +2,17 @@
 //! sections, which works without a server.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 
 use dsl::explanation::explanations;
-use pulldown_cmark::{CodeBlockKind, CowStr, Event, HeadingLevel, Options, Parser, Tag, TagEnd, html};
+use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 
 use super::links::target;
 use super::paint::painted;
-use super::{Module, Param, Playbook, Reference, Verb, pages};
+use super::{Module, Param, Playbook, Reference, Verb, code_block, pages};
 
 const STYLE: &str = include_str!("style.css");
 const SEARCH: &str = include_str!("search.js");
-/// What the start page says about kup, in Markdown.
+/// The text of the start page, in Markdown.
 const START: &str = include_str!("start.md");
 
 /// The pages that list everything of a kind: the file, the title, and what they are for.
@@ -37,22 +36,31 @@ struct HtmlPage {
 /// Returns the name and the content of each file.
 pub(crate) fn files(reference: &Reference) -> Vec<(String, String)> {
     let page = |file: String, title: &str, body: String| HtmlPage { file, title: escaped(title), body };
-    let mut all: Vec<HtmlPage> =
-        pages::all().map(|one| page(file_of(one.name), one.title(), markdown(one.text, one.path))).collect();
-    let lists = [playbooks(reference), verbs(reference), words(), codes()];
-    all.extend(
-        LISTS
-            .iter()
-            .zip(lists)
-            .map(|((file, title, _), body)| page(file.to_string(), title, heading(1, title, title) + &body)),
-    );
-    all.extend(
-        reference.playbooks.iter().map(|one| page(playbook_file(&one.name), &one.name, playbook(one))),
-    );
+    let mut all = Vec::new();
+    all.extend(pages::all().map(|one| page(file_of(one.name), one.title(), markdown(one.text, one.path))));
+    for ((file, title, _), body) in
+        LISTS.iter().zip([playbooks(reference), verbs(reference), words(), codes()])
+    {
+        all.push(page(file.to_string(), title, heading(1, title, title) + &body));
+    }
+    for one in &reference.playbooks {
+        all.push(page(playbook_file(&one.name), &one.name, playbook(one)));
+    }
     all.extend(reference.modules.iter().map(|one| page(file_of(one.name), one.name, module(one))));
-    let start = start(&all);
-    all.push(page(file_of("index"), "Documentation", start));
-    all.into_iter().map(|page| (page.file.clone(), page.html())).collect()
+    let contents = contents();
+    all.push(page(file_of("index"), "Documentation", start(&all, &contents)));
+    all.into_iter().map(|page| (page.file.clone(), page.html(&contents))).collect()
+}
+
+/// The groups of pages, each with its title. A page has its file, its title, and a few words about its use.
+type Contents = Vec<(&'static str, Vec<(String, &'static str, &'static str)>)>;
+
+/// Returns the pages that the menu and the start page list.
+fn contents() -> Contents {
+    let entry = |(page, about): (&pages::Page, _)| (file_of(page.name), page.title(), about);
+    let of_group = |group: pages::Group| (group.title, group.pages.into_iter().map(entry).collect());
+    let lists = LISTS.map(|(file, title, about)| (file.to_string(), title, about));
+    pages::groups().into_iter().map(of_group).chain([("Reference", lists.into())]).collect()
 }
 
 /// Returns the file name of a page or a module: `std-node.html`.
@@ -66,7 +74,7 @@ pub(super) fn playbook_file(name: &str) -> String {
 }
 
 /// Returns the link to a verb.
-fn place_of(verb: &Verb) -> String {
+fn link_to(verb: &Verb) -> String {
     format!("{}#{}", file_of(&verb.module), anchor(&verb.name))
 }
 
@@ -91,40 +99,37 @@ fn row(to: &str, name: &str, about: &str) -> String {
     format!("<li><a href=\"{to}\">{}</a> <span>{}</span></li>\n", inline(name), inline(about))
 }
 
+/// Renders a list of rows.
+fn list(rows: impl Iterator<Item = String>) -> String {
+    format!("<ul class=list>\n{}</ul>\n", rows.collect::<String>())
+}
+
 impl HtmlPage {
     /// Returns the complete page, with its menu.
-    fn html(&self) -> String {
+    fn html(&self, contents: &Contents) -> String {
         let HtmlPage { file, title, body } = self;
         let link = |to: &str, name: &str| {
             let here = if to == file { " aria-current=page" } else { "" };
             format!("<li><a href=\"{to}\"{here}>{name}</a></li>\n")
         };
         let mut menu = String::new();
-        let parts: Vec<Section> = sections(body).into_iter().filter(|part| part.is_main).collect();
-        if (2..=MAX_SECTIONS).contains(&parts.len()) {
-            let links: String =
-                parts.iter().map(|part| link(&format!("#{}", part.id), &part.title)).collect();
-            menu.push_str(&format!("<p>On this page</p>\n<ul>\n{links}</ul>\n"));
+        let parts = sections(body).into_iter().filter(|part| part.is_main);
+        let links: Vec<String> = parts.map(|part| link(&format!("#{}", part.id), &part.title)).collect();
+        if (2..=MAX_SECTIONS).contains(&links.len()) {
+            menu += &format!("<p>On this page</p>\n<ul>\n{}</ul>\n", links.concat());
         }
-        for group in pages::groups() {
-            let links: String = group
-                .pages
-                .iter()
-                .map(|(page, _)| link(&file_of(page.name), &inline(page.title())))
-                .collect();
-            menu.push_str(&format!("<p>{}</p>\n<ul>\n{links}</ul>\n", escaped(group.title)));
+        for (group, pages) in contents {
+            let links: String = pages.iter().map(|(file, title, _)| link(file, &inline(title))).collect();
+            menu += &format!("<p>{}</p>\n<ul>\n{links}</ul>\n", escaped(group));
         }
-        let links: String = LISTS.iter().map(|(file, name, _)| link(file, name)).collect();
-        menu.push_str(&format!("<p>Reference</p>\n<ul>\n{links}</ul>\n"));
+        let version = env!("CARGO_PKG_VERSION");
         format!(
-            "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-             <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-             <title>{title} - kup</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n\
-             <header><a href=\"index.html\">kup</a> <a href=\"#menu\">Menu</a>\n\
-             <form action=\"index.html\"><input type=search name=q placeholder=Search aria-label=Search></form></header>\n\
-             <div class=columns>\n<main>\n{body}</main>\n<nav id=menu>\n{menu}</nav>\n</div>\n\
-             <footer>kup {version}</footer>\n</body>\n</html>\n",
-            version = env!("CARGO_PKG_VERSION"),
+            include_str!("page.html"),
+            title = title,
+            style = STYLE,
+            body = body,
+            menu = menu,
+            version = version
         )
     }
 }
@@ -170,154 +175,111 @@ fn searched(section: &Section) -> String {
 }
 
 /// Renders the start page: what kup is, all pages, and the search, which shows its results in their place.
-fn start(all: &[HtmlPage]) -> String {
+fn start(all: &[HtmlPage], contents: &Contents) -> String {
     let mut out = format!("<div id=start>\n<h1>kup</h1>\n{}", markdown(START, ""));
-    for group in pages::groups() {
-        let rows: String =
-            group.pages.iter().map(|(page, about)| row(&file_of(page.name), page.title(), about)).collect();
-        out.push_str(&format!("<h2>{}</h2>\n<ul class=list>\n{rows}</ul>\n", escaped(group.title)));
+    for (group, pages) in contents {
+        let rows = pages.iter().map(|(file, title, about)| row(file, title, about));
+        out += &format!("<h2>{}</h2>\n{}", escaped(group), list(rows));
     }
-    let rows: String = LISTS.iter().map(|(file, title, about)| row(file, title, about)).collect();
-    out.push_str(&format!("<h2>Reference</h2>\n<ul class=list>\n{rows}</ul>\n</div>\n"));
-    out.push_str("<ul id=found class=list hidden>\n");
+    out += "</div>\n<ul id=found class=list hidden>\n";
     for HtmlPage { file, title, body } in all {
         for section in sections(body) {
-            let (id, name, words) = (section.id, &section.title, searched(&section));
-            out.push_str(&format!(
-                "<li data-text=\"{words}\"><a href=\"{file}#{id}\">{name}</a> <span>{title}</span></li>\n"
-            ));
+            let link = format!("<a href=\"{file}#{}\">{}</a>", section.id, section.title);
+            out += &format!("<li data-text=\"{}\">{link} <span>{title}</span></li>\n", searched(&section));
         }
     }
     out + &format!("</ul>\n<script>\n{SEARCH}</script>\n")
 }
 
 fn playbooks(reference: &Reference) -> String {
-    let rows: String =
-        reference.playbooks.iter().map(|one| row(&playbook_file(&one.name), &one.name, &one.title)).collect();
-    format!("<ul class=list>\n{rows}</ul>\n")
+    list(reference.playbooks.iter().map(|one| row(&playbook_file(&one.name), &one.name, &one.title)))
 }
 
 fn verbs(reference: &Reference) -> String {
     let module = |module: &Module| {
         let link = format!("<a href=\"{}\">{}</a>", file_of(module.name), module.name);
         let about = inline(module.about.lines().next().unwrap_or_default());
-        let rows: String = module
-            .verbs
-            .iter()
-            .map(|verb| row(&place_of(verb), &verb.name, &verb.first_sentence()))
-            .collect();
-        format!("{}<p>{about}</p>\n<ul class=list>\n{rows}</ul>\n", heading(2, module.name, &link))
+        let rows = module.verbs.iter().map(|verb| row(&link_to(verb), &verb.name, &verb.first_sentence()));
+        format!("{}<p>{about}</p>\n{}", heading(2, module.name, &link), list(rows))
     };
     reference.modules.iter().map(module).collect()
 }
 
 fn words() -> String {
-    let words = dsl::vocabulary::words();
-    let kinds = words.chunk_by(|one, next| one.kind == next.kind).map(|words| {
+    let row = |word: &dsl::vocabulary::Word| {
+        format!("<li><code>{}</code> <span>{}</span></li>\n", escaped(word.name), inline(&word.doc))
+    };
+    let mut out = String::new();
+    for words in dsl::vocabulary::words().chunk_by(|one, next| one.kind == next.kind) {
         let title = format!("{}s", words[0].kind);
-        let word = |word: &dsl::vocabulary::Word| {
-            format!("<li><code>{}</code> <span>{}</span></li>\n", escaped(word.name), inline(&word.doc))
-        };
-        let rows: String = words.iter().map(word).collect();
-        format!("{}<ul class=list>\n{rows}</ul>\n", heading(2, &title, &title))
-    });
-    kinds.collect()
+        out += &(heading(2, &title, &title) + &list(words.iter().map(row)));
+    }
+    out
 }
 
 fn module(module: &Module) -> String {
     let mut out = heading(1, module.name, module.name) + &markdown(&module.about, "");
-    let always = stdlib::PRELUDE.contains(&module.name);
-    let used = match always {
-        true => String::new(),
-        false => format!("<pre>{}</pre>\n", painted(&format!("use {}", module.name))),
-    };
-    out.push_str(&used);
-    for verb in &module.verbs {
-        out.push_str(&self::verb(verb));
+    if !stdlib::PRELUDE.contains(&module.name) {
+        out += &code(&format!("use {}", module.name));
     }
+    out.extend(module.verbs.iter().map(verb));
     // Without an anchor, the search leaves the source out.
-    out + &format!("<h2>The text</h2>\n<pre>{}</pre>\n", painted(module.text.trim_end()))
+    out + "<h2>The text</h2>\n" + &code(module.text.trim_end())
+}
+
+/// Renders a block of kup code.
+fn code(text: &str) -> String {
+    format!("<pre>{}</pre>\n", painted(text))
 }
 
 fn verb(verb: &Verb) -> String {
-    let (name, anchor) = (escaped(&verb.name), anchor(&verb.name));
-    let mut out = format!("<h2 id=\"{anchor}\"><a href=\"#{anchor}\"><code>{name}</code></a></h2>\n");
-    if let Some(effect) = &verb.effect {
-        // Writing to a string never fails.
-        let _ = writeln!(out, "<p><small>{effect}</small></p>");
-    }
-    out.push_str(&markdown(&verb.doc, ""));
-    out.push_str(&params(&verb.params, false));
-    let _ = writeln!(out, "<pre>{}</pre>", painted(&verb.header));
-    out
+    let link = format!("<a href=\"#{}\"><code>{}</code></a>", anchor(&verb.name), escaped(&verb.name));
+    let mut out = heading(2, &verb.name, &link);
+    out.extend(verb.effect.as_ref().map(|effect| format!("<p><small>{effect}</small></p>\n")));
+    out + &markdown(&verb.doc, "") + &params(&verb.params, false) + &code(&verb.header)
 }
 
 fn params(params: &[Param], with_doc: bool) -> String {
     if params.is_empty() {
         return String::new();
     }
-    let mut out = String::from("<div class=wide><table><tr><th>parameter<th>type<th>default");
-    out.push_str(if with_doc { "<th>what it is for</tr>\n" } else { "</tr>\n" });
+    let purpose = if with_doc { "<th>what it is for" } else { "" };
+    let mut out = format!("<div class=wide><table><tr><th>parameter<th>type<th>default{purpose}</tr>\n");
+    let cell = |code: &str| format!("<td><code>{}</code>", escaped(code));
     for param in params {
         let name = if param.named { format!("{}=", param.name) } else { param.name.clone() };
-        let default = match &param.default {
-            Some(default) => format!("<code>{}</code>", escaped(default)),
-            None => "must be given".to_string(),
-        };
-        let _ =
-            write!(out, "<tr><td><code>{name}</code><td><code>{}</code><td>{default}", escaped(&param.ty));
-        if with_doc {
-            let _ = write!(out, "<td>{}", inline(&param.doc));
-        }
-        out.push_str("</tr>\n");
+        let default = param.default.as_deref().map_or("<td>must be given".to_string(), cell);
+        let doc = if with_doc { format!("<td>{}", inline(&param.doc)) } else { String::new() };
+        out += &format!("<tr>{}{}{default}{doc}</tr>\n", cell(&name), cell(&param.ty));
     }
-    out.push_str("</table></div>\n");
-    out
+    out + "</table></div>\n"
 }
 
 fn playbook(playbook: &Playbook) -> String {
-    format!(
-        "{}<p class=lead>{}</p>\n{}{}<h2>The text</h2>\n<pre>{}</pre>\n",
-        heading(1, &playbook.name, &playbook.name),
-        escaped(&playbook.title),
-        markdown(&about(&playbook.doc), ""),
-        params(&playbook.params, true),
-        painted(playbook.text.trim_end()),
-    )
+    let mut out = heading(1, &playbook.name, &playbook.name);
+    out +=
+        &format!("<p class=lead>{}</p>\n{}", escaped(&playbook.title), markdown(&about(&playbook.doc), ""));
+    out + &params(&playbook.params, true) + "<h2>The text</h2>\n" + &code(playbook.text.trim_end())
 }
 
 /// Converts the comment at the start of a playbook to Markdown. Indented lines become code blocks, because
 /// they are commands.
 fn about(text: &str) -> String {
-    let mut out = String::new();
-    let mut inside = false;
-    for line in text.lines() {
-        let is_command = line.starts_with("   ");
-        if is_command != inside {
-            out.push_str(if is_command { "\n```sh\n" } else { "```\n\n" });
-            inside = is_command;
-        }
-        out.push_str(line.trim());
-        out.push('\n');
-    }
-    if inside {
-        out.push_str("```\n");
-    }
-    out
+    let is_command = |line: &str| line.starts_with("   ");
+    let lines: Vec<&str> = text.lines().collect();
+    let blocks = lines.chunk_by(|line, next| is_command(line) == is_command(next)).map(|lines| {
+        let text: String = lines.iter().flat_map(|line| [line.trim(), "\n"]).collect();
+        if is_command(lines[0]) { format!("\n```sh\n{text}```\n\n") } else { text }
+    });
+    blocks.collect()
 }
 
 fn codes() -> String {
     let mut out = String::new();
     for page in explanations() {
-        let anchor = anchor(page.code);
+        let title = format!("<a href=\"#{}\">{}</a> {}", anchor(page.code), page.code, inline(page.title()));
         let body = page.text.split_once('\n').map_or("", |(_, body)| body);
-        let _ = write!(
-            out,
-            "<h2 id=\"{anchor}\"><a href=\"#{anchor}\">{}</a> {}</h2>\n{}",
-            page.code,
-            inline(page.title()),
-            markdown(body, "")
-        );
+        out += &(heading(2, page.code, &title) + &markdown(body, ""));
     }
     out
 }
@@ -332,69 +294,60 @@ fn inline(text: &str) -> String {
 /// Renders Markdown as HTML, with anchors for headings and syntax highlighting for kup code. `from` is the path in the
 /// repository at which relative links start.
 fn markdown(text: &str, from: &str) -> String {
-    // Whether the current link leads to a file that the site does not have. Only its text is shown.
-    let mut is_plain = false;
-    let parsed = Parser::new_ext(text, Options::ENABLE_TABLES).filter_map(|event| match event {
-        Event::Start(Tag::Link { link_type, dest_url, title, id }) => {
-            let address = target(from, &dest_url).address;
-            is_plain = address.is_none();
-            address.map(|to| Event::Start(Tag::Link { link_type, dest_url: CowStr::from(to), title, id }))
-        }
-        Event::End(TagEnd::Link) if is_plain => None,
-        event => Some(event),
-    });
-    let mut events = Vec::new();
-    let mut anchors: Vec<String> = Vec::new();
-    let mut code: Option<(String, String)> = None;
-    let mut heading: Option<(HeadingLevel, String, Vec<Event<'_>>)> = None;
-    for event in parsed {
-        match (event, &mut code, &mut heading) {
-            (Event::Start(Tag::CodeBlock(kind)), ..) => {
-                let language = match kind {
-                    CodeBlockKind::Fenced(language) => language.to_string(),
-                    CodeBlockKind::Indented => String::new(),
-                };
-                code = Some((language, String::new()));
-            }
-            (Event::Text(text), Some((_, block)), _) => block.push_str(&text),
-            (Event::End(TagEnd::CodeBlock), Some((language, block)), _) => {
-                let (kind, note) = language.split_once(' ').unwrap_or((language.as_str(), ""));
-                let shown = if kind == "kup" { painted(block.trim_end()) } else { escaped(block.trim_end()) };
+    let mut parsed = parse(text, from);
+    let (mut events, mut anchors) = (Vec::new(), Vec::new());
+    while let Some(event) = parsed.next() {
+        match event {
+            Event::Start(Tag::CodeBlock(kind)) => {
+                let (language, code) = code_block(kind, &mut parsed);
+                let (language, note) = language.split_once(' ').unwrap_or((&language, ""));
+                let shown = if language == "kup" { painted(&code) } else { escaped(&code) };
                 let class = if note.starts_with("wrong") { " class=wrong" } else { "" };
-                events.push(Event::Html(CowStr::from(format!("<pre{class}>{shown}</pre>\n"))));
-                code = None;
+                events.push(Event::Html(format!("<pre{class}>{shown}</pre>\n").into()));
             }
-            (Event::Start(Tag::Heading { level, .. }), ..) => {
-                heading = Some((level, String::new(), Vec::new()))
+            Event::Start(Tag::Heading { level, .. }) => {
+                let end = Event::End(TagEnd::Heading(level));
+                let content: Vec<Event> = parsed.by_ref().take_while(|event| *event != end).collect();
+                let id = unique_anchor(&content, &mut anchors);
+                events.push(Event::Html(format!("<{level} id=\"{id}\">").into()));
+                events.extend(content.into_iter().chain([end]));
             }
-            (Event::End(TagEnd::Heading(_)), _, Some((level, name, inner))) => {
-                let anchor = anchor(name);
-                // GitHub numbers the anchors of equal headings in the same way.
-                let id = match anchors.iter().filter(|known| **known == anchor).count() {
-                    0 => anchor.clone(),
-                    before => format!("{anchor}-{before}"),
-                };
-                anchors.push(anchor);
-                events.push(Event::Html(CowStr::from(format!("<{level} id=\"{id}\">"))));
-                events.append(inner);
-                events.push(Event::Html(CowStr::from(format!("</{level}>\n"))));
-                heading = None;
-            }
-            // The texts contain no HTML, so anything that looks like HTML is shown as text.
-            (Event::Html(html) | Event::InlineHtml(html), ..) => events.push(Event::Text(html)),
-            (event, _, Some((_, name, inner))) => {
-                if let Event::Text(text) | Event::Code(text) = &event {
-                    name.push_str(text);
-                }
-                inner.push(event);
-            }
-            (event, ..) => events.push(event),
+            event => events.push(event),
         }
     }
     let mut out = String::with_capacity(text.len() * 2);
     html::push_html(&mut out, events.into_iter());
     // Wide tables scroll inside of their own box.
     out.replace("<table>", "<div class=wide><table>").replace("</table>", "</table></div>")
+}
+
+/// Parses Markdown, and gives its links their addresses in the site.
+fn parse<'t>(text: &'t str, from: &str) -> impl Iterator<Item = Event<'t>> {
+    // Whether the current link leads to a file that the site does not have. Only its text is shown.
+    let mut is_plain = false;
+    Parser::new_ext(text, Options::ENABLE_TABLES).filter_map(move |event| match event {
+        Event::Start(Tag::Link { link_type, dest_url, title, id }) => {
+            let address = target(from, &dest_url).address;
+            is_plain = address.is_none();
+            address.map(|to| Event::Start(Tag::Link { link_type, dest_url: to.into(), title, id }))
+        }
+        Event::End(TagEnd::Link) if is_plain => None,
+        // The texts contain no HTML, so anything that looks like HTML is shown as text.
+        Event::Html(html) | Event::InlineHtml(html) => Some(Event::Text(html)),
+        event => Some(event),
+    })
+}
+
+/// Returns the anchor of a heading, and adds it to those of its page. GitHub numbers equal headings in the same way.
+fn unique_anchor(heading: &[Event], anchors: &mut Vec<String>) -> String {
+    let texts = heading.iter().map(|event| match event {
+        Event::Text(text) | Event::Code(text) => text.as_ref(),
+        _ => "",
+    });
+    let anchor = anchor(&texts.collect::<String>());
+    let before = anchors.iter().filter(|known| **known == anchor).count();
+    anchors.push(anchor.clone());
+    if before == 0 { anchor } else { format!("{anchor}-{before}") }
 }
 
 #[cfg(test)]
@@ -423,7 +376,7 @@ mod tests {
             }
         }
         for verb in reference.verbs() {
-            assert!(places.contains(&place_of(verb)), "{}", verb.name);
+            assert!(places.contains(&link_to(verb)), "{}", verb.name);
         }
         for playbook in &reference.playbooks {
             assert!(places.contains(&playbook_file(&playbook.name)), "{}", playbook.name);

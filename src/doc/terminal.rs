@@ -1,8 +1,10 @@
 //! Formats a page for a terminal: headings, paragraphs, lists, tables and code. After a link comes the command that
 //! prints its target. Addresses on the web are listed at the end, because they are long.
 
-use pulldown_cmark::{CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, TagEnd};
+use indexmap::IndexSet;
+use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
+use super::code_block;
 use super::links::target;
 use super::pages::Page;
 use super::paint::colored;
@@ -10,45 +12,47 @@ use crate::cli::console::{BOLD, CYAN, DIM, RESET};
 
 /// The number of columns before the text below a heading.
 const INDENT: usize = 2;
-/// What is between the columns of a table.
+/// The space between the columns of a table.
 const GAP: &str = "  ";
 /// The maximum length of a line, because longer ones are hard to read.
-const MOST: usize = 100;
+const MAX_WIDTH: usize = 100;
 /// A space at which no line may end.
-const FIXED: char = '\u{a0}';
+const NO_BREAK_SPACE: &str = "\u{a0}";
 /// The maximum length of code that stays on one line.
-const SHORT: usize = 30;
+const MAX_UNBROKEN: usize = 30;
 
 /// Returns the length of a line on this terminal.
 pub(crate) fn width() -> usize {
     let size = rustix::termios::tcgetwinsize(std::io::stdout());
     let columns = size.map_or(0, |size| usize::from(size.ws_col));
-    if columns == 0 { MOST } else { columns.min(MOST) }
+    if columns == 0 { MAX_WIDTH } else { columns.min(MAX_WIDTH) }
 }
 
 /// Formats a page. Only lines of code, and tables with very long words, can be longer than `width`.
 pub(crate) fn formatted(page: &Page, width: usize) -> String {
-    let mut writer = Writer {
-        path: page.path,
-        width,
-        out: String::new(),
-        text: String::new(),
-        style: "",
-        indent: INDENT,
-        mark: String::new(),
-        lists: Vec::new(),
-        code: None,
-        rows: Vec::new(),
-        link: None,
-        addresses: Vec::new(),
-    };
-    for event in Parser::new_ext(page.text, Options::ENABLE_TABLES) {
-        writer.add(event);
+    let mut writer = Writer { path: page.path, width, indent: INDENT, ..Writer::default() };
+    let mut events = Parser::new_ext(page.text, Options::ENABLE_TABLES);
+    while let Some(event) = events.next() {
+        match event {
+            Event::Start(Tag::CodeBlock(kind)) => writer.code_block(code_block(kind, &mut events)),
+            Event::Start(tag) => writer.start(tag),
+            Event::End(tag) => writer.end(tag),
+            Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
+                writer.words(&text, writer.style)
+            }
+            Event::Code(text) if writer.style.is_empty() => writer.inline_code(&text, CYAN),
+            Event::Code(text) => writer.inline_code(&text, writer.style),
+            Event::SoftBreak | Event::HardBreak => writer.text.push(' '),
+            Event::Rule => writer.gap(),
+            // The options of the parser exclude all other events.
+            _ => {}
+        }
     }
     writer.list_addresses();
-    writer.out.replace(FIXED, " ")
+    writer.out.replace(NO_BREAK_SPACE, " ")
 }
 
+#[derive(Default)]
 struct Writer {
     /// The path of the page.
     path: &'static str,
@@ -60,41 +64,20 @@ struct Writer {
     style: &'static str,
     /// The number of columns before each line.
     indent: usize,
-    /// What the next line has at the end of its indentation, such as `- `.
+    /// The end of the indentation of the next line, such as `- `.
     mark: String,
     /// The open lists. A numbered list has the number of its next item.
     lists: Vec<Option<u64>>,
-    /// The language and the text of the current code block.
-    code: Option<(String, String)>,
-    /// The cells of the current table.
+    /// The finished rows of the current table, and the cells of its current row.
     rows: Vec<Vec<String>>,
+    cells: Vec<String>,
     /// The destination of the current link, and where its text begins.
     link: Option<(String, usize)>,
     /// The addresses on the web.
-    addresses: Vec<String>,
+    addresses: IndexSet<String>,
 }
 
 impl Writer {
-    fn add(&mut self, event: Event<'_>) {
-        match event {
-            Event::Start(tag) => self.start(tag),
-            Event::End(tag) => self.end(tag),
-            Event::Text(text) => match &mut self.code {
-                Some((_, code)) => code.push_str(&text),
-                None => self.words(&text, self.style),
-            },
-            Event::Code(text) => {
-                let style = if self.style.is_empty() { CYAN } else { self.style };
-                self.inline_code(&text, style);
-            }
-            Event::Html(text) | Event::InlineHtml(text) => self.words(&text, self.style),
-            Event::SoftBreak | Event::HardBreak => self.text.push(' '),
-            Event::Rule => self.gap(),
-            // The options of the parser exclude all other events.
-            _ => {}
-        }
-    }
-
     fn start(&mut self, tag: Tag<'_>) {
         match tag {
             Tag::Paragraph => self.gap(),
@@ -104,14 +87,6 @@ impl Writer {
                 self.style = BOLD;
             }
             Tag::BlockQuote(_) => self.indent += INDENT,
-            Tag::CodeBlock(kind) => {
-                self.flush();
-                let language = match kind {
-                    CodeBlockKind::Fenced(language) => language.to_string(),
-                    CodeBlockKind::Indented => String::new(),
-                };
-                self.code = Some((language, String::new()));
-            }
             Tag::List(first) => {
                 // The text of the item that contains this list.
                 self.flush();
@@ -130,13 +105,7 @@ impl Writer {
                 };
                 self.indent += self.step();
             }
-            Tag::Table(_) => self.rows.clear(),
-            Tag::TableHead => {
-                self.rows.push(Vec::new());
-                self.style = BOLD;
-            }
-            Tag::TableRow => self.rows.push(Vec::new()),
-            Tag::Strong => self.style = BOLD,
+            Tag::TableHead | Tag::Strong => self.style = BOLD,
             Tag::Link { dest_url, .. } => self.link = Some((dest_url.to_string(), self.text.len())),
             _ => {}
         }
@@ -151,19 +120,17 @@ impl Writer {
                 self.style = "";
             }
             TagEnd::BlockQuote(_) => self.indent -= INDENT,
-            TagEnd::CodeBlock => self.code_block(),
             TagEnd::List(_) => drop(self.lists.pop()),
             TagEnd::Item => {
                 self.flush();
                 self.indent -= self.step();
             }
-            TagEnd::TableCell => {
-                let cell = std::mem::take(&mut self.text);
-                if let Some(row) = self.rows.last_mut() {
-                    row.push(cell);
-                }
+            TagEnd::TableCell => self.cells.push(std::mem::take(&mut self.text)),
+            TagEnd::TableHead | TagEnd::TableRow => {
+                self.rows.push(std::mem::take(&mut self.cells));
+                self.style = "";
             }
-            TagEnd::TableHead | TagEnd::Strong => self.style = "",
+            TagEnd::Strong => self.style = "",
             TagEnd::Table => self.table(),
             TagEnd::Link => self.end_link(),
             _ => {}
@@ -190,28 +157,22 @@ impl Writer {
 
     fn inline_code(&mut self, code: &str, style: &str) {
         let code = format!("`{code}`");
-        match code.len() > SHORT {
-            true => self.words(&code, style),
-            false => self.words(&code.replace(' ', &FIXED.to_string()), style),
-        }
+        let space = if code.len() > MAX_UNBROKEN { " " } else { NO_BREAK_SPACE };
+        self.words(&code.replace(' ', space), style);
     }
 
     fn end_link(&mut self) {
         let Some((link, start)) = self.link.take() else { return };
-        let place = target(self.path, &link).place;
-        if place.is_empty() || self.text[start..].contains(&place) {
+        let shown = target(self.path, &link).in_terminal;
+        if shown.is_empty() || self.text[start..].contains(&shown) {
             return;
         }
-        if place.contains("://") {
-            let known = self.addresses.iter().position(|address| *address == place);
-            let number = known.unwrap_or(self.addresses.len()) + 1;
-            if known.is_none() {
-                self.addresses.push(place);
-            }
+        if shown.contains("://") {
+            let number = self.addresses.insert_full(shown).0 + 1;
             self.words(&format!(" [{number}]"), DIM);
         } else {
             self.words(" (", "");
-            self.inline_code(&place, CYAN);
+            self.inline_code(&shown, CYAN);
             self.words(")", "");
         }
     }
@@ -238,12 +199,10 @@ impl Writer {
         self.out.push('\n');
     }
 
-    fn code_block(&mut self) {
-        let Some((language, code)) = self.code.take() else { return };
+    fn code_block(&mut self, (language, code): (String, String)) {
+        self.flush();
         self.gap();
-        // A note can follow the language: `kup wrong`.
-        let is_kup = language.split(' ').next() == Some("kup");
-        let code = if is_kup { colored(code.trim_end()) } else { code.trim_end().to_string() };
+        let code = if language.split(' ').next() == Some("kup") { colored(&code) } else { code };
         code.lines().for_each(|line| self.line(&format!("  {line}")));
     }
 
@@ -251,9 +210,8 @@ impl Writer {
         let rows = std::mem::take(&mut self.rows);
         let widths = column_widths(&rows, self.width.saturating_sub(self.indent));
         self.gap();
-        let split = |row: &Vec<String>| -> Vec<Vec<String>> {
-            row.iter().zip(&widths).map(|(cell, width)| wrapped(cell, *width)).collect()
-        };
+        let split =
+            |row: &Vec<String>| row.iter().zip(&widths).map(|(cell, max)| wrapped(cell, *max)).collect();
         let rows: Vec<Vec<Vec<String>>> = rows.iter().map(split).collect();
         // Without empty lines, it is hard to see where a long row ends.
         let has_long_rows = rows.iter().flatten().any(|cell| cell.len() > 2);
@@ -294,8 +252,7 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
         if used > 0 && used + 1 + length > width {
             lines.push(std::mem::take(&mut line));
             used = 0;
-        }
-        if used > 0 {
+        } else if used > 0 {
             line.push(' ');
             used += 1;
         }
