@@ -73,14 +73,8 @@ fn run(cli: &Cli, fleet: &Fleet, again: &[String], yes: bool) -> Result<Exit, Er
     }
     check_options(cli)?;
     cli.console.must_be_able_to_ask(yes, "kup fleet plan")?;
-    let (clusters, waves) = (fleet.clusters().count(), fleet.waves.len());
-    let question = format!(
-        "Run the fleet `{}`: {} in {}?",
-        fleet.name,
-        count(clusters, "cluster"),
-        count(waves, "wave")
-    );
-    cli.console.confirm(yes, &question)?;
+    let (clusters, waves) = (count(fleet.clusters().count(), "cluster"), count(fleet.waves.len(), "wave"));
+    cli.console.confirm(yes, &format!("Run the fleet `{}`: {clusters} in {waves}?", fleet.name))?;
     let exit = fleet::run(cli, fleet, again)?;
     Progress::read(cli, fleet)?.print(cli);
     Ok(exit)

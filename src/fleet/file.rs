@@ -24,14 +24,14 @@ use crate::cli::shipped;
 use crate::plan::accept::{self, IF_IT_EXISTS};
 use crate::run::simulation::with_path;
 
-const LOOKS: &str = "a fleet has a `playbook`, its parameters as `set.NAME = \"VALUE\"`, and `[[wave]]` tables with `name` \
-                     and `clusters`; `kup doc fleets` has an example";
+const FORMAT_HINT: &str = "a fleet has a `playbook`, its parameters as `set.NAME = \"VALUE\"`, and \
+                           `[[wave]]` tables with `name` and `clusters`; `kup doc fleets` has an example";
 
 /// The maximum length of the name of a cluster. Together with the name of the fleet, it is the key of a run, which has
 /// at most 63 letters.
-const CLUSTER: usize = 40;
+const MAX_CLUSTER_NAME: usize = 40;
 /// The maximum length of the names of fleets and waves. Kubernetes adds the number of a pod to them.
-const SHORT: usize = 20;
+const MAX_NAME: usize = 20;
 
 /// Many clusters with one playbook.
 #[derive(Debug)]
@@ -56,7 +56,6 @@ pub(crate) struct Fleet {
 /// Clusters that are upgraded together.
 #[derive(Debug)]
 pub(crate) struct Wave {
-    /// The name.
     pub(crate) name: String,
     /// The clusters, in the order in which they start.
     pub(crate) clusters: Vec<Cluster>,
@@ -75,6 +74,8 @@ pub(crate) struct Wave {
 pub(crate) struct Cluster {
     /// The name, which is unique in the fleet.
     pub(crate) name: String,
+    /// The name of its wave.
+    pub(crate) wave: String,
     /// How kup reaches it.
     pub(crate) access: Access,
     /// The findings of checks that a person has accepted for this cluster.
@@ -174,12 +175,8 @@ fn kup() -> String {
 
 fn namespace<'d, D: Deserializer<'d>>(source: D) -> Result<String, D::Error> {
     let text = String::deserialize(source)?;
-    match is_name(&text) && text.len() <= CLUSTER {
-        true => Ok(text),
-        false => {
-            Err(D::Error::custom("a namespace has lowercase letters, digits and `-`, for example `kup`"))
-        }
-    }
+    let wrong = || D::Error::custom("a namespace has lowercase letters, digits and `-`, for example `kup`");
+    Some(text).filter(|text| is_name(text) && text.len() <= MAX_CLUSTER_NAME).ok_or_else(wrong)
 }
 
 fn duration<'d, D: Deserializer<'d>>(source: D) -> Result<Duration, D::Error> {
@@ -230,29 +227,23 @@ fn check_name(what: &str, name: &Spanned<String>, longest: usize) -> Result<(), 
 }
 
 /// Returns the name of a fleet whose file does not have one.
-fn name_of(file: &Path) -> Result<String, Mistake> {
-    let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    if check_name("fleet", &Spanned::new(0..0, name.clone()), SHORT).is_ok() {
+fn name_of(file: &Path) -> Result<Spanned<String>, Mistake> {
+    let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+    let name = Spanned::new(0..0, stem.to_string());
+    if check_name("fleet", &name, MAX_NAME).is_ok() {
         return Ok(name);
     }
-    let plain =
-        name.to_lowercase().chars().filter(char::is_ascii_alphanumeric).take(SHORT).collect::<String>();
-    let example = if plain.is_empty() { "spring27" } else { plain.as_str() };
-    let message = format!(
-        "the fleet needs a name, because the name of its file, `{}`, cannot be one",
-        name.escape_debug()
-    );
-    mistake(
-        0,
-        message,
-        format!("write lowercase letters and digits as the first line: `name = \"{example}\"`"),
-    )
+    let plain: String =
+        stem.to_lowercase().chars().filter(char::is_ascii_alphanumeric).take(MAX_NAME).collect();
+    let (stem, example) = (stem.escape_debug(), if plain.is_empty() { "spring27" } else { &plain });
+    let hint = format!("write lowercase letters and digits as the first line: `name = \"{example}\"`");
+    mistake(0, format!("the fleet needs a name, because the name of its file, `{stem}`, cannot be one"), hint)
 }
 
-/// Checks that a text does not change when it becomes part of a command line.
-fn check_text(at: usize, text: &str) -> Result<(), Mistake> {
+/// Checks that a text does not change when it becomes part of a command line. The message calls it `shown`.
+fn check_text(at: usize, text: &str, shown: &str) -> Result<(), Mistake> {
     match text.chars().any(|c| c == '\n' || is_unsafe(c)) {
-        true => mistake(at, format!("`{}` is not one line of plain text", text.escape_debug()), ""),
+        true => mistake(at, format!("`{}` is not one line of plain text", shown.escape_debug()), ""),
         false => Ok(()),
     }
 }
@@ -260,26 +251,25 @@ fn check_text(at: usize, text: &str) -> Result<(), Mistake> {
 impl Fleet {
     /// Reads and checks a file.
     pub(crate) fn read(file: &Path) -> Result<Fleet, Error> {
-        let text = loader::read(file, "fleet file").map_err(|error| error.hint(LOOKS))?;
-        let (path, name) = (absolute(file)?, file.display());
-        let written: File = loader::toml(file, &text).map_err(|error| error.hint(LOOKS))?;
+        let text = loader::read(file, "fleet file").map_err(|error| error.hint(FORMAT_HINT))?;
+        let path = absolute(file)?;
+        let written: File = loader::toml(file, &text).map_err(|error| error.hint(FORMAT_HINT))?;
         written.fleet(file, path).map_err(|Mistake(at, message, hint)| {
             let line = text[..at].matches('\n').count() + 1;
-            Error::usage(format!("`{name}`, line {line}: {message}")).hint(hint)
+            Error::usage(format!("`{}`, line {line}: {message}", file.display())).hint(hint)
         })
     }
 
-    /// Fails if `set` has a password instead of its place. The commands for the clusters would show it.
+    /// Fails if `set` has a password instead of its source. The commands for the clusters would show it.
     pub(crate) fn without_passwords(self) -> Result<Fleet, Error> {
         let args = self.shared_args(&self.folder);
         // Other mistakes are reported with the plan.
         let program = args.file.and_then(|file| compile::read(&file, &args.path).ok()?.program);
         let params = program.map(|program| program.params).unwrap_or_default();
         let secrets = || params.iter().filter(|param| param.ty.is_secret());
+        let file = self.file.display();
         for (name, text) in self.set.iter().filter_map(|pair| pair.split_once('=')) {
-            let wrong = |why: &str| {
-                Error::new(Exit::Blocked, format!("`{}`: `set.{name}`: {why}", self.file.display()))
-            };
+            let wrong = |why: &str| Error::new(Exit::Blocked, format!("`{file}`: `set.{name}`: {why}"));
             if let Some(param) = secrets().find(|param| param.name == name) {
                 GivenValue::set(text).value(&param.ty).map_err(|why| wrong(&why))?;
             } else if params.iter().all(|param| param.name != name)
@@ -307,19 +297,16 @@ impl Fleet {
         RunArgs { sim: cluster.access.sim(here), ..self.shared_args(here) }.words("run")
     }
 
-    /// Returns all clusters with their waves.
-    pub(crate) fn clusters(&self) -> impl Iterator<Item = (&Wave, &Cluster)> {
-        self.waves.iter().flat_map(|wave| wave.clusters.iter().map(move |cluster| (wave, cluster)))
+    /// Returns the clusters of all waves.
+    pub(crate) fn clusters(&self) -> impl Iterator<Item = &Cluster> {
+        self.waves.iter().flat_map(|wave| &wave.clusters)
     }
 
     /// Describes the findings that are no longer accepted.
     pub(crate) fn ended_acceptances(&self) -> BTreeSet<String> {
         let today = jiff::Zoned::now().date();
-        let all = self.clusters().flat_map(|(_, cluster)| &cluster.accepted);
-        let ended = all.filter(|acceptance| acceptance.until < today);
-        ended
-            .map(|Acceptance { finding, until, .. }| format!("`{finding}` was accepted until {until}"))
-            .collect()
+        let ended = self.clusters().flat_map(|cluster| &cluster.accepted).filter(|one| one.until < today);
+        ended.map(|one| format!("`{}` was accepted until {}", one.finding, one.until)).collect()
     }
 
     /// Says how to start another upgrade with this file.
@@ -330,15 +317,12 @@ impl Fleet {
         )
     }
 
-    /// Returns the cluster with this name, and its wave.
-    pub(crate) fn cluster(&self, name: &str) -> Result<(&Wave, &Cluster), Error> {
-        self.clusters().find(|(_, cluster)| cluster.name == name).ok_or_else(|| {
-            let names = self.clusters().map(|(_, cluster)| cluster.name.as_str());
-            Error::usage(format!("`{}` has no cluster `{name}`", self.file.display())).did_you_mean(
-                name,
-                names,
-                "`kup fleet plan` shows all clusters",
-            )
+    /// Returns the cluster with this name.
+    pub(crate) fn cluster(&self, name: &str) -> Result<&Cluster, Error> {
+        self.clusters().find(|cluster| cluster.name == name).ok_or_else(|| {
+            let names = self.clusters().map(|cluster| cluster.name.as_str());
+            let error = Error::usage(format!("`{}` has no cluster `{name}`", self.file.display()));
+            error.did_you_mean(name, names, "`kup fleet plan` shows all clusters")
         })
     }
 
@@ -355,16 +339,10 @@ impl Fleet {
 
     /// Returns the playbook and its parameters. Relative paths start at this folder.
     pub(crate) fn shared_args(&self, folder: &Path) -> RunArgs {
-        let playbook = match shipped::is_named(&self.playbook) {
-            true => self.playbook.clone(),
-            false => folder.join(&self.playbook),
-        };
-        RunArgs {
-            file: Some(playbook),
-            set: self.set.clone(),
-            path: self.libraries.iter().map(|library| folder.join(library)).collect(),
-            ..RunArgs::default()
-        }
+        let is_shipped = shipped::is_named(&self.playbook);
+        let file = if is_shipped { self.playbook.clone() } else { folder.join(&self.playbook) };
+        let path = self.libraries.iter().map(|library| folder.join(library)).collect();
+        RunArgs { file: Some(file), set: self.set.clone(), path, ..RunArgs::default() }
     }
 
     /// Returns the options of `kup run` for a cluster on this machine, without those of [`Fleet::global`].
@@ -372,8 +350,9 @@ impl Fleet {
         let today = jiff::Zoned::now().date();
         let valid = cluster.accepted.iter().filter(|acceptance| acceptance.until >= today);
         let (accept, why) = valid.map(|one| (one.finding(), one.reason())).unzip();
+        let hosts = cluster.access.hosts.as_ref().map(|hosts| self.folder.join(hosts));
         RunArgs {
-            hosts: cluster.access.hosts.as_ref().map(|hosts| self.folder.join(hosts)),
+            hosts,
             sim: cluster.access.sim(&self.folder),
             accept,
             why,
@@ -433,97 +412,86 @@ impl Acceptance {
 impl File {
     /// Checks the content. `path` is the absolute path of the file.
     fn fleet(self, file: &Path, path: PathBuf) -> Result<Fleet, Mistake> {
-        let folder = path.parent().map_or_else(PathBuf::new, |folder| short(folder.to_path_buf()));
-        let named_after = self.name.is_none().then_some(path);
-        let name = match self.name {
-            Some(name) => name,
-            None => Spanned::new(0..0, name_of(file)?),
-        };
-        check_name("fleet", &name, SHORT)?;
+        let name = self.name.clone().map_or_else(|| name_of(file), Ok)?;
+        check_name("fleet", &name, MAX_NAME)?;
         if self.wave.is_empty() {
-            return mistake(0, "the fleet has no wave".to_string(), LOOKS);
+            return mistake(0, "the fleet has no wave".to_string(), FORMAT_HINT);
         }
-        let mut set = Vec::new();
-        for (name, value) in self.set {
-            let pair = match value {
-                Given::Text(text) => format!("{name}={text}"),
-                Given::Number(number) => format!("{name}={number}"),
-                Given::Bool(yes) => format!("{name}={yes}"),
-            };
-            // The message does not quote the value, which can be a password.
-            check_text(name.span().start, &pair).or_else(|Mistake(at, ..)| {
-                mistake(
-                    at,
-                    format!("`set.{}` is not one line of plain text", name.get_ref().escape_debug()),
-                    "",
-                )
-            })?;
-            set.push(pair);
-        }
-        let wave_of = waves_by_cluster(&self.wave)?;
-        let must_exist = |cluster: &Spanned<String>| match wave_of.contains_key(cluster.get_ref()) {
-            true => Ok(()),
-            false => {
-                let near = dsl::nearest(cluster.get_ref(), wave_of.keys().map(String::as_str));
-                let hint = near.map_or("add it to the `clusters` of a wave".to_string(), |near| {
-                    format!("did you mean `{near}`?")
-                });
-                mistake(cluster.span().start, format!("no wave has the cluster `{cluster}`"), hint)
-            }
-        };
-        for (cluster, access) in &self.cluster {
-            must_exist(cluster)?;
-            access.check().or_else(|why| mistake(cluster.span().start, format!("`{cluster}` {why}"), ""))?;
-        }
-        for acceptance in &self.accept {
-            let at = acceptance.span().start;
-            let acceptance = acceptance.get_ref();
-            acceptance.clusters.iter().try_for_each(&must_exist)?;
-            check_text(at, &acceptance.finding)?;
-            check_text(at, &acceptance.reason())?;
-            let finding = std::slice::from_ref(&acceptance.finding);
-            accept::read(finding, &[acceptance.reason()])
-                .or_else(|error| mistake(at, error.message, error.hints.concat()))?;
-        }
-        let accepted = |name: &String| {
-            let all = self.accept.iter().map(Spanned::get_ref);
-            let own = all.filter(|acceptance| {
-                acceptance.clusters.is_empty() || acceptance.clusters.iter().any(|one| one.get_ref() == name)
-            });
-            own.cloned().collect()
-        };
-        let cluster = |name: Spanned<String>| Cluster {
-            access: self.cluster.get(&name).cloned().unwrap_or_default(),
-            accepted: accepted(name.get_ref()),
-            name: name.into_inner(),
-        };
-        let wave = |wave: WaveTable| Wave {
-            name: wave.name.into_inner(),
-            clusters: wave.clusters.into_iter().map(&cluster).collect(),
-            at_once: wave.at_once.map_or(1, NonZeroUsize::get),
-            may_fail: wave.may_fail,
-            soak: wave.soak,
-            gate: wave.gate,
-        };
+        let set = self.set.iter().map(|(name, value)| parameter(name, value)).collect::<Result<_, _>>()?;
+        self.check_clusters(&waves_by_cluster(&self.wave)?)?;
         Ok(Fleet {
             file: file.to_path_buf(),
             name: name.into_inner(),
-            named_after,
-            waves: self.wave.into_iter().map(wave).collect(),
+            folder: path.parent().map_or_else(PathBuf::new, |folder| short(folder.to_path_buf())),
+            named_after: self.name.is_none().then_some(path),
+            waves: self.wave.iter().map(|table| self.wave(table)).collect(),
             jobs: self.jobs,
             playbook: self.playbook,
             set,
             libraries: self.path,
-            folder,
         })
     }
+
+    /// Checks the tables `cluster` and `accept`.
+    fn check_clusters(&self, wave_of: &HashMap<String, String>) -> Result<(), Mistake> {
+        let must_exist = |cluster: &Spanned<String>| {
+            if wave_of.contains_key(cluster.get_ref()) {
+                return Ok(());
+            }
+            let near = dsl::nearest(cluster.get_ref(), wave_of.keys().map(String::as_str));
+            let hint = near.map(|near| format!("did you mean `{near}`?"));
+            let hint = hint.as_deref().unwrap_or("add it to the `clusters` of a wave");
+            mistake(cluster.span().start, format!("no wave has the cluster `{cluster}`"), hint)
+        };
+        for (cluster, access) in &self.cluster {
+            must_exist(cluster)?;
+            if access.sim.is_some() && *access != (Access { sim: access.sim.clone(), ..Access::default() }) {
+                let why = "has `sim` and something else; a simulated cluster needs only `sim`";
+                return mistake(cluster.span().start, format!("`{cluster}` {why}"), "");
+            }
+        }
+        for acceptance in &self.accept {
+            let (at, acceptance) = (acceptance.span().start, acceptance.get_ref());
+            acceptance.clusters.iter().try_for_each(must_exist)?;
+            let (finding, reason) = (acceptance.finding.clone(), acceptance.reason());
+            check_text(at, &finding, &finding)?;
+            check_text(at, &reason, &reason)?;
+            accept::read(&[finding], &[reason]).or_else(|e| mistake(at, e.message, e.hints.concat()))?;
+        }
+        Ok(())
+    }
+
+    fn wave(&self, table: &WaveTable) -> Wave {
+        let WaveTable { ref name, ref clusters, at_once, may_fail, soak, gate } = *table;
+        let clusters = clusters.iter().map(|cluster| self.cluster(cluster, name.to_string())).collect();
+        let at_once = at_once.map_or(1, NonZeroUsize::get);
+        Wave { name: name.to_string(), clusters, at_once, may_fail, soak, gate }
+    }
+
+    fn cluster(&self, name: &Spanned<String>, wave: String) -> Cluster {
+        let all = self.accept.iter().map(Spanned::get_ref);
+        let accepted = all.filter(|one| one.clusters.is_empty() || one.clusters.contains(name));
+        let access = self.cluster.get(name).cloned().unwrap_or_default();
+        Cluster { name: name.to_string(), wave, access, accepted: accepted.cloned().collect() }
+    }
+}
+
+/// Returns a parameter for `--set`.
+fn parameter(name: &Spanned<String>, value: &Given) -> Result<String, Mistake> {
+    let pair = match value {
+        Given::Text(text) => format!("{name}={text}"),
+        Given::Number(number) => format!("{name}={number}"),
+        Given::Bool(yes) => format!("{name}={yes}"),
+    };
+    // The message does not quote the value, which can be a password.
+    check_text(name.span().start, &pair, &format!("set.{name}")).map(|()| pair)
 }
 
 /// Checks the names of the waves and of their clusters. Returns the wave of each cluster.
 fn waves_by_cluster(waves: &[WaveTable]) -> Result<HashMap<String, String>, Mistake> {
     let mut wave_of: HashMap<String, String> = HashMap::new();
     for (i, wave) in waves.iter().enumerate() {
-        check_name("wave", &wave.name, SHORT)?;
+        check_name("wave", &wave.name, MAX_NAME)?;
         let (name, at) = (wave.name.get_ref(), wave.name.span().start);
         if waves[..i].iter().any(|earlier| earlier.name == wave.name) {
             return mistake(at, format!("two waves are named `{name}`"), "");
@@ -532,7 +500,7 @@ fn waves_by_cluster(waves: &[WaveTable]) -> Result<HashMap<String, String>, Mist
             return mistake(at, format!("the wave `{name}` has no clusters"), "");
         }
         for cluster in &wave.clusters {
-            check_name("cluster", cluster, CLUSTER)?;
+            check_name("cluster", cluster, MAX_CLUSTER_NAME)?;
             if let Some(other) = wave_of.insert(cluster.get_ref().clone(), name.clone()) {
                 let message = match other == *name {
                     true => format!("the cluster `{cluster}` is twice in the wave `{name}`"),
@@ -543,19 +511,6 @@ fn waves_by_cluster(waves: &[WaveTable]) -> Result<HashMap<String, String>, Mist
         }
     }
     Ok(wave_of)
-}
-
-impl Access {
-    fn check(&self) -> Result<(), &'static str> {
-        let is_real = self.kubeconfig.is_some()
-            || self.context.is_some()
-            || self.hosts.is_some()
-            || self.ssh_config.is_some();
-        match self.sim.is_some() && is_real {
-            true => Err("has `sim` and something else; a simulated cluster needs only `sim`"),
-            false => Ok(()),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! The Jobs of a fleet on a management cluster, one for each wave: reads how far they are, and opens the next one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ListParams, Patch, PatchParams};
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::api::{ListParams, Patch, PatchParams, Resource};
 use serde_json::json;
 
-use super::file::{Fleet, Jobs, Wave};
+use super::file::{Cluster, Fleet, Jobs, Wave};
 use super::progress::{ClusterLine, ClusterState, Found, command};
 use super::side_by_side;
 use crate::cli::args::Global;
@@ -16,12 +17,12 @@ use crate::cli::environment::{Api, Environment};
 use crate::cli::error::Error;
 use crate::record::key;
 
-/// The label of the Jobs, with the name of their fleet.
-pub(super) const FLEET: &str = "kup.dev/fleet";
+/// The label of the Jobs, with the name of their fleet. `job.yaml` writes it, and the next two annotations.
+const FLEET: &str = "kup.dev/fleet";
 /// The annotation with the playbook and its parameters.
-pub(super) const REQUEST: &str = "kup.dev/request";
+const REQUEST: &str = "kup.dev/request";
 /// The annotation with the clusters, in the order of the pods.
-pub(super) const CLUSTERS: &str = "kup.dev/clusters";
+const CLUSTERS: &str = "kup.dev/clusters";
 /// The annotation with the person who has opened the wave.
 const OPENED: &str = "kup.dev/opened";
 
@@ -48,16 +49,16 @@ pub(super) fn clusters(wave: &Wave) -> String {
 }
 
 /// Sends a request to the management cluster. Returns `None` if there is no kubeconfig and none is required.
-fn ask<T>(
+fn ask<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>, T>(
     cli: &Cli,
     jobs: &Jobs,
     api: Api,
-    request: impl AsyncFnOnce(kube::Client) -> Result<T, kube::Error>,
+    request: impl AsyncFnOnce(kube::Api<K>) -> Result<T, kube::Error>,
 ) -> Result<Option<T>, Error> {
     let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
     environment.block_on(async {
         let Some(kube) = environment.connect(cli).await?.kube else { return Ok(None) };
-        let answer = request(kube).await;
+        let answer = request(kube::Api::namespaced(kube, &jobs.namespace)).await;
         answer.map(Some).map_err(|error| {
             let why = match error {
                 kube::Error::Api(status) => status.message.clone(),
@@ -68,18 +69,20 @@ fn ask<T>(
     })
 }
 
-/// Reads the Jobs of all waves. A Job is `None` if it does not exist. Without a kubeconfig, returns `None`, unless the API
-/// is required.
-pub(super) fn list(
-    cli: &Cli,
-    fleet: &Fleet,
-    jobs: &Jobs,
-    api: Api,
-) -> Result<Option<Vec<Option<Job>>>, Error> {
+/// Returns the names of the Secrets with the credentials, if the user can list them.
+pub(super) fn secrets(cli: &Cli, jobs: &Jobs) -> Option<HashSet<String>> {
+    let all = async |all: kube::Api<Secret>| all.list_metadata(&ListParams::default()).await;
+    let found = ask(cli, jobs, Api::IfConfigured, all).ok()??;
+    Some(found.into_iter().filter_map(|secret| secret.metadata.name).collect())
+}
+
+/// The Job of each wave, or `None` if it does not exist.
+type WaveJobs = Vec<Option<Job>>;
+
+/// Reads the Jobs of all waves. Without a kubeconfig, returns `None`, unless the API is required.
+pub(super) fn list(cli: &Cli, fleet: &Fleet, jobs: &Jobs, api: Api) -> Result<Option<WaveJobs>, Error> {
     let params = ListParams::default().labels(&format!("{FLEET}={}", fleet.name));
-    let all = async |client: kube::Client| {
-        kube::Api::<Job>::namespaced(client, &jobs.namespace).list(&params).await
-    };
+    let all = async |all: kube::Api<Job>| all.list(&params).await;
     let Some(found) = ask(cli, jobs, api, all)? else { return Ok(None) };
     let of_wave = |wave: &Wave| {
         let name = Some(name(fleet, wave));
@@ -126,25 +129,20 @@ pub(super) fn read(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<Found>, 
     // The journals are in the management cluster too.
     let global = Global { journal: Some(journals(jobs)), ..cli.global.clone() };
     let cli_of_runs = Cli { global, console: cli.console };
-    let waves = fleet.waves.iter().zip(found);
-    let read = waves.map(|(wave, job)| match job {
-        Some(job) => of_job(&cli_of_runs, fleet, jobs, wave, &job),
-        None => {
-            let message =
-                format!("there is no Job `{}` in namespace `{}`", name(fleet, wave), jobs.namespace);
-            Err(Error::usage(message).hint(format!("create it: {}", apply(cli, fleet))))
-        }
-    });
-    read.collect()
+    let of_wave = |(wave, job): (&Wave, Option<Job>)| {
+        let missing = format!("there is no Job `{}` in namespace `{}`", name(fleet, wave), jobs.namespace);
+        let job =
+            job.ok_or_else(|| Error::usage(missing).hint(format!("create it: {}", apply(cli, fleet))))?;
+        of_job(&cli_of_runs, fleet, jobs, wave, &job)
+    };
+    fleet.waves.iter().zip(found).map(of_wave).collect()
 }
 
 /// Returns the first message of the last failed pod of each cluster, by the number of the cluster.
 fn failed_pods(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<HashMap<String, String>, Error> {
     let of_wave = format!("job-name={}", name(fleet, wave));
     let params = ListParams::default().labels(&of_wave).fields("status.phase=Failed");
-    let failed = async |client: kube::Client| {
-        kube::Api::<Pod>::namespaced(client, &jobs.namespace).list(&params).await
-    };
+    let failed = async |all: kube::Api<Pod>| all.list(&params).await;
     let mut pods = ask(cli, jobs, Api::Required, failed)?.map(|found| found.items).unwrap_or_default();
     pods.sort_by_key(|pod| pod.metadata.creation_timestamp.as_ref().map(|time| time.0));
     let message = |pod: Pod| {
@@ -168,45 +166,34 @@ fn of_job(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Resu
         true => failed_pods(cli, fleet, jobs, wave)?,
         false => HashMap::new(),
     };
-    let numbers: Vec<usize> = (0..wave.clusters.len()).collect();
-    let of_cluster = |i: &usize| -> Result<ClusterLine, Error> {
-        let cluster = &wave.clusters[*i];
-        let line = ClusterLine::new(wave, cluster, ClusterState::Waiting);
-        if contains(status.completed_indexes.as_deref(), *i) {
+    let of_cluster = |i: usize, cluster: &Cluster| {
+        let line = ClusterLine::new(cluster, ClusterState::Waiting);
+        if contains(status.completed_indexes.as_deref(), i) {
             return Ok(ClusterLine { state: ClusterState::Done, ..line });
         }
-        let has_failed = contains(status.failed_indexes.as_deref(), *i);
+        let has_failed = contains(status.failed_indexes.as_deref(), i);
         if !is_open && !has_failed {
             return Ok(line);
         }
-        let logs = format!(
-            "kubectl logs --namespace {} --selector job-name={},{NUMBER}={i}",
-            jobs.namespace,
-            name(fleet, wave)
-        );
+        let selector = format!("job-name={},{NUMBER}={i}", name(fleet, wave));
+        let logs = vec![format!("kubectl logs --namespace {} --selector {selector}", jobs.namespace)];
         let line = match (key::open(cli, &fleet.key(cluster))?, failed_pods.get(&i.to_string())) {
             (Some(run), _) => line.with_run(cli, &run),
             // The run could not begin, for example because a check blocks it. The Job tries it again for some time.
-            (None, Some(why)) => ClusterLine {
-                state: ClusterState::Paused,
-                why: why.clone(),
-                next: vec![logs.clone()],
-                ..line
-            },
+            (None, Some(why)) => line.stopped(ClusterState::Paused, why, logs.clone()),
             (None, None) => line,
         };
         if !has_failed {
             return Ok(line);
         }
-        let next = if line.next.is_empty() { vec![logs] } else { line.next };
+        let next = if line.next.is_empty() { logs } else { line.next };
         Ok(ClusterLine { state: ClusterState::Failed, next, ..line })
     };
     let mut clusters =
-        side_by_side(&numbers, of_cluster).into_iter().collect::<Result<Vec<ClusterLine>, Error>>()?;
-    let (again, journals) = (clusters.iter_mut().zip(&wave.clusters), journals(jobs));
-    for (line, cluster) in again.filter(|(line, _)| line.needs_new_run) {
+        side_by_side(&wave.clusters, of_cluster).into_iter().collect::<Result<Vec<_>, Error>>()?;
+    for (line, cluster) in clusters.iter_mut().zip(&wave.clusters).filter(|(line, _)| line.needs_new_run) {
         // Without its Secrets, the next pod begins another run.
-        let key = fleet.key(cluster);
+        let (key, journals) = (fleet.key(cluster), journals(jobs));
         let command = format!("kubectl delete secret --namespace {journals} --selector kup.dev/key={key}");
         line.next.insert(0, command);
     }
@@ -227,10 +214,7 @@ pub(super) fn open(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result
     let (name, opened) = (name(fleet, wave), format!("{} by {}", jiff::Timestamp::now(), whoami()));
     let patch = json!({"metadata": {"annotations": {OPENED: opened}}, "spec": {"suspend": false}});
     let params = PatchParams { field_manager: Some(MANAGER.to_string()), ..PatchParams::default() };
-    let open = async |client: kube::Client| {
-        let all = kube::Api::<Job>::namespaced(client, &jobs.namespace);
-        all.patch(&name, &params, &Patch::Merge(&patch)).await
-    };
+    let open = async |all: kube::Api<Job>| all.patch(&name, &params, &Patch::Merge(&patch)).await;
     ask(cli, jobs, Api::Required, open).map(drop)
 }
 

@@ -16,7 +16,6 @@ mod progress;
 mod record;
 mod waves;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use jiff::Timestamp;
@@ -46,24 +45,18 @@ pub(crate) fn open(cli: &Cli, fleet: &Fleet, wave: &Wave) -> Result<(), Error> {
     }
 }
 
-/// Does something for each item, for several at the same time. Returns the results in the order of the items.
-fn side_by_side<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
-    let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::with_capacity(items.len())));
+/// Does something for each item with its position, for several at the same time. Returns the results in the order of the items.
+fn side_by_side<T: Sync, R: Send>(items: &[T], work: impl Fn(usize, &T) -> R + Sync) -> Vec<R> {
+    let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
+    let queue = Mutex::new(results.iter_mut().enumerate());
+    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let worker = || std::iter::from_fn(next).for_each(|(i, result)| *result = Some(work(i, &items[i])));
     std::thread::scope(|scope| {
         for _ in 0..AT_ONCE.min(items.len()) {
-            scope.spawn(|| {
-                loop {
-                    let i = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(item) = items.get(i) else { return };
-                    let result = work(item);
-                    results.lock().unwrap_or_else(PoisonError::into_inner).push((i, result));
-                }
-            });
+            scope.spawn(worker);
         }
     });
-    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
-    results.sort_by_key(|(i, _)| *i);
-    results.into_iter().map(|(_, result)| result).collect()
+    results.into_iter().flatten().collect()
 }
 
 /// Aligns the columns of a table.
@@ -85,8 +78,8 @@ mod tests {
     #[test]
     fn results_have_the_order_of_their_items() {
         let items: Vec<usize> = (0..100).collect();
-        assert_eq!(side_by_side(&items, |item| item * 2), (0..200).step_by(2).collect::<Vec<usize>>());
-        assert_eq!(side_by_side(&[], |item: &usize| *item), Vec::<usize>::new());
+        assert_eq!(side_by_side(&items, |_, item| item * 2), (0..200).step_by(2).collect::<Vec<usize>>());
+        assert_eq!(side_by_side(&[], |_, item: &usize| *item), Vec::<usize>::new());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use runtime::driver;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
-use super::file::{Cluster, Fleet, Wave};
+use super::file::{Cluster, Fleet};
 use super::jobs::apply;
 use super::progress::command;
 use super::record::Record;
@@ -25,17 +25,14 @@ use crate::plan::accept;
 use crate::plan::output::{Timetable, Verdict, forecast_drains};
 use crate::plan::planning::{self, PlanRequest};
 use crate::rehearsal::of_refusal;
-use crate::report::{VERSION, line};
+use crate::report::{VERSION, first_of, line};
 use crate::run::request::RunRequest;
-
-/// How many clusters a message names.
-const NAMED: usize = 3;
 
 /// The verdict about a run that cannot start.
 const NOT_READY: &str = "not_ready";
 
 /// The plan of a cluster, as `kup fleet plan --json` prints it.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct PlanLine {
     v: u32,
     #[serde(rename = "type")]
@@ -55,6 +52,7 @@ pub(crate) struct PlanLine {
 }
 
 /// The plan of a cluster.
+#[derive(Default)]
 struct Row {
     line: PlanLine,
     /// The estimated duration for people.
@@ -80,8 +78,8 @@ pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit, Error> {
     let runtime = Runtime::new()
         .map_err(|error| Error::environment(format!("cannot start threads: {}", reason(&error))))?;
     let planner = Planner { cli, fleet, request: &request, given, runtime };
-    let clusters: Vec<(&Wave, &Cluster)> = fleet.clusters().collect();
-    let rows = side_by_side(&clusters, |(wave, cluster)| planner.row(wave, cluster));
+    let clusters: Vec<&Cluster> = fleet.clusters().collect();
+    let rows = side_by_side(&clusters, |_, cluster| planner.row(cluster));
     // Do not wait for connections that are still closing.
     planner.runtime.shutdown_background();
     match cli.console.style {
@@ -92,7 +90,7 @@ pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit, Error> {
     let blocked = clusters.iter().zip(&rows).find(|(_, row)| row.line.verdict == NOT_READY);
     let next = match (blocked, &fleet.jobs) {
         // The plan of one cluster has all details.
-        (Some(((_, cluster), _)), _) => fleet.plan_command(cluster, &cli.global),
+        (Some((cluster, _)), _) => fleet.plan_command(cluster, &cli.global),
         (None, Some(_)) => apply(cli, fleet),
         (None, None) => {
             // Fails if the fleet has begun another upgrade.
@@ -107,18 +105,16 @@ pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit, Error> {
 /// Prints why clusters are not ready, and their warnings, each text once. Also prints the findings that are no longer
 /// accepted.
 fn print_reasons(cli: &Cli, fleet: &Fleet, rows: &[Row]) {
-    let mut reasons: IndexMap<(bool, &str), Vec<&str>> = IndexMap::new();
+    let mut reasons: IndexMap<(bool, &str), Vec<String>> = IndexMap::new();
     for PlanLine { verdict, reasons: own, cluster, .. } in rows.iter().map(|row| &row.line) {
-        let is_blocked = verdict == NOT_READY;
-        own.iter().for_each(|why| reasons.entry((is_blocked, why.as_str())).or_default().push(cluster));
+        for why in own {
+            reasons.entry((verdict == NOT_READY, why)).or_default().push(cluster.clone());
+        }
     }
     // The reasons that stop clusters come last, next to the command.
     reasons.sort_by_key(|(is_blocked, _), _| *is_blocked);
     for ((is_blocked, why), clusters) in reasons {
-        let more = clusters.len().saturating_sub(NAMED);
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let clusters = clusters[..clusters.len().min(NAMED)].join(", ");
-        let text = format!("{clusters}{more}: {}", one_line(why));
+        let text = format!("{}: {}", first_of(&clusters), one_line(why));
         match is_blocked {
             true => cli.console.alarm(&format!("{RED}not ready{RESET}: {text}")),
             false => cli.console.say(&format!("{YELLOW}warning{RESET}: {text}")),
@@ -131,30 +127,21 @@ fn print_reasons(cli: &Cli, fleet: &Fleet, rows: &[Row]) {
 
 impl Planner<'_> {
     /// Plans a cluster. If this is not possible, the row has the reason.
-    fn row(&self, wave: &Wave, cluster: &Cluster) -> Row {
-        let empty = || PlanLine {
-            v: VERSION,
-            kind: "fleet_plan".to_string(),
-            wave: wave.name.clone(),
-            cluster: cluster.name.clone(),
-            versions: Vec::new(),
-            steps: 0,
-            ms: None,
-            verdict: NOT_READY.to_string(),
-            reasons: Vec::new(),
-        };
-        self.look(cluster, empty()).unwrap_or_else(|error| Row {
-            line: PlanLine { reasons: vec![with_context(cluster, error)], ..empty() },
-            time: String::new(),
-            target: None,
-        })
+    fn row(&self, cluster: &Cluster) -> Row {
+        let mut row = self.plan(cluster).unwrap_or_else(|error| {
+            let (verdict, reasons) = (NOT_READY.to_string(), vec![with_context(cluster, error)]);
+            Row { line: PlanLine { verdict, reasons, ..PlanLine::default() }, ..Row::default() }
+        });
+        let (kind, wave, cluster) = ("fleet_plan".to_string(), cluster.wave.clone(), cluster.name.clone());
+        row.line = PlanLine { v: VERSION, kind, wave, cluster, ..row.line };
+        row
     }
 
-    fn look(&self, cluster: &Cluster, line: PlanLine) -> Result<Row, Error> {
+    fn plan(&self, cluster: &Cluster) -> Result<Row, Error> {
         let args = self.fleet.run_args(cluster);
         let cli = Cli { global: self.fleet.global(cluster, &self.cli.global), console: self.cli.console };
         let (environment, accepted) = (Environment::new(&args)?, accept::read(&args.accept, &args.why)?);
-        let look = async {
+        let row = async {
             let (ports, hosts) = (environment.connect(&cli).await?, environment.hosts());
             let request = PlanRequest {
                 program: &self.request.program,
@@ -184,15 +171,15 @@ impl Planner<'_> {
                 ms: takes.map(|takes| takes.time),
                 verdict: verdict.word().to_string(),
                 reasons: reasons.iter().map(|why| format!("{}: {}", why.about, why.text)).collect(),
-                ..line
+                ..PlanLine::default()
             };
             let time = takes.map_or(String::new(), |takes| takes.text());
             let target = planned.plan.params.get("target").map(Value::to_string);
             Ok::<Row, Error>(Row { line, time, target })
         };
         match &environment {
-            Environment::Simulated(_) => sim::runtime().block_on(look),
-            Environment::Real { .. } => self.runtime.block_on(look),
+            Environment::Simulated(_) => sim::runtime().block_on(row),
+            Environment::Real { .. } => self.runtime.block_on(row),
         }
     }
 }

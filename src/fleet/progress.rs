@@ -25,10 +25,11 @@ use crate::report::{VERSION, line};
 use crate::run::stay;
 
 /// How far a cluster is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ClusterState {
     /// Its run has not started.
+    #[default]
     Waiting,
     /// kup works on it.
     Running,
@@ -61,7 +62,7 @@ pub(crate) enum WaveState {
 }
 
 /// A cluster, as kup prints it for programs.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ClusterLine {
     pub(super) v: u32,
     #[serde(rename = "type")]
@@ -124,18 +125,14 @@ impl ClusterState {
 
 impl ClusterLine {
     /// Creates a line without a reason and without commands.
-    pub(super) fn new(wave: &Wave, cluster: &Cluster, state: ClusterState) -> ClusterLine {
-        ClusterLine {
-            v: VERSION,
-            kind: "fleet_cluster".to_string(),
-            wave: wave.name.clone(),
-            cluster: cluster.name.clone(),
-            state,
-            why: String::new(),
-            next: Vec::new(),
-            done: None,
-            needs_new_run: false,
-        }
+    pub(super) fn new(cluster: &Cluster, state: ClusterState) -> ClusterLine {
+        let (kind, wave, cluster) = ("fleet_cluster".to_string(), cluster.wave.clone(), cluster.name.clone());
+        ClusterLine { v: VERSION, kind, wave, cluster, state, ..ClusterLine::default() }
+    }
+
+    /// Adds the reason why the cluster is paused or has failed, and the commands that continue it.
+    pub(super) fn stopped(self, state: ClusterState, why: &str, next: Vec<String>) -> ClusterLine {
+        ClusterLine { state, why: why.to_string(), next, ..self }
     }
 
     /// Adds the state of a run.
@@ -212,20 +209,16 @@ pub(crate) fn command(cli: &Cli, fleet: &Fleet, action: &str) -> String {
     cli.global.complete(&format!("kup fleet {action}{file}"))
 }
 
-/// Reads how far a cluster is on this machine. `is_alive` is true if a process runs the fleet.
+/// Reads how far a cluster is on this machine. `alive` is true if a process runs the fleet.
 pub(super) fn of_cluster(
     cli: &Cli,
     fleet: &Fleet,
     record: &Record,
-    (wave, cluster): (&Wave, &Cluster),
-    is_alive: bool,
+    cluster: &Cluster,
+    alive: bool,
 ) -> ClusterLine {
-    let line = |state| ClusterLine::new(wave, cluster, state);
-    let failed = |why: &str, next: String| ClusterLine {
-        why: why.to_string(),
-        next: vec![next],
-        ..line(ClusterState::Failed)
-    };
+    let line = |state| ClusterLine::new(cluster, state);
+    let failed = |why: &str, next| line(ClusterState::Waiting).stopped(ClusterState::Failed, why, next);
     let Some(last) = record.process(cluster) else { return line(ClusterState::Waiting) };
     let (done, key) = (record.done(cluster), fleet.key(cluster));
     // A rollback later writes to the journal. Most clusters have none, so kup does not read their runs.
@@ -238,15 +231,15 @@ pub(super) fn of_cluster(
         Ok(Some(saved)) => saved,
         // The process has not started the run yet, or it was killed before.
         Ok(None) | Err(_) if state == ClusterState::Running => {
-            return line(if is_alive { ClusterState::Running } else { ClusterState::Waiting });
+            return line(if alive { ClusterState::Running } else { ClusterState::Waiting });
         }
         Ok(None) if state == ClusterState::Failed => {
-            return failed(&last.why, fleet.plan_command(cluster, &cli.global));
+            return failed(&last.why, vec![fleet.plan_command(cluster, &cli.global)]);
         }
         // A signal has stopped the process before it started the run.
         Ok(None) => return line(ClusterState::Waiting),
         // An unreadable run must not hide the others.
-        Err(error) => return failed(&error.message, fleet.command(cluster, &cli.global)),
+        Err(error) => return failed(&error.message, vec![fleet.command(cluster, &cli.global)]),
     };
     let mut found = line(ClusterState::Waiting).with_run(cli, &saved);
     if found.needs_new_run {
@@ -262,9 +255,9 @@ pub(super) fn of_cluster(
     let ended_with = |exit: Exit| last.exit == Some(exit.code());
     if ended_with(Exit::Usage) {
         // For example, the playbook has changed since the run began.
-        ClusterLine { why: last.why.clone(), ..line(ClusterState::Failed) }
+        failed(&last.why, Vec::new())
     } else if ended_with(Exit::Environment) {
-        failed(&last.why, fleet.command(cluster, &cli.global))
+        failed(&last.why, vec![fleet.command(cluster, &cli.global)])
     } else if ended_with(Exit::Done) {
         // kup now reaches the cluster in another way, so it has to look again.
         line(ClusterState::Waiting)
@@ -285,8 +278,7 @@ fn of_runs(cli: &Cli, fleet: &Fleet) -> Result<(Vec<Found>, bool), Error> {
     let record = Record::read(cli, fleet)?;
     let is_alive = record.is_alive();
     let of_wave = |wave: &Wave| {
-        let clusters = wave.clusters.iter();
-        let clusters = clusters.map(|cluster| of_cluster(cli, fleet, &record, (wave, cluster), is_alive));
+        let clusters = wave.clusters.iter().map(|cluster| of_cluster(cli, fleet, &record, cluster, is_alive));
         let clusters: Vec<ClusterLine> = clusters.collect();
         let done = clusters.iter().filter_map(|cluster| cluster.done).max();
         Found { is_open: record.is_open(wave), done, clusters }
@@ -334,17 +326,19 @@ impl Progress {
         for (i, (wave, found)) in fleet.waves.iter().zip(found).enumerate() {
             let until = found.done.map(|done| done + wave.soak).filter(|until| i < last && *until > now);
             let state = found.state(wave, is_turn, until);
+            let can_continue = found.clusters.iter().any(ClusterLine::can_continue);
             let next = match (state, &fleet.jobs) {
                 (WaveState::Waiting | WaveState::Done, _) => Vec::new(),
                 (WaveState::Closed, _) => vec![command(cli, fleet, &format!("open {}", wave.name))],
                 (WaveState::Failed, Some(jobs)) => jobs::again(cli, fleet, jobs, wave),
                 // The same command would only report the same again.
-                (WaveState::Failed, None) if !found.clusters.iter().any(ClusterLine::can_continue) => {
-                    Vec::new()
-                }
+                (WaveState::Failed, None) if !can_continue => Vec::new(),
                 (WaveState::Open | WaveState::Paused | WaveState::Soaking | WaveState::Failed, _) => {
-                    let run = (!is_alive).then(|| command(cli, fleet, "run"));
-                    run.into_iter().collect()
+                    if is_alive {
+                        Vec::new()
+                    } else {
+                        vec![command(cli, fleet, "run")]
+                    }
                 }
             };
             is_turn = is_turn && state == WaveState::Done;
@@ -363,20 +357,8 @@ impl Progress {
         }
         let mut earlier = self.waves[..wave].iter().map(|(earlier, _)| earlier);
         let first = earlier.find(|earlier| earlier.state != WaveState::Done);
-        let why = first.map_or(String::new(), |first| {
-            let state = match first.state {
-                WaveState::Failed => "has failed".to_string(),
-                WaveState::Soaking => first.text(),
-                WaveState::Waiting
-                | WaveState::Closed
-                | WaveState::Open
-                | WaveState::Paused
-                | WaveState::Done => {
-                    format!("is {}", first.text())
-                }
-            };
-            format!(": wave `{}` {state}", first.wave)
-        });
+        let why =
+            first.map_or(String::new(), |first| format!(": wave `{}` {}", first.wave, first.predicate()));
         Err(Error::new(Exit::Blocked, format!("wave `{name}` cannot start yet{why}")))
     }
 
@@ -391,30 +373,27 @@ impl Progress {
             return;
         }
         let mut rows = vec![["wave", "state", "clusters"].map(str::to_string)];
-        rows.extend(
-            self.waves.iter().map(|(wave, clusters)| [wave.wave.clone(), wave.text(), counts(clusters)]),
-        );
+        for (wave, clusters) in &self.waves {
+            rows.push([wave.wave.clone(), wave.text(), counts(clusters)]);
+        }
         say(&table(&rows));
-        let next = |command: &String| say(&format!("next: {command}"));
-        for cluster in self.waves.iter().flat_map(|(_, clusters)| clusters) {
-            match cluster.state {
-                ClusterState::Waiting | ClusterState::Done => {}
-                ClusterState::Running | ClusterState::Paused | ClusterState::Failed => {
-                    say(&cluster.text());
-                    // The other commands are alternatives.
-                    let (first, others) = cluster.next.split_at(cluster.next.len().min(1));
-                    first.iter().for_each(next);
-                    others.iter().for_each(|command| say(&format!("or: {command}")));
-                    if cluster.state == ClusterState::Failed && cluster.next.is_empty() {
-                        // Its run belongs to another request, and a key has only one run.
-                        say(&format!("hint: {}", self.other_upgrade));
-                    }
-                }
+        let clusters = self.waves.iter().flat_map(|(_, clusters)| clusters);
+        for cluster in
+            clusters.filter(|one| ![ClusterState::Waiting, ClusterState::Done].contains(&one.state))
+        {
+            say(&cluster.text());
+            // The other commands are alternatives.
+            for (i, command) in cluster.next.iter().enumerate() {
+                say(&format!("{}: {command}", if i == 0 { "next" } else { "or" }));
+            }
+            if cluster.state == ClusterState::Failed && cluster.next.is_empty() {
+                // Its run belongs to another request, and a key has only one run.
+                say(&format!("hint: {}", self.other_upgrade));
             }
         }
         // One command can continue several waves.
         let commands: IndexSet<&String> = self.waves.iter().flat_map(|(wave, _)| &wave.next).collect();
-        commands.into_iter().for_each(next);
+        commands.into_iter().for_each(|command| say(&format!("next: {command}")));
     }
 }
 
@@ -423,17 +402,21 @@ impl WaveLine {
     fn text(&self) -> String {
         self.until.map_or_else(|| word(self.state), |until| format!("waits until {}", time(until)))
     }
+
+    /// Returns the state as the end of a sentence.
+    fn predicate(&self) -> String {
+        match (self.state == WaveState::Failed, self.until) {
+            (true, _) => "has failed".to_string(),
+            (false, Some(_)) => self.text(),
+            (false, None) => format!("is {}", self.text()),
+        }
+    }
 }
 
 /// Returns how many clusters are in each state: `3 done, 1 paused`.
 fn counts(clusters: &[ClusterLine]) -> String {
-    let states = [
-        ClusterState::Done,
-        ClusterState::Running,
-        ClusterState::Paused,
-        ClusterState::Failed,
-        ClusterState::Waiting,
-    ];
+    use ClusterState::{Done, Failed, Paused, Running, Waiting};
+    let states = [Done, Running, Paused, Failed, Waiting];
     let counted = states.map(|state| (clusters.iter().filter(|one| one.state == state).count(), state));
     let parts = counted.iter().filter(|(count, _)| *count > 0);
     parts.map(|(count, state)| format!("{count} {}", word(state))).collect::<Vec<String>>().join(", ")
@@ -452,9 +435,14 @@ mod tests {
         let clusters = Vec::new();
         let (name, soak) = ("stage".to_string(), Duration::ZERO);
         let wave = Wave { name, clusters, at_once: 2, may_fail: 1, soak, gate: true };
-        let cluster = Cluster { name: "a".to_string(), access: Access::default(), accepted: Vec::new() };
+        let cluster = Cluster {
+            name: "a".to_string(),
+            wave: wave.name.clone(),
+            access: Access::default(),
+            accepted: Vec::new(),
+        };
         let state = |states: &[ClusterState], is_turn, is_open| {
-            let clusters = states.iter().map(|state| ClusterLine::new(&wave, &cluster, *state)).collect();
+            let clusters = states.iter().map(|state| ClusterLine::new(&cluster, *state)).collect();
             Found { is_open, done: None, clusters }.state(&wave, is_turn, None)
         };
         assert_eq!(state(&[Waiting, Waiting], false, false), WaveState::Waiting);

@@ -46,6 +46,16 @@ pub(super) struct Process {
     pub(super) why: String,
 }
 
+impl Process {
+    /// Describes the process of a cluster that starts now.
+    pub(super) fn started(fleet: &Fleet, cluster: &Cluster) -> Process {
+        // Seconds are exact enough. A time in the future would delay the next wave, so this does not round up.
+        let at = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
+        let (request, access) = (fleet.request_of(cluster), cluster.access.clone());
+        Process { cluster: cluster.name.clone(), at, request, access, exit: None, why: String::new() }
+    }
+}
+
 /// The content of the file.
 #[derive(Debug)]
 pub(super) struct Record {
@@ -91,7 +101,7 @@ impl Record {
 
     /// Fails if the run of a cluster has begun with another playbook or other parameters.
     fn must_have_same_requests(&mut self, cli: &Cli, fleet: &Fleet) -> Result<(), Error> {
-        for (_, cluster) in fleet.clusters() {
+        for cluster in fleet.clusters() {
             let now = fleet.request_of(cluster);
             let Some(last) = self.processes.get(&cluster.name).filter(|last| last.request != now) else {
                 continue;
@@ -125,10 +135,8 @@ impl Record {
     /// Adds a line.
     pub(super) fn add(&mut self, line: Line) -> Result<(), Error> {
         // The line end comes first, because the last line can be incomplete.
-        let text = serde_json::to_string(&line).map(|text| format!("\n{text}"));
-        let written =
-            text.map_err(std::io::Error::from).and_then(|text| self.open()?.write_all(text.as_bytes()));
-        written
+        let write = || self.open()?.write_all(format!("\n{}", serde_json::to_string(&line)?).as_bytes());
+        write()
             .map_err(|error| Error::of_file(Exit::Environment, "write", &self.folder.join(FILE), &error))?;
         self.keep(line);
         Ok(())

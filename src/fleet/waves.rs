@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -15,12 +15,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::file::{Cluster, Fleet, Wave};
 use super::progress::{ClusterLine, ClusterState, command, of_cluster, time};
 use super::record::{Line, Process, Record};
 use crate::cli::config::{Cli, absolute, whoami};
-use crate::cli::console::{CYAN, RESET, Style};
+use crate::cli::console::{CYAN, Console, RESET, Style};
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
@@ -29,13 +30,18 @@ use crate::report::{count, line};
 
 /// How long kup waits if another process works on a cluster, before it tries again. The time doubles after each attempt.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
-const LAST_DELAY: Duration = Duration::from_secs(60);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 
 /// How often the clock is read during a soak. A computer can sleep in between, and its timers then stop.
-const AGAIN: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The variable of OpenTelemetry with attributes for traces and metrics.
-const ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
+pub(super) const ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
+
+/// The messages after the first signal and after further ones.
+const STOPPING: &str = "stopping: no other cluster starts, and running steps finish. Press Ctrl-C again \
+                        to cancel running steps where that is safe";
+const CANCELLING: &str = "cancelling the running steps where that is safe";
 
 /// Runs all waves, or continues them. Returns when the fleet is done, or when a person has to act. The clusters `again` begin
 /// another run, because their last one was rolled back or has failed for good.
@@ -50,8 +56,8 @@ pub(crate) fn run(cli: &Cli, fleet: &Fleet, again: &[String]) -> Result<Exit, Er
         let mut record = Record::read(cli, fleet)?;
         let mut without_run = Vec::new();
         for name in again {
-            let (wave, cluster) = fleet.cluster(name)?;
-            let found = of_cluster(cli, fleet, &record, (wave, cluster), true);
+            let cluster = fleet.cluster(name)?;
+            let found = of_cluster(cli, fleet, &record, cluster, true);
             if !found.needs_new_run {
                 return Err(Error::usage(format!("`{name}` needs no other run: {}", found.text()))
                     .hint(format!("`{}` continues the fleet", command(cli, fleet, "run"))));
@@ -62,7 +68,7 @@ pub(crate) fn run(cli: &Cli, fleet: &Fleet, again: &[String]) -> Result<Exit, Er
         let mut waves = Waves { cli, fleet, kup, record, signals, is_stopping: false };
         for cluster in without_run {
             // The record may say that the cluster is done, and without a run, nothing contradicts it.
-            waves.keep(cluster, None, String::new(), None)?;
+            waves.record.add(Line::Process(Process::started(fleet, cluster)))?;
             key::release(cli, &fleet.key(cluster))?;
         }
         waves.run().await
@@ -108,10 +114,8 @@ impl Waves<'_> {
 
     /// Runs the clusters of a wave that are not done. Returns the states of all its clusters.
     async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterState>, Error> {
-        let mut states: Vec<ClusterState> =
-            wave.clusters.iter().map(|cluster| self.last_state(wave, cluster)).collect();
-        let mut waiting: Vec<usize> =
-            (0..states.len()).filter(|i| states[*i] != ClusterState::Done).collect();
+        let mut states: Vec<_> = wave.clusters.iter().map(|cluster| self.last_state(cluster)).collect();
+        let mut waiting: Vec<_> = (0..states.len()).filter(|i| states[*i] != ClusterState::Done).collect();
         // Continue the upgrades that have begun, before others begin. A paused one would otherwise wait behind a failed one,
         // which waits for it.
         waiting.sort_by_key(|i| match states[*i] {
@@ -134,25 +138,13 @@ impl Waves<'_> {
                 if states[i] != ClusterState::Failed {
                     states[i] = ClusterState::Running;
                 }
-                let cluster = &wave.clusters[i];
-                self.keep(cluster, None, String::new(), None)?;
-                self.print(&ClusterLine::new(wave, cluster, ClusterState::Running));
-                let (kup, command) = (self.kup.clone(), self.fleet.command(cluster, &self.cli.global));
-                let (log, console, name) = (self.record.log(cluster), self.cli.console, cluster.name.clone());
-                let is_busy = move || console.say(&format!("{name} waits: another kup works on it"));
-                let attributes = attributes(&cluster.name);
-                running.spawn(async move { (i, attend(&kup, &command, &attributes, &log, is_busy).await) });
+                let command = self.start(&wave.clusters[i])?;
+                running.spawn(async move { (i, command.run().await) });
             }
             let ended = tokio::select! {
                 ended = running.join_next() => ended,
                 _ = self.signals.next() => {
-                    self.cli.console.alarm(match self.is_stopping {
-                        false => {
-                            "stopping: no other cluster starts, and running steps finish. Press Ctrl-C again to cancel \
-                             running steps where that is safe"
-                        }
-                        true => "cancelling the running steps where that is safe",
-                    });
+                    self.cli.console.alarm(if self.is_stopping { CANCELLING } else { STOPPING });
                     self.is_stopping = true;
                     continue;
                 }
@@ -161,7 +153,7 @@ impl Waves<'_> {
                 // A person may have continued a paused run while others were running.
                 let paused = (0..states.len()).filter(|i| states[*i] == ClusterState::Paused);
                 let has_continued = |i: &usize| {
-                    let now = self.look(wave, &wave.clusters[*i]).state;
+                    let now = self.progress(&wave.clusters[*i]).state;
                     matches!(now, ClusterState::Running | ClusterState::Done)
                 };
                 let again: Vec<usize> = paused.filter(has_continued).collect();
@@ -176,22 +168,26 @@ impl Waves<'_> {
             let (exit, why) = ended.unwrap_or_else(|error| {
                 (Exit::Environment.code(), format!("cannot start kup: {}", reason(&error)))
             });
-            states[i] = self.ended(wave, &wave.clusters[i], exit, why)?;
+            states[i] = self.ended(&wave.clusters[i], exit, why)?;
         }
     }
 
+    /// Records and prints that a cluster starts. Returns its command.
+    fn start(&mut self, cluster: &Cluster) -> Result<ClusterCommand, Error> {
+        self.record.add(Line::Process(Process::started(self.fleet, cluster)))?;
+        self.print(&ClusterLine::new(cluster, ClusterState::Running));
+        let (kup, log, console) = (self.kup.clone(), self.record.log(cluster), self.cli.console);
+        let line = self.fleet.command(cluster, &self.cli.global);
+        Ok(ClusterCommand { cluster: cluster.name.clone(), kup, line, log, console })
+    }
+
     /// Records and prints how the process of a cluster has ended. Returns the state of the cluster.
-    fn ended(
-        &mut self,
-        wave: &Wave,
-        cluster: &Cluster,
-        exit: u8,
-        why: String,
-    ) -> Result<ClusterState, Error> {
+    fn ended(&mut self, cluster: &Cluster, exit: u8, why: String) -> Result<ClusterState, Error> {
         // The run may have been done long before, while no process worked on the fleet.
-        let done = self.look(wave, cluster).done;
-        self.keep(cluster, Some(exit), why.clone(), done)?;
-        let mut found = self.look(wave, cluster);
+        let process = Process { exit: Some(exit), why: why.clone(), ..Process::started(self.fleet, cluster) };
+        let at = self.progress(cluster).done.unwrap_or(process.at);
+        self.record.add(Line::Process(Process { at, ..process }))?;
+        let mut found = self.progress(cluster);
         if !why.is_empty() {
             found.why = why;
         }
@@ -204,11 +200,11 @@ impl Waves<'_> {
     }
 
     /// Returns how far a cluster was when its last process ended.
-    fn last_state(&self, wave: &Wave, cluster: &Cluster) -> ClusterState {
+    fn last_state(&self, cluster: &Cluster) -> ClusterState {
         let Some(last) = self.record.process(cluster) else { return ClusterState::Waiting };
         match (ClusterState::of_exit(last.exit), self.record.done(cluster)) {
             // A person may have rolled it back.
-            (ClusterState::Done, Some(_)) => self.look(wave, cluster).state,
+            (ClusterState::Done, Some(_)) => self.progress(cluster).state,
             // kup now reaches the cluster in another way, so it has to look again.
             (ClusterState::Done, None) => ClusterState::Running,
             (state, _) => state,
@@ -216,8 +212,8 @@ impl Waves<'_> {
     }
 
     /// Reads how far a cluster is.
-    fn look(&self, wave: &Wave, cluster: &Cluster) -> ClusterLine {
-        of_cluster(self.cli, self.fleet, &self.record, (wave, cluster), true)
+    fn progress(&self, cluster: &Cluster) -> ClusterLine {
+        of_cluster(self.cli, self.fleet, &self.record, cluster, true)
     }
 
     fn print(&self, cluster: &ClusterLine) {
@@ -227,52 +223,26 @@ impl Waves<'_> {
         });
     }
 
-    /// Records that the process of a cluster has started or ended. `done` is the time when its run was done, if it was.
-    fn keep(
-        &mut self,
-        cluster: &Cluster,
-        exit: Option<u8>,
-        why: String,
-        done: Option<Timestamp>,
-    ) -> Result<(), Error> {
-        // Seconds are exact enough. A time in the future would delay the next wave, so this does not round up.
-        let now = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
-        self.record.add(Line::Process(Process {
-            cluster: cluster.name.clone(),
-            at: done.unwrap_or(now),
-            request: self.fleet.request_of(cluster),
-            access: cluster.access.clone(),
-            exit,
-            why,
-        }))
-    }
-
     /// Waits until the soak of a wave is over. Returns false if another process has to wait for the rest.
     async fn soak(&mut self, wave: &Wave) -> bool {
         let done = wave.clusters.iter().filter_map(|cluster| self.record.done(cluster)).max();
         let Some(end) = done.map(|done| done + wave.soak) else { return true };
-        let mut is_told = false;
+        let mut is_reported = false;
         loop {
             // A negative duration means that the soak is over.
             let left = Duration::try_from(end.duration_since(Timestamp::now())).unwrap_or_default();
             if left.is_zero() {
                 return true;
             }
-            if !is_told {
-                self.cli.console.say(&format!(
-                    "{CYAN}wave{RESET} {} is done; the next one waits until {}",
-                    wave.name,
-                    time(end)
-                ));
-                is_told = true;
+            if !is_reported {
+                let text = format!("{} is done; the next one waits until {}", wave.name, time(end));
+                self.cli.console.say(&format!("{CYAN}wave{RESET} {text}"));
+                is_reported = true;
             }
             // During a long soak, kup need not run. A part of the first minute may have passed.
-            if left + AGAIN > LONG_WAIT {
+            let is_long = left + POLL_INTERVAL > LONG_WAIT;
+            if is_long || timeout(left.min(POLL_INTERVAL), self.signals.next()).await.is_ok() {
                 return false;
-            }
-            tokio::select! {
-                () = tokio::time::sleep(left.min(AGAIN)) => {}
-                _ = self.signals.next() => return false,
             }
         }
     }
@@ -316,75 +286,68 @@ impl Signals {
     }
 }
 
-/// Runs the process of a cluster until it ends, and passes signals on to it. Returns its exit code and its first error. While
-/// another process works on the cluster, tries again.
-async fn attend(
-    kup: &Path,
-    command: &str,
-    attributes: &str,
-    log: &Path,
-    is_busy: impl Fn(),
-) -> io::Result<(u8, String)> {
-    let (mut signals, mut delay, mut is_stopping) = (Signals::listen()?, FIRST_DELAY, false);
-    loop {
-        let start = fs::metadata(log).map_or(0, |log| log.len());
-        let mut child = start_process(kup, command, attributes, log)?;
-        let code = loop {
-            tokio::select! {
-                ended = child.wait() => break ended?.code(),
-                signal = signals.next() => {
-                    is_stopping = true;
-                    let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-                    // The process may have ended in this moment.
-                    let _ = pid.map(|pid| kill_process(pid, signal));
+/// The command `kup run --key` of a cluster.
+struct ClusterCommand {
+    cluster: String,
+    /// The program, which replaces the first word of the line.
+    kup: PathBuf,
+    line: String,
+    /// The file for the output.
+    log: PathBuf,
+    console: Console,
+}
+
+impl ClusterCommand {
+    /// Runs the process until it ends, and passes signals on to it. Returns its exit code and its first error. While
+    /// another process works on the cluster, tries again.
+    async fn run(self) -> io::Result<(u8, String)> {
+        let (mut signals, mut delay, mut is_stopping) = (Signals::listen()?, FIRST_DELAY, false);
+        loop {
+            let start = fs::metadata(&self.log).map_or(0, |log| log.len() as usize);
+            let mut child = self.spawn()?;
+            let code = loop {
+                tokio::select! {
+                    ended = child.wait() => break ended?.code(),
+                    signal = signals.next() => {
+                        is_stopping = true;
+                        let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+                        // The process may have ended in this moment.
+                        let _ = pid.map(|pid| kill_process(pid, signal));
+                    }
                 }
+            };
+            // Without a code, the process was killed. Its run can be continued.
+            let code = code.and_then(|code| u8::try_from(code).ok()).unwrap_or(Exit::Paused.code());
+            if code != Exit::Locked.code() {
+                return Ok((code, self.first_error(start)));
             }
-        };
-        // Without a code, the process was killed. Its run can be continued.
-        let code = code.and_then(|code| u8::try_from(code).ok()).unwrap_or(Exit::Paused.code());
-        if code != Exit::Locked.code() {
-            return Ok((code, first_error(log, start)));
-        }
-        if delay == FIRST_DELAY {
-            is_busy();
-        }
-        if !is_stopping {
-            tokio::select! {
-                () = tokio::time::sleep(delay) => delay = (delay * 2).min(LAST_DELAY),
-                _ = signals.next() => is_stopping = true,
+            if delay == FIRST_DELAY {
+                self.console.say(&format!("{} waits: another kup works on it", self.cluster));
             }
-        }
-        if is_stopping {
-            return Ok((Exit::Paused.code(), first_error(log, start)));
+            if is_stopping || timeout(delay, signals.next()).await.is_ok() {
+                return Ok((Exit::Paused.code(), self.first_error(start)));
+            }
+            delay = (delay * 2).min(MAX_DELAY);
         }
     }
-}
 
-/// Returns the attributes of the traces and metrics of a cluster. Those of the user come last, so that they count.
-fn attributes(cluster: &str) -> String {
-    format!("k8s.cluster.name={cluster},{}", std::env::var(ATTRIBUTES).unwrap_or_default())
-}
+    /// Starts the process. It has its own process group, so that Ctrl-C reaches it only once.
+    fn spawn(&self) -> io::Result<Child> {
+        let log = OpenOptions::new().create(true).append(true).mode(0o600).open(&self.log)?;
+        let arguments = self.line.strip_prefix("kup").unwrap_or(&self.line);
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("exec \"$0\"{arguments}")]).arg(&self.kup);
+        // The attributes of the user come last, so that they count.
+        let of_user = std::env::var(ATTRIBUTES).unwrap_or_default();
+        command.env(ATTRIBUTES, format!("k8s.cluster.name={},{of_user}", self.cluster));
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn()
+    }
 
-/// Starts a command of kup. It has its own process group, so that Ctrl-C reaches it only once.
-fn start_process(kup: &Path, command: &str, attributes: &str, log: &Path) -> io::Result<Child> {
-    let log = OpenOptions::new().create(true).append(true).mode(0o600).open(log)?;
-    let arguments = command.strip_prefix("kup").unwrap_or(command);
-    Command::new("sh")
-        .args(["-c", &format!("exec \"$0\"{arguments}")])
-        .arg(kup)
-        .env(ATTRIBUTES, attributes)
-        .stdin(Stdio::null())
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .process_group(0)
-        .spawn()
-}
-
-/// Returns the first error that a process has printed, from this position of its log.
-fn first_error(log: &Path, start: u64) -> String {
-    let bytes = fs::read(log).unwrap_or_default();
-    let start = usize::try_from(start).unwrap_or(usize::MAX);
-    let text = String::from_utf8_lossy(bytes.get(start..).unwrap_or_default());
-    let first = text.lines().find(|line| line.starts_with("error") || line.starts_with("blocked: "));
-    first.map_or("", |line| line.strip_prefix("error: ").unwrap_or(line)).to_string()
+    /// Returns the first error that the process has printed, from this position of its log.
+    fn first_error(&self, start: usize) -> String {
+        let bytes = fs::read(&self.log).unwrap_or_default();
+        let text = String::from_utf8_lossy(bytes.get(start..).unwrap_or_default());
+        let first = text.lines().find(|line| line.starts_with("error") || line.starts_with("blocked: "));
+        first.map_or("", |line| line.strip_prefix("error: ").unwrap_or(line)).to_string()
+    }
 }
