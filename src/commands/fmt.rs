@@ -22,13 +22,7 @@ pub(crate) fn fmt(console: Console, paths: &[PathBuf], check: bool) -> Result<Ex
     let mut wrong = false;
     for path in paths {
         for file in playbooks(path)? {
-            match one(console, &file, check) {
-                Ok(is_fine) => wrong |= !is_fine,
-                Err(error) => {
-                    console.error(&error);
-                    wrong = true;
-                }
-            }
+            wrong |= !one(console, &file, check).inspect_err(|error| console.error(error)).unwrap_or(false);
         }
     }
     Ok(if wrong { Exit::Usage } else { Exit::Done })
@@ -41,12 +35,8 @@ fn one(console: Console, path: &Path, check: bool) -> Result<bool, Error> {
     let name = if from_stdin { "stdin".to_string() } else { path.display().to_string() };
     let name = printable(&name);
     let text = if from_stdin { stdin()? } else { read(path, PLAYBOOK)? };
-    let new = match dsl::format(&name, &text) {
-        Ok(new) => new,
-        Err(refused) => {
-            refuse(console, &name, &refused);
-            return Ok(false);
-        }
+    let Ok(new) = dsl::format(&name, &text).inspect_err(|refused| refuse(console, &name, refused)) else {
+        return Ok(false);
     };
     let changes = new != text;
     if from_stdin && !check {

@@ -34,7 +34,7 @@ enum Template {
 }
 
 /// The templates, as they are offered on a terminal.
-static OFFERED: [(Template, &str); 4] = [
+static MENU: [(Template, &str); 4] = [
     (Template::Upgrade, "upgrade a kubeadm cluster by one minor version"),
     (Template::Patch, "update the packages of the workers, and reboot them if necessary"),
     (Template::Hosts, "restart a service on your own hosts, without Kubernetes"),
@@ -137,15 +137,14 @@ fn choose(console: Console, args: &NewArgs) -> Result<Template, Error> {
     if let Some((_, template)) = chosen.into_iter().find(|(is_chosen, _)| *is_chosen) {
         return Ok(template);
     }
-    let rows = OFFERED.iter().enumerate().map(|(i, (_, about))| format!("  {}  {about}\n", i + 1));
+    let rows = MENU.iter().enumerate().map(|(i, (_, about))| format!("  {}  {about}\n", i + 1));
     let mut question = format!("What should the playbook do?\n{}Number [1]: ", rows.collect::<String>());
     loop {
         let answer = ask(console, &question)?;
         let number = if answer.is_empty() { Ok(1) } else { answer.parse::<usize>() };
-        let offered = number.ok().and_then(|number| OFFERED.get(number.checked_sub(1)?));
-        match offered {
+        match number.ok().and_then(|number| MENU.get(number.checked_sub(1)?)) {
             Some((template, _)) => return Ok(*template),
-            None => question = format!("a number from 1 to {}: ", OFFERED.len()),
+            None => question = format!("a number from 1 to {}: ", MENU.len()),
         }
     }
 }

@@ -14,8 +14,9 @@ const NAME: &str = "Name";
 pub(super) fn of_cluster(cluster: &ClusterListing, pattern: &str) -> Result<String, Error> {
     let mut text = String::from("# The nodes of the cluster. `kup doc hosts` explains this file.\n");
     for node in &cluster.nodes {
-        let Some((kind, value)) = places(node).find(|(kind, _)| pattern.contains(kind)) else {
-            let known: Vec<String> = places(node).map(|(kind, value)| format!("{kind} ({value})")).collect();
+        let Some((kind, value)) = addresses(node).find(|(kind, _)| pattern.contains(kind)) else {
+            let known: Vec<String> =
+                addresses(node).map(|(kind, value)| format!("{kind} ({value})")).collect();
             return Err(Error::usage(format!("`{pattern}` does not say how ssh reaches node {}", node.name))
                 .hint(format!("use one of {}, for example `ops@{NAME}`", known.join(", "))));
         };
@@ -40,7 +41,7 @@ pub(super) fn pattern(node: &ListedNode, destination: &str) -> String {
     // The name of a user can contain the name of a node.
     let host = destination.rfind('@').map_or(0, |at| at + 1);
     let is_part = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
-    for (kind, value) in places(node) {
+    for (kind, value) in addresses(node) {
         let Some(start) = destination[host..].find(value).map(|at| host + at) else { continue };
         let (before, after) = (&destination[..start], &destination[start + value.len()..]);
         if !is_part(before.chars().next_back()) && !is_part(after.chars().next()) {
@@ -51,9 +52,9 @@ pub(super) fn pattern(node: &ListedNode, destination: &str) -> String {
 }
 
 /// Returns the name and the addresses of a node, each with its kind.
-fn places(node: &ListedNode) -> impl Iterator<Item = (&str, &str)> {
-    let addresses = node.addresses.iter().map(|(kind, address)| (kind.as_str(), address.as_str()));
-    std::iter::once((NAME, node.name.as_str())).chain(addresses).filter(|(_, value)| !value.is_empty())
+fn addresses(node: &ListedNode) -> impl Iterator<Item = (&str, &str)> {
+    let others = node.addresses.iter().map(|(kind, address)| (kind.as_str(), address.as_str()));
+    std::iter::once((NAME, node.name.as_str())).chain(others).filter(|(_, value)| !value.is_empty())
 }
 
 /// Formats a host. Fields with their default are left out.
@@ -75,10 +76,7 @@ fn entry(name: &str, ssh: &str, roles: &[Role]) -> String {
 
 /// Returns the text if kup can read it as a hosts file.
 fn checked(text: String) -> Result<String, Error> {
-    match hosts::parse(&text) {
-        Ok(_) => Ok(text),
-        Err(why) => Err(Error::from_text(Exit::Usage, &why)),
-    }
+    hosts::parse(&text).map(|_| text).map_err(|why| Error::from_text(Exit::Usage, &why))
 }
 
 #[cfg(test)]
