@@ -137,6 +137,8 @@ pub(crate) enum Clause {
     Flag(Span),
     /// `undo ... if ...`
     Undo(Undo, Option<Expr>),
+    /// `kind`, `takes`, `rights`, `root`, `note` or `source`, with its values.
+    Detail(Span, Vec<Expr>),
     /// `timeout` or `retry`
     Policy(Policy),
 }
@@ -320,6 +322,13 @@ pub(crate) enum PolicyKind {
 pub(crate) struct Expr {
     pub kind: ExprKind,
     pub span: Span,
+}
+
+impl Expr {
+    /// Returns the text of a string without interpolation.
+    pub(crate) fn literal_text(&self) -> Option<String> {
+        if let ExprKind::Text(text) = &self.kind { Some(text.clone()) } else { None }
+    }
 }
 
 /// The kinds of written expressions.

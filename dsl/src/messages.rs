@@ -5,7 +5,7 @@
 
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::span::Span;
-use crate::vocabulary::{FUNCTIONS, LAWS, fact, fact_names, names, type_names};
+use crate::vocabulary::{FUNCTIONS, LAWS, fact, fact_names, keyword_doc, names, type_names};
 
 /// Describes the found token if a line ends too early.
 pub(crate) const END_OF_LINE: &str = "the end of the line";
@@ -23,6 +23,7 @@ pub(crate) enum Problem {
     StepAtTopLevel(String),
     UnknownItem(String),
     UnknownClause(String),
+    InvalidClause(String),
     NotAClaim(String),
     InvalidQuantity { text: String, why: String },
     TooDeep,
@@ -152,9 +153,11 @@ impl Problem {
             UnknownClause(word) => {
                 error("K0106", format!("unknown clause `{word}`"), "not a clause of a native task").hint(
                     "the clauses are reads, changes, disrupts, decides, needs, ensures, follows, ends, gives, \
-                     prepares, preflight, undo, long, timeout and retry",
+                     prepares, preflight, undo, long, timeout, retry, kind, takes, rights, root, note and source",
                 )
             }
+            InvalidClause(word) => error("K0106", format!("`{word}` does not accept this"), "not one of its values")
+                .hint(format!("`{word}`: {}", keyword_doc(&word).unwrap_or_default())),
             NotAClaim(word) => error(
                 "K0106",
                 format!("a task made of steps has no clause `{word}`"),

@@ -134,6 +134,47 @@ pub struct Header {
     pub long: bool,
     /// The default timeout and retry.
     pub policy: Policy,
+    /// The special role of the verb for the planner and the laws, if it has one.
+    pub kind: Kind,
+    /// The usual duration of a step, in milliseconds.
+    pub takes: Option<u64>,
+    /// The usual duration on a control plane node, if it is a different one.
+    pub takes_on_control_plane: Option<u64>,
+    /// The rights that the verb needs in the Kubernetes API: `get patch nodes`. `None` if the header does not say.
+    pub rights: Option<Vec<String>>,
+    /// The programs that the verb runs as root on a node.
+    pub root: Vec<String>,
+    /// Further rights in words, because they depend on the files of the user.
+    pub notes: Vec<String>,
+    /// The documents and source files that the behaviour of the verb is based on.
+    pub sources: Vec<String>,
+}
+
+/// The special roles of verbs. With them, the planner and the laws know no verb by its name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    /// The other clauses say everything.
+    #[default]
+    Ordinary,
+    /// Restarts a service, which then reads its settings again.
+    Restart,
+    /// Runs a command of the user, which can change anything.
+    Command,
+    /// Runs a command of the user that only reads.
+    Query,
+    /// Writes the file in its argument `path`.
+    File,
+    /// Changes objects of the cluster. Its check can read anything.
+    Object,
+    /// Restores etcd from a snapshot.
+    Restore,
+    /// Evicts the pods of its node.
+    Drain,
+    /// Waits for the duration in its argument `time`.
+    Soak,
+    /// Checks before the run whether drains can succeed.
+    DrainCheck,
 }
 
 /// The things that a verb reads or changes.
@@ -368,6 +409,14 @@ pub struct Hook {
     pub text: String,
     /// The position of the event in the source.
     pub span: Span,
+}
+
+impl Task {
+    /// Returns whether the first argument is a command line of the user.
+    pub(crate) fn has_command_line(&self) -> bool {
+        matches!(self.header.kind, Kind::Command | Kind::Query)
+            && self.params.first().is_some_and(|param| param.name == "line")
+    }
 }
 
 impl Stmt {

@@ -22,7 +22,7 @@ pub struct Word {
 pub(crate) const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native", "on", "test"];
 
 /// The keywords that start a clause of a native task. `retry` can follow too, but is never suggested.
-pub(crate) const CLAUSES: [&str; 14] = [
+pub(crate) const CLAUSES: [&str; 20] = [
     "reads",
     "changes",
     "disrupts",
@@ -37,6 +37,12 @@ pub(crate) const CLAUSES: [&str; 14] = [
     "long",
     "undo",
     "timeout",
+    "kind",
+    "takes",
+    "rights",
+    "root",
+    "note",
+    "source",
 ];
 
 /// The clauses that a task made of steps can have.
@@ -274,6 +280,18 @@ pub(crate) const DESCRIBED_KEYWORDS: &[(&str, &str)] = &[
     ("follows", "the step has work only if an earlier step that ensures this fact has work"),
     ("prepares", "the step has work only if a later step that needs its facts has work"),
     ("preflight", "the verb is also checked when the plan is made, and a failure blocks the run"),
+    (
+        "kind",
+        "the role of the verb: restart, command, query, file, object, restore, drain, soak or drain_check",
+    ),
+    ("takes", "the usual duration of the verb: `takes 23s`, `takes 7s on control_plane`"),
+    (
+        "rights",
+        "the rights that the verb needs in the cluster: `rights \"get patch nodes\"`, or `rights none`",
+    ),
+    ("root", "the programs that the verb runs as root: `root \"apt-get\", \"dnf\"`"),
+    ("note", "further rights of the verb in words: `note \"what helm asks for\"`"),
+    ("source", "a document that the verb is based on: `source \"https://kubernetes.io/docs\"`"),
     ("itself", "the verb undoes its own change"),
     (
         "ends",
@@ -285,6 +303,11 @@ pub(crate) const DESCRIBED_KEYWORDS: &[(&str, &str)] = &[
          todo.count`",
     ),
 ];
+
+/// Returns the description of a keyword.
+pub(crate) fn keyword_doc(word: &str) -> Option<&'static str> {
+    DESCRIBED_KEYWORDS.iter().find(|(name, _)| *name == word).map(|(_, doc)| *doc)
+}
 
 /// Returns the names in a table.
 pub(crate) fn names<T: 'static>(

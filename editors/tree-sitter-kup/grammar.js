@@ -46,13 +46,18 @@ module.exports = grammar({
 
     native_task: ($) =>
       seq("native", "task", field("name", $.verb), optional($.params), repeat(seq($._clause_begin, $._clause))),
-    _clause: ($) => choice($.effect, $.claims, $.gives, $.flag, $.undo_clause, $.timeout, $.retry),
+    _clause: ($) => choice($.effect, $.claims, $.gives, $.flag, $.undo_clause, $.timeout, $.retry, $.detail),
     effect: ($) => seq(choice("reads", "changes", "disrupts", "decides"), optional($.word)),
     claims: ($) => seq(choice("needs", "ensures", "follows", "ends"), commas($.claim)),
     claim: ($) => seq(field("fact", $.word), "(", commas($.word), ")", optional($.condition)),
     gives: ($) => seq("gives", $.type),
     condition: ($) => seq("if", $._expression),
     flag: (_) => choice("prepares", "preflight", "long"),
+    detail: ($) =>
+      seq(
+        choice("kind", "takes", "rights", "root", "note", "source"),
+        choice(commas($.string), seq($.quantity, optional(seq("on", $.word))), $.word),
+      ),
     undo_clause: ($) => seq("undo", choice("itself", seq("none", optional($.string)), $._head), optional($.condition)),
 
     verb: ($) => repeat1($.word),

@@ -8,13 +8,10 @@ use crate::span::Span;
 
 use super::Checker;
 
-/// The verbs whose first argument is a command line.
-const VERBS: [&str; 3] = ["run command", "read command", "wait until"];
-
 impl Checker<'_> {
     /// Reports the first such character in the command line of a step.
     pub(super) fn command_line(&mut self, verb: u32, args: &[Expr]) {
-        let is_command = VERBS.contains(&self.tasks[verb as usize].name.as_str());
+        let is_command = self.tasks[verb as usize].has_command_line();
         let Some(line) = args.first().map(|line| line.span).filter(|_| is_command) else { return };
         let text = self.text(line);
         let body = text.trim_start_matches('"');

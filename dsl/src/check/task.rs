@@ -2,11 +2,14 @@
 //! Headers and bodies follow.
 
 use rustc_hash::FxHashMap;
+use serde::Deserialize;
+use serde::de::value::{Error, StrDeserializer};
 
 use crate::ast;
 use crate::lexer::plain_line_ends;
+use crate::literal::quantity;
 use crate::messages::Problem;
-use crate::program::{Claim, Effect, Expr, ExprKind, Header, Task, TaskBody, TaskParam, UndoClass};
+use crate::program::{Claim, Effect, Expr, ExprKind, Header, Kind, Task, TaskBody, TaskParam, UndoClass};
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Type, Value};
@@ -132,8 +135,8 @@ impl<'a> Checker<'a> {
         for id in 0..self.tasks.len() {
             match &self.declarations[id].1.body {
                 ast::TaskBody::Native(clauses) => {
-                    self.tasks[id].header.effect = self.effect(id, clauses);
-                    self.tasks[id].header.gives = self.gives(clauses);
+                    let (effect, gives) = (self.effect(id, clauses), self.gives(clauses));
+                    self.tasks[id].header = Header { effect, gives, ..self.details(clauses) };
                 }
                 // A script returns the value of its last line as text.
                 ast::TaskBody::Script(_) => self.tasks[id].header.gives = Some(Type::Text),
@@ -159,8 +162,7 @@ impl<'a> Checker<'a> {
         self.declare_params(id);
         match &self.declarations[id].1.body {
             ast::TaskBody::Native(clauses) => {
-                let (effect, gives) = (self.tasks[id].header.effect, self.tasks[id].header.gives.take());
-                self.tasks[id].header = Header { effect, gives, ..self.header(id, clauses) };
+                self.tasks[id].header = self.header(id, clauses);
                 self.early_params(id);
             }
             ast::TaskBody::Script(span) => {
@@ -267,13 +269,50 @@ impl<'a> Checker<'a> {
         gives
     }
 
-    fn header(&mut self, id: usize, clauses: &'a [ast::Clause]) -> Header {
+    /// Returns a header with the clauses that contain no expressions.
+    fn details(&mut self, clauses: &[ast::Clause]) -> Header {
         let mut header = Header::default();
+        for clause in clauses {
+            let ast::Clause::Detail(word, values) = clause else { continue };
+            if self.detail(&mut header, self.text(*word), values).is_none() {
+                let span = values[0].span.to(values[values.len() - 1].span);
+                self.found.push(Problem::InvalidClause(self.text(*word).to_string()).at(span));
+            }
+        }
+        header
+    }
+
+    /// Adds a clause to a header. Returns `None` if it has the wrong values.
+    fn detail(&self, header: &mut Header, word: &str, values: &[ast::Expr]) -> Option<()> {
+        let first = self.text(values[0].span);
+        let texts = || values.iter().map(ast::Expr::literal_text).collect::<Option<Vec<_>>>();
+        match word {
+            "kind" => header.kind = Kind::deserialize(StrDeserializer::<Error>::new(first)).ok()?,
+            "takes" => {
+                let Ok(Value::Duration(time)) = quantity(first) else { return None };
+                match values.get(1).map(|nodes| self.text(nodes.span)) {
+                    None => header.takes = Some(time),
+                    Some("control_plane") => header.takes_on_control_plane = Some(time),
+                    Some(_) => return None,
+                }
+            }
+            "rights" if first == "none" => header.rights = Some(Vec::new()),
+            "rights" => header.rights.get_or_insert_default().extend(texts()?),
+            "root" => header.root.extend(texts()?),
+            "note" => header.notes.extend(texts()?),
+            _ => header.sources.extend(texts()?),
+        }
+        Some(())
+    }
+
+    /// Completes the header of a task with the clauses that can refer to its parameters and to other verbs.
+    fn header(&mut self, id: usize, clauses: &'a [ast::Clause]) -> Header {
+        let mut header = self.tasks[id].header.clone();
         let mut frame = Frame { task: Some(HEADER), ..self.frame(id) };
         let mut policies = Vec::new();
         for clause in clauses {
             match clause {
-                ast::Clause::Effect(..) | ast::Clause::Gives(..) => {}
+                ast::Clause::Effect(..) | ast::Clause::Gives(..) | ast::Clause::Detail(..) => {}
                 ast::Clause::Flag(span) => match self.text(*span) {
                     "prepares" => header.prepares = true,
                     "preflight" => header.preflight = true,

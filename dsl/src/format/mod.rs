@@ -131,8 +131,8 @@ fn item_lines<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) -> usize {
                     layout.output.comment_line(2, text);
                 }
             }
-            let claims = matches!(word(clause), "needs" | "ensures" | "follows" | "ends");
-            layout.line(clause, 2, if claims { Role::Claims } else { Role::Clause });
+            let is_list = LISTS.contains(&word(clause));
+            layout.line(clause, 2, if is_list { Role::Claims } else { Role::Clause });
             taken = next;
         }
     }
@@ -151,6 +151,9 @@ fn item_lines<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) -> usize {
     }
     taken
 }
+
+/// The clauses whose values can continue on the next line.
+const LISTS: [&str; 7] = ["needs", "ensures", "follows", "ends", "rights", "root", "source"];
 
 /// The keyword of the items that are aligned in columns.
 const PARAM: &str = "param";

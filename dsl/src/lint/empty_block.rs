@@ -32,23 +32,15 @@ fn check(subject: &Subject<'_>, found: &mut Found) {
         found.add(span, message, "no step", "remove it, or add a step");
     });
     steps(subject, &mut |step, task, _| {
-        if !COMMANDS.contains(&task.name.as_str()) {
-            return;
-        }
-        for (param, arg) in task.params.iter().zip(&step.args) {
-            if let ExprKind::Literal(Value::Text(text)) = &arg.kind
-                && param.name == "line"
-                && text.trim().is_empty()
-            {
-                let message = "this command line is empty, so the step does nothing";
-                found.add(arg.span, message, "no command", "write the command, or remove the step");
-            }
+        if task.has_command_line()
+            && let ExprKind::Literal(Value::Text(text)) = &step.args[0].kind
+            && text.trim().is_empty()
+        {
+            let message = "this command line is empty, so the step does nothing";
+            found.add(step.args[0].span, message, "no command", "write the command, or remove the step");
         }
     });
 }
-
-/// The verbs that run a command of the user.
-const COMMANDS: [&str; 3] = ["run command", "read command", "wait until"];
 
 #[cfg(test)]
 mod tests {

@@ -260,6 +260,10 @@ impl<'t> Builder<'t> {
                 let word = self.span_of(&next(&mut inner));
                 Clause::Gives(word, self.ty(next(&mut inner)))
             }
+            Rule::detail => {
+                let word = self.span_of(&next(&mut inner));
+                Clause::Detail(word, inner.map(|p| self.atom(p)).collect())
+            }
             Rule::effect => {
                 let word = self.span_of(&next(&mut inner));
                 Clause::Effect(word, inner.next().map(|p| self.span_of(&p)))
