@@ -1,35 +1,48 @@
 //! The access that verbs need: rights in the Kubernetes API, and programs that run as root on nodes. The
-//! data is in `access.toml`. A test compares it with the requests that the shipped playbooks send.
+//! headers of the verbs declare it. A test compares it with the requests that the shipped playbooks send.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
 
-use serde::Deserialize;
+use dsl::program::Task;
+use dsl::source::{LoadError, Loader};
 
-use crate::release::table;
+use crate::{PRELUDE, modules};
 
-/// The table entry for what every run needs: the inventory and the lock.
-const ALWAYS: &str = "*";
+/// The rights that every run needs, for the inventory and the lock.
+const RIGHTS_OF_EVERY_RUN: [&str; 5] = [
+    "get namespaces",
+    "list nodes",
+    "list pods in kube-system",
+    "list endpointslices.discovery.k8s.io in default",
+    "get create patch leases.coordination.k8s.io in kube-system",
+];
 
-static TABLE: LazyLock<Vec<Entry>> = LazyLock::new(|| table::<Table>(include_str!("access.toml")).verb);
+/// The program that every run starts as root.
+const SHELL: &str = "sh";
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Table {
-    verb: Vec<Entry>,
-}
+/// The verbs of all modules. Only `kup rbac` and tests parse them all.
+static VERBS: LazyLock<Vec<Task>> = LazyLock::new(|| {
+    modules().iter().flat_map(|(path, _)| dsl::check_module(path, &Modules, PRELUDE).1).collect()
+});
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Entry {
-    names: Vec<String>,
-    #[serde(default)]
-    api: Vec<String>,
-    #[serde(default)]
-    root: Vec<String>,
-    #[serde(default)]
-    note: String,
+/// The verbs that have a `root` clause. Each plan needs them, and searching the lines is much faster than parsing.
+static ROOT_VERBS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+    let headers = modules().iter().flat_map(|(_, text)| text.split("\nnative task ").skip(1));
+    headers
+        .filter(|header| header.contains("\n  root "))
+        .filter_map(|header| header.split(" (").next())
+        .collect()
+});
+
+struct Modules;
+
+impl Loader for Modules {
+    fn load(&self, path: &str) -> Result<String, LoadError> {
+        let module = modules().iter().find(|(known, _)| *known == path);
+        module.map(|(_, text)| (*text).to_string()).ok_or(LoadError::NotFound)
+    }
 }
 
 /// The access that a user needs to run a playbook.
@@ -39,7 +52,7 @@ pub struct Access {
     pub api: BTreeSet<Right>,
     /// Programs that run as root on the nodes.
     pub root: BTreeSet<String>,
-    /// Further requirements, by verb. They depend on the user's own files, so the table cannot list them.
+    /// Further requirements, by verb. They depend on the user's own files, so a header cannot list them.
     pub notes: BTreeSet<String>,
 }
 
@@ -104,7 +117,7 @@ impl Right {
             && (&self.group, &self.resource, &self.verb) == (&other.group, &other.resource, &other.verb)
     }
 
-    /// Parses a line of the table: `get patch leases.coordination.k8s.io in kube-system`.
+    /// Parses a right of a header: `get patch leases.coordination.k8s.io in kube-system`.
     fn read(line: &str) -> Vec<Right> {
         let (what, namespace) = match line.split_once(" in ") {
             Some((what, namespace)) => (what, Some(namespace.to_string())),
@@ -143,14 +156,12 @@ impl fmt::Display for Right {
 /// Returns the access that the verbs of a playbook need, including what every run needs.
 pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> Access {
     let mut all = Access::default();
-    for verb in verbs.into_iter().chain([ALWAYS]) {
-        for entry in TABLE.iter().filter(|entry| entry.names.iter().any(|name| name == verb)) {
-            all.api.extend(entry.api.iter().flat_map(|line| Right::read(line)));
-            all.root.extend(entry.root.iter().cloned());
-            if !entry.note.is_empty() {
-                all.notes.insert(format!("`{verb}` needs {}", entry.note));
-            }
-        }
+    all.api.extend(RIGHTS_OF_EVERY_RUN.into_iter().flat_map(Right::read));
+    all.root.insert(SHELL.to_string());
+    for Task { name, header, .. } in verbs.into_iter().filter_map(task) {
+        all.api.extend(header.rights.iter().flatten().flat_map(|line| Right::read(line)));
+        all.root.extend(header.root.iter().cloned());
+        all.notes.extend(header.notes.iter().map(|note| format!("`{name}` needs {note}")));
     }
     // A right in all namespaces makes the same right in a single namespace redundant.
     let everywhere: Vec<Right> = all.api.iter().filter(|right| right.namespace.is_none()).cloned().collect();
@@ -160,13 +171,16 @@ pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> Access {
 
 /// Returns whether a verb runs programs as root on a node.
 pub fn needs_root(verb: &str) -> bool {
-    let entries = TABLE.iter().filter(|entry| entry.names.iter().any(|name| name == verb));
-    entries.into_iter().any(|entry| !entry.root.is_empty())
+    ROOT_VERBS.contains(verb)
 }
 
-/// Returns whether the table has a verb.
+/// Returns whether the header of a verb says which rights it needs.
 pub fn is_known(verb: &str) -> bool {
-    TABLE.iter().any(|entry| entry.names.iter().any(|name| name == verb))
+    task(verb).is_some_and(|task| task.header.rights.is_some())
+}
+
+fn task(verb: &str) -> Option<&'static Task> {
+    VERBS.iter().find(|task| task.name == verb)
 }
 
 #[cfg(test)]
@@ -175,6 +189,18 @@ mod tests {
 
     fn right(method: &str, uri: &str) -> String {
         Right::of_request(method, uri).map_or("nothing".to_string(), |right| right.to_string())
+    }
+
+    #[test]
+    fn every_native_verb_says_its_rights_and_its_sources() {
+        for Task { name, module, header, body, .. } in VERBS.iter() {
+            assert_eq!(needs_root(name), !header.root.is_empty(), "{name}");
+            if matches!(body, dsl::program::TaskBody::Native) {
+                assert!(is_known(name), "`{name}` has no `rights`; write `rights none` if it needs none");
+                // The verbs of `std/run` run the commands of the user.
+                assert!(module == "std/run" || !header.sources.is_empty(), "`{name}` has no `source`");
+            }
+        }
     }
 
     #[test]
