@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::fmt::Write;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 
 use crate::check::batch_size;
 use crate::diagnostic::Diagnostic;
@@ -170,6 +170,7 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
         (Func::Groups, [set, key]) => {
             return groups(names(eval(set, env)?), |node| eval(key, &Env { it: Some(node), ..*env }));
         }
+        (Func::Nodes, _) => return named_nodes(args, env),
         (Func::Groups, _) | (_, [] | [_, _, ..]) => {
             let problem = Problem::WrongArguments { func: func.name(), takes: func.signature().0 };
             return Err(problem.at(expr.span));
@@ -209,8 +210,12 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
         Func::Zones => {
             groups(names(value.into_owned()), |node| Ok(fact(node, "zone").unwrap_or(Value::None)))?
         }
-        // It has two arguments, and is evaluated above.
-        Func::Groups => Value::None,
+        Func::Bare => match &*value {
+            Value::Version(version) => Value::Text(version.bare()),
+            _ => Value::None,
+        },
+        // They can have several arguments, and are evaluated above.
+        Func::Groups | Func::Nodes => Value::None,
         Func::Hops => match &*value {
             Value::Version(to) => {
                 let hops = env.facts.hops(to).map_err(|why| Problem::NoUpgradePath(why).at(expr.span))?;
@@ -228,6 +233,25 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
             _ => Value::None,
         },
     })
+}
+
+/// Returns the nodes with these names, each of them once. A mistyped name is an error, because the run would otherwise
+/// leave out this node.
+fn named_nodes(names: &[Expr], env: &Env<'_>) -> Result<Value, Diagnostic> {
+    let mut nodes = IndexSet::new();
+    for written in names {
+        let name = eval_ref(written, env)?.to_string();
+        if env.facts.fact(&name, "name").is_none() {
+            let problem = Problem::UnknownNode(name.clone()).at(written.span);
+            let known = env.facts.set(Set::Nodes);
+            return Err(Diagnostic {
+                patch: None,
+                ..problem.suggest(&name, known.iter().map(String::as_str))
+            });
+        }
+        nodes.insert(name);
+    }
+    Ok(Value::Nodes(nodes.into_iter().collect()))
 }
 
 /// Groups nodes by a value. The groups have the order in which they first occur. Nodes without a value form a

@@ -42,6 +42,7 @@ pub(crate) enum Problem {
     UnknownType(String),
     UnknownStage { name: String, known: String },
     UnknownModule { path: String, why: String },
+    UnknownNode(String),
     UnknownFact(String),
     UnknownFunction(String),
     UnknownLaw(String),
@@ -231,6 +232,8 @@ impl Problem {
                     )),
                 }
             }
+            UnknownNode(name) => error("K0603", format!("there is no node `{name}`"), "not in the inventory")
+                .hint("`kup plan` lists the nodes it knows"),
             UnknownFact(name) => error("K0207", format!("unknown fact `{name}`"), "not a fact of a node")
                 .hint(format!("the facts are {}", fact_names().collect::<Vec<_>>().join(", "))),
             UnknownFunction(name) => error("K0208", format!("unknown function `{name}`"), "not a function")

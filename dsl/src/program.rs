@@ -656,6 +656,10 @@ pub enum Func {
     Label,
     /// `minor(version) -> minor`
     Minor,
+    /// `bare(version) -> string`, without the `v`
+    Bare,
+    /// `nodes("name", ...) -> nodes`
+    Nodes,
     /// `pools(nodes) -> [{ name: string, nodes: nodes }]`
     Pools,
     /// `zones(nodes) -> [{ name: string, nodes: nodes }]`

@@ -173,6 +173,8 @@ pub(crate) const FUNCTIONS: &[(&str, Func, &str)] = &[
         Func::Label,
         "`label(\"key\")`: a label of the node that `where` tests, or of the node of the loop",
     ),
+    ("bare", Func::Bare, "`bare(version)`: a version as a text without its `v`, as apt and dnf need it"),
+    ("nodes", Func::Nodes, "`nodes(\"cp2\", \"cp3\")`: the nodes with these names"),
     ("pools", Func::Pools, "`pools(nodes)`: the pools of a set, each with its `name` and its `nodes`"),
     ("zones", Func::Zones, "`zones(nodes)`: the zones of a set, each with its `name` and its `nodes`"),
     (

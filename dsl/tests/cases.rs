@@ -75,7 +75,7 @@ fn case_names_are_unique_in_their_file() {
 }
 
 /// Codes that a case cannot show, because they need a file that is missing or is not text, or a cluster.
-const WITHOUT_CASE: [&str; 5] = ["K0113", "K0114", "K0116", "K0316", "K0318"];
+const WITHOUT_CASE: [&str; 6] = ["K0113", "K0114", "K0116", "K0316", "K0318", "K0603"];
 
 #[test]
 fn every_code_has_a_case_and_an_example_in_messages_txt() {

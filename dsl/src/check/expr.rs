@@ -8,7 +8,7 @@ use crate::program::{Expr, ExprKind, Func, Op};
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, LOCAL, Minor, Type, Value, Version};
-use crate::vocabulary::{CONSTANTS, FUNCTIONS, SETS, fact, fact_names, names};
+use crate::vocabulary::{CONSTANTS, FUNCTIONS, SETS, fact, fact_names, is_taken, names};
 
 use super::{Checker, Meaning};
 
@@ -375,6 +375,7 @@ impl<'a> Checker<'a> {
         }
         let arg = match (func, args) {
             (Func::Groups, [set, key]) => return self.groups(frame, set, key, span),
+            (Func::Nodes, [_, ..]) => return self.named_nodes(frame, args, span),
             (Func::Groups, _) | (_, [] | [_, _, ..]) => {
                 return Err(Problem::WrongArguments { func: func.name(), takes }.at(span));
             }
@@ -405,6 +406,27 @@ impl<'a> Checker<'a> {
             (_, want) => self.expr(frame, arg, want.as_ref())?,
         };
         Ok(Expr { kind: ExprKind::Call(func, std::iter::once(arg).chain(of).collect()), ty, span })
+    }
+
+    /// Checks `nodes("a", "b")`. Only the plan knows whether these nodes exist.
+    fn named_nodes(&mut self, frame: &Frame<'a>, names: &[ast::Expr], span: Span) -> Checked {
+        let names = names.iter().map(|name| self.expr(frame, name, Some(&Type::Text))).collect();
+        let nodes = Expr { kind: ExprKind::Call(Func::Nodes, self.all(names)?), ty: Type::Nodes, span };
+        self.in_time(frame, &nodes, "the name of a node")?;
+        Ok(nodes)
+    }
+
+    /// Checks the default of a parameter of the playbook. As in `--set`, a node can be given by its name.
+    pub(super) fn default_value(&mut self, written: &ast::Expr, ty: &Type) -> Checked {
+        let (name, span) = (self.text(written.span), written.span);
+        let is_known =
+            is_taken(name) || self.param_ids.contains_key(name) || self.broken_names.contains(name);
+        if is_known || *bare(ty) != Type::Node || !matches!(written.kind, ast::ExprKind::Word) {
+            return self.expr(&Frame::playbook(), written, Some(ty));
+        }
+        let call = |func, of, ty| Expr { kind: ExprKind::Call(func, vec![of]), ty, span };
+        let nodes = call(Func::Nodes, literal(Value::Text(name.to_string()), Type::Text, span), Type::Nodes);
+        Ok(call(Func::First, nodes, Type::Node))
     }
 
     /// Checks `groups(set, fact)`. The fact is read of each node, as in a `where`.
@@ -733,6 +755,8 @@ impl Func {
             Func::Rest => ("one set of nodes", Some(Type::Nodes), Type::Nodes),
             Func::Count => ("one set or list", None, Type::Number),
             Func::Minor => ("one version", Some(Type::Version), Type::Minor),
+            Func::Bare => ("one version", Some(Type::Version), Type::Text),
+            Func::Nodes => ("the names of nodes, in quotes", Some(Type::Text), Type::Nodes),
             Func::Label => ("the name of a label, in quotes", Some(Type::Text), Type::Text),
             Func::Hops => {
                 let hop = [

@@ -383,7 +383,7 @@ impl<'a> Checker<'a> {
             }
             let default = match &param.default {
                 Some(default) => {
-                    let expr = self.expr(&Frame::playbook(), default, Some(&ty));
+                    let expr = self.default_value(default, &ty);
                     self.keep(expr)
                 }
                 None if matches!(ty, Type::Optional(_)) => Some(expr::none(&ty, param.span)),

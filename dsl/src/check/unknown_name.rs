@@ -43,8 +43,10 @@ impl<'a> Checker<'a> {
         let hint = match want {
             Some(Type::Text | Type::Path) => format!("write strings in quotes: `\"{name}\"`"),
             _ if frame.it => format!("write strings in quotes: `\"{name}\"`"),
-            Some(Type::Node) => format!("a node by its name is `first(nodes where name == \"{name}\")`"),
-            Some(Type::Nodes) => "the sets are `nodes`, `control_plane`, `workers` and `etcd`".to_string(),
+            Some(Type::Node) => format!("a node by its name is `first(nodes(\"{name}\"))`"),
+            Some(Type::Nodes) => {
+                format!("the sets are `nodes`, `control_plane`, `workers`, `etcd` and `nodes(\"{name}\")`")
+            }
             Some(_) | None if name.starts_with(|c: char| c.is_ascii_uppercase()) => keep_in_text(name),
             Some(_) | None => format!("declare it: `param {name}: TYPE`"),
         };

@@ -100,6 +100,7 @@ pub(super) fn recognize(text: &str, at: usize) -> Option<ForeignSyntax> {
         .or_else(|| place.sign())
         .or_else(|| place.equals())
         .or_else(|| place.option())
+        .or_else(|| place.several_defaults())
         .or_else(|| place.word())
 }
 
@@ -346,6 +347,22 @@ impl<'t> Place<'t> {
         let place = Place::new(self.text, self.after_blanks(self.at + name.len()));
         let sign = SIGNS.into_iter().find(|sign| place.rest.starts_with(sign))?;
         Some(place.wrong_sign(sign))
+    }
+
+    /// Recognizes a default with several values: `param old: nodes = cp2, cp3`.
+    fn several_defaults(&self) -> Option<ForeignSyntax> {
+        let line = self.text.lines().next()?.split('#').next()?;
+        let (head, values) = line.split_once('=')?;
+        if first_word(head) != "param" || !self.rest.starts_with(',') {
+            return None;
+        }
+        let names: Vec<String> =
+            values.split(',').map(|name| format!("{:?}", name.trim().trim_matches('"'))).collect();
+        let instead = match head.trim_end().ends_with("nodes") {
+            true => format!("write `nodes({})`", names.join(", ")),
+            false => format!("write `[{}]`", values.trim()),
+        };
+        Some(self.report("a default is a single value", instead, 1))
     }
 
     /// Reports the sign at this position. It must be an `=` without spaces between the last word and its value.
