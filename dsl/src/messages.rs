@@ -35,8 +35,8 @@ pub(crate) enum Problem {
     TooLarge { bytes: usize, limit: usize },
     Empty,
     Unreadable { path: String, why: String },
-    // K02: names. `module` is a shipped module that declares the verb, if the file does not use it.
-    UnknownVerb { words: String, near: Option<String>, module: Option<String> },
+    // K02: names.
+    UnknownVerb { words: String, near: Option<String> },
     UnknownName { name: String, hint: String },
     UnknownArgument { name: String, of: String, hint: String },
     UnknownType(String),
@@ -190,23 +190,11 @@ impl Problem {
             Unreadable { path, why } => error("K0116", format!("cannot read `{path}`: {why}"), "")
                 .hint("give the path of a `.kup` file that you can read"),
 
-            UnknownVerb { words, near, module } => {
-                let label = match (&module, &near) {
-                    (Some(module), None) => format!("a verb of `{module}`"),
-                    _ => "no verb begins with this".to_string(),
-                };
-                let hint = match (near, module) {
-                    (Some(near), Some(module)) => {
-                        format!("did you mean `{near}`? If so, write `use {module}` at the top of the file")
-                    }
-                    (Some(near), None) => format!("did you mean `{near}`?"),
-                    (None, Some(module)) => format!("write `use {module}` at the top of the file"),
-                    (None, None) => {
-                        "`kup doc` lists the verbs; `use` imports the verbs of a module".to_string()
-                    }
-                };
-                error("K0201", format!("unknown verb `{words}`"), label).hint(hint)
-            }
+            UnknownVerb { words, near } => error("K0201", format!("unknown verb `{words}`"), "no verb begins with this")
+                .hint(match near {
+                    Some(near) => format!("did you mean `{near}`?"),
+                    None => "`kup doc` lists the verbs; `use` imports the verbs of a module".to_string(),
+                }),
             UnknownName { name, hint } => {
                 error("K0202", format!("unknown name `{name}`"), "not defined here").hint(hint)
             }

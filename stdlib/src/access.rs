@@ -203,6 +203,13 @@ mod tests {
         }
     }
 
+    /// A playbook can call a verb without naming its module.
+    #[test]
+    fn no_two_modules_have_a_verb_with_the_same_name() {
+        let names: BTreeSet<&str> = VERBS.iter().map(|task| task.name.as_str()).collect();
+        assert_eq!(names.len(), VERBS.len());
+    }
+
     #[test]
     fn a_request_needs_one_right() {
         assert_eq!(right("GET", "/api/v1/nodes?limit=500"), "list nodes");

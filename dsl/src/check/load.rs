@@ -24,21 +24,21 @@ pub(super) struct Loaded {
     pub(super) sources: Sources,
     pub(super) modules: Vec<Module>,
     pub(super) prelude: Vec<usize>,
+    /// The shipped modules whose verbs a file calls without a `use`.
+    pub(super) implied: Vec<usize>,
     /// The modules that are shipped with kup.
     pub(super) shipped: Vec<&'static str>,
-    /// The verbs of the shipped modules that the root does not use itself, with their modules.
-    pub(super) unused: Vec<(String, &'static str)>,
     pub(super) found: Vec<Diagnostic>,
 }
 
-/// Loads `root` and all modules that it uses.
-pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str]) -> Loaded {
+/// Loads `root`, the modules in `prelude` and `implied`, and all modules that they use.
+pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str], implied: &[&str]) -> Loaded {
     let mut loaded = Loaded {
         sources: Sources::default(),
         modules: Vec::new(),
         prelude: Vec::new(),
         shipped: loader.shipped(),
-        unused: Vec::new(),
+        implied: Vec::new(),
         found: Vec::new(),
     };
     let mut known: HashMap<String, usize> = HashMap::new();
@@ -59,20 +59,8 @@ pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str]) -> Loaded 
             return loaded;
         }
     }
-    for path in prelude {
-        if !known.contains_key(*path) {
-            match loader.load(path) {
-                Ok(text) => loaded.add(path, text, &mut known),
-                Err(error) => {
-                    let problem =
-                        Problem::UnknownModule { path: (*path).to_string(), why: error.to_string() };
-                    loaded.found.push(problem.of_file());
-                    continue;
-                }
-            }
-        }
-        loaded.prelude.push(known[*path]);
-    }
+    loaded.prelude = loaded.add_shipped(prelude, loader, &mut known);
+    loaded.implied = loaded.add_shipped(implied, loader, &mut known);
     let mut next = 0;
     while next < loaded.modules.len() {
         let mut spans = Vec::new();
@@ -100,27 +88,20 @@ pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str]) -> Loaded 
     }
     loaded.cycles();
     loaded.check_scripts(loader);
-    for module in &loaded.shipped {
-        // The verbs of a module are not in scope if only another module uses it.
-        let is_used = known.get(*module).is_some_and(|id| {
-            loaded.prelude.contains(id) || loaded.modules[0].uses.iter().any(|(_, used)| *used == Some(*id))
-        });
-        if let (false, Ok(text)) = (is_used, loader.load(module)) {
-            loaded.unused.extend(verbs(&text).map(|verb| (verb, *module)));
-        }
-    }
     loaded
 }
 
-/// Returns the names of the verbs in a module. They are only needed for a hint, and parsing all shipped
-/// modules would take longer than the rest of the check.
-fn verbs(text: &str) -> impl Iterator<Item = String> {
-    let head = |line: &str| {
-        let head = line.strip_prefix("native task ").or_else(|| line.strip_prefix("task "))?;
-        let name = head.split(['(', '{']).next()?.trim();
-        (!name.is_empty()).then(|| name.to_string())
-    };
-    text.lines().filter_map(head)
+/// Returns the verbs of all shipped modules, each with its module. Parsing these modules would take longer than the
+/// rest of the check.
+pub(super) fn shipped_verbs(loader: &dyn Loader) -> Vec<(String, &'static str)> {
+    let mut verbs = Vec::new();
+    for module in loader.shipped() {
+        let text = loader.load(module).unwrap_or_default();
+        let heads = text.lines().filter_map(|line| line.trim_start_matches("native ").strip_prefix("task "));
+        let names = heads.filter_map(|head| head.split(['(', '{']).next());
+        verbs.extend(names.map(|name| (name.trim().to_string(), module)));
+    }
+    verbs
 }
 
 impl Loaded {
@@ -130,6 +111,27 @@ impl Loaded {
         self.found.extend(found);
         known.insert(path.to_string(), self.modules.len());
         self.modules.push(Module { path: path.to_string(), ast, uses: Vec::new() });
+    }
+
+    /// Loads modules that no `use` names, and returns their indexes.
+    fn add_shipped(
+        &mut self,
+        paths: &[&str],
+        loader: &dyn Loader,
+        known: &mut HashMap<String, usize>,
+    ) -> Vec<usize> {
+        for path in paths {
+            match loader.load(path) {
+                _ if known.contains_key(*path) => {}
+                Ok(text) => self.add(path, text, known),
+                Err(error) => {
+                    let problem =
+                        Problem::UnknownModule { path: (*path).to_string(), why: error.to_string() };
+                    self.found.push(problem.of_file());
+                }
+            }
+        }
+        paths.iter().filter_map(|path| known.get(*path).copied()).collect()
     }
 
     fn cannot_use(&mut self, span: Span, error: &LoadError) {

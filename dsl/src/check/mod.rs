@@ -19,7 +19,7 @@ mod template;
 mod unknown_name;
 
 use std::cell::{Cell, OnceCell};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -99,6 +99,11 @@ const COMPARISONS: usize = 100_000;
 /// The state of a check. The methods are in the modules for the constructs that they check.
 struct Checker<'a> {
     loaded: &'a Loaded,
+    loader: &'a dyn Loader,
+    /// The verbs of the shipped modules, with their modules. They are read when a step has an error.
+    shipped_verbs: OnceCell<Vec<(String, &'static str)>>,
+    /// The shipped modules that a step needs, but that are not in its scope.
+    missing_modules: BTreeSet<&'static str>,
     /// The playbooks that tests refer to. If `None`, tests are not checked.
     tested: Option<&'a Tested>,
     found: Vec<Diagnostic>,
@@ -144,6 +149,7 @@ struct Checker<'a> {
 impl<'a> Checker<'a> {
     fn new(
         loaded: &'a Loaded,
+        loader: &'a dyn Loader,
         tested: Option<&'a Tested>,
         found: Vec<Diagnostic>,
         references: References,
@@ -151,6 +157,9 @@ impl<'a> Checker<'a> {
         let broken_names = loaded.modules.iter().flat_map(|m| &m.ast.broken_names);
         Checker {
             loaded,
+            loader,
+            shipped_verbs: OnceCell::new(),
+            missing_modules: BTreeSet::new(),
             tested,
             found,
             references,

@@ -427,7 +427,7 @@ impl<'a> Checker<'a> {
         });
         let Some((id, count)) = verb else {
             let words = words.join(" ");
-            let problem = Problem::UnknownVerb { words: words.clone(), near: None, module: None };
+            let problem = Problem::UnknownVerb { words: words.clone(), near: None };
             let names = tasks.iter().map(|task| task.name.as_str());
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
             let problem = problem.at(steps.step.span).suggest(&words, names.chain(outcomes));

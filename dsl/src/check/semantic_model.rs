@@ -4,7 +4,7 @@
 use rustc_hash::FxHashMap;
 
 use super::Checker;
-use super::load::load;
+use super::load::{load, shipped_verbs};
 use super::playbook_test::{absent_verbs, complete, tested_playbooks};
 use super::references::{Local, Meaning, Reference, References};
 use crate::ast;
@@ -59,6 +59,8 @@ pub(crate) struct SemanticModel {
     pub(crate) locals: Vec<Local>,
     /// The modules that are shipped with kup.
     pub(crate) shipped: Vec<&'static str>,
+    /// The verbs of these modules, each with its module. Only [`SemanticModel::for_editor`] reads them.
+    pub(crate) shipped_verbs: Vec<(String, &'static str)>,
 }
 
 /// The position of a task declaration.
@@ -77,26 +79,29 @@ pub(crate) struct Head {
 impl SemanticModel {
     /// Loads and checks a file for the editor features, which need the names in source order.
     pub(crate) fn for_editor(root: &str, loader: &dyn Loader, prelude: &[&str]) -> SemanticModel {
-        let mut model = SemanticModel::new(root, loader, prelude, FileKind::Any, true);
+        let mut model = SemanticModel::new(root, loader, prelude, FileKind::Any, true, &[]);
         model.references.sort_by_key(|r| (r.span.file, r.span.start, r.span.end));
         model.references.dedup();
+        model.shipped_verbs = shipped_verbs(loader);
         model
     }
 
     /// Loads and checks a file. The modules in `prelude` are always in scope.
     pub(crate) fn of(root: &str, loader: &dyn Loader, prelude: &[&str], kind: FileKind) -> SemanticModel {
-        SemanticModel::new(root, loader, prelude, kind, false)
+        SemanticModel::new(root, loader, prelude, kind, false, &[])
     }
 
-    /// Does the same as [`Self::of`], and records the names if `for_editor` is true.
+    /// Does the same as [`Self::of`], and records the names if `for_editor` is true. If steps need shipped modules
+    /// that no `use` names, it starts again with these modules in `implied`.
     fn new(
         root: &str,
         loader: &dyn Loader,
         prelude: &[&str],
         kind: FileKind,
         for_editor: bool,
+        implied: &[&str],
     ) -> SemanticModel {
-        let mut loaded = load(root, loader, prelude);
+        let mut loaded = load(root, loader, prelude, implied);
         let mut found = std::mem::take(&mut loaded.found);
         let is_module = kind == FileKind::Module;
         if !is_module && loaded.modules[0].ast.items.is_empty() && found.is_empty() {
@@ -111,14 +116,18 @@ impl SemanticModel {
                 _ => Some(tested_playbooks(&loaded, loader, prelude)),
             };
             let names = || References::new(for_editor);
-            let mut checker = Checker::new(&loaded, tested.as_ref(), found.clone(), names());
+            let mut checker = Checker::new(&loaded, loader, tested.as_ref(), found.clone(), names());
             if !is_module {
                 model.program = checker.check_playbook();
                 model.is_playbook = !checker.found.iter().any(|d| d.code == NO_PLAYBOOK);
             }
             if is_module || (kind == FileKind::Any && !model.is_playbook) {
-                checker = Checker::new(&loaded, tested.as_ref(), found, names());
+                checker = Checker::new(&loaded, loader, tested.as_ref(), found, names());
                 checker.check_module();
+            }
+            if checker.missing_modules.iter().any(|module| !implied.contains(module)) {
+                let implied: Vec<&str> = implied.iter().copied().chain(checker.missing_modules).collect();
+                return SemanticModel::new(root, loader, prelude, kind, for_editor, &implied);
             }
             model.fill(checker);
         }

@@ -17,6 +17,7 @@ use crate::value::Type;
 use crate::vocabulary::{POLICIES, TEST_LINES};
 
 use super::expr::{Frame, HEADER, here, none};
+use super::load::shipped_verbs;
 use super::{Checker, Meaning};
 
 impl<'a> Checker<'a> {
@@ -71,6 +72,7 @@ impl<'a> Checker<'a> {
                 self.add_call(id, step, words);
             }
             self.found.append(&mut others);
+            self.note_missing_modules(frame, &self.words(&step.args[..leading]));
             return Err(failure.unwrap_or_else(|| self.unknown(frame, step, leading)));
         };
         self.templates(frame, step.span, &args);
@@ -370,11 +372,10 @@ impl<'a> Checker<'a> {
         let is_meant =
             |(name, verb): &&(&str, &str)| begins_with(&written, name) && scope.contains_key(*verb);
         let near = near.or_else(|| SYNONYMS.iter().find(is_meant).map(|(_, verb)| *verb));
-        if let Some((verb, module)) = self.shipped(&typed, near.is_none()) {
+        if let Some(verb) = self.similar_shipped_verb(frame, &typed, near.is_none()) {
             let words = width(&typed, verb);
-            let written = typed[..words].join(" ");
-            let near = (verb != written).then(|| verb.to_string());
-            let problem = Problem::UnknownVerb { words: written, near, module: Some(module.to_string()) };
+            let problem =
+                Problem::UnknownVerb { words: typed[..words].join(" "), near: Some(verb.to_string()) };
             return problem.at(all[0].to(all[words - 1]));
         }
         // The start of several verbs does not say which one is meant.
@@ -383,12 +384,12 @@ impl<'a> Checker<'a> {
         let near = near.filter(|near| good < typed.len() || longer.len() < 2 || !near.starts_with(&start));
         if near.is_none() && !longer.is_empty() {
             longer.sort_unstable();
-            let problem = Problem::UnknownVerb { words: typed[..words].join(" "), near: None, module: None };
+            let problem = Problem::UnknownVerb { words: typed[..words].join(" "), near: None };
             let hint = format!("verbs that begin with `{}`: {}", start.trim_end(), name_list(longer));
             return Diagnostic { hints: vec![hint], ..problem.at(span) };
         }
         if let (None, Some((word, line))) = (&near, TEST_LINES.iter().find(|(word, _)| *word == typed[0])) {
-            let problem = Problem::UnknownVerb { words: (*word).to_string(), near: None, module: None };
+            let problem = Problem::UnknownVerb { words: (*word).to_string(), near: None };
             return Diagnostic {
                 hints: vec![format!("in a `test`, write for example `{line}`")],
                 ..problem.at(all[0])
@@ -397,7 +398,7 @@ impl<'a> Checker<'a> {
         // It can also be a line of a block or of a test, such as `timeout 5m`.
         let lines = POLICIES.iter().chain(&TEST_LINES).map(|(word, _)| *word);
         let near = near.or_else(|| nearest(typed[0], lines)).map(str::to_string);
-        let problem = Problem::UnknownVerb { words: typed[..words].join(" "), near, module: None };
+        let problem = Problem::UnknownVerb { words: typed[..words].join(" "), near };
         match is_compared.then(|| self.certain_verb(scope, &typed)).flatten() {
             Some((verb, words)) => problem.at(span).fix(all[0].to(all[words - 1]), verb),
             None => problem.at(span),
@@ -427,16 +428,31 @@ impl<'a> Checker<'a> {
         sure
     }
 
-    /// Returns a verb of a shipped module that is not used, and the module. An exact match is preferred. The
-    /// most similar verb is returned only if `may_be_near` is true.
-    fn shipped(&self, typed: &[&str], may_be_near: bool) -> Option<(&str, &'static str)> {
+    /// Returns the verbs of shipped modules that are not in scope, each with its module.
+    fn verbs_out_of_scope(&self, module: usize) -> impl Iterator<Item = (&str, &'static str)> {
+        let all = self.shipped_verbs.get_or_init(|| shipped_verbs(self.loader)).iter();
+        let others = all.filter(move |(verb, _)| !self.scopes[module].contains_key(verb));
+        others.map(|(verb, module)| (verb.as_str(), *module))
+    }
+
+    /// Records the shipped modules that have a verb with which a wrong step begins.
+    fn note_missing_modules(&mut self, frame: &Frame<'a>, words: &str) {
+        let begins = |verb: &str| {
+            words.strip_prefix(verb).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+        };
+        let verbs = self.verbs_out_of_scope(frame.module).filter(|(verb, _)| begins(verb));
+        let modules: Vec<&str> = verbs.map(|(_, module)| module).collect();
+        self.missing_modules.extend(modules);
+    }
+
+    /// Returns a verb of a shipped module that is not in scope. One with the same words is preferred. The most
+    /// similar verb is returned only if `may_be_near` is true.
+    fn similar_shipped_verb(&self, frame: &Frame<'a>, typed: &[&str], may_be_near: bool) -> Option<&str> {
         let prefix = |verb: &str| typed[..width(typed, verb)].join(" ");
-        let is_exact = |verb: &str| begins_with(&prefix(verb), verb) && begins_with(verb, &prefix(verb));
-        let verbs = || self.loaded.unused.iter().map(|(verb, module)| (verb.as_str(), *module));
-        verbs()
-            .filter(|(verb, _)| is_exact(verb))
-            .min_by_key(|(verb, _)| std::cmp::Reverse(verb.len()))
-            .or_else(|| verbs().find(|(verb, _)| may_be_near && nearest(&prefix(verb), [*verb]).is_some()))
+        let is_exact = |verb: &&str| begins_with(&prefix(verb), verb) && begins_with(verb, &prefix(verb));
+        let verbs = || self.verbs_out_of_scope(frame.module).map(|(verb, _)| verb);
+        let exact = verbs().filter(is_exact).min_by_key(|verb| std::cmp::Reverse(verb.len()));
+        exact.or_else(|| verbs().find(|verb| may_be_near && nearest(&prefix(verb), [*verb]).is_some()))
     }
 }
 

@@ -74,6 +74,9 @@ impl<'a> Checker<'a> {
             for same in scope.values_mut().filter(|same| same.iter().any(is_own)) {
                 same.retain(is_own);
             }
+            for id in self.loaded.implied.iter().flat_map(|implied| &own[*implied]) {
+                scope.entry(self.tasks[*id as usize].name.clone()).or_insert_with(|| vec![*id]);
+            }
             self.scopes.push(scope);
         }
     }

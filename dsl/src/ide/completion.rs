@@ -144,7 +144,7 @@ impl Analysis {
             Context::Step { begin, words, verb } => {
                 if verb == words.len() {
                     list.start = begin;
-                    self.verbs(&mut list, &format!("{} ", words.join(" ")), |_| true);
+                    self.longer_verbs(&mut list, &format!("{} ", words.join(" ")));
                     list.start = start;
                 }
                 if let Some((id, task, used)) = self.verb(&words[..verb]) {
@@ -189,6 +189,14 @@ impl Analysis {
             let Some(task) = self.model.tasks().get(id as usize).filter(|task| fits(task)) else { continue };
             let doc = self.describe(Meaning::Verb(id), name).unwrap_or_default();
             list.add(name, CompletionKind::Verb, &task.module, &doc);
+        }
+    }
+
+    /// Proposes the verbs that begin with some words. Those of shipped modules need no `use`.
+    fn longer_verbs(&self, list: &mut List, begin: &str) {
+        self.verbs(list, begin, |_| true);
+        for (name, module) in self.model.shipped_verbs.iter().filter(|(name, _)| name.starts_with(begin)) {
+            list.add(name, CompletionKind::Verb, module, "");
         }
     }
 

@@ -5,7 +5,7 @@ use expect_test::expect;
 use super::{check, steps};
 
 #[test]
-fn an_unknown_verb_of_a_shipped_module_suggests_the_import() {
+fn verbs_of_shipped_modules_are_found_and_suggested_without_a_use() {
     steps(
         "etcd snapshot into=\"./x\"\ncheck version skew to=v1.34.2\ncheck packagess version=v1.34.2\n\
          each node in workers { upgrade worker to=v1.34.2 }",
