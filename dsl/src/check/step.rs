@@ -265,17 +265,16 @@ impl<'a> Checker<'a> {
 
     /// Reports an argument that does not exist. `of` describes the owner of the known arguments.
     pub(super) fn unknown_argument(&self, name: &str, span: Span, of: &str, known: &[&str]) -> Diagnostic {
-        let policy = POLICIES.iter().find(|(policy, _)| *policy == name);
-        let hint = match policy {
-            Some((_, line)) => format!("write it as a line of the block: `{{ {line} }}`"),
-            None if known.is_empty() => format!("{of} takes no arguments"),
-            None => format!("{of} takes {}", name_list(known.iter().copied())),
-        };
-        let problem = Problem::UnknownArgument { name: name.to_string(), of: of.to_string(), hint }.at(span);
-        match policy {
-            Some(_) => problem,
-            None => problem.suggest(name, self.compared(known).iter().copied()),
+        let problem =
+            |hint| Problem::UnknownArgument { name: name.to_string(), of: of.to_string(), hint }.at(span);
+        if let Some(hint) = instead_of_argument(name, known) {
+            return problem(hint);
         }
+        let hint = match known {
+            [] => format!("{of} takes no arguments"),
+            _ => format!("{of} takes {}", name_list(known.iter().copied())),
+        };
+        problem(hint).suggest(name, self.compared(known).iter().copied())
     }
 
     /// Explains words that are not a verb.
@@ -456,9 +455,28 @@ impl<'a> Checker<'a> {
     }
 }
 
+/// Returns what kup has instead of an argument, if it is a policy, or an argument of Ansible or kubectl.
+fn instead_of_argument(name: &str, known: &[&str]) -> Option<String> {
+    if let Some((_, line)) = POLICIES.iter().find(|(policy, _)| *policy == name) {
+        return Some(format!("write it as a line of the block: `{{ {line} }}`"));
+    }
+    let hint = match name {
+        "register" => "`let` names the result of a step: `let NAME = STEP`",
+        "ignore_errors" => IGNORE_ERRORS,
+        "force" if known.contains(&"unmanaged") => {
+            "to evict pods without a controller, write `unmanaged=delete`"
+        }
+        _ => return None,
+    };
+    Some(hint.to_string())
+}
+
+const IGNORE_ERRORS: &str = "end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`";
+
 /// Keywords that start or end a statement in other languages: the keyword, the message, the hint, and the kup
 /// keyword if there is one.
-const FOREIGN: [(&str, &str, &str, Option<&str>); 11] = [
+const FOREIGN: [(&str, &str, &str, Option<&str>); 12] = [
+    ("ignore_errors", "kup does not ignore a failed step", IGNORE_ERRORS, None),
     ("elif", "a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if")),
     ("elsif", "a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if")),
     ("elseif", "a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if")),

@@ -247,6 +247,13 @@ mod tests {
     use super::{format, format_valid};
 
     #[test]
+    fn the_block_of_a_task_without_claims_begins_on_its_line() {
+        assert_eq!(format_valid("task a ()\n{\n  drain\n}\n"), "task a () {\n  drain\n}\n");
+        let commented = "task a ()  # why\n{ drain }\n";
+        assert_eq!(format_valid(commented), commented);
+    }
+
+    #[test]
     fn each_claim_of_a_task_has_its_own_line() {
         let text = "task new runtime(node:node=here) ensures runtime( node ),x(any) if node.ready=={a:1}.a{ drain }\n\
                     # after\n\

@@ -142,7 +142,8 @@ impl<'t> Reader<'_, 't> {
                 }
                 break;
             }
-            let is_new = token.breaks > 0 && !self.continues(self.at, &line.pieces);
+            let opens_task = token.is("{") && first.is("task");
+            let is_new = token.breaks > 0 && !opens_task && !self.continues(self.at, &line.pieces);
             if !line.pieces.is_empty() && (is_new || self.ends_header(&line.pieces, token)) {
                 break;
             }

@@ -101,6 +101,7 @@ pub(super) fn recognize(text: &str, at: usize) -> Option<ForeignSyntax> {
         .or_else(|| place.equals())
         .or_else(|| place.option())
         .or_else(|| place.several_defaults())
+        .or_else(|| place.order())
         .or_else(|| place.word())
 }
 
@@ -363,6 +364,16 @@ impl<'t> Place<'t> {
             false => format!("write `[{}]`", values.trim()),
         };
         Some(self.report("a default is a single value", instead, 1))
+    }
+
+    /// Recognizes a task with several words in an order: `order by is leader(node) last`.
+    fn order(&self) -> Option<ForeignSyntax> {
+        let (first, (others, _)) = (self.before.split_once(" order by ")?.1, self.rest.split_once('(')?);
+        let words: Vec<&str> = iter::once(first).chain(others.split(' ')).collect();
+        let instead = format!("rename the task, for example to `{}`", words.join("_"));
+        let found =
+            self.report("the name of a task after `order by` must be one word", instead, others.len());
+        words.into_iter().all(is_name).then_some(found)
     }
 
     /// Reports the sign at this position. It must be an `=` without spaces between the last word and its value.

@@ -266,7 +266,8 @@ fn name(rule: Rule) -> &'static str {
     match rule {
         Rule::word | Rule::task_name => "a name",
         Rule::use_path => "a module such as `std/etcd` or `./file`",
-        Rule::string | Rule::raw | Rule::script => "a string in quotes",
+        Rule::string | Rule::raw => "a string in quotes",
+        Rule::script => "`script`",
         Rule::quantity => "a number such as `3` or `10m`",
         Rule::version => "a version",
         Rule::expr

@@ -361,3 +361,20 @@ fn keywords_with_other_signs_between_them() {
         "#]],
     );
 }
+
+#[test]
+fn arguments_of_ansible_and_kubectl_lead_to_the_words_of_kup() {
+    steps(
+        "each node in workers {\ndrain force=true\nrun command \"x\" register=out ignore_errors=true\nignore_errors\n}",
+        expect![[""]],
+    );
+}
+
+#[test]
+fn nodes_and_orders_that_need_another_form() {
+    check(
+        "playbook \"p\"\nparam old: nodes = cp2, cp3 # two\nparam list: [string] = \"a\", \"b\"\n\
+         stage s { each node in workers order by is the leader(node) last { reboot } }",
+        expect![[""]],
+    );
+}
