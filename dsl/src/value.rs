@@ -211,6 +211,18 @@ impl Type {
         }
     }
 
+    /// Returns the result of a step whose check has found its work done. The step has still changed something if an
+    /// earlier attempt did the work, for example before kup was killed. A field `changed` then says so.
+    pub fn implied_result(&self, changed: bool) -> Value {
+        let mut result = self.nothing();
+        if let Value::Record(fields) = &mut result
+            && let Some(Value::Bool(field)) = fields.get_mut("changed")
+        {
+            *field = changed;
+        }
+        result
+    }
+
     /// Returns the result of a step of this type that was skipped because its work was already done: an empty
     /// string, 0, false, an empty list, or a record of these. For all other types this is `none`.
     pub fn nothing(&self) -> Value {

@@ -61,7 +61,9 @@ impl Action for WriteFile {
         // `chown` can clear bits of the mode, so this comes later.
         file.change(["chmod", &mode, &part]).await?;
         file.put(&part).await?;
-        Ok(Progress::Done(Value::Text(String::new())))
+        // Events show the result, so there is one only if a later step uses it.
+        let changed = record([("changed", Value::Bool(true))]);
+        Ok(Progress::Done(if cx.gives { changed } else { Value::Text(String::new()) }))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
@@ -364,6 +366,19 @@ mod tests {
             undo_state(&step(&cluster, &args), ("750 app:1000", "600 app:1000")).await;
             WriteFile.undo(&cx, &before).await.unwrap();
             assert_eq!(state(&*shell).await, None);
+        });
+    }
+
+    #[test]
+    fn the_result_is_the_same_as_after_a_lost_answer() {
+        on_host(|cluster| async move {
+            let cx = Context { gives: true, ..step(&cluster, &[("text", text("a"))]) };
+            let gives = dsl::value::Type::Record(vec![("changed".into(), dsl::value::Type::Bool)]);
+            assert_eq!(
+                WriteFile.start(&cx, &Value::None).await,
+                Ok(Progress::Done(gives.implied_result(true)))
+            );
+            assert_eq!(gives.implied_result(false).get("changed"), Some(&Value::Bool(false)));
         });
     }
 
