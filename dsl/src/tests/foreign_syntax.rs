@@ -10,14 +10,8 @@ fn verbs_of_shipped_modules_are_found_and_suggested_without_a_use() {
         "etcd snapshot into=\"./x\"\ncheck version skew to=v1.34.2\ncheck packagess version=v1.34.2\n\
          each node in workers { upgrade worker to=v1.34.2 }",
         expect![[r#"
-            3:1 `etcd snapshot` K0201 unknown verb `etcd snapshot`
-                write `use std/etcd` at the top of the file
-            4:1 `check version skew` K0201 unknown verb `check version skew`
-                write `use std/preflight` at the top of the file
-            5:1 `check packagess` K0201 unknown verb `check packagess`
-                did you mean `check packages`? If so, write `use std/preflight` at the top of the file
-            6:24 `upgrade worker` K0201 unknown verb `upgrade worker`
-                write `use std/kubeadm` at the top of the file
+            5:7 `packagess` K0201 unknown verb `check packagess`
+                did you mean `check packages`?
         "#]],
     );
 }
@@ -184,7 +178,7 @@ fn node_names_and_unknown_sets() {
         "drain node=w1\neach node in all { drain }\neach node in worker { drain }\nrun command \"ls\"\ndrain",
         expect![[r#"
             3:12 `w1` K0202 unknown name `w1`
-                a node by its name is `first(nodes where name == "w1")`
+                a node by its name is `first(nodes("w1"))`
             4:14 `all` K0202 unknown name `all`
                 declare it: `param all: TYPE`
             5:14 `worker` K0202 unknown name `worker`
@@ -339,7 +333,7 @@ fn verbs_with_other_words_or_other_signs_between_them() {
             10:2 `run` K0201 unknown verb `run`
                 verbs that begin with `run`: `run command` and `run script`
             12:1 `etcd_snapshot` K0201 unknown verb `etcd_snapshot`
-                did you mean `etcd snapshot`? If so, write `use std/etcd` at the top of the file
+                did you mean `etcd snapshot`?
         "#]],
     );
 }
@@ -366,7 +360,16 @@ fn keywords_with_other_signs_between_them() {
 fn arguments_of_ansible_and_kubectl_lead_to_the_words_of_kup() {
     steps(
         "each node in workers {\ndrain force=true\nrun command \"x\" register=out ignore_errors=true\nignore_errors\n}",
-        expect![[""]],
+        expect![[r#"
+            4:7 `force` K0203 `drain` has no argument `force`
+                to evict pods without a controller, write `unmanaged=delete`
+            5:17 `register` K0203 `run command` has no argument `register`
+                `let` names the result of a step: `let NAME = STEP`
+            5:30 `ignore_errors` K0203 `run command` has no argument `ignore_errors`
+                end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`
+            6:1 `ignore_errors` K0112 kup does not ignore a failed step
+                end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`
+        "#]],
     );
 }
 
@@ -375,6 +378,13 @@ fn nodes_and_orders_that_need_another_form() {
     check(
         "playbook \"p\"\nparam old: nodes = cp2, cp3 # two\nparam list: [string] = \"a\", \"b\"\n\
          stage s { each node in workers order by is the leader(node) last { reboot } }",
-        expect![[""]],
+        expect![[r#"
+            2:23 `,` K0112 a default is a single value
+                write `nodes("cp2", "cp3")`
+            3:27 `,` K0112 a default is a single value
+                write `["a", "b"]`
+            4:44 `the leader` K0112 the name of a task after `order by` must be one word
+                rename the task, for example to `is_the_leader`
+        "#]],
     );
 }

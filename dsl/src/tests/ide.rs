@@ -63,7 +63,7 @@ fn completion_proposes_arguments_by_name_and_type() {
     completes("install kubeadm, ¦", expect!["kubeadm, kubelet, kubectl"]);
     completes("package repository minor=¦", expect!["target, minor, v1.34"]);
     completes("wait healthy ¦", expect!["node, control_plane, etcd, cluster, scope=, node="]);
-    completes("calm note=¦", expect![[r#"box, mode, local, here, first, "text""#]]);
+    completes("calm note=¦", expect![[r#"box, mode, local, here, first, bare, "text""#]]);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["done", "refused", "plan", "drain", "wait healthy"] {
         assert!(test("expect ¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `"]
+    expect!["wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"]
         .assert_eq(&test("expect wait ¦"));
     expect!["ran, skipped, failed, undone, before"].assert_eq(&test("expect drain on w1 ¦"));
     let text = "playbook \"p\"\nstage s { each n in workers { drain } }\ntest \"t\" {\n  expect dr|ain on w1 ran\n}\n";
@@ -195,7 +195,7 @@ fn completion_at_the_top_level_proposes_items_and_their_parts() {
     expect!["true, false"].assert_eq(&completions("param x: bool = ¦"));
     expect!["after"].assert_eq(&completions("playbook \"p\"\nstage a { drain }\nstage b ¦"));
     expect!["a, start"].assert_eq(&completions("playbook \"p\"\nstage a { drain }\nstage b after ¦"));
-    expect!["reads for `pre`, changes for `pre`, disrupts for `pre`, decides for `pre`, needs for `pre`, ensures for `pre`, follows for `pre`, ends for `pre`, gives for `pre`, prepares for `pre`, preflight for `pre`, long for `pre`, undo for `pre`, timeout for `pre`, retry for `pre`"].assert_eq(&completions("native task x ()\n  pre¦"));
+    expect!["reads for `pre`, changes for `pre`, disrupts for `pre`, decides for `pre`, needs for `pre`, ensures for `pre`, follows for `pre`, ends for `pre`, gives for `pre`, prepares for `pre`, preflight for `pre`, long for `pre`, undo for `pre`, timeout for `pre`, kind for `pre`, takes for `pre`, rights for `pre`, root for `pre`, note for `pre`, source for `pre`, retry for `pre`"].assert_eq(&completions("native task x ()\n  pre¦"));
     expect!["version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret"]
         .assert_eq(&completions("task x (node: ¦"));
     expect!["needs, ensures, ends"].assert_eq(&completions("task x (node: node) ¦"));
@@ -247,22 +247,29 @@ fn hover_describes_a_word() {
     hovers(
         "package repos|itory minor=target",
         expect![[r#"
-        `package repository`
-        ```kup
-        native task package repository (; minor: minor, node: node = here, base: string?, key: keep | fetch = keep)
-          changes  node
-          ensures  repository(node)
-          undo     itself
-          timeout  5m
-          retry    3 backoff 5s..1m
-        ```
+            `package repository`
+            ```kup
+            native task package repository (; minor: minor, node: node = here, base: string?, key: keep | fetch = keep)
+              changes  node
+              ensures  repository(node)
+              undo     itself
+              timeout  5m
+              retry    3 backoff 5s..1m
+              takes    0s
+              rights   none
+              root     "apt-get", "dnf"
+              source   "website: tasks/administer-cluster/kubeadm/change-package-repository.md",
+                       "https://github.com/kubernetes/release/issues/3818",
+                       "https://github.com/kubernetes/kubernetes/issues/128609", "RFC 4880, 5.2.3.6"
+              source   "dnf(8), dnf.conf(5)", "a real dnf in `tests/tools/dnf.rs`"
+            ```
 
-        Changes the node's Kubernetes package repository to a minor release, and reads its index. `base` selects a mirror:
-        it is the part of the address before `/v1.34/`. With `key=fetch`, kup also downloads the signing key for apt, if
-        the old one expires within 30 days or the repository changes. Without TLS, it only accepts a key that the node
-        already has. Old keys stay, even after an undo.
+            Changes the node's Kubernetes package repository to a minor release, and reads its index. `base` selects a mirror:
+            it is the part of the address before `/v1.34/`. With `key=fetch`, kup also downloads the signing key for apt, if
+            the old one expires within 30 days or the repository changes. Without TLS, it only accepts a key that the node
+            already has. Old keys stay, even after an undo.
 
-        *std/node*"#]],
+            *std/node*"#]],
     );
     hovers(
         "drain gr|ace=1m",
@@ -402,9 +409,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:70:13 `install`
+            std/node:117:13 `install`
             - test.kup:4:46 `install`
-            - std/node:70:13 `install`"#]],
+            - std/node:117:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),

@@ -32,11 +32,11 @@ fn the_first_words_of_a_verb_suggest_the_whole_verb() {
         "each node in workers { kubeadm\n wait\n check nodes }",
         expect![[r#"
             3:24 `kubeadm` K0201 unknown verb `kubeadm`
-                did you mean `kubeadm upgrade plan`? If so, write `use std/kubeadm` at the top of the file
+                did you mean `kubeadm upgrade plan`?
             4:2 `wait` K0201 unknown verb `wait`
                 verbs that begin with `wait`: `wait gpus`, `wait healthy`, `wait pods` and `wait until`
             5:2 `check nodes` K0201 unknown verb `check nodes`
-                did you mean `check nodes ready`? If so, write `use std/preflight` at the top of the file
+                did you mean `check nodes ready`?
         "#]],
     );
 }
