@@ -52,9 +52,19 @@ impl Diagnostic {
         }
     }
 
+    /// Replaces all suggestions by this one.
+    pub(crate) fn only_hint(self, hint: impl Into<String>) -> Diagnostic {
+        Diagnostic { hints: vec![hint.into()], ..self }
+    }
+
     /// Suggests a name instead of the underlined one. It replaces all other hints.
     pub(crate) fn did_you_mean(self, name: &str) -> Diagnostic {
-        Diagnostic { hints: vec![format!("did you mean `{name}`?")], ..self }
+        self.only_hint(format!("did you mean `{name}`?"))
+    }
+
+    /// Does the same as [`Self::did_you_mean`] if there is a name.
+    pub(crate) fn or_did_you_mean(self, name: Option<&str>) -> Diagnostic {
+        name.into_iter().fold(self, Diagnostic::did_you_mean)
     }
 
     /// Suggests the known name that is most similar to the underlined one, if there is one. A name that is
@@ -65,11 +75,7 @@ impl Diagnostic {
         known: impl IntoIterator<Item = &'n str, IntoIter: Clone>,
     ) -> Diagnostic {
         let known = known.into_iter();
-        let with_fix = self.replace(certain(name, known.clone()));
-        match nearest(name, known) {
-            Some(near) => with_fix.did_you_mean(near),
-            None => with_fix,
-        }
+        self.replace(certain(name, known.clone())).or_did_you_mean(nearest(name, known))
     }
 }
 

@@ -1,10 +1,13 @@
 //! All words of the language with their descriptions. The checker, the hints of diagnostics, the editor
-//! features and the reference read these tables. Add new words here.
+//! features and the reference read these tables. Add new words here and to `words.txt`.
 
 use std::sync::LazyLock;
 
+use serde::de::DeserializeOwned;
+use serde::de::value::{Error, StrDeserializer};
+
 use crate::explanation::{Explanation, explanations};
-use crate::program::{Func, Set};
+use crate::program::Set;
 use crate::value::{NAMED_TYPES, Type};
 
 /// A word of the language, for the reference.
@@ -21,8 +24,8 @@ pub struct Word {
 /// The keywords that start an item of a file.
 pub(crate) const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native", "on", "test"];
 
-/// The keywords that start a clause of a native task. `retry` can follow too, but is never suggested.
-pub(crate) const CLAUSES: [&str; 20] = [
+/// The keywords that start a clause of a native task.
+pub(crate) const CLAUSES: [&str; 21] = [
     "reads",
     "changes",
     "disrupts",
@@ -37,6 +40,7 @@ pub(crate) const CLAUSES: [&str; 20] = [
     "long",
     "undo",
     "timeout",
+    "retry",
     "kind",
     "takes",
     "rights",
@@ -105,32 +109,16 @@ pub(crate) static FACTS: LazyLock<[(&str, Type, &str); 21]> = LazyLock::new(|| {
 });
 
 /// The sets of nodes that every inventory has.
-pub(crate) const SETS: &[(&str, Set, &str)] = &[
-    ("nodes", Set::Nodes, "all nodes"),
-    ("control_plane", Set::ControlPlane, "nodes with an API server"),
-    ("workers", Set::Workers, "nodes without an API server"),
-    ("etcd", Set::Etcd, "nodes with an etcd member"),
-];
-
-/// Words with a fixed meaning.
-pub(crate) const CONSTANTS: &[(&str, &str)] = &[
-    ("true", "a bool"),
-    ("false", "a bool"),
-    ("none", "`none`: no value"),
-    ("local", "`local`: the machine where kup runs"),
-    ("here", "`here`: the node of the innermost `each`, or the node of the task"),
+pub(crate) const SETS: [(&str, Set); 4] = [
+    ("nodes", Set::Nodes),
+    ("control_plane", Set::ControlPlane),
+    ("workers", Set::Workers),
+    ("etcd", Set::Etcd),
 ];
 
 /// The options of `each`, with the names of their types.
-pub(crate) const EACH_OPTIONS: &[(&str, &str, &str)] = &[
-    (
-        "batch",
-        "batch",
-        "`batch=10%`: how many lanes can be out of service at the same time. The default is one",
-    ),
-    ("canary", "number", "`canary=1`: how many lanes run first. They must succeed before the others start"),
-    ("soak", "duration", "`soak=5m`: how long to wait after the canaries"),
-];
+pub(crate) const EACH_OPTIONS: [(&str, &str); 3] =
+    [("batch", "batch"), ("canary", "number"), ("soak", "duration")];
 
 /// The lines of a test that can also begin a step, each with an example.
 pub(crate) const TEST_LINES: [(&str, &str); 3] = [
@@ -139,183 +127,39 @@ pub(crate) const TEST_LINES: [(&str, &str); 3] = [
     ("leave", "leave w2 after=10m"),
 ];
 
-/// The options of the lines of a test: the lines that have the option, its name, its type and its description.
-pub(crate) static TEST_OPTIONS: [(&[&str], &str, Type, &str); 4] = [
-    (
-        &["answer", "join", "leave"],
-        "after",
-        Type::Duration,
-        "`after=10m`: when this happens, in virtual time since the start of the test",
-    ),
-    (&["answer"], "exit", Type::Number, "`exit=1`: the exit code of the command. The default is 0"),
-    (
-        &["join"],
-        "pool",
-        Type::Text,
-        "`pool=\"web\"`: the pool of the node. The default is its name without the number",
-    ),
-    (
-        &["join"],
-        "version",
-        Type::Version,
-        "`version=v1.34.2`: the version of its kubelet. The default is that of the pool",
-    ),
+/// The options of the lines of a test: the lines that have the option, its name and its type.
+pub(crate) static TEST_OPTIONS: [(&[&str], &str, Type); 4] = [
+    (&["answer", "join", "leave"], "after", Type::Duration),
+    (&["answer"], "exit", Type::Number),
+    (&["join"], "pool", Type::Text),
+    (&["join"], "version", Type::Version),
 ];
 
-/// The built-in functions.
-pub(crate) const FUNCTIONS: &[(&str, Func, &str)] = &[
-    ("first", Func::First, "`first(nodes)`: the first node of a set"),
-    ("rest", Func::Rest, "`rest(nodes)`: a set without its first node"),
-    ("count", Func::Count, "`count(set)`: the number of elements of a set or a list"),
-    ("minor", Func::Minor, "`minor(version)`: the minor release of a version"),
-    (
-        "label",
-        Func::Label,
-        "`label(\"key\")`: a label of the node that `where` tests, or of the node of the loop",
-    ),
-    ("bare", Func::Bare, "`bare(version)`: a version as a text without its `v`, as apt and dnf need it"),
-    ("nodes", Func::Nodes, "`nodes(\"cp2\", \"cp3\")`: the nodes with these names"),
-    ("pools", Func::Pools, "`pools(nodes)`: the pools of a set, each with its `name` and its `nodes`"),
-    ("zones", Func::Zones, "`zones(nodes)`: the zones of a set, each with its `name` and its `nodes`"),
-    (
-        "groups",
-        Func::Groups,
-        "`groups(nodes, label(\"rack\"))`: the nodes of a set by a label or a fact, each group with its `name` and \
-         its `nodes`",
-    ),
-    (
-        "hops",
-        Func::Hops,
-        "`hops(to=version)`: the versions to upgrade through, each with its `version`, whether it is the `first` or \
-         the `last` one, and whether the `kubelets` are upgraded too",
-    ),
-    ("env", Func::Env, "`env(\"NAME\")`: a secret in an environment variable of kup"),
-    ("file", Func::File, "`file(\"PATH\")`: a secret in a file on the machine where kup runs"),
-    (
-        "command",
-        Func::Command,
-        "`command(\"LINE\")`: a secret that a command prints on the machine where kup runs",
-    ),
-];
+/// The rows of `words.txt`: the kind, the word and its description.
+static WORDS: LazyLock<Vec<(&str, &str, &str)>> = LazyLock::new(|| {
+    let rows = include_str!("words.txt").lines().filter(|line| !line.starts_with('#'));
+    let rows = rows.filter_map(|row| row.split_once(' '));
+    rows.filter_map(|(kind, rest)| rest.split_once(' ').map(|(word, doc)| (kind, word, doc))).collect()
+});
 
-/// The keywords and their descriptions.
-pub(crate) const DESCRIBED_KEYWORDS: &[(&str, &str)] = &[
-    ("use", "imports the verbs of modules: `use std/etcd, ./announce`"),
-    ("playbook", "the title of the playbook; the policy in its block applies to the whole playbook"),
-    ("param", "an input: `param target: version = v1.34.2`"),
-    ("stage", "a part of the run; stages run in order unless `after` changes it"),
-    (
-        "after",
-        "the stages that must be done first, instead of the stage above; in a block, steps that run after those of \
-         the block: `after { ... }`",
-    ),
-    ("start", "the start of the run: `stage NAME after start` waits for no other stage"),
-    ("before", "steps that run before those of the scope, or before the step"),
-    ("task", "a verb that consists of other verbs"),
-    ("native", "a verb that is implemented in Rust"),
-    ("on", "reacts to an event: `on failure { pause \"...\" }`, `on stage workers done { ... }`"),
-    ("test", "expectations that `kup test` checks on a simulated cluster"),
-    ("sim", "the cluster of a test: `on sim(3+5@v1.33.4)`"),
-    ("seed", "the seed for the random numbers of the simulated cluster"),
-    ("fault", "a fault that a test injects: `fault F40@w2`"),
-    ("answer", "what a command prints in a test: `answer \"cat /version\" on w1 with \"2.3.0\"`"),
-    ("with", "the output of the command of an `answer`"),
-    ("join", "a node that joins the cluster during a test: `join w6 after=10m`"),
-    ("leave", "a node that leaves the cluster during a test: `leave w2 after=10m`"),
-    ("set", "parameters of the tested playbook: `set target=v1.34.2`"),
-    ("expect", "an expectation of a test: `expect done`, `expect drain on w1 ran`"),
-    ("done", "the run succeeds"),
-    ("paused", "the run is paused"),
-    ("undone", "the run failed and was rolled back; or a step was undone"),
-    ("refused", "the run does not start"),
-    ("failure", "an attempt failed with this message; after `on`, a step failed after all its retries"),
-    ("plan", "the plan is equal to this text; `kup test --update` writes it"),
-    ("skipped", "the step did not run, because its work was already done or not needed"),
-    (
-        "each",
-        "one lane for each element of a set or list; `batch=` limits how many lanes are out of service at once",
-    ),
-    ("in", "the set of an `each`; between two values, whether the second one contains the first one"),
-    (
-        "order",
-        "the order of the nodes: `order by gpu last`, or `order by TASK(node) last`, which the run asks before each \
-         node",
-    ),
-    ("by", "the facts that `order` compares"),
-    ("last", "nodes with this fact come last, or those for which the task gives `true`"),
-    ("if", "a condition that is evaluated when the plan is made"),
-    ("else", "the steps to plan if the condition is false"),
-    ("let", "gives a name to the result of a step: `let todo = os updates`"),
-    ("when", "a condition that is evaluated during the run: its steps run or are skipped"),
-    ("parallel", "steps that can run in any order"),
-    ("timeout", "the time limit of one attempt"),
-    ("retry", "how often to retry, and the delays between the attempts: `retry 3 backoff 5s..1m`"),
-    ("backoff", "the upper bounds of the first and the last delay"),
-    ("undo", "steps that undo the change, instead of the undo of the verb"),
-    ("name", "the name of the step or the scope in reports"),
-    ("long", "the step runs detached on its node and is polled"),
-    ("allow", "disables a law here, with the reason"),
-    (
-        "approve",
-        "a person must approve before it starts; in an `each` with `canary=`, after the canaries. In a test, the \
-         question that is answered with yes",
-    ),
-    (
-        "window",
-        "the time in which nodes and other steps may start: `window \"Sat 02:00-05:00 Europe/Berlin\"`",
-    ),
-    (
-        "hosts",
-        "the hosts that scripts can reach over HTTP: `hosts \"hooks.slack.com\", \"prometheus:9090\"`. In a test, \
-         hosts without a cluster: `on hosts(\"pg1\", \"pg2\")`",
-    ),
-    ("where", "selects the nodes of a set for which a condition is true"),
-    ("and", "true if both sides are true"),
-    ("or", "true if one side is true"),
-    ("not", "true if the condition is false"),
-    ("reads", "the verb changes nothing"),
-    ("changes", "the verb changes its `node`, the `cluster`, or something `here`, where kup runs"),
-    ("disrupts", "the verb takes its node out of service"),
-    ("decides", "the verb decides how a run continues; only in `on failure`"),
-    ("needs", "the facts that must hold before the step"),
-    ("ensures", "the facts that hold after the step"),
-    ("follows", "the step has work only if an earlier step that ensures this fact has work"),
-    ("prepares", "the step has work only if a later step that needs its facts has work"),
-    ("preflight", "the verb is also checked when the plan is made, and a failure blocks the run"),
-    (
-        "kind",
-        "the role of the verb: restart, command, query, file, object, restore, drain, soak or drain_check",
-    ),
-    ("takes", "the usual duration of the verb: `takes 23s`, `takes 7s on control_plane`"),
-    (
-        "rights",
-        "the rights that the verb needs in the cluster: `rights \"get patch nodes\"`, or `rights none`",
-    ),
-    ("root", "the programs that the verb runs as root: `root \"apt-get\", \"dnf\"`"),
-    ("note", "further rights of the verb in words: `note \"what helm asks for\"`"),
-    ("source", "a document that the verb is based on: `source \"https://kubernetes.io/docs\"`"),
-    ("itself", "the verb undoes its own change"),
-    (
-        "ends",
-        "the fact that no longer holds after the step, so later steps do not need the preparation before it",
-    ),
-    (
-        "gives",
-        "the result of a verb: a type in the header of a native task, and the last line of any other task: `gives \
-         todo.count`",
-    ),
-];
-
-/// Returns the description of a keyword.
-pub(crate) fn keyword_doc(word: &str) -> Option<&'static str> {
-    DESCRIBED_KEYWORDS.iter().find(|(name, _)| *name == word).map(|(_, doc)| *doc)
+/// Returns the words of a kind with their descriptions.
+pub(crate) fn described(kind: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> + Clone {
+    WORDS.iter().filter(move |(own, ..)| *own == kind).map(|(_, word, doc)| (*word, *doc))
 }
 
-/// Returns the names in a table.
-pub(crate) fn names<T: 'static>(
-    table: &'static [(&'static str, T, &'static str)],
-) -> impl Iterator<Item = &'static str> + Clone {
-    table.iter().map(|(name, ..)| *name)
+/// Returns the words of a kind.
+pub(crate) fn names(kind: &'static str) -> impl Iterator<Item = &'static str> + Clone {
+    described(kind).map(|(word, _)| word)
+}
+
+/// Returns the description of a word, if there is one of this kind.
+pub(crate) fn describe(kind: &'static str, word: &str) -> Option<&'static str> {
+    described(kind).find(|(known, _)| *known == word).map(|(_, doc)| doc)
+}
+
+/// Returns the variant of an enum that serde writes as this word.
+pub(crate) fn variant<T: DeserializeOwned>(word: &str) -> Option<T> {
+    T::deserialize(StrDeserializer::<Error>::new(word)).ok()
 }
 
 /// Returns the names of the types that have one.
@@ -343,22 +187,19 @@ pub(crate) fn fact_example(name: &str) -> String {
 
 /// Returns whether the language gives this name a meaning, so that no parameter or result can have it.
 pub(crate) fn is_taken(name: &str) -> bool {
-    names(SETS).chain(CONSTANTS.iter().map(|(name, _)| *name)).any(|taken| taken == name)
+    names("set").chain(names("constant")).any(|taken| taken == name)
 }
 
 /// Returns all words of the language, grouped by kind.
 pub fn words() -> Vec<Word> {
     let word = |name: &'static str, kind: &'static str, doc: &str| Word { name, kind, doc: doc.to_string() };
-    let mut all: Vec<Word> = DESCRIBED_KEYWORDS.iter().map(|(name, doc)| word(name, "word", doc)).collect();
-    let example = |ty: &crate::value::NamedType| format!("for example `{}`", ty.example);
-    all.extend(NAMED_TYPES.iter().map(|ty| word(ty.name, "type", &example(ty))));
-    all.extend(FUNCTIONS.iter().map(|(name, _, doc)| word(name, "function", doc)));
-    all.extend(SETS.iter().map(|(name, _, doc)| word(name, "set", doc)));
-    all.extend(CONSTANTS.iter().map(|(name, doc)| word(name, "constant", doc)));
+    let listed = |kind| described(kind).map(move |(name, doc)| word(name, kind, doc));
+    let mut all: Vec<Word> = listed("word").collect();
+    all.extend(NAMED_TYPES.iter().map(|ty| word(ty.name, "type", &format!("for example `{}`", ty.example))));
+    all.extend(["function", "set", "constant"].into_iter().flat_map(listed));
     let fact = |name: &str, ty: &Type| format!("a fact of a node: {ty}{}", fact_example(name));
     all.extend(FACTS.iter().map(|(name, ty, _)| word(name, "fact", &fact(name, ty))));
-    all.extend(EACH_OPTIONS.iter().map(|(name, _, doc)| word(name, "option", doc)));
-    all.extend(TEST_OPTIONS.iter().map(|(_, name, _, doc)| word(name, "option", doc)));
+    all.extend(listed("option"));
     all.extend(LAWS.iter().map(|name| word(name, "law", "a law; `allow` lifts it, with a reason")));
     all
 }

@@ -94,7 +94,7 @@ fn every_code_has_a_case_and_an_example_in_messages_txt() {
         }
     }
     let is_code = |word: &&str| word.len() == 5 && word.starts_with("K0");
-    let codes: Vec<&str> = include_str!("../src/messages.rs").split('"').filter(is_code).collect();
+    let codes: Vec<&str> = include_str!("../src/messages.toml").split('"').filter(is_code).collect();
     let has_case = |code: &str| messages.contains_key(code) || WITHOUT_CASE.contains(&code);
     let missing: Vec<&str> = codes.iter().copied().filter(|code| !has_case(code)).collect();
     assert!(codes.len() > 60, "the source has only {} codes", codes.len());

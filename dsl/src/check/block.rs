@@ -7,7 +7,7 @@ use crate::messages::Problem;
 use crate::program::{Block, Each, Effect, ExprKind, If, OnFailure, OrderKey, Policy, Retry, Step, Stmt};
 use crate::span::Span;
 use crate::value::{Type, Value};
-use crate::vocabulary::{EACH_OPTIONS, LAWS, fact, fact_names, names};
+use crate::vocabulary::{EACH_OPTIONS, LAWS, fact, fact_names};
 use crate::window::{Window, WindowError};
 
 use super::expr::{Frame, Here};
@@ -242,7 +242,7 @@ impl<'a> Checker<'a> {
                 "canary" => (Type::Number, &mut canary),
                 "soak" => (Type::Duration, &mut soak),
                 _ => {
-                    let options: Vec<&str> = names(EACH_OPTIONS).collect();
+                    let options = EACH_OPTIONS.map(|(option, _)| option);
                     let problem = self.unknown_argument(text, *name, "`each`", &options);
                     self.found.push(problem);
                     continue;
@@ -450,12 +450,12 @@ impl<'a> Checker<'a> {
             Ok(Value::Duration(ms)) => return ms,
             Ok(Value::Number(n)) => {
                 let why = format!("has no unit; write `{n}s` or `{n}m`");
-                Problem::InvalidQuantity { text: text.to_string(), why }
+                Problem::invalid(text, why)
             }
             Ok(_) => {
                 Problem::InvalidQuantity { text: text.to_string(), why: "is not a duration".to_string() }
             }
-            Err(why) => Problem::InvalidQuantity { text: text.to_string(), why },
+            Err(why) => Problem::invalid(text, why),
         };
         self.found.push(problem.at(span));
         1
@@ -472,7 +472,7 @@ impl<'a> Checker<'a> {
             }
             _ => {
                 let why = "is not a count; write `retry 3`".to_string();
-                self.found.push(Problem::InvalidQuantity { text: text.to_string(), why }.at(times));
+                self.found.push(Problem::invalid(text, why).at(times));
                 0
             }
         };

@@ -42,7 +42,7 @@ impl Checker<'_> {
         });
         let Some((at, length, what, instead)) = found else { return };
         let start = line.start + (text.len() - body.len() + at) as u32;
-        let problem = Problem::ForeignSyntax { what, instead };
+        let problem = Problem::foreign(what, instead);
         let problem = problem.at(Span { start, end: start + length as u32, ..line });
         let label = "for a shell, this is a part of a word".to_string();
         self.found.push(Diagnostic { severity: Severity::Warning, label, ..problem });

@@ -8,7 +8,7 @@ use crate::program::{Expr, ExprKind, Func, Op};
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, LOCAL, Minor, Type, Value, Version};
-use crate::vocabulary::{CONSTANTS, FUNCTIONS, SETS, fact, fact_names, is_taken, names};
+use crate::vocabulary::{SETS, describe, fact, fact_names, is_taken, names, variant};
 
 use super::{Checker, Meaning};
 
@@ -103,7 +103,7 @@ impl<'a> Checker<'a> {
                         }
                         _ => false,
                     };
-                    let problem = Problem::InvalidQuantity { text: text.to_string(), why };
+                    let problem = Problem::invalid(text, why);
                     problem.at(span).replace(is_version.then_some(&version))
                 })?;
                 let ty = match &value {
@@ -200,11 +200,11 @@ impl<'a> Checker<'a> {
         if let Some(variable) = variable {
             return Ok(self.used(variable));
         }
-        if let Some((_, set, _)) = SETS.iter().find(|(set, ..)| *set == name) {
+        if let Some((_, set)) = SETS.iter().find(|(set, ..)| *set == name) {
             self.references.add(span, Meaning::Set);
             return Ok(Expr { kind: ExprKind::Set(*set), ty: Type::Nodes, span });
         }
-        if CONSTANTS.iter().any(|(constant, _)| *constant == name) {
+        if describe("constant", name).is_some() {
             self.references.add(span, Meaning::Constant);
         }
         match name {
@@ -271,7 +271,7 @@ impl<'a> Checker<'a> {
         }
         let why =
             "is not a version; a version looks like `v1.34.2`, a minor version like `v1.34`".to_string();
-        Err(Problem::InvalidQuantity { text: text.to_string(), why }.at(span))
+        Err(Problem::invalid(text, why).at(span))
     }
 
     fn list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span, want: Option<&Type>) -> Checked {
@@ -351,11 +351,10 @@ impl<'a> Checker<'a> {
 
     fn call(&mut self, frame: &Frame<'a>, name: Span, args: &[ast::Expr], span: Span) -> Checked {
         let text = self.text(name);
-        let Some((_, func, _)) = FUNCTIONS.iter().find(|(function, ..)| *function == text) else {
+        let Some(func) = variant::<Func>(text) else {
             let problem = Problem::UnknownFunction(text.to_string()).at(name);
-            return Err(problem.suggest(text, names(FUNCTIONS)));
+            return Err(problem.suggest(text, names("function")));
         };
-        let func = *func;
         let (takes, mut want, mut ty) = func.signature();
         self.references.add(name, Meaning::Function);
         let name = args.iter().find_map(|arg| match &arg.kind {
@@ -741,7 +740,7 @@ fn fit(expr: Expr, want: &Type) -> Checked {
 
 impl Func {
     pub(crate) fn name(self) -> &'static str {
-        FUNCTIONS.iter().find(|(_, func, _)| *func == self).map_or("", |(name, ..)| name)
+        names("function").find(|name| variant(name) == Some(self)).unwrap_or_default()
     }
 
     /// Returns a description of the argument, its type if there is only one, and the type of the result.

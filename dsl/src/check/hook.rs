@@ -24,8 +24,8 @@ impl<'a> Checker<'a> {
         };
         let text = words.join(" ");
         let Some((on, when, stage)) = parsed else {
-            let near = similar_event(&words);
-            self.found.push(Problem::UnknownEvent { event: text, near }.at(event));
+            let near = similar_event(&words).map(|near| format!("on {near}"));
+            self.found.push(Problem::UnknownEvent(text).at(event).or_did_you_mean(near.as_deref()));
             return None;
         };
         let mut frame = Frame::playbook();

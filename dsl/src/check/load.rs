@@ -47,9 +47,7 @@ pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str], implied: &
         Err(error) => {
             let problem = match error {
                 LoadError::NotUtf8 => Problem::Binary,
-                LoadError::TooLarge { bytes, limit } => {
-                    Problem::TooLarge { bytes: bytes as usize, limit: limit as usize }
-                }
+                LoadError::TooLarge { bytes, limit } => Problem::TooLarge { bytes, limit },
                 LoadError::NotFound | LoadError::Io(_) => {
                     Problem::Unreadable { path: root.to_string(), why: error.to_string() }
                 }

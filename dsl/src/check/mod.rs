@@ -17,6 +17,7 @@ mod step_result;
 mod task;
 mod template;
 mod unknown_name;
+mod unknown_verb;
 
 use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeSet, HashMap, HashSet};

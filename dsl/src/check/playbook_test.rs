@@ -251,7 +251,7 @@ impl<'a> Checker<'a> {
         let mut options = HashMap::new();
         for (name, values) in written {
             let text = self.text(*name);
-            let Some((_, option, ty, _)) = known().find(|(_, option, ..)| *option == text) else {
+            let Some((_, option, ty)) = known().find(|(_, option, ..)| *option == text) else {
                 let names: Vec<&str> = known().map(|(_, option, ..)| *option).collect();
                 self.found.push(self.unknown_argument(text, *name, &format!("`{line}`"), &names));
                 continue;
@@ -427,7 +427,7 @@ impl<'a> Checker<'a> {
         });
         let Some((id, count)) = verb else {
             let words = words.join(" ");
-            let problem = Problem::UnknownVerb { words: words.clone(), near: None };
+            let problem = Problem::UnknownVerb(words.clone());
             let names = tasks.iter().map(|task| task.name.as_str());
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
             let problem = problem.at(steps.step.span).suggest(&words, names.chain(outcomes));
@@ -485,7 +485,7 @@ impl<'a> Checker<'a> {
                         let expected =
                             "`on NODE`, `ran`, `skipped`, `failed`, `undone` or `before`".to_string();
                         let found = format!("`{}`", self.text(values[0].span));
-                        self.found.push(Problem::Expected { expected, found }.at(place(arg)));
+                        self.found.push(Problem::expected(expected, found).at(place(arg)));
                         return None;
                     }
                 },
@@ -553,7 +553,7 @@ impl<'a> Checker<'a> {
             Ok(Value::Number(n)) if n >= 0 => n as u64,
             _ => {
                 let why = "is not a count; write for example `3`".to_string();
-                self.found.push(Problem::InvalidQuantity { text: text.to_string(), why }.at(span));
+                self.found.push(Problem::invalid(text, why).at(span));
                 0
             }
         }

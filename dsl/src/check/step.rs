@@ -3,21 +3,18 @@
 
 use std::borrow::Cow;
 
-use rustc_hash::FxHashMap;
-
 use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
 use crate::lexer::{Kind, plain_line_ends, tokens};
 use crate::messages::{Problem, name_list};
-use crate::parse::{EQUALS, SEPARATE_UNIT, program, unit};
+use crate::parse::{EQUALS, SEPARATE_UNIT, unit};
 use crate::program::{Effect, Expr, ExprKind, Policy, Step, TaskId};
-use crate::similar_names::{begins_with, certain, nearest};
 use crate::span::Span;
 use crate::value::Type;
-use crate::vocabulary::{POLICIES, TEST_LINES};
+use crate::vocabulary::POLICIES;
 
 use super::expr::{Frame, HEADER, here, none};
-use super::load::shipped_verbs;
+use super::unknown_verb::IGNORE_ERRORS;
 use super::{Checker, Meaning};
 
 impl<'a> Checker<'a> {
@@ -73,7 +70,7 @@ impl<'a> Checker<'a> {
             }
             self.found.append(&mut others);
             self.note_missing_modules(frame, &self.words(&step.args[..leading]));
-            return Err(failure.unwrap_or_else(|| self.unknown(frame, step, leading)));
+            return Err(failure.unwrap_or_else(|| self.unknown_verb(frame, step, leading)));
         };
         self.templates(frame, step.span, &args);
         if frame.module == 0 {
@@ -109,7 +106,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the words, separated by one space.
-    fn words(&self, args: &[Arg]) -> Cow<'a, str> {
+    pub(super) fn words(&self, args: &[Arg]) -> Cow<'a, str> {
         let spans = || args.iter().filter_map(word);
         let near = spans().zip(spans().skip(1)).all(|(one, next)| one.end + 1 == next.start);
         let written = spans().next().zip(spans().next_back()).map(|(first, last)| self.text(first.to(last)));
@@ -232,7 +229,7 @@ impl<'a> Checker<'a> {
         let is_param = self.tasks[id as usize].params.iter().any(|param| param.name == self.text(name));
         let value = values[0].span.to(values[values.len() - 1].span);
         let instead = format!("write `{}={}`", self.text(name), one_line(self.text(value)));
-        is_param.then(|| Problem::ForeignSyntax { what: EQUALS, instead }.at(name.to(value)))
+        is_param.then(|| Problem::foreign(EQUALS, instead).at(name.to(value)))
     }
 
     /// Recognizes a unit that is separated from its number: `grace=10 minutes`.
@@ -240,7 +237,7 @@ impl<'a> Checker<'a> {
         let number = values.last().filter(|v| matches!(v.kind, Written::Quantity))?;
         let word = next.and_then(word)?;
         let whole = format!("{}{}", self.text(number.span), unit(self.text(word))?);
-        let problem = Problem::ForeignSyntax { what: SEPARATE_UNIT, instead: format!("write `{whole}`") };
+        let problem = Problem::foreign(SEPARATE_UNIT, format!("write `{whole}`"));
         Some(problem.at(number.span.to(word)).replace(Some(&whole)))
     }
 
@@ -257,6 +254,11 @@ impl<'a> Checker<'a> {
         let open = task.params.iter().zip(given);
         let open: Vec<&str> =
             open.filter(|(p, g)| p.default.is_none() && g.is_none()).map(|(p, _)| p.name.as_str()).collect();
+        let takes = match takes {
+            0 => "no argument".to_string(),
+            1 => "only one argument".to_string(),
+            takes => format!("only {takes} arguments"),
+        };
         match open.as_slice() {
             [name] => Problem::NamedOnly { task: task.name.clone(), name: (*name).to_string() }.at(span),
             _ => Problem::TooManyArguments { task: task.name.clone(), takes }.at(span),
@@ -276,183 +278,6 @@ impl<'a> Checker<'a> {
         };
         problem(hint).suggest(name, self.compared(known).iter().copied())
     }
-
-    /// Explains words that are not a verb.
-    fn unknown(&self, frame: &Frame<'a>, step: &ast::Step, leading: usize) -> Diagnostic {
-        let scope = &self.scopes[frame.module];
-        // `drain(node)`
-        if let Some(Arg::Plain(values)) = step.args.first()
-            && let [ast::Expr { kind: Written::Call(name, args), .. }] = values.as_slice()
-        {
-            let verb = self.text(*name);
-            let args: Vec<&str> = args.iter().map(|a| self.text(a.span)).collect();
-            let whole = [&[verb], args.as_slice()].concat().join(" ");
-            let instead = format!("write `{whole}`");
-            let problem = Problem::ForeignSyntax { what: "a step has no parentheses", instead };
-            // With several arguments, it is not certain which of them need a name.
-            let sure = args.len() <= 1 && scope.contains_key(verb);
-            return problem.at(values[0].span).replace(sure.then_some(&whole));
-        }
-        if leading == 0 {
-            let span = match step.args.first() {
-                Some(Arg::Plain(values)) => values[0].span,
-                Some(Arg::Named(name, _)) => *name,
-                // The text before the block could not be parsed.
-                None => return Problem::Consequence.at(step.span),
-            };
-            let found = format!("`{}`", self.text(span));
-            let problem = Problem::Expected { expected: "a verb such as `drain`".to_string(), found };
-            return problem.at(span);
-        }
-        let written = self.words(&step.args[..leading]);
-        let typed: Vec<&str> = written.split(' ').collect();
-        let is_compared = self.may_compare(scope.len());
-        let verbs = || scope.keys().filter(move |_| is_compared);
-        // Compare each verb with the same number of words from the step.
-        let near = verbs()
-            .filter_map(|verb| {
-                let typed = typed[..width(&typed, verb)].join(" ");
-                let is_joined = begins_with(&typed, verb);
-                let is_near = is_joined || nearest(&typed, [verb.as_str()]).is_some();
-                is_near.then(|| (!is_joined, verb.len().abs_diff(typed.len()), verb.as_str()))
-            })
-            .min()
-            .map(|(.., verb)| verb);
-        // Find the wrong word: the first one with which no verb continues.
-        let known = |n: usize| {
-            let start = typed[..n].join(" ");
-            verbs().any(|v| v.strip_prefix(&start).is_some_and(|rest| rest.starts_with(' ')))
-        };
-        let good = (1..=typed.len()).take_while(|n| known(*n)).count();
-        let all: Vec<Span> = step.args[..leading].iter().filter_map(word).collect();
-        let words = match &near {
-            Some(near) => width(&typed, near),
-            None => (good + 1).min(all.len()),
-        };
-        let first = all[good.min(words - 1)];
-        let span = first.to(all[words - 1]);
-        if LOOPS.contains(&typed[0]) {
-            let what = "a loop over nodes is an `each`";
-            let instead = "write `each node in workers { ... }`".to_string();
-            let sure = typed.get(2) == Some(&"in");
-            return Problem::ForeignSyntax { what, instead }.at(all[0]).replace(sure.then_some("each"));
-        }
-        if step.args.len() > leading && matches!(typed[..], ["wait" | "sleep"]) {
-            let what = "`soak` waits for a time, and `wait until` for a command";
-            let instead = "write `soak 10m` or `wait until \"LINE\"`".to_string();
-            return Problem::ForeignSyntax { what, instead }.at(all[0]);
-        }
-        if let Some((_, what, instead, sure)) = FOREIGN.iter().find(|(word, ..)| *word == typed[0]) {
-            return Problem::ForeignSyntax { what, instead: (*instead).to_string() }
-                .at(all[0])
-                .replace(*sure);
-        }
-        if good == 0
-            && let Some(problem) = program(&written)
-        {
-            // There may be a kup verb for the command of this program.
-            let mut verbs = (1..typed.len()).rev().map(|end| typed[1..=end].join(" "));
-            return match verbs.find(|verb| scope.contains_key(verb)) {
-                Some(verb) => {
-                    let what = "kup has a verb for this command";
-                    Problem::ForeignSyntax { what, instead: format!("write `{verb}`") }.at(all[0])
-                }
-                None => problem.at(all[0]),
-            };
-        }
-        // The verb may be in a module that could not be loaded.
-        let is_incomplete = self.loaded.modules[frame.module]
-            .uses
-            .iter()
-            .any(|(_, used)| used.is_none_or(|used| !self.loaded.modules[used].ast.broken_names.is_empty()));
-        if self.broken_names.contains(typed[0]) || (is_incomplete && near.is_none()) {
-            return Problem::Consequence.at(span);
-        }
-        let is_meant =
-            |(name, verb): &&(&str, &str)| begins_with(&written, name) && scope.contains_key(*verb);
-        let near = near.or_else(|| SYNONYMS.iter().find(is_meant).map(|(_, verb)| *verb));
-        if let Some(verb) = self.similar_shipped_verb(frame, &typed, near.is_none()) {
-            let words = width(&typed, verb);
-            let problem =
-                Problem::UnknownVerb { words: typed[..words].join(" "), near: Some(verb.to_string()) };
-            return problem.at(all[0].to(all[words - 1]));
-        }
-        // The start of several verbs does not say which one is meant.
-        let start = typed[..good].join(" ") + " ";
-        let mut longer: Vec<&str> = verbs().map(String::as_str).filter(|v| v.starts_with(&start)).collect();
-        let near = near.filter(|near| good < typed.len() || longer.len() < 2 || !near.starts_with(&start));
-        if near.is_none() && !longer.is_empty() {
-            longer.sort_unstable();
-            let problem = Problem::UnknownVerb { words: typed[..words].join(" "), near: None };
-            let hint = format!("verbs that begin with `{}`: {}", start.trim_end(), name_list(longer));
-            return Diagnostic { hints: vec![hint], ..problem.at(span) };
-        }
-        if let (None, Some((word, line))) = (&near, TEST_LINES.iter().find(|(word, _)| *word == typed[0])) {
-            let problem = Problem::UnknownVerb { words: (*word).to_string(), near: None };
-            return Diagnostic {
-                hints: vec![format!("in a `test`, write for example `{line}`")],
-                ..problem.at(all[0])
-            };
-        }
-        // It can also be a line of a block or of a test, such as `timeout 5m`.
-        let lines = POLICIES.iter().chain(&TEST_LINES).map(|(word, _)| *word);
-        let near = near.or_else(|| nearest(typed[0], lines)).map(str::to_string);
-        let problem = Problem::UnknownVerb { words: typed[..words].join(" "), near };
-        match is_compared.then(|| self.certain_verb(scope, &typed)).flatten() {
-            Some((verb, words)) => problem.at(span).fix(all[0].to(all[words - 1]), verb),
-            None => problem.at(span),
-        }
-    }
-
-    /// Returns the verb for an automatic fix, if only one verb is possible, and the number of words that it
-    /// replaces.
-    fn certain_verb<'s>(
-        &self,
-        scope: &'s FxHashMap<String, Vec<u32>>,
-        typed: &[&str],
-    ) -> Option<(&'s str, usize)> {
-        let mut sure = None;
-        for verb in scope.keys() {
-            let words = if begins_with(typed[0], verb) { 1 } else { verb.matches(' ').count() + 1 };
-            let Some(prefix) = typed.get(..words).map(|prefix| prefix.join(" ")) else { continue };
-            // The words may also be the start of a longer verb.
-            let begins = |v: &String| v.strip_prefix(&prefix).is_some_and(|rest| rest.starts_with(' '));
-            if certain(&prefix, [verb.as_str()]).is_none() || scope.keys().any(begins) {
-                continue;
-            }
-            if sure.replace((verb.as_str(), words)).is_some() {
-                return None;
-            }
-        }
-        sure
-    }
-
-    /// Returns the verbs of shipped modules that are not in scope, each with its module.
-    fn verbs_out_of_scope(&self, module: usize) -> impl Iterator<Item = (&str, &'static str)> {
-        let all = self.shipped_verbs.get_or_init(|| shipped_verbs(self.loader)).iter();
-        let others = all.filter(move |(verb, _)| !self.scopes[module].contains_key(verb));
-        others.map(|(verb, module)| (verb.as_str(), *module))
-    }
-
-    /// Records the shipped modules that have a verb with which a wrong step begins.
-    fn note_missing_modules(&mut self, frame: &Frame<'a>, words: &str) {
-        let begins = |verb: &str| {
-            words.strip_prefix(verb).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
-        };
-        let verbs = self.verbs_out_of_scope(frame.module).filter(|(verb, _)| begins(verb));
-        let modules: Vec<&str> = verbs.map(|(_, module)| module).collect();
-        self.missing_modules.extend(modules);
-    }
-
-    /// Returns a verb of a shipped module that is not in scope. One with the same words is preferred. The most
-    /// similar verb is returned only if `may_be_near` is true.
-    fn similar_shipped_verb(&self, frame: &Frame<'a>, typed: &[&str], may_be_near: bool) -> Option<&str> {
-        let prefix = |verb: &str| typed[..width(typed, verb)].join(" ");
-        let is_exact = |verb: &&str| begins_with(&prefix(verb), verb) && begins_with(verb, &prefix(verb));
-        let verbs = || self.verbs_out_of_scope(frame.module).map(|(verb, _)| verb);
-        let exact = verbs().filter(is_exact).min_by_key(|verb| std::cmp::Reverse(verb.len()));
-        exact.or_else(|| verbs().find(|verb| may_be_near && nearest(&prefix(verb), [*verb]).is_some()))
-    }
 }
 
 /// Returns what kup has instead of an argument, if it is a policy, or an argument of Ansible or kubectl.
@@ -469,44 +294,6 @@ fn instead_of_argument(name: &str, known: &[&str]) -> Option<String> {
         _ => return None,
     };
     Some(hint.to_string())
-}
-
-const IGNORE_ERRORS: &str = "end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`";
-
-/// Keywords that start or end a statement in other languages: the keyword, the message, the hint, and the kup
-/// keyword if there is one.
-const FOREIGN: [(&str, &str, &str, Option<&str>); 12] = [
-    ("ignore_errors", "kup does not ignore a failed step", IGNORE_ERRORS, None),
-    ("elif", "a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if")),
-    ("elsif", "a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if")),
-    ("elseif", "a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if")),
-    ("else_if", "a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if")),
-    ("else-if", "a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if")),
-    ("fi", ENDS, "remove it", None),
-    ("end", ENDS, "remove it", None),
-    ("done", ENDS, "remove it", None),
-    ("endif", ENDS, "remove it", None),
-    ("then", ENDS, "remove it", None),
-    ("do", ENDS, "remove it", None),
-];
-
-const ENDS: &str = "a block starts with `{` and ends with `}`";
-
-/// Keywords that start a loop in other languages.
-const LOOPS: [&str; 5] = ["for", "foreach", "loop", "while", "with_items"];
-
-/// Other names of verbs, and the verb that is meant.
-const SYNONYMS: [(&str, &str); 5] = [
-    ("command", "run command"),
-    ("exec", "run command"),
-    ("restart node", "reboot"),
-    ("shell", "run command"),
-    ("wait ready", "wait healthy"),
-];
-
-/// Returns how many words of a step to compare with a verb. If `_` or `-` joins the words of the verb, they are one word.
-fn width(typed: &[&str], verb: &str) -> usize {
-    if begins_with(typed[0], verb) { 1 } else { (verb.matches(' ').count() + 1).min(typed.len()) }
 }
 
 /// Returns the number of plain words at the start.

@@ -2,18 +2,16 @@
 //! Headers and bodies follow.
 
 use rustc_hash::FxHashMap;
-use serde::Deserialize;
-use serde::de::value::{Error, StrDeserializer};
 
 use crate::ast;
 use crate::lexer::plain_line_ends;
 use crate::literal::quantity;
 use crate::messages::Problem;
-use crate::program::{Claim, Effect, Expr, ExprKind, Header, Kind, Task, TaskBody, TaskParam, UndoClass};
+use crate::program::{Claim, Effect, Expr, ExprKind, Header, Task, TaskBody, TaskParam, UndoClass};
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Type, Value};
-use crate::vocabulary::KEYWORDS;
+use crate::vocabulary::{KEYWORDS, variant};
 
 use super::expr::{Frame, HEADER, Here, none};
 use super::{Checker, Meaning, cycles};
@@ -290,7 +288,7 @@ impl<'a> Checker<'a> {
         let first = self.text(values[0].span);
         let texts = || values.iter().map(ast::Expr::literal_text).collect::<Option<Vec<_>>>();
         match word {
-            "kind" => header.kind = Kind::deserialize(StrDeserializer::<Error>::new(first)).ok()?,
+            "kind" => header.kind = variant(first)?,
             "takes" => {
                 let Ok(Value::Duration(time)) = quantity(first) else { return None };
                 match values.get(1).map(|nodes| self.text(nodes.span)) {

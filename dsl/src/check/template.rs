@@ -49,7 +49,7 @@ impl<'a> Checker<'a> {
                 // Do not propose `${name}` for a secret, because a string cannot contain one.
                 if variable.is_some_and(|found| !found.ty.is_secret()) && !GO_WORDS.contains(&name) {
                     let what = "kup does not replace `{{ }}` in a string";
-                    let problem = Problem::ForeignSyntax { what, instead: format!("write `${{{name}}}`") };
+                    let problem = Problem::foreign(what, format!("write `${{{name}}}`"));
                     self.found.push(Diagnostic { severity: Severity::Warning, ..problem.at(place) });
                 }
             }

@@ -1,7 +1,7 @@
 //! Reports names that are not defined, with a hint about what was probably meant.
 
 use crate::diagnostic::Diagnostic;
-use crate::messages::Problem;
+use crate::messages::{Problem, alternatives};
 use crate::span::Span;
 use crate::value::Type;
 use crate::vocabulary::{KEYWORDS, POLICIES, fact, fact_names};
@@ -20,7 +20,9 @@ impl<'a> Checker<'a> {
         want: Option<&Type>,
     ) -> Diagnostic {
         if let Some(members) = members {
-            let problem = Problem::NotAMember { word: name.to_string(), members: members.clone() };
+            let choices = alternatives(&members.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>());
+            let problem =
+                Problem::NotAMember { word: name.to_string(), members: members.join(" | "), choices };
             return problem.at(span).suggest(name, members.iter().map(String::as_str));
         }
         if self.broken_names.contains(name) {

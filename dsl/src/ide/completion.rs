@@ -5,12 +5,10 @@ use super::completion_context::{BlockKind, Context, Purpose, context};
 use super::{Analysis, FILE};
 use crate::ast::Item;
 use crate::check::Meaning;
-use crate::program::{Effect, Task, TaskBody};
+use crate::program::{Effect, Func, Task, TaskBody};
 use crate::span::Span;
 use crate::value::{NAMED_TYPES, Type};
-use crate::vocabulary::{
-    CLAUSES, CONSTANTS, DESCRIBED_KEYWORDS, EACH_OPTIONS, FACTS, FUNCTIONS, LAWS, SETS, TEST_OPTIONS, fact,
-};
+use crate::vocabulary::{CLAUSES, FACTS, LAWS, TEST_OPTIONS, describe, described, fact, variant};
 
 /// A completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,10 +71,7 @@ impl Analysis {
         match context {
             Context::Nothing => {}
             Context::Item => list.keywords(&ITEMS),
-            Context::Clause => {
-                list.keywords(&CLAUSES);
-                list.keywords(&["retry"]);
-            }
+            Context::Clause => list.keywords(&CLAUSES),
             Context::Event => list.keywords(&["failure", "run", "stage", "node", "step", "attempt"]),
             Context::Keywords(words) => list.keywords(words),
             Context::Law => list.keywords(&LAWS),
@@ -137,7 +132,8 @@ impl Analysis {
                 }
             }
             Context::TestOption(line) => {
-                for (_, name, ty, doc) in TEST_OPTIONS.iter().filter(|(lines, ..)| lines.contains(&line)) {
+                for (_, name, ty) in TEST_OPTIONS.iter().filter(|(lines, ..)| lines.contains(&line)) {
+                    let doc = describe("option", name).unwrap_or_default();
                     list.add(&format!("{name}="), CompletionKind::Argument, &ty.to_string(), doc);
                 }
             }
@@ -262,12 +258,12 @@ impl Analysis {
             }
         }
         if fits(&Type::Nodes) {
-            for (name, _, doc) in SETS {
+            for (name, doc) in described("set") {
                 list.add(name, CompletionKind::Constant, "nodes", doc);
             }
         }
-        for (name, doc) in CONSTANTS {
-            let ty = match *name {
+        for (name, doc) in described("constant") {
+            let ty = match name {
                 "true" | "false" => Type::Bool,
                 "none" => continue,
                 _ => Type::Node,
@@ -276,10 +272,10 @@ impl Analysis {
                 list.add(name, CompletionKind::Constant, &ty.to_string(), doc);
             }
         }
-        for (name, func, doc) in FUNCTIONS {
-            let (_, _, ty) = func.signature();
+        for (name, doc) in described("function") {
+            let Some((_, _, ty)) = variant(name).map(Func::signature) else { continue };
             let is_allowed = ty != Type::Secret || expected.is_some();
-            if fits(&ty) && is_allowed && (*name != "label" || in_where) {
+            if fits(&ty) && is_allowed && (name != "label" || in_where) {
                 list.add(name, CompletionKind::Function, &ty.to_string(), doc);
             }
         }
@@ -336,9 +332,8 @@ impl List {
     fn keywords(&mut self, words: &[&str]) {
         for word in words {
             let first = word.split([' ', '=']).next().unwrap_or_default();
-            let doc = DESCRIBED_KEYWORDS.iter().find(|(keyword, _)| *keyword == first).map(|(_, doc)| *doc);
-            let option = || EACH_OPTIONS.iter().find(|(option, ..)| *option == first).map(|(.., doc)| *doc);
-            self.add(word, CompletionKind::Keyword, "", doc.or_else(option).unwrap_or_default());
+            let doc = describe("word", first).or_else(|| describe("option", first));
+            self.add(word, CompletionKind::Keyword, "", doc.unwrap_or_default());
         }
     }
 

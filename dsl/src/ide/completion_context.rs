@@ -327,7 +327,7 @@ fn each<'t>(line: &[Token<'t>], words: &[&'t str]) -> Context<'t> {
     }
     if let Some(equals) = words.iter().rposition(|w| *w == "=") {
         let option = EACH_OPTIONS.iter().find(|(name, ..)| *name == words[equals - 1]);
-        let ty = option.map_or("duration", |(_, ty, _)| ty);
+        let ty = option.map_or("duration", |(_, ty)| ty);
         return match equals + 1 == words.len() || needs_operand(last) {
             true => expression(&line[equals + 1..], Purpose::Type(vec![ty])),
             false => Context::EachOption,

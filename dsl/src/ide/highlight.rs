@@ -4,7 +4,7 @@
 use super::{Analysis, FILE};
 use crate::check::Meaning;
 use crate::lexer::{Kind, tokens};
-use crate::vocabulary::{DESCRIBED_KEYWORDS, KEYWORDS};
+use crate::vocabulary::describe;
 
 /// A part of the text with its class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Analysis {
                 Kind::Comment => TokenClass::Comment,
                 Kind::Quantity => TokenClass::Number,
                 Kind::Word if is_version() => TokenClass::Number,
-                Kind::Word if is_keyword(token.text) => TokenClass::Keyword,
+                Kind::Word if describe("word", token.text).is_some() => TokenClass::Keyword,
                 Kind::Word | Kind::Infix | Kind::Mark => continue,
             };
             if at < token.end() {
@@ -112,10 +112,6 @@ impl Analysis {
         }
         found
     }
-}
-
-fn is_keyword(word: &str) -> bool {
-    KEYWORDS.contains(&word) || DESCRIBED_KEYWORDS.iter().any(|(keyword, _)| *keyword == word)
 }
 
 fn class(meaning: Meaning) -> TokenClass {

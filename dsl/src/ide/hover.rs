@@ -3,12 +3,10 @@
 use super::completion_context::item_start;
 use super::{Analysis, FILE};
 use crate::check::{Meaning, SemanticModel};
-use crate::lexer::{Kind, tokens};
+use crate::lexer::tokens;
 use crate::span::{FileId, Span};
 use crate::value::Type;
-use crate::vocabulary::{
-    CONSTANTS, DESCRIBED_KEYWORDS, EACH_OPTIONS, FUNCTIONS, SETS, TEST_OPTIONS, fact, fact_example,
-};
+use crate::vocabulary::{describe, fact, fact_example};
 
 /// The description of a word.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,21 +66,10 @@ impl Analysis {
                 let fact = code(&format!("{word}: {}", fact(word)?));
                 format!("{fact}\na fact of a node, read when the plan is made{}", fact_example(word))
             }
-            Meaning::Set => {
-                let (_, _, doc) = SETS.iter().find(|(set, ..)| *set == word)?;
-                format!("{}\n{doc}", code(&format!("{word}: nodes")))
-            }
-            Meaning::Constant => {
-                CONSTANTS.iter().find(|(constant, _)| *constant == word).map(|(_, doc)| doc.to_string())?
-            }
-            Meaning::Function => {
-                FUNCTIONS.iter().find(|(function, ..)| *function == word).map(|(.., doc)| doc.to_string())?
-            }
-            Meaning::Option => {
-                let of_each = EACH_OPTIONS.iter().map(|(option, _, doc)| (option, doc));
-                let mut options = of_each.chain(TEST_OPTIONS.iter().map(|(_, option, _, doc)| (option, doc)));
-                options.find(|(option, _)| **option == word).map(|(_, doc)| doc.to_string())?
-            }
+            Meaning::Set => format!("{}\n{}", code(&format!("{word}: nodes")), describe("set", word)?),
+            Meaning::Constant => describe("constant", word)?.to_string(),
+            Meaning::Function => describe("function", word)?.to_string(),
+            Meaning::Option => describe("option", word)?.to_string(),
             Meaning::Type => format!("a type, for example `{}`", Type::named(word)?.example()),
             Meaning::Law => "a law that is disabled here".to_string(),
             Meaning::Member | Meaning::Field => return None,
@@ -95,8 +82,7 @@ impl Analysis {
         let end = text[byte..].find('\n').map_or(text.len(), |at| byte + at);
         let tokens = tokens(text, item_start(text, byte)..end);
         let token = tokens.iter().find(|t| t.start <= byte && byte < t.end())?;
-        let (_, doc) =
-            DESCRIBED_KEYWORDS.iter().find(|(keyword, _)| token.kind == Kind::Word && token.is(keyword))?;
+        let doc = describe("word", token.text)?;
         let span = Span { file: FILE, start: token.start as u32, end: token.end() as u32 };
         Some(Hover { span, text: format!("`{}`: {doc}", token.text) })
     }

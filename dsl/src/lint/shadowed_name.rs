@@ -3,7 +3,7 @@
 use crate::ast::{self, Item};
 use crate::scope::Scope;
 use crate::span::Span;
-use crate::vocabulary::{SETS, names};
+use crate::vocabulary::names;
 
 use super::{Found, Lint, Subject};
 
@@ -11,7 +11,7 @@ pub(super) const LINT: Lint = Lint { code: "K1001", check };
 
 fn check(subject: &Subject<'_>, found: &mut Found) {
     let mut scope = Scope::new();
-    names(SETS).for_each(|set| scope.push(set, "the set"));
+    names("set").for_each(|set| scope.push(set, "the set"));
     let sets = scope.clone();
     subject.params.iter().for_each(|param| scope.push(&param.name, "the parameter"));
     for item in &subject.tree.items {

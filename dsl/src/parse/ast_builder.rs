@@ -607,7 +607,7 @@ impl<'t> Builder<'t> {
                     '"' | '\\' | '$' => text.push(escaped),
                     other => {
                         let place = self.span(base + i, base + i + 1 + other.len_utf8());
-                        self.found.push(Problem::UnknownEscape(other).at(place));
+                        self.found.push(Problem::UnknownEscape(other.escape_debug().to_string()).at(place));
                     }
                 }
                 i += 1 + escaped.len_utf8();
@@ -617,7 +617,7 @@ impl<'t> Builder<'t> {
             {
                 let place = self.span(base + i, base + i + width);
                 let instead = format!("write `${{{name}}}`");
-                let problem = Problem::ForeignSyntax { what: NO_TEMPLATES, instead }.at(place);
+                let problem = Problem::foreign(NO_TEMPLATES, instead).at(place);
                 self.found.push(problem.fix(place, format!("${{{name}}}")));
                 i += width;
                 text_start = i;

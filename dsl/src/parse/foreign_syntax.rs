@@ -85,7 +85,7 @@ pub(crate) fn program(step: &str) -> Option<Problem> {
     let (name, place) = PROGRAMS.iter().find(|(name, _)| *name == first_word(step))?;
     let instead =
         format!("write `run command \"{name} ...\"{place}`, or `read command` if it changes nothing");
-    Some(Problem::ForeignSyntax { what: "a program needs a verb to run it", instead })
+    Some(Problem::foreign("a program needs a verb to run it", instead))
 }
 
 /// Recognizes foreign syntax at the position `at`, where parsing failed.

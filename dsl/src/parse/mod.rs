@@ -103,7 +103,7 @@ pub(crate) fn parse_expr(text: &str) -> Option<ast::Expr> {
 /// parses, or a longer text that contains it.
 fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Diagnostic> {
     if text.len() > LIMIT {
-        return Err(Problem::TooLarge { bytes: text.len(), limit: LIMIT }.of_file());
+        return Err(Problem::TooLarge { bytes: text.len() as u64, limit: LIMIT as u64 }.of_file());
     }
     if text.contains('\0') {
         return Err(Problem::Binary.of_file());

@@ -8,7 +8,7 @@ use super::foreign_syntax::recognize;
 use super::marks::parser_input;
 use super::{Grammar, Rule};
 use crate::diagnostic::Diagnostic;
-use crate::messages::{END_OF_LINE, Problem};
+use crate::messages::{END_OF_LINE, Problem, alternatives};
 use crate::similar_names::nearest;
 use crate::span::{FileId, Span};
 use crate::vocabulary::{CLAIMS, CLAUSES, ITEMS};
@@ -44,7 +44,7 @@ pub(super) fn item(file: FileId, text: &str, offset: usize) -> Diagnostic {
     }
     if word.is_empty() {
         let (expected, found) = ("an item such as `stage`".to_string(), found(text, 0));
-        return Problem::Expected { expected, found }.at(at(0, token(text, 0)));
+        return Problem::expected(expected, found).at(at(0, token(text, 0)));
     }
     let problem = Problem::UnknownItem(word.to_string()).at(at(0, word.len()));
     if let Some(item) = separated(word) {
@@ -130,7 +130,7 @@ pub(super) fn test(file: FileId, text: &str, offset: usize) -> Diagnostic {
 /// Explains a clause of a native task that cannot be parsed.
 pub(super) fn clause(file: FileId, text: &str, offset: usize) -> Diagnostic {
     let word = first_word(text);
-    if CLAUSES.contains(&word) || word == "retry" {
+    if CLAUSES.contains(&word) {
         return explain(file, Rule::clause, text, offset);
     }
     let end = token(text, 0);
@@ -144,7 +144,7 @@ fn not_a_claim(file: FileId, text: &str, at: usize, offset: usize) -> Option<Dia
     let word = first_word(line);
     if CLAIMS.contains(&word) {
         let (expected, found) = ("an indented line".to_string(), format!("`{word}`"));
-        let problem = Problem::Expected { expected, found };
+        let problem = Problem::expected(expected, found);
         let problem = problem.at(span(file, offset, start, start + word.len()));
         return Some(problem.hint("write each claim on a separate line, and indent it"));
     }
@@ -246,8 +246,9 @@ fn names(rules: &[Rule]) -> String {
             names.push(name);
         }
     }
-    if names.contains(&EXPECTED) {
-        names.retain(|n| *n == EXPECTED);
+    // `expect` has too many forms to list them.
+    if names.contains(&name(Rule::expect_steps)) {
+        return name(Rule::expect_steps).to_string();
     }
     // Optional continuations are mentioned only if nothing else is expected.
     for weak in [OTHER, "an operator", "`.`", "`?`"] {
@@ -255,94 +256,33 @@ fn names(rules: &[Rule]) -> String {
             names.retain(|n| *n != weak);
         }
     }
-    match names.as_slice() {
-        [] => "something else".to_string(),
-        [one] => (*one).to_string(),
-        [init @ .., last] => format!("{} or {last}", init.join(", ")),
-    }
+    if names.is_empty() { OTHER.to_string() } else { alternatives(&names) }
+}
+
+/// Returns the rows of `expected.txt`: some rules, and their description.
+fn descriptions() -> impl Iterator<Item = (&'static str, &'static str)> {
+    include_str!("expected.txt").lines().skip(1).filter_map(|row| row.split_once(": "))
 }
 
 fn name(rule: Rule) -> &'static str {
-    match rule {
-        Rule::word | Rule::task_name => "a name",
-        Rule::use_path => "a module such as `std/etcd` or `./file`",
-        Rule::string | Rule::raw => "a string in quotes",
-        Rule::script => "`script`",
-        Rule::quantity => "a number such as `3` or `10m`",
-        Rule::version => "a version",
-        Rule::expr
-        | Rule::multiline_expr
-        | Rule::list
-        | Rule::record
-        | Rule::paren
-        | Rule::call
-        | Rule::not_op
-        | Rule::a_value => "a value",
-        Rule::an_argument | Rule::named => "an argument",
-        Rule::step | Rule::undo_step => "a step",
-        Rule::a_open | Rule::block => "`{`",
-        Rule::a_line_end => "the end of the line",
-        Rule::a_colon => "`:`",
-        Rule::a_equals => "`=`",
-        Rule::a_comma => "`,`",
-        Rule::semicolon => "`;`",
-        Rule::a_open_paren | Rule::params => "`(`",
-        Rule::a_close => "`)`",
-        Rule::a_close_list => "`]`",
-        Rule::optional => "`?`",
-        Rule::fact => "a fact",
-        Rule::range => "`..`",
-        Rule::type_words | Rule::list_type | Rule::record_type | Rule::type_ref => "a type",
-        Rule::a_close_record => "`}`",
-        Rule::field_type => "a field `name: type`",
-        Rule::field_value => "a field `name: value`",
-        Rule::param => "a parameter `name: type`",
-        Rule::a_in => "`in`",
-        Rule::a_by => "`by`",
-        Rule::a_if | Rule::condition => "`if`",
-        Rule::a_task => "`task`",
-        Rule::after => "`after`",
-        Rule::stages => "the name of a stage, or `start` for the start of the run",
-        Rule::order => "`order by`",
-        Rule::order_key | Rule::asked => "a fact",
-        Rule::last => "`last`",
-        Rule::backoff => "`backoff`",
-        Rule::event => "an event such as `failure`",
-        Rule::claim => "a fact such as `drained(node)`",
-        Rule::test_block => "`{`",
-        Rule::a_sim | Rule::sim_hosts => "`sim(` or `hosts(`",
-        Rule::shape => "a cluster such as `3+5@v1.33.4`",
-        Rule::seed => "`seed`",
-        Rule::fault => "a fault such as `F40@w2`",
-        Rule::a_changes => "`changes`",
-        Rule::expect_plan
-        | Rule::expect_changes
-        | Rule::expect_failure
-        | Rule::expect_end
-        | Rule::expect_steps => EXPECTED,
-        Rule::code => "a code such as `K0602`",
-        Rule::selector | Rule::selector_step => "a verb",
-        Rule::step_word => "`ran`, `skipped`, `failed` or `undone`",
-        Rule::itself => "`itself`",
-        Rule::none => "`none`",
-        Rule::eq_op
-        | Rule::ne_op
-        | Rule::le_op
-        | Rule::ge_op
-        | Rule::lt_op
-        | Rule::gt_op
-        | Rule::add_op
-        | Rule::sub_op
-        | Rule::and_op
-        | Rule::or_op
-        | Rule::in_op
-        | Rule::where_op => "an operator",
-        _ => OTHER,
-    }
+    let rule = format!("{rule:?}");
+    descriptions()
+        .find(|(rules, _)| rules.split(' ').any(|known| known == rule))
+        .map_or(OTHER, |(_, name)| name)
 }
-
-/// The description of all expectations of `expect`. There are too many to list.
-const EXPECTED: &str = "an expectation such as `done` or `drain on w1 ran`";
 
 /// The description of rules without a readable name. It is used only if nothing else was expected.
 const OTHER: &str = "something else";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_describes_only_rules_of_the_grammar() {
+        let rules: Vec<String> = Rule::all_rules().iter().map(|rule| format!("{rule:?}")).collect();
+        for rule in descriptions().flat_map(|(rules, _)| rules.split(' ')) {
+            assert!(rules.iter().any(|known| known == rule), "{rule}");
+        }
+    }
+}

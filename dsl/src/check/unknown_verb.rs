@@ -1,0 +1,221 @@
+//! Explains a step that begins with no known verb, and finds the verb that was probably meant.
+
+use rustc_hash::FxHashMap;
+
+use crate::ast::{self, Arg, ExprKind as Written};
+use crate::diagnostic::Diagnostic;
+use crate::messages::{Problem, name_list};
+use crate::parse::program;
+use crate::similar_names::{begins_with, certain, nearest};
+use crate::span::Span;
+use crate::vocabulary::{POLICIES, TEST_LINES};
+
+use super::Checker;
+use super::expr::Frame;
+use super::load::shipped_verbs;
+use super::step::word;
+
+/// The hint for `ignore_errors` of Ansible.
+pub(super) const IGNORE_ERRORS: &str = "end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`";
+
+impl<'a> Checker<'a> {
+    /// Explains words that are not a verb. `leading` is the number of plain words at the start of the step.
+    pub(super) fn unknown_verb(&self, frame: &Frame<'a>, step: &ast::Step, leading: usize) -> Diagnostic {
+        if leading == 0 {
+            return self.step_without_word(frame, step);
+        }
+        let written = self.words(&step.args[..leading]);
+        let typed: Vec<&str> = written.split(' ').collect();
+        let spans: Vec<Span> = step.args[..leading].iter().filter_map(word).collect();
+        let foreign = foreign_statement(&typed, step.args.len() > leading, spans[0]);
+        foreign.unwrap_or_else(|| self.mistyped_verb(frame, &typed, &spans))
+    }
+
+    fn step_without_word(&self, frame: &Frame<'a>, step: &ast::Step) -> Diagnostic {
+        // `drain(node)`
+        if let Some(Arg::Plain(values)) = step.args.first()
+            && let [ast::Expr { kind: Written::Call(name, args), .. }] = values.as_slice()
+        {
+            let verb = self.text(*name);
+            let args: Vec<&str> = args.iter().map(|a| self.text(a.span)).collect();
+            let whole = [&[verb], args.as_slice()].concat().join(" ");
+            let instead = format!("write `{whole}`");
+            let problem = Problem::foreign("a step has no parentheses", instead);
+            // With several arguments, it is not certain which of them need a name.
+            let sure = args.len() <= 1 && self.scopes[frame.module].contains_key(verb);
+            return problem.at(values[0].span).replace(sure.then_some(&whole));
+        }
+        let span = match step.args.first() {
+            Some(Arg::Plain(values)) => values[0].span,
+            Some(Arg::Named(name, _)) => *name,
+            // The text before the block could not be parsed.
+            None => return Problem::Consequence.at(step.span),
+        };
+        let found = format!("`{}`", self.text(span));
+        let problem = Problem::Expected { expected: "a verb such as `drain`".to_string(), found };
+        problem.at(span)
+    }
+
+    fn mistyped_verb(&self, frame: &Frame<'a>, typed: &[&str], spans: &[Span]) -> Diagnostic {
+        let scope = &self.scopes[frame.module];
+        let is_compared = self.may_compare(scope.len());
+        let verbs: Vec<&str> =
+            if is_compared { scope.keys().map(String::as_str).collect() } else { Vec::new() };
+        let near = nearest_verb(typed, &verbs);
+        // Find the wrong word: the first one with which no verb continues.
+        let good = (1..=typed.len()).take_while(|n| !continuing(&typed[..*n], &verbs).is_empty()).count();
+        let words = near.map_or((good + 1).min(typed.len()), |near| width(typed, near));
+        let span = spans[good.min(words - 1)].to(spans[words - 1]);
+        let unknown = |words: usize| Problem::UnknownVerb(typed[..words].join(" "));
+        if let (0, Some(problem)) = (good, command_of_program(scope, typed)) {
+            return problem.at(spans[0]);
+        }
+        if self.broken_names.contains(typed[0]) || (near.is_none() && self.lacks_module(frame)) {
+            return Problem::Consequence.at(span);
+        }
+        let is_meant =
+            |(name, verb): &(&str, &str)| begins_with(&typed.join(" "), name) && scope.contains_key(*verb);
+        let near = near.or_else(|| SYNONYMS.into_iter().find(is_meant).map(|(_, verb)| verb));
+        if let Some(verb) = self.similar_shipped_verb(frame, typed, near.is_none()) {
+            let words = width(typed, verb);
+            return unknown(words).at(spans[0].to(spans[words - 1])).did_you_mean(verb);
+        }
+        // The start of several verbs does not say which one is meant.
+        let longer = continuing(&typed[..good], &verbs);
+        let near = near.filter(|near| good < typed.len() || longer.len() < 2 || !longer.contains(near));
+        if near.is_none() && !longer.is_empty() {
+            let hint = format!("verbs that begin with `{}`: {}", typed[..good].join(" "), name_list(longer));
+            return unknown(words).at(span).only_hint(hint);
+        }
+        if let (None, Some((_, line))) = (near, TEST_LINES.iter().find(|(word, _)| *word == typed[0])) {
+            return unknown(1).at(spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
+        }
+        // It can also be a line of a block or of a test, such as `timeout 5m`.
+        let lines = POLICIES.iter().chain(&TEST_LINES).map(|(word, _)| *word);
+        let problem = unknown(words).at(span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
+        match is_compared.then(|| self.certain_verb(scope, typed)).flatten() {
+            Some((verb, words)) => problem.fix(spans[0].to(spans[words - 1]), verb),
+            None => problem,
+        }
+    }
+
+    /// Returns whether a verb can be in a module that could not be loaded or parsed.
+    fn lacks_module(&self, frame: &Frame<'a>) -> bool {
+        let mut uses = self.loaded.modules[frame.module].uses.iter();
+        uses.any(|(_, used)| used.is_none_or(|used| !self.loaded.modules[used].ast.broken_names.is_empty()))
+    }
+
+    /// Returns the verb for an automatic fix, if only one verb is possible, and the number of words that it
+    /// replaces.
+    fn certain_verb<'s>(
+        &self,
+        scope: &'s FxHashMap<String, Vec<u32>>,
+        typed: &[&str],
+    ) -> Option<(&'s str, usize)> {
+        let mut sure = None;
+        for verb in scope.keys() {
+            let words = if begins_with(typed[0], verb) { 1 } else { verb.matches(' ').count() + 1 };
+            let Some(prefix) = typed.get(..words).map(|prefix| prefix.join(" ")) else { continue };
+            // The words may also be the start of a longer verb.
+            let begins = |v: &String| v.strip_prefix(&prefix).is_some_and(|rest| rest.starts_with(' '));
+            if certain(&prefix, [verb.as_str()]).is_none() || scope.keys().any(begins) {
+                continue;
+            }
+            if sure.replace((verb.as_str(), words)).is_some() {
+                return None;
+            }
+        }
+        sure
+    }
+
+    /// Returns the verbs of shipped modules that are not in scope, each with its module.
+    fn verbs_out_of_scope(&self, module: usize) -> impl Iterator<Item = (&str, &'static str)> {
+        let all = self.shipped_verbs.get_or_init(|| shipped_verbs(self.loader)).iter();
+        let others = all.filter(move |(verb, _)| !self.scopes[module].contains_key(verb));
+        others.map(|(verb, module)| (verb.as_str(), *module))
+    }
+
+    /// Records the shipped modules that have a verb with which a wrong step begins.
+    pub(super) fn note_missing_modules(&mut self, frame: &Frame<'a>, words: &str) {
+        let begins = |verb: &str| {
+            words.strip_prefix(verb).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+        };
+        let verbs = self.verbs_out_of_scope(frame.module).filter(|(verb, _)| begins(verb));
+        let modules: Vec<&str> = verbs.map(|(_, module)| module).collect();
+        self.missing_modules.extend(modules);
+    }
+
+    /// Returns a verb of a shipped module that is not in scope. One with the same words is preferred. The most
+    /// similar verb is returned only if `may_be_near` is true.
+    fn similar_shipped_verb(&self, frame: &Frame<'a>, typed: &[&str], may_be_near: bool) -> Option<&str> {
+        let prefix = |verb: &str| typed[..width(typed, verb)].join(" ");
+        let is_exact = |verb: &&str| begins_with(&prefix(verb), verb) && begins_with(verb, &prefix(verb));
+        let verbs = || self.verbs_out_of_scope(frame.module).map(|(verb, _)| verb);
+        let exact = verbs().filter(is_exact).min_by_key(|verb| std::cmp::Reverse(verb.len()));
+        exact.or_else(|| verbs().find(|verb| may_be_near && nearest(&prefix(verb), [*verb]).is_some()))
+    }
+}
+
+/// Compares each verb with the same number of words from the step, and returns the most similar one.
+fn nearest_verb<'v>(typed: &[&str], verbs: &[&'v str]) -> Option<&'v str> {
+    let ranked = verbs.iter().copied().filter_map(|verb| {
+        let typed = typed[..width(typed, verb)].join(" ");
+        let is_joined = begins_with(&typed, verb);
+        let is_near = is_joined || nearest(&typed, [verb]).is_some();
+        is_near.then(|| (!is_joined, verb.len().abs_diff(typed.len()), verb))
+    });
+    ranked.min().map(|(.., verb)| verb)
+}
+
+/// Returns the verbs that begin with these words and have more, in alphabetical order.
+fn continuing<'v>(words: &[&str], verbs: &[&'v str]) -> Vec<&'v str> {
+    let start = words.join(" ") + " ";
+    let mut longer: Vec<&str> = verbs.iter().copied().filter(|verb| verb.starts_with(&start)).collect();
+    longer.sort_unstable();
+    longer
+}
+
+/// Recognizes a step that begins with the name of a program. There may be a verb for its command.
+fn command_of_program(scope: &FxHashMap<String, Vec<u32>>, typed: &[&str]) -> Option<Problem> {
+    let problem = program(typed[0])?;
+    let mut verbs = (1..typed.len()).rev().map(|end| typed[1..=end].join(" "));
+    let with_verb = |verb| Problem::foreign("kup has a verb for this command", format!("write `{verb}`"));
+    Some(verbs.find(|verb| scope.contains_key(verb)).map_or(problem, with_verb))
+}
+
+/// Recognizes the keywords that start or end a statement in other languages. `first` is the first word.
+fn foreign_statement(typed: &[&str], has_values: bool, first: Span) -> Option<Diagnostic> {
+    let (what, instead, fix) = match typed {
+        ["for" | "foreach" | "loop" | "while" | "with_items", ..] => {
+            let fix = (typed.get(2) == Some(&"in")).then_some("each");
+            ("a loop over nodes is an `each`", "write `each node in workers { ... }`", fix)
+        }
+        ["wait" | "sleep"] if has_values => {
+            let what = "`soak` waits for a time, and `wait until` for a command";
+            (what, "write `soak 10m` or `wait until \"LINE\"`", None)
+        }
+        ["elif" | "elsif" | "elseif" | "else_if" | "else-if", ..] => {
+            ("a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if"))
+        }
+        ["fi" | "end" | "done" | "endif" | "then" | "do", ..] => {
+            ("a block starts with `{` and ends with `}`", "remove it", None)
+        }
+        ["ignore_errors", ..] => ("kup does not ignore a failed step", IGNORE_ERRORS, None),
+        _ => return None,
+    };
+    Some(Problem::foreign(what, instead).at(first).replace(fix))
+}
+
+/// Other names of verbs, and the verb that is meant.
+const SYNONYMS: [(&str, &str); 5] = [
+    ("command", "run command"),
+    ("exec", "run command"),
+    ("restart node", "reboot"),
+    ("shell", "run command"),
+    ("wait ready", "wait healthy"),
+];
+
+/// Returns how many words of a step to compare with a verb. If `_` or `-` joins the words of the verb, they are one word.
+fn width(typed: &[&str], verb: &str) -> usize {
+    if begins_with(typed[0], verb) { 1 } else { (verb.matches(' ').count() + 1).min(typed.len()) }
+}
