@@ -7,7 +7,7 @@ use crate::ast;
 use crate::messages::name_list;
 use crate::parse::parse_expr;
 use crate::span::Span;
-use crate::value::{Batch, BatchSize, Minor, Secret, Type, Value, Version};
+use crate::value::{Batch, BatchSize, Minor, Secret, TIME_UNITS, Type, Value, Version};
 
 /// Parses a number with an optional unit. The error message continues a sentence that starts with the text
 /// itself.
@@ -36,8 +36,6 @@ pub(crate) fn quantity(text: &str) -> Result<Value, String> {
 
 /// Parses a duration such as `1h30m`.
 fn duration(text: &str) -> Result<u64, String> {
-    const UNITS: [(&str, u64); 5] =
-        [("ms", 1), ("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)];
     const UNKNOWN_UNIT: &str = "has an unknown unit; write a duration as `250ms`, `30s`, `10m`, `1h30m` or `2d`, \
                                 a percentage as `10%`, and a size as `2GiB`";
     let (mut rest, mut total, mut last) = (text, 0u64, u64::MAX);
@@ -46,7 +44,7 @@ fn duration(text: &str) -> Result<u64, String> {
         let (number, tail) = rest.split_at(digits);
         let number: u64 = number.parse().map_err(|_| UNKNOWN_UNIT.to_string())?;
         let unit = &tail[..tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len())];
-        let Some((_, ms)) = UNITS.iter().find(|(name, _)| *name == unit) else {
+        let Some((_, ms)) = TIME_UNITS.iter().find(|(name, _)| *name == unit) else {
             return Err(UNKNOWN_UNIT.to_string());
         };
         if *ms >= last {

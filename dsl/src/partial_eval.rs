@@ -2,12 +2,10 @@
 //! results of steps is simplified. The remaining expression is stored in the plan and evaluated during the
 //! run.
 
-use std::fmt::Write;
-
 use crate::diagnostic::Diagnostic;
 use crate::eval::{Env, eval};
 use crate::program::{Expr, ExprKind, Op};
-use crate::value::Value;
+use crate::value::{Value, joined};
 
 /// Simplifies an expression: to a literal, or to an expression that depends only on the results of steps.
 pub fn simplify(expr: &Expr, env: &Env<'_>) -> Result<Expr, Diagnostic> {
@@ -98,11 +96,9 @@ pub fn display(expr: &Expr) -> String {
     match &expr.kind {
         ExprKind::Literal(value) => value.to_string(),
         ExprKind::Text(parts) => parts.iter().map(display).collect(),
-        ExprKind::List(items) => items.iter().map(display).collect::<Vec<_>>().join(", "),
+        ExprKind::List(items) => joined(items, display),
         ExprKind::Record(fields) => {
-            let fields: Vec<String> =
-                fields.iter().map(|(name, of)| format!("{name}: {}", display(of))).collect();
-            format!("{{{}}}", fields.join(", "))
+            format!("{{{}}}", joined(fields, |(name, of)| format!("{name}: {}", display(of))))
         }
         _ => format!("‹{}›", source(expr)),
     }
@@ -118,28 +114,20 @@ fn source(expr: &Expr) -> String {
         ExprKind::Not(of) => format!("not {}", operand(of)),
         ExprKind::Binary(op, left, right) => format!("{} {} {}", operand(left), op.sign(), operand(right)),
         ExprKind::Call(func, args) => {
-            let args: Vec<String> = args.iter().map(source).collect();
-            format!("{}({})", func.name(), args.join(", "))
+            format!("{}({})", func.name(), joined(args, source))
         }
         ExprKind::Text(parts) => {
-            let mut text = String::new();
-            for part in parts {
-                // Writing to a string never fails.
-                let _ = match &part.kind {
-                    ExprKind::Literal(value) => write!(text, "{value}"),
-                    _ => write!(text, "${{{}}}", source(part)),
-                };
-            }
-            format!("{text:?}")
+            let part = |part: &Expr| match &part.kind {
+                ExprKind::Literal(value) => value.to_string(),
+                _ => format!("${{{}}}", source(part)),
+            };
+            format!("{:?}", parts.iter().map(part).collect::<String>())
         }
         ExprKind::List(items) => {
-            let items: Vec<String> = items.iter().map(source).collect();
-            format!("[{}]", items.join(", "))
+            format!("[{}]", joined(items, source))
         }
         ExprKind::Record(fields) => {
-            let fields: Vec<String> =
-                fields.iter().map(|(name, of)| format!("{name}: {}", source(of))).collect();
-            format!("{{ {} }}", fields.join(", "))
+            format!("{{ {} }}", joined(fields, |(name, of)| format!("{name}: {}", source(of))))
         }
         // These do not occur in plans.
         ExprKind::Param(_)

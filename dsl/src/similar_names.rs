@@ -3,6 +3,9 @@
 /// The signs that can separate the words of a name. For a comparison, they are the same.
 const SEPARATORS: [char; 3] = [' ', '_', '-'];
 
+/// The number of characters of a name that are compared. A longer comparison would be slow.
+const LONGEST: usize = 64;
+
 /// Returns whether a text begins with the words of a name, whatever separates them: `run_command` for `run command`.
 pub(crate) fn begins_with(text: &str, name: &str) -> bool {
     let mut words = text.split(SEPARATORS);
@@ -19,11 +22,10 @@ pub fn nearest<'c>(word: &str, candidates: impl IntoIterator<Item = &'c str>) ->
     if let (Some(one), None) = (longer.next(), longer.next()) {
         return Some(one);
     }
-    let word: Vec<char> = word.chars().take(64).collect();
-    let limit = (word.len() / 3).clamp(1, 4);
+    let limit = (word.chars().count() / 3).clamp(1, 4);
     candidates
         .into_iter()
-        .map(|c| (distance(&word, c), c))
+        .map(|c| (distance(word, c), c))
         .filter(|(d, c)| *d <= limit && *d < c.chars().count())
         .min_by_key(|(d, _)| *d)
         .map(|(_, c)| c)
@@ -33,14 +35,13 @@ pub fn nearest<'c>(word: &str, candidates: impl IntoIterator<Item = &'c str>) ->
 /// candidate can be as similar. Digits must match, because `node3` is not a typo of `node1`.
 pub(crate) fn certain<'c>(word: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
     let digits = |w: &str| w.bytes().filter(u8::is_ascii_digit).collect::<Vec<u8>>();
-    let letters: Vec<char> = word.chars().take(64).collect();
-    let limit = match letters.len() {
+    let limit = match word.chars().count() {
         0..3 => return None,
         3..6 => 1,
         6.. => 2,
     };
     let mut near: Vec<(usize, &str)> =
-        candidates.into_iter().map(|c| (distance(&letters, c), c)).filter(|(d, _)| *d <= limit).collect();
+        candidates.into_iter().map(|c| (distance(word, c), c)).filter(|(d, _)| *d <= limit).collect();
     near.sort_unstable();
     near.dedup();
     match near.as_slice() {
@@ -53,23 +54,9 @@ pub(crate) fn certain<'c>(word: &str, candidates: impl IntoIterator<Item = &'c s
 
 /// Computes the edit distance: insertions, deletions, replacements and swaps of adjacent characters. Another separator is
 /// not an edit.
-fn distance(a: &[char], b: &str) -> usize {
-    let b: Vec<char> = b.chars().take(64).collect();
-    let mut before = vec![0; b.len() + 1];
-    let mut last: Vec<usize> = (0..=b.len()).collect();
-    let is_same = |a: char, b: char| a == b || (SEPARATORS.contains(&a) && SEPARATORS.contains(&b));
-    for i in 1..=a.len() {
-        let mut row = vec![i; b.len() + 1];
-        for j in 1..=b.len() {
-            let same = usize::from(!is_same(a[i - 1], b[j - 1]));
-            row[j] = (last[j] + 1).min(row[j - 1] + 1).min(last[j - 1] + same);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                row[j] = row[j].min(before[j - 2] + 1);
-            }
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last[b.len()]
+fn distance(a: &str, b: &str) -> usize {
+    let plain = |name: &str| name.chars().take(LONGEST).collect::<String>().replace(SEPARATORS, " ");
+    strsim::osa_distance(&plain(a), &plain(b))
 }
 
 #[cfg(test)]

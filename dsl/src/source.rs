@@ -1,7 +1,6 @@
 //! Source texts and where they come from. The language never reads the file system: a [`Loader`] provides the
 //! texts, and [`Sources`] keeps them so that diagnostics can quote them.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use crate::span::{FileId, Span};
@@ -37,13 +36,16 @@ pub struct BadScript {
 }
 
 /// The reason why a text could not be loaded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     /// The module or file does not exist.
+    #[error("there is no such file")]
     NotFound,
     /// The file is not valid UTF-8.
+    #[error("it is not UTF-8 text")]
     NotUtf8,
     /// The file is larger than the limit.
+    #[error("it has {bytes} bytes, and the limit is {limit}")]
     TooLarge {
         /// The size of the file in bytes.
         bytes: u64,
@@ -51,23 +53,9 @@ pub enum LoadError {
         limit: u64,
     },
     /// The operating system returned an error.
+    #[error("{0}")]
     Io(String),
 }
-
-impl fmt::Display for LoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            LoadError::NotFound => f.write_str("there is no such file"),
-            LoadError::NotUtf8 => f.write_str("it is not UTF-8 text"),
-            LoadError::TooLarge { bytes, limit } => {
-                write!(f, "it has {bytes} bytes, and the limit is {limit}")
-            }
-            LoadError::Io(why) => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for LoadError {}
 
 /// All texts that a check has read. The playbook itself is file 0.
 #[derive(Clone, Debug, Default)]

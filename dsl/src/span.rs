@@ -37,12 +37,3 @@ impl From<Span> for (u32, u32, u32) {
         (span.file.0, span.start, span.end)
     }
 }
-
-/// A value with the span it was read from.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Spanned<T> {
-    /// The value.
-    pub value: T,
-    /// The position in the source text.
-    pub span: Span,
-}

@@ -154,9 +154,7 @@ impl Type {
             Type::Optional(of) => of.example(),
             Type::Record(fields) => {
                 let needed = fields.iter().filter(|(_, ty)| !matches!(ty, Type::Optional(_)));
-                let needed: Vec<String> =
-                    needed.map(|(name, ty)| format!("{name}: {}", ty.example())).collect();
-                format!("{{ {} }}", needed.join(", "))
+                format!("{{ {} }}", joined(needed, |(name, ty)| format!("{name}: {}", ty.example())))
             }
             named => named.entry().map_or_else(String::new, |named| named.example.to_string()),
         }
@@ -168,20 +166,25 @@ impl Type {
 
     /// Returns whether a value of this type is a secret or contains one.
     pub fn is_secret(&self) -> bool {
-        match self {
-            Type::Secret => true,
-            Type::List(of) | Type::Optional(of) => of.is_secret(),
-            Type::Record(fields) => fields.iter().any(|(_, ty)| ty.is_secret()),
-            _ => false,
+        self.contains(&Type::Secret)
+    }
+
+    /// Returns whether this is a named type, or has it in a list or a record.
+    pub(crate) fn contains(&self, named: &Type) -> bool {
+        match self.innermost() {
+            Type::Record(fields) => fields.iter().any(|(_, ty)| ty.contains(named)),
+            ty => ty == named,
         }
     }
 
-    /// Returns the type of a field of a record.
-    pub fn field(&self, name: &str) -> Option<&Type> {
-        match self {
-            Type::Record(fields) => fields.iter().find(|(field, _)| field == name).map(|(_, ty)| ty),
-            _ => None,
-        }
+    /// Returns the type without its `?`.
+    pub(crate) fn bare(&self) -> &Type {
+        if let Type::Optional(of) = self { of.bare() } else { self }
+    }
+
+    /// Returns the type of the single values, without `?` and `[ ]`.
+    pub(crate) fn innermost(&self) -> &Type {
+        if let Type::Optional(of) | Type::List(of) = self { of.innermost() } else { self }
     }
 
     /// Returns whether a value has this type.
@@ -411,16 +414,9 @@ macro_rules! serialize_as_text {
 serialize_as_text!(Version, Minor);
 
 /// The error for a text that is not a version. The message shows what a version looks like.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{0}` is not a version; a version looks like `v1.34.2`")]
 pub struct NotAVersion(pub String);
-
-impl fmt::Display for NotAVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "`{}` is not a version; a version looks like `v1.34.2`", self.0)
-    }
-}
-
-impl std::error::Error for NotAVersion {}
 
 /// Parses a number of a version: digits only, without a sign or a leading zero.
 fn number(text: &str) -> Option<u32> {
@@ -502,7 +498,7 @@ impl Value {
                     Value::List(_) | Value::Nodes(_) => format!("{name}: [{value}]"),
                     value => format!("{name}: {}", value.argument()),
                 };
-                format!("{{ {} }}", fields.iter().map(field).collect::<Vec<_>>().join(", "))
+                format!("{{ {} }}", joined(fields, field))
             }
             other => other.brief(),
         }
@@ -514,7 +510,7 @@ impl Value {
             Value::Text(s) if s.len() > LONG_TEXT => {
                 format!("{:?}… ({} kB)", s.chars().take(60).collect::<String>(), s.len() / 1000)
             }
-            Value::List(items) => items.iter().map(Value::brief).collect::<Vec<_>>().join(", "),
+            Value::List(items) => joined(items, Value::brief),
             other => other.to_string(),
         }
     }
@@ -526,15 +522,6 @@ const LONG_TEXT: usize = 4000;
 impl fmt::Display for Value {
     /// Formats the value as in a `.kup` file, but without quotes around strings.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fn list<T: fmt::Display>(f: &mut fmt::Formatter<'_>, items: &[T]) -> fmt::Result {
-            for (i, item) in items.iter().enumerate() {
-                if i > 0 {
-                    f.write_str(", ")?;
-                }
-                write!(f, "{item}")?;
-            }
-            Ok(())
-        }
         match self {
             Value::None => f.write_str("none"),
             Value::Bool(b) => write!(f, "{b}"),
@@ -547,14 +534,10 @@ impl fmt::Display for Value {
             Value::Minor(m) => write!(f, "{m}"),
             Value::Batch(b) => write!(f, "{b}"),
             Value::Secret(_) => f.write_str("***"),
-            Value::Nodes(names) => list(f, names),
-            Value::List(items) => list(f, items),
+            Value::Nodes(names) => f.write_str(&names.join(", ")),
+            Value::List(items) => f.write_str(&joined(items, Value::to_string)),
             Value::Record(fields) => {
-                f.write_str("{")?;
-                for (i, (name, value)) in fields.iter().enumerate() {
-                    write!(f, "{}{name}: {value}", if i > 0 { ", " } else { "" })?;
-                }
-                f.write_str("}")
+                write!(f, "{{{}}}", joined(fields, |(name, value)| format!("{name}: {value}")))
             }
         }
     }
@@ -568,7 +551,7 @@ impl fmt::Display for Batch {
         };
         match self.0.as_slice() {
             [one] => f.write_str(&size(one)),
-            many => write!(f, "[{}]", many.iter().map(size).collect::<Vec<_>>().join(", ")),
+            many => write!(f, "[{}]", joined(many, size)),
         }
     }
 }
@@ -580,13 +563,21 @@ impl fmt::Display for Type {
             Type::List(of) => write!(f, "[{of}]"),
             Type::Optional(of) => write!(f, "{of}?"),
             Type::Record(fields) => {
-                let fields: Vec<String> = fields.iter().map(|(name, ty)| format!("{name}: {ty}")).collect();
-                write!(f, "{{ {} }}", fields.join(", "))
+                write!(f, "{{ {} }}", joined(fields, |(name, ty)| format!("{name}: {ty}")))
             }
             named => f.write_str(named.entry().map_or("", |named| named.name)),
         }
     }
 }
+
+/// Formats items and joins them with commas.
+pub(crate) fn joined<T>(items: impl IntoIterator<Item = T>, format: impl Fn(T) -> String) -> String {
+    items.into_iter().map(format).collect::<Vec<_>>().join(", ")
+}
+
+/// The units of a duration with their milliseconds, from the largest to the smallest.
+pub(crate) const TIME_UNITS: [(&str, u64); 5] =
+    [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
 /// Formats milliseconds as a duration in kup syntax, for example `1h30m`, `15s` or `250ms`.
 pub fn duration(ms: u64) -> String {
@@ -595,7 +586,7 @@ pub fn duration(ms: u64) -> String {
     }
     let mut out = String::new();
     let mut rest = ms;
-    for (unit, size) in [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)] {
+    for (unit, size) in TIME_UNITS {
         if rest >= size {
             out.push_str(&format!("{}{unit}", rest / size));
             rest %= size;

@@ -64,13 +64,6 @@ pub(super) fn literal(value: Value, ty: Type, span: Span) -> Expr {
     Expr { kind: ExprKind::Literal(value), ty, span }
 }
 
-pub(super) fn bare(ty: &Type) -> &Type {
-    match ty {
-        Type::Optional(of) => bare(of),
-        ty => ty,
-    }
-}
-
 impl<'a> Checker<'a> {
     /// Checks a condition and records its errors.
     pub(super) fn condition(&mut self, frame: &Frame<'a>, written: &ast::Expr) -> Option<Expr> {
@@ -96,7 +89,7 @@ impl<'a> Checker<'a> {
                 let text = self.text(span);
                 let value = quantity(text).map_err(|why| {
                     let version = format!("v{text}");
-                    let is_version = match want.map(bare) {
+                    let is_version = match want.map(Type::bare) {
                         Some(Type::Version) => version.parse::<Version>().is_ok(),
                         Some(Type::Minor) => {
                             version.parse::<Minor>().is_ok() || version.parse::<Version>().is_ok()
@@ -131,7 +124,7 @@ impl<'a> Checker<'a> {
             ast::ExprKind::Call(name, args) => self.call(frame, *name, args, span)?,
             ast::ExprKind::Fact(of, name) => {
                 let of = self.expr(frame, of, None)?;
-                if let Type::Record(fields) = bare(&of.ty) {
+                if let Type::Record(fields) = of.ty.bare() {
                     let ty = self.field(fields, *name)?;
                     let kind = ExprKind::Field(Box::new(of), self.text(*name).to_string());
                     let field = Expr { kind, ty, span };
@@ -146,7 +139,7 @@ impl<'a> Checker<'a> {
                     return Err(Problem::UnknownFact(text.to_string()).at(*name).suggest(text, fact_names()));
                 };
                 self.references.add(*name, Meaning::Fact);
-                if *bare(&of.ty) != Type::Node {
+                if *of.ty.bare() != Type::Node {
                     return Err(wrong(&Type::Node, &of.ty, of.span));
                 }
                 let kind = ExprKind::Fact(Box::new(of), text.to_string());
@@ -166,7 +159,7 @@ impl<'a> Checker<'a> {
 
     fn word(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
         let name = self.text(span);
-        let bare_want = want.map(bare);
+        let bare_want = want.map(Type::bare);
         let members = match bare_want {
             Some(Type::Word(members)) => Some(members),
             Some(Type::List(of)) => match &**of {
@@ -180,7 +173,7 @@ impl<'a> Checker<'a> {
             && members.iter().any(|m| m == name)
         {
             let same =
-                |v: &Expr| matches!(bare(&v.ty), Type::Word(own) if own.iter().all(|o| members.contains(o)));
+                |v: &Expr| matches!(v.ty.bare(), Type::Word(own) if own.iter().all(|o| members.contains(o)));
             return Ok(match variable {
                 Some(variable) if same(&variable) => self.used(variable),
                 _ => {
@@ -275,7 +268,7 @@ impl<'a> Checker<'a> {
     }
 
     fn list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span, want: Option<&Type>) -> Checked {
-        match want.map(bare) {
+        match want.map(Type::bare) {
             Some(Type::Batch) => {
                 let mut parts = Vec::with_capacity(items.len());
                 for item in items {
@@ -334,7 +327,7 @@ impl<'a> Checker<'a> {
             [one] => self.expr(frame, one, Some(want)),
             many => {
                 let span = many[0].span.to(many[many.len() - 1].span);
-                if !matches!(bare(want), Type::List(_) | Type::Batch | Type::Nodes) {
+                if !matches!(want.bare(), Type::List(_) | Type::Batch | Type::Nodes) {
                     let span = many[1].span;
                     let found = "a second value".to_string();
                     let problem =
@@ -420,7 +413,7 @@ impl<'a> Checker<'a> {
         let (name, span) = (self.text(written.span), written.span);
         let is_known =
             is_taken(name) || self.param_ids.contains_key(name) || self.broken_names.contains(name);
-        if is_known || *bare(ty) != Type::Node || !matches!(written.kind, ast::ExprKind::Word) {
+        if is_known || *ty.bare() != Type::Node || !matches!(written.kind, ast::ExprKind::Word) {
             return self.expr(&Frame::playbook(), written, Some(ty));
         }
         let call = |func, of, ty| Expr { kind: ExprKind::Call(func, vec![of]), ty, span };
@@ -437,7 +430,7 @@ impl<'a> Checker<'a> {
         self.in_time(frame, &key, "the fact of `groups`")?;
         let is_of_node =
             key.any(&mut |part| matches!(part.kind, ExprKind::It | ExprKind::Call(Func::Label, _)));
-        if !is_of_node || matches!(bare(&key.ty), Type::Nodes | Type::List(_) | Type::Record(_)) {
+        if !is_of_node || matches!(key.ty.bare(), Type::Nodes | Type::List(_) | Type::Record(_)) {
             let (expected, found) = ("a fact or a label of the nodes".to_string(), key.ty.describe());
             let example = "groups(workers, label(\"rack\"))".to_string();
             return Err(Problem::WrongType { expected, found, example }.at(key.span));
@@ -533,7 +526,7 @@ impl<'a> Checker<'a> {
             return Err(problem);
         }
         let (left, right) = self.sides(frame, left, right)?;
-        let ty = match (op, bare(&left.ty), bare(&right.ty)) {
+        let ty = match (op, left.ty.bare(), right.ty.bare()) {
             // Secrets cannot be compared, because the result would reveal information about them.
             (_, l, r) if l.is_secret() || r.is_secret() => None,
             (Op::Add | Op::Sub, l, r) => match (l, r) {
@@ -581,7 +574,7 @@ impl<'a> Checker<'a> {
                 let is_none = matches!(right.kind, ast::ExprKind::Word) && self.text(right.span) == "none";
                 let decides = match &left.ty {
                     Type::Optional(_) if is_none => true,
-                    ty => matches!(bare(ty), Type::Word(_) | Type::Record(_)),
+                    ty => matches!(ty.bare(), Type::Word(_) | Type::Record(_)),
                 };
                 let member = decides.then(|| left.ty.clone());
                 let right = match self.expr(frame, right, member.as_ref()) {
@@ -596,7 +589,7 @@ impl<'a> Checker<'a> {
             Err(problem) => match self.expr(frame, right, None) {
                 // The first attempt did not know the possible members. Only a word is checked twice, because a chain
                 // of comparisons would take exponential time.
-                Ok(right) if is_word(left) && matches!(bare(&right.ty), Type::Word(_)) => {
+                Ok(right) if is_word(left) && matches!(right.ty.bare(), Type::Word(_)) => {
                     (self.expr(frame, left, Some(&right.ty))?, right)
                 }
                 Ok(right) if is_word(left) && is_like_text(&right) => {
@@ -608,7 +601,7 @@ impl<'a> Checker<'a> {
         };
         // Convert both sides to the less specific type: a version is compared with a minor version by its
         // minor version, and a node with a string by its name.
-        let to = match (bare(&left.ty), bare(&right.ty)) {
+        let to = match (left.ty.bare(), right.ty.bare()) {
             (Type::Version, Type::Minor) | (Type::Minor, Type::Version) => Type::Minor,
             (Type::Text, Type::Path | Type::Node) | (Type::Path | Type::Node, Type::Text) => Type::Text,
             _ => return Ok((left, right)),
@@ -634,7 +627,7 @@ pub(super) fn here(here: Here, span: Span, optional: bool) -> Option<Expr> {
 /// literal, it is probably the name of a missing parameter.
 fn is_like_text(value: &Expr) -> bool {
     let is_literal = matches!(value.kind, ExprKind::Literal(_));
-    !is_literal && matches!(bare(&value.ty), Type::Text | Type::Path | Type::Node)
+    !is_literal && matches!(value.ty.bare(), Type::Text | Type::Path | Type::Node)
 }
 
 /// Returns the element type of a list.
@@ -655,7 +648,7 @@ pub(super) fn value(expr: &Expr) -> Option<Value> {
 fn wrong(want: &Type, found: &Type, span: Span) -> Diagnostic {
     let found = match (want, found) {
         // These types have the same description, so mention the `none`.
-        (Type::Optional(_), _) | (_, Type::Optional(_)) if bare(want) == bare(found) => {
+        (Type::Optional(_), _) | (_, Type::Optional(_)) if want.bare() == found.bare() => {
             format!("{}, or none", found.describe())
         }
         _ => found.describe(),

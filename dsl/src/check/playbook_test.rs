@@ -20,7 +20,7 @@ use crate::span::Span;
 use crate::value::{Type, Value};
 use crate::vocabulary::TEST_OPTIONS;
 
-use super::expr::{Frame, bare};
+use super::expr::Frame;
 use super::load::{Loaded, target};
 use super::step::{one_line, word};
 use super::{Checked, Checker, FileKind, Meaning, SemanticModel};
@@ -521,7 +521,7 @@ impl<'a> Checker<'a> {
             _ => None,
         };
         if is_of_nodes(&param.ty) {
-            let node = word.filter(|_| *bare(&param.ty) == Type::Node);
+            let node = word.filter(|_| *param.ty.bare() == Type::Node);
             return Ok(node.map(|name| Value::Node(name.to_string())));
         }
         // An expectation does not use the names of the playbook, so the check leaves no trace.
@@ -538,7 +538,8 @@ impl<'a> Checker<'a> {
                 "`{word}` is an argument of `{}` here; write `ran`, `skipped`, `failed` or `undone`, or put it in quotes",
                 task.name
             )),
-            (Err(_), Some(_)) if is_text(&param.ty) => Ok(None),
+            // A plan shows a single word without quotes.
+            (Err(_), Some(_)) if matches!(param.ty.innermost(), Type::Text | Type::Path) => Ok(None),
             (Ok(value), _) => {
                 Err(format!("write the value of `{}`, as the plan shows it", self.text(value.span)))
             }
@@ -636,21 +637,7 @@ fn is_constant(value: &Expr) -> bool {
 
 /// Returns whether the values are nodes. Their names depend on the simulated cluster of the test.
 fn is_of_nodes(ty: &Type) -> bool {
-    match ty {
-        Type::Node | Type::Nodes => true,
-        Type::Optional(of) | Type::List(of) => is_of_nodes(of),
-        Type::Record(fields) => fields.iter().any(|(_, ty)| is_of_nodes(ty)),
-        _ => false,
-    }
-}
-
-/// Returns whether the values are strings. A plan shows a single word without quotes.
-fn is_text(ty: &Type) -> bool {
-    match ty {
-        Type::Text | Type::Path => true,
-        Type::Optional(of) | Type::List(of) => is_text(of),
-        _ => false,
-    }
+    ty.contains(&Type::Node) || ty.contains(&Type::Nodes)
 }
 
 fn place(arg: &Arg) -> Span {

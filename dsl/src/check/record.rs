@@ -9,7 +9,7 @@ use crate::program::{Expr, ExprKind};
 use crate::span::Span;
 use crate::value::{Type, Value};
 
-use super::expr::{Checked, Frame, bare, literal, none, value};
+use super::expr::{Checked, Frame, literal, none, value};
 use super::{Checker, Meaning};
 
 impl<'a> Checker<'a> {
@@ -21,7 +21,7 @@ impl<'a> Checker<'a> {
         span: Span,
         want: Option<&Type>,
     ) -> Checked {
-        let wanted = match want.map(bare) {
+        let wanted = match want.map(Type::bare) {
             Some(Type::Record(fields)) => Some(fields),
             _ => None,
         };

@@ -132,11 +132,9 @@ impl<'a> Checker<'a> {
                 step.args.iter().for_each(|expr| locals(expr, &mut slots));
             }
         }
-        let nodes = task.params.iter().enumerate().filter(|(_, param)| {
-            let ty = if let Type::Optional(of) = &param.ty { of } else { &param.ty };
-            matches!(ty, Type::Node | Type::Nodes)
-        });
-        let nodes = nodes.map(|(slot, _)| slot as u32);
+        let nodes =
+            (0..).zip(&task.params).filter(|(_, param)| matches!(param.ty.bare(), Type::Node | Type::Nodes));
+        let nodes = nodes.map(|(slot, _)| slot);
         let early = slots.iter().map(|(slot, _)| *slot).chain(nodes);
         self.early.extend(early.map(|slot| (id as u32, slot)));
     }

@@ -243,7 +243,7 @@ impl Analysis {
     /// Proposes values of a type. The most likely ones come first.
     fn values(&self, list: &mut List, byte: usize, expected: Option<&Type>, in_where: bool) {
         let fits = |ty: &Type| expected.is_none_or(|expected| converts(ty, expected));
-        let element = expected.map(bare);
+        let element = expected.map(Type::innermost);
         if let Some(Type::Word(members)) = element {
             for member in members {
                 list.add(member, CompletionKind::Member, "", "");
@@ -356,20 +356,13 @@ fn next_positional(task: &Task, front: &[&str], used: usize) -> Option<Type> {
     task.params.iter().filter(|p| p.positional).nth(plain).map(|p| p.ty.clone())
 }
 
-fn bare(ty: &Type) -> &Type {
-    match ty {
-        Type::Optional(of) | Type::List(of) => bare(of),
-        ty => ty,
-    }
-}
-
 /// Returns whether a value of one type is accepted where another type is expected, including implicit
 /// conversions.
 fn converts(ty: &Type, wanted: &Type) -> bool {
     if ty == wanted {
         return true;
     }
-    match (bare(ty), wanted) {
+    match (ty.innermost(), wanted) {
         (_, Type::Optional(of) | Type::List(of)) => converts(ty, of),
         (Type::Version, Type::Minor)
         | (Type::Number | Type::Share, Type::Batch)
