@@ -1,6 +1,7 @@
 //! The syntax tree, before names and types are resolved. Names and strings are spans into the source, so the
 //! tree is small, owned and has no lifetime.
 
+use crate::program::Op;
 use crate::span::Span;
 
 /// The syntax tree of one file.
@@ -10,6 +11,18 @@ pub(crate) struct File {
     pub items: Vec<Item>,
     /// Names whose declaration could not be parsed. A reference to one of them is not reported as a second error.
     pub broken_names: Vec<Span>,
+}
+
+impl File {
+    /// Returns the paths of each `use`.
+    pub(crate) fn uses(&self) -> impl Iterator<Item = &Vec<Span>> {
+        self.items.iter().filter_map(|item| if let Item::Use(paths) = item { Some(paths) } else { None })
+    }
+
+    /// Returns the declarations of tasks.
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = &Task> {
+        self.items.iter().filter_map(|item| if let Item::Task(task) = item { Some(task) } else { None })
+    }
 }
 
 /// A top-level item of a file.
@@ -89,24 +102,16 @@ pub(crate) enum TypeKind {
 pub(crate) struct Task {
     /// The words of its name.
     pub words: Vec<Span>,
-    /// The parameters before the `;`, which are positional.
-    pub positional: Vec<Param>,
-    /// The parameters after the `;`, which need their name.
-    pub named: Vec<Param>,
-    /// The claims of a task that consists of steps. Those of a native task are in its body.
-    pub claims: Vec<Clause>,
+    /// The parameters, and whether each of them is positional. Those after the `;` need their name.
+    pub params: Vec<(Param, bool)>,
+    /// The header. A task that consists of steps has only claims.
+    pub clauses: Vec<Clause>,
     pub body: TaskBody,
     /// The offset of the first byte. The doc comment ends here.
     pub start: u32,
 }
 
 impl Task {
-    /// Returns the parameters, and whether each of them is positional.
-    pub(crate) fn params(&self) -> impl Iterator<Item = (&Param, bool)> {
-        let positional = self.positional.iter().map(|param| (param, true));
-        positional.chain(self.named.iter().map(|param| (param, false)))
-    }
-
     /// Returns the span of all words of the name.
     pub(crate) fn name(&self) -> Span {
         self.words[0].to(self.words[self.words.len() - 1])
@@ -116,8 +121,8 @@ impl Task {
 /// The implementation of a task.
 #[derive(Clone, Debug)]
 pub(crate) enum TaskBody {
-    /// Implemented in Rust. The clauses declare the effects of the verb.
-    Native(Vec<Clause>),
+    /// Implemented in Rust.
+    Native,
     /// Implemented as steps.
     Block(Block),
     /// Implemented as a script: the text between its quotes.
@@ -179,7 +184,7 @@ pub(crate) enum Stmt {
     /// A step: words, arguments and an optional block.
     Step(Step),
     /// `let name = `, followed by a step.
-    Let(Span, Box<Step>),
+    Let(Span, Step),
     /// `each x in set { }`
     Each(Box<Each>),
     /// `if cond { } else { }`
@@ -222,16 +227,12 @@ impl Stmt {
 
     /// Returns the called step, if the statement is a step or a `let`.
     pub(crate) fn step(&self) -> Option<&Step> {
-        match self {
-            Stmt::Step(step) => Some(step),
-            Stmt::Let(_, step) => Some(step),
-            Stmt::Each(_)
-            | Stmt::If(_)
-            | Stmt::When(_)
-            | Stmt::Gives(_)
-            | Stmt::Parallel(_)
-            | Stmt::Policy(_) => None,
-        }
+        if let Stmt::Step(step) | Stmt::Let(_, step) = self { Some(step) } else { None }
+    }
+
+    /// Returns the policy, if the statement is a line of policy.
+    pub(crate) fn policy(&self) -> Option<&Policy> {
+        if let Stmt::Policy(policy) = self { Some(policy) } else { None }
     }
 }
 
@@ -253,6 +254,21 @@ pub(crate) enum Arg {
     Plain(Vec<Expr>),
     /// `name=value`, or several values joined by commas.
     Named(Span, Vec<Expr>),
+}
+
+impl Arg {
+    /// Returns the span of the argument with its name.
+    pub(crate) fn span(&self) -> Span {
+        match self {
+            Arg::Plain(values) => span_of(values),
+            Arg::Named(name, values) => name.to(span_of(values)),
+        }
+    }
+}
+
+/// Returns the span of values that are joined by commas. There is at least one.
+pub(crate) fn span_of(values: &[Expr]) -> Span {
+    values[0].span.to(values[values.len() - 1].span)
 }
 
 /// `each x in set order by key name=value { }`
@@ -360,35 +376,8 @@ pub(crate) enum ExprKind {
     Not(Box<Expr>),
     /// `a + b`
     Binary(Op, Box<Expr>, Box<Expr>),
-}
-
-/// Infix operators.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Op {
-    /// `==`
-    Eq,
-    /// `!=`
-    Ne,
-    /// `<`
-    Lt,
-    /// `<=`
-    Le,
-    /// `>`
-    Gt,
-    /// `>=`
-    Ge,
-    /// `and`
-    And,
-    /// `or`
-    Or,
-    /// `in`
-    In,
-    /// `+`
-    Add,
-    /// `-`
-    Sub,
-    /// `where`
-    Where,
+    /// `set where condition`
+    Where(Box<Expr>, Box<Expr>),
 }
 
 /// `test "name" { on sim(3+5@v1.33.4) ... expect done }`
@@ -396,38 +385,35 @@ pub(crate) enum Op {
 pub(crate) struct Test {
     /// The name, with its quotes.
     pub name: Expr,
-    /// The lines that belong to the test itself, in source order.
-    pub lines: Vec<TestLine>,
+    /// The lines that belong to the test itself.
+    pub lines: TestLines,
     /// The steps between these lines.
     pub block: Block,
 }
 
-/// A line of a test that is not a step.
-#[derive(Clone, Debug)]
-pub(crate) struct TestLine {
-    pub kind: TestKind,
-    pub span: Span,
-}
-
-/// The kinds of lines in a test.
-#[derive(Clone, Debug)]
-pub(crate) enum TestKind {
+/// The lines of a test that are not steps, by kind.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TestLines {
     /// `playbook ./upgrade`
-    Playbook(Span),
-    /// `on sim(3+5@v1.33.4) seed 7`
-    On(TestCluster, Option<Span>),
+    pub playbook: Option<Span>,
+    /// `on sim(3+5@v1.33.4)`
+    pub cluster: Option<TestCluster>,
+    /// `seed 7`, at the end of this line.
+    pub seed: Option<Span>,
     /// `fault F40@w2, F26@w1`
-    Faults(Vec<Span>),
+    pub faults: Vec<Span>,
     /// `answer "cat /etc/app/version" on w1 with "2.3.0" after=10m`
-    Answer(Box<Answer>),
+    pub answers: Vec<Answer>,
     /// `approve "go on?"`
-    Approve(Expr),
+    pub approved: Vec<Expr>,
     /// `join w6 after=10m`, `leave w2 after=10m`
-    Node(NodeEvent),
+    pub nodes: Vec<NodeEvent>,
     /// `set target=v1.34.2 batch=10%`
-    Set(Vec<(Span, Vec<Expr>)>),
-    /// `expect ...`
-    Expect(Expect),
+    pub set: Vec<(Span, Vec<Expr>)>,
+    /// `expect ...`, each with its line.
+    pub expected: Vec<(Expect, Span)>,
+    /// Each `playbook` and `on` after the first one.
+    pub repeated: Vec<Span>,
 }
 
 /// The simulated hosts of a test.

@@ -44,6 +44,11 @@ impl Diagnostic {
         Diagnostic { patch: Some(Box::new(Patch { span, with: with.into() })), ..self }
     }
 
+    /// Adds an edit that deletes a text, if it is known.
+    pub(crate) fn delete(self, text: Option<Span>) -> Diagnostic {
+        Diagnostic { patch: text.map(|span| Box::new(Patch { span, with: String::new() })), ..self }
+    }
+
     /// Adds an edit that replaces the underlined text, if a replacement is known.
     pub(crate) fn replace(self, with: Option<&str>) -> Diagnostic {
         match (self.span, with) {

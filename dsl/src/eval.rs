@@ -199,10 +199,8 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
             Value::List(items) => items.len() as i64,
             _ => 0,
         }),
-        Func::Minor => match value.into_owned() {
-            Value::Version(version) => Value::Minor(version.minor()),
-            value => value,
-        },
+        // The conversion to the type of the call does the work.
+        Func::Minor => value.into_owned(),
         // Prefer the node group of the cloud provider. The label `pool` can be set by users to any value.
         Func::Pools => groups(names(value.into_owned()), |node| {
             Ok(fact(node, "group").or_else(|| fact(node, "pool")).unwrap_or(Value::None))
@@ -299,16 +297,12 @@ fn binary(op: Op, left: &Expr, right: &Expr, expr: &Expr, env: &Env<'_>) -> Resu
 
 fn sum(op: Op, left: Value, right: Value, expr: &Expr) -> Result<Value, Diagnostic> {
     let add = op == Op::Add;
+    let unsigned = if add { u64::checked_add } else { u64::checked_sub };
+    let signed = if add { i64::checked_add } else { i64::checked_sub };
     let value = match (left, right) {
-        (Value::Number(l), Value::Number(r)) => {
-            if add { l.checked_add(r) } else { l.checked_sub(r) }.map(Value::Number)
-        }
-        (Value::Duration(l), Value::Duration(r)) => {
-            if add { l.checked_add(r) } else { l.checked_sub(r) }.map(Value::Duration)
-        }
-        (Value::Size(l), Value::Size(r)) => {
-            if add { l.checked_add(r) } else { l.checked_sub(r) }.map(Value::Size)
-        }
+        (Value::Number(l), Value::Number(r)) => signed(l, r).map(Value::Number),
+        (Value::Duration(l), Value::Duration(r)) => unsigned(l, r).map(Value::Duration),
+        (Value::Size(l), Value::Size(r)) => unsigned(l, r).map(Value::Size),
         (l, r) => {
             let (mut l, r) = (names(l), names(r));
             if add {
@@ -321,21 +315,15 @@ fn sum(op: Op, left: Value, right: Value, expr: &Expr) -> Result<Value, Diagnost
             Some(Value::Nodes(l))
         }
     };
-    let out_of_range = || {
-        let why = if add { "the sum is too large" } else { "the difference is negative" };
-        Problem::OutOfRange(why.to_string()).at(expr.span)
-    };
-    value.ok_or_else(out_of_range)
+    let why = if add { "the sum is too large" } else { "the difference is negative" };
+    value.ok_or_else(|| Problem::OutOfRange(why.to_string()).at(expr.span))
 }
 
 /// Compares two values. Strings, words, paths and node names are equal if their texts are equal.
 fn same(left: &Value, right: &Value) -> bool {
-    match (left.as_text(), right.as_text()) {
-        (Some(l), Some(r)) => l == r,
-        _ => match (left, right) {
-            (Value::Version(v), Value::Minor(m)) | (Value::Minor(m), Value::Version(v)) => v.minor() == *m,
-            (left, right) => left == right,
-        },
+    match (left, right) {
+        (Value::Version(v), Value::Minor(m)) | (Value::Minor(m), Value::Version(v)) => v.minor() == *m,
+        _ => left.as_text().map_or_else(|| left == right, |text| right.as_text() == Some(text)),
     }
 }
 

@@ -257,12 +257,12 @@ fn placeholder(name: &str, fields: &toml::Value) -> Option<String> {
 }
 
 /// The number of names that a list contains. The others are only counted.
-const LISTED: usize = 20;
+const MAX_LISTED: usize = 20;
 
 /// Formats names as a list: `a`, `b` and `c`. Of a long list only the first names are shown.
 pub(crate) fn name_list<'w>(words: impl IntoIterator<Item = &'w str>) -> String {
     let mut words = words.into_iter();
-    let mut first: Vec<String> = words.by_ref().take(LISTED).map(|word| format!("`{word}`")).collect();
+    let mut first: Vec<String> = words.by_ref().take(MAX_LISTED).map(|word| format!("`{word}`")).collect();
     match (words.count(), first.pop()) {
         (_, None) => String::new(),
         (0, Some(last)) if first.is_empty() => last,

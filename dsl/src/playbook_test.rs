@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use serde::Deserialize;
+
 use crate::program::Program;
 use crate::span::Span;
 use crate::value::{Value, Version};
@@ -118,7 +120,8 @@ pub enum Condition {
 }
 
 /// The outcome of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum RunOutcome {
     /// All steps are done.
     Done,
@@ -168,7 +171,8 @@ pub struct SelectedArgument {
 }
 
 /// The outcome of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum StepOutcome {
     /// The step ran.
     Ran,

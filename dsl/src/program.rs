@@ -9,7 +9,7 @@ use crate::span::Span;
 use crate::value::{Type, Value};
 
 /// A checked playbook with all tasks that it can reach.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Program {
     /// The title after `playbook`.
     pub title: String,
@@ -392,6 +392,12 @@ pub enum OnFailure {
     Continue(u32),
 }
 
+impl Default for OnFailure {
+    fn default() -> OnFailure {
+        OnFailure::Pause(String::new())
+    }
+}
+
 /// A handler such as `on stage workers done { }`. Its steps can only report, ask, measure and decide.
 #[derive(Clone, Debug)]
 pub struct Hook {
@@ -412,10 +418,23 @@ pub struct Hook {
 }
 
 impl Task {
+    /// Returns whether the task is implemented in Rust.
+    pub(crate) fn is_native(&self) -> bool {
+        matches!(self.body, TaskBody::Native)
+    }
+
     /// Returns whether the first argument is a command line of the user.
     pub(crate) fn has_command_line(&self) -> bool {
         matches!(self.header.kind, Kind::Command | Kind::Query)
             && self.params.first().is_some_and(|param| param.name == "line")
+    }
+}
+
+impl Header {
+    /// Returns the expressions in all claims.
+    pub(crate) fn claim_parts(&self) -> impl Iterator<Item = &Expr> {
+        let claims = [&self.needs, &self.ensures, &self.follows, &self.ends].into_iter().flatten();
+        claims.flat_map(|claim| claim.of.iter().chain(&claim.when))
     }
 }
 
@@ -445,18 +464,14 @@ impl Block {
 
     /// Returns all steps, including those in inner blocks.
     pub fn steps(&self) -> impl Iterator<Item = &Step> {
-        self.all().into_iter().filter_map(|stmt| match stmt {
-            Stmt::Step(step) => Some(step),
-            Stmt::Each(_) | Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => None,
-        })
+        self.all().into_iter().filter_map(|stmt| if let Stmt::Step(step) = stmt { Some(step) } else { None })
     }
 }
 
 impl Program {
     /// Returns the native verbs that a run can call: in stages, to order lanes, to undo steps, and in handlers and hooks.
     pub fn verbs(&self) -> BTreeSet<&str> {
-        let native = self.called().filter(|task| matches!(task.body, TaskBody::Native));
-        native.map(|task| task.name.as_str()).collect()
+        self.called().filter(|task| task.is_native()).map(|task| task.name.as_str()).collect()
     }
 
     /// Returns all tasks that a run can call.
@@ -562,6 +577,18 @@ pub struct Expr {
 }
 
 impl Expr {
+    /// Returns the slots of the frame that the expression reads, each with its position in the source.
+    pub(crate) fn slots(&self) -> Vec<(u32, Span)> {
+        let mut slots = Vec::new();
+        self.any(&mut |part| {
+            if let ExprKind::Local(slot) = part.kind {
+                slots.push((slot, part.span));
+            }
+            false
+        });
+        slots
+    }
+
     /// Returns whether `is` returns true for this expression or any part of it. Stops at the first match.
     pub fn any<'a>(&'a self, is: &mut dyn FnMut(&'a Expr) -> bool) -> bool {
         if is(self) {

@@ -10,12 +10,13 @@ pub(crate) struct Scope<'a, T> {
     places: HashMap<&'a str, Vec<usize>>,
 }
 
-impl<'a, T> Scope<'a, T> {
-    /// Creates an empty scope.
-    pub(crate) fn new() -> Scope<'a, T> {
+impl<T> Default for Scope<'_, T> {
+    fn default() -> Self {
         Scope { all: Vec::new(), places: HashMap::new() }
     }
+}
 
+impl<'a, T> Scope<'a, T> {
     /// Adds a name.
     pub(crate) fn push(&mut self, name: &'a str, meaning: T) {
         self.places.entry(name).or_default().push(self.all.len());
@@ -58,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_name_hides_an_earlier_one_until_its_block_ends() {
-        let mut scope = Scope::new();
+        let mut scope = Scope::default();
         scope.push("node", 1);
         scope.push("zone", 2);
         let outside = scope.len();

@@ -103,10 +103,7 @@ impl Sources {
         });
         let line = lines.partition_point(|start| *start <= byte) - 1;
         let start = lines[line] as usize;
-        let mut end = (byte as usize).min(source.text.len());
-        while !source.text.is_char_boundary(end) {
-            end -= 1;
-        }
+        let end = source.text.floor_char_boundary(byte as usize);
         (line + 1, source.text[start.min(end)..end].chars().count() + 1)
     }
 

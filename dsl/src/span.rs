@@ -1,6 +1,8 @@
 //! Positions in the source text. A span is small, `Copy` and has no lifetime, because plans and journals keep
 //! spans after the text is gone.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 /// The ID of one source file within its [`Sources`](crate::source::Sources).
@@ -23,6 +25,17 @@ impl Span {
     /// Returns the smallest span that covers both spans.
     pub fn to(self, other: Span) -> Span {
         Span { file: self.file, start: self.start.min(other.start), end: self.end.max(other.end) }
+    }
+
+    /// Returns the span of some bytes, which are counted from the start of this span.
+    pub(crate) fn range(self, bytes: Range<usize>) -> Span {
+        Span { start: self.start + bytes.start as u32, end: self.start + bytes.end as u32, ..self }
+    }
+
+    /// Returns the span of `part`, which is a slice of the `text` of this span.
+    pub(crate) fn of_part(self, text: &str, part: &str) -> Span {
+        let start = part.as_ptr() as usize - text.as_ptr() as usize;
+        self.range(start..start + part.len())
     }
 }
 

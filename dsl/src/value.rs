@@ -182,6 +182,11 @@ impl Type {
         if let Type::Optional(of) = self { of.bare() } else { self }
     }
 
+    /// Returns whether both types are enumerations, and the other one has all members of this one.
+    pub(crate) fn is_part_of(&self, other: &Type) -> bool {
+        matches!((self, other), (Type::Word(own), Type::Word(all)) if own.iter().all(|word| all.contains(word)))
+    }
+
     /// Returns the type of the single values, without `?` and `[ ]`.
     pub(crate) fn innermost(&self) -> &Type {
         if let Type::Optional(of) | Type::List(of) = self { of.innermost() } else { self }

@@ -180,14 +180,14 @@ fn read_days(text: &str) -> Result<Vec<Weekday>, &str> {
     if text == "daily" {
         return Ok(DAYS.iter().map(|(_, day)| *day).collect());
     }
-    fn place(name: &str) -> Result<usize, &str> {
+    fn day_index(name: &str) -> Result<usize, &str> {
         DAYS.iter().position(|(known, _)| *known == name).ok_or(if name.is_empty() { "," } else { name })
     }
     let mut days = Vec::new();
     for part in text.split(',') {
         let (first, last) = match part.split_once('-') {
-            Some((first, last)) => (place(first)?, place(last)?),
-            None => (place(part)?, place(part)?),
+            Some((first, last)) => (day_index(first)?, day_index(last)?),
+            None => (day_index(part)?, day_index(part)?),
         };
         // A range such as `Fri-Mon` crosses the end of the week.
         let number = (last + 7 - first) % 7 + 1;

@@ -1,7 +1,6 @@
 //! Checks blocks: loops, conditions, policy and the failure handler.
 
 use crate::ast::{self, PolicyKind, Stmt as Written};
-use crate::diagnostic::Diagnostic;
 use crate::literal::quantity;
 use crate::messages::Problem;
 use crate::program::{Block, Each, Effect, ExprKind, If, OnFailure, OrderKey, Policy, Retry, Step, Stmt};
@@ -42,11 +41,8 @@ impl Around {
         if self.is_empty() {
             return Block(stmts);
         }
-        let of = |block: Option<Block>| block.map(|block| block.0).unwrap_or_default();
-        let mut all = of(self.before);
-        all.extend(stmts);
-        all.extend(of(self.after));
-        Block(all)
+        let (before, after) = (self.before.unwrap_or_default(), self.after.unwrap_or_default());
+        Block(before.0.into_iter().chain(stmts).chain(after.0).collect())
     }
 }
 
@@ -54,8 +50,7 @@ impl<'a> Checker<'a> {
     /// Checks the block of a scope, which contains policy and then steps. The steps of its `before` and
     /// `after` blocks become the first and the last steps.
     pub(super) fn scope(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> (Policy, Block) {
-        let in_lane = frame.in_lane;
-        self.scope_of(frame, block, in_lane)
+        self.scope_of(frame, block, frame.in_lane)
     }
 
     /// Does the same as [`Self::scope`]. `in_lane` is true if the block is inside the lane of a node.
@@ -64,9 +59,7 @@ impl<'a> Checker<'a> {
         let mut has_step = false;
         for stmt in &block.stmts {
             match stmt {
-                Written::Policy(policy) if has_step => {
-                    self.found.push(Problem::PolicyNotFirst.at(policy.span))
-                }
+                Written::Policy(policy) if has_step => self.report(Problem::PolicyNotFirst, policy.span),
                 Written::Policy(policy) if matches!(policy.kind, PolicyKind::After(_)) => after.push(policy),
                 Written::Policy(policy) => policies.push(policy),
                 _ => has_step = true,
@@ -89,22 +82,22 @@ impl<'a> Checker<'a> {
         for stmt in &block.stmts {
             match stmt {
                 Written::Policy(policy) => policies.push(policy),
-                stmt => self.found.push(Problem::StepInStepBlock.at(stmt.span())),
+                stmt => self.report(Problem::StepInStepBlock, stmt.span()),
             }
         }
         if policies.len() < block.stmts.len() {
             // The statements can have other errors, too.
             let mut inner = lenient(frame, block);
-            self.block(&mut inner, block);
+            self.block(&mut inner, block, true);
             frame.slots = inner.slots;
         }
         self.policies(frame, &policies)
     }
 
     /// Checks the statements of a block. Its policy is already checked.
-    fn block(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> Block {
+    fn block(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block, in_order: bool) -> Block {
         let known = frame.locals.len();
-        let block = self.statements(frame, block, true);
+        let block = self.statements(frame, block, in_order);
         frame.locals.truncate(known);
         block
     }
@@ -131,9 +124,7 @@ impl<'a> Checker<'a> {
                 Written::When(choice) => stmts.extend(self.choice(frame, choice, true)),
                 Written::Parallel(block) => {
                     self.no_policy(block);
-                    let known = frame.locals.len();
-                    stmts.push(Stmt::Parallel(self.statements(frame, block, false)));
-                    frame.locals.truncate(known);
+                    stmts.push(Stmt::Parallel(self.block(frame, block, false)));
                 }
                 Written::Gives(value) => self.gives_back(frame, value, block, at + 1 == block.stmts.len()),
             }
@@ -144,14 +135,12 @@ impl<'a> Checker<'a> {
     /// Checks a block that is not a scope and therefore cannot have policy.
     pub(super) fn inner(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> Block {
         self.no_policy(block);
-        self.block(frame, block)
+        self.block(frame, block, true)
     }
 
     fn no_policy(&mut self, block: &ast::Block) {
-        for stmt in &block.stmts {
-            if let Written::Policy(policy) = stmt {
-                self.found.push(Problem::PolicyNotAllowed.at(policy.span));
-            }
+        for policy in block.stmts.iter().filter_map(Written::policy) {
+            self.report(Problem::PolicyNotAllowed, policy.span);
         }
     }
 
@@ -177,7 +166,7 @@ impl<'a> Checker<'a> {
     pub(super) fn broken_items(&mut self) {
         for item in &self.root().ast.items {
             if let ast::Item::Broken { head, block } = item {
-                self.broken_block(&mut Frame::playbook(), *head, block);
+                self.broken_block(&mut Frame::default(), *head, block);
             }
         }
     }
@@ -219,7 +208,7 @@ impl<'a> Checker<'a> {
             if fact(name).is_some() {
                 self.references.add(*span, Meaning::Fact);
                 if element.as_ref().is_some_and(|e| *e != Type::Node) {
-                    self.found.push(Problem::NotASet("a list".to_string()).at(each.over.span));
+                    self.report(Problem::NotASet("a list".to_string()), each.over.span);
                 }
             } else {
                 let problem = Problem::UnknownFact(name.to_string()).at(*span);
@@ -250,8 +239,7 @@ impl<'a> Checker<'a> {
             };
             self.references.add(*name, Meaning::Option);
             if place.is_some() {
-                let problem = Problem::Duplicate { what: "argument", name: text.to_string() };
-                self.found.push(problem.at(*name));
+                self.duplicate("argument", *name);
             }
             let value = self.joined(frame, values, &ty);
             *place = self.keep(value);
@@ -287,7 +275,7 @@ impl<'a> Checker<'a> {
     /// Checks an `if`, or a `when`, which is evaluated during the run.
     fn choice(&mut self, frame: &mut Frame<'a>, choice: &'a ast::If, is_when: bool) -> Option<Stmt> {
         if choice.arms.len() > 64 {
-            self.found.push(Problem::TooLong.at(choice.arms[64].0.span));
+            self.report(Problem::TooLong, choice.arms[64].0.span);
             return None;
         }
         let mut arms = Vec::with_capacity(choice.arms.len());
@@ -316,21 +304,11 @@ impl<'a> Checker<'a> {
             let twice = match &line.kind {
                 PolicyKind::Timeout(span) => policy.timeout.replace(self.duration(*span)).is_some(),
                 PolicyKind::Retry(times, backoff) => {
-                    let retry = self.retry(*times, *backoff);
-                    policy.retry.replace(retry).is_some()
+                    policy.retry.replace(self.retry(*times, *backoff)).is_some()
                 }
-                PolicyKind::Undo(block) => {
-                    let block = self.undo(frame, block);
-                    policy.undo.replace(block).is_some()
-                }
-                PolicyKind::Before(block) => {
-                    let block = self.inner(frame, block);
-                    around.before.replace(block).is_some()
-                }
-                PolicyKind::After(block) => {
-                    let block = self.inner(frame, block);
-                    around.after.replace(block).is_some()
-                }
+                PolicyKind::Undo(block) => policy.undo.replace(self.undo(frame, block)).is_some(),
+                PolicyKind::Before(block) => around.before.replace(self.inner(frame, block)).is_some(),
+                PolicyKind::After(block) => around.after.replace(self.inner(frame, block)).is_some(),
                 PolicyKind::Name(text) => {
                     let text = self.expr(frame, text, Some(&Type::Text));
                     let text = self.keep(text);
@@ -344,7 +322,7 @@ impl<'a> Checker<'a> {
                 }
                 PolicyKind::Window(text) => {
                     if frame.in_lane {
-                        self.found.push(Problem::WindowInLane.at(line.span));
+                        self.report(Problem::WindowInLane, line.span);
                     }
                     let window = self.window(text);
                     std::mem::replace(&mut policy.window, window).is_some()
@@ -352,13 +330,13 @@ impl<'a> Checker<'a> {
                 PolicyKind::Long => std::mem::replace(&mut policy.long, true),
                 PolicyKind::Hosts(hosts) => {
                     if !self.outermost {
-                        self.found.push(Problem::MisplacedHosts.at(line.span));
+                        self.report(Problem::MisplacedHosts, line.span);
                     }
                     for host in hosts {
                         let Some(name) = self.plain(host, "a host") else { continue };
                         match is_host(&name) {
                             true => policy.hosts.push(name),
-                            false => self.found.push(Problem::InvalidHost(name).at(host.span)),
+                            false => self.report(Problem::InvalidHost(name), host.span),
                         }
                     }
                     false
@@ -376,45 +354,35 @@ impl<'a> Checker<'a> {
                 }
             };
             if twice {
-                self.found.push(self.duplicate_line("policy", line.span));
+                self.duplicate_line("policy", line.span);
             }
         }
         (policy, around)
     }
 
     /// Reports a line that occurs a second time. Its name is its first word.
-    pub(super) fn duplicate_line(&self, what: &'static str, line: Span) -> Diagnostic {
+    pub(super) fn duplicate_line(&mut self, what: &'static str, line: Span) {
         let name = self.text(line).split_whitespace().next().unwrap_or_default().to_string();
-        Problem::Duplicate { what, name }.at(line)
+        self.report(Problem::Duplicate { what, name }, line);
     }
 
     /// Checks a maintenance window, which must be a string literal.
     fn window(&mut self, text: &ast::Expr) -> Option<String> {
         let window = self.plain(text, "a window")?;
-        match Window::parse(&window) {
-            Ok(_) => Some(window),
-            Err(WindowError { at, why, hint, replacement }) => {
-                let whole = text.span;
-                // The offsets in the string match the source only if the source has no escapes.
-                let part = match self.text(whole).get(1..=window.len()) == Some(window.as_str()) {
-                    true => Span {
-                        start: whole.start + 1 + at.start as u32,
-                        end: whole.start + 1 + at.end as u32,
-                        ..whole
-                    },
-                    false => whole,
-                };
-                let replacement = replacement.filter(|_| part != whole);
-                let problem = Problem::InvalidWindow { why, hint }.at(part);
-                self.found.push(problem.replace(replacement.as_deref()));
-                None
-            }
-        }
+        let Err(WindowError { at, why, hint, replacement }) = Window::parse(&window) else {
+            return Some(window);
+        };
+        // The offsets in the string match the source only if the source has no escapes.
+        let is_exact = self.text(text.span).get(1..=window.len()) == Some(window.as_str());
+        let part = if is_exact { text.span.range(at.start + 1..at.end + 1) } else { text.span };
+        let problem = Problem::InvalidWindow { why, hint }.at(part);
+        self.found.push(problem.replace(replacement.as_deref().filter(|_| is_exact)));
+        None
     }
 
     fn undo(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> Block {
         if block.stmts.is_empty() {
-            self.found.push(Problem::EmptyUndo.at(block.span));
+            self.report(Problem::EmptyUndo, block.span);
         }
         self.no_interruption(block);
         self.only_planned_steps(block);
@@ -428,12 +396,10 @@ impl<'a> Checker<'a> {
     /// Reports `approve` and `window` in undo blocks, handlers and hooks, where they have no effect.
     pub(super) fn no_interruption(&mut self, block: &'a ast::Block) {
         for stmt in &block.stmts {
-            if let Written::Policy(policy) = stmt {
-                match policy.kind {
-                    PolicyKind::Approve(_) => self.found.push(Problem::ApproveNotAllowed.at(policy.span)),
-                    PolicyKind::Window(_) => self.found.push(Problem::WindowNotAllowed.at(policy.span)),
-                    _ => {}
-                }
+            match stmt.policy().map(|policy| &policy.kind) {
+                Some(PolicyKind::Approve(_)) => self.report(Problem::ApproveNotAllowed, stmt.span()),
+                Some(PolicyKind::Window(_)) => self.report(Problem::WindowNotAllowed, stmt.span()),
+                _ => {}
             }
             let step_block = stmt.step().and_then(|step| step.block.as_ref());
             for block in stmt.blocks().into_iter().chain(step_block) {
@@ -448,61 +414,47 @@ impl<'a> Checker<'a> {
         let problem = match quantity(text) {
             Ok(Value::Duration(0)) => Problem::OutOfRange("the duration must be longer than 0".to_string()),
             Ok(Value::Duration(ms)) => return ms,
-            Ok(Value::Number(n)) => {
-                let why = format!("has no unit; write `{n}s` or `{n}m`");
-                Problem::invalid(text, why)
-            }
-            Ok(_) => {
-                Problem::InvalidQuantity { text: text.to_string(), why: "is not a duration".to_string() }
-            }
+            Ok(Value::Number(n)) => Problem::invalid(text, format!("has no unit; write `{n}s` or `{n}m`")),
+            Ok(_) => Problem::invalid(text, "is not a duration"),
             Err(why) => Problem::invalid(text, why),
         };
-        self.found.push(problem.at(span));
+        self.report(problem, span);
         1
     }
 
     fn retry(&mut self, times: Span, backoff: Option<(Span, Span)>) -> Retry {
         let text = self.text(times);
         let count = match quantity(text) {
-            Ok(Value::Number(n)) if n <= 1000 => n as u32,
+            Ok(Value::Number(n)) if n <= 1000 => Ok(n as u32),
             Ok(Value::Number(_)) => {
-                let why = "a step can be retried at most 1000 times".to_string();
-                self.found.push(Problem::OutOfRange(why).at(times));
-                0
+                Err(Problem::OutOfRange("a step can be retried at most 1000 times".into()))
             }
-            _ => {
-                let why = "is not a count; write `retry 3`".to_string();
-                self.found.push(Problem::invalid(text, why).at(times));
-                0
-            }
+            _ => Err(Problem::invalid(text, "is not a count; write `retry 3`")),
         };
-        let (min, max) = match backoff {
-            Some((min, max)) => {
-                let (from, to) = (self.duration(min), self.duration(max));
-                if from > to {
-                    let why = "the first delay is longer than the last one".to_string();
-                    self.found.push(Problem::OutOfRange(why).at(min.to(max)));
-                }
-                (from, to.max(from))
-            }
-            None => BACKOFF,
-        };
-        Retry { times: count, min, max }
+        let times = self.keep(count.map_err(|problem| problem.at(times))).unwrap_or(0);
+        let (min, max) = backoff.map_or(BACKOFF, |(min, max)| (self.duration(min), self.duration(max)));
+        if let Some((first, last)) = backoff.filter(|_| min > max) {
+            self.report(
+                Problem::OutOfRange("the first delay is longer than the last one".into()),
+                first.to(last),
+            );
+        }
+        Retry { times, min, max: max.max(min) }
     }
 
     /// Checks `on failure { }`, which must contain exactly one step that decides how the run continues.
     pub(super) fn handler(&mut self, event: Span, block: &'a ast::Block) -> Option<OnFailure> {
-        let mut frame = Frame { handler: true, ..Frame::playbook() };
+        let mut frame = Frame { handler: true, ..Frame::default() };
         let [Written::Step(written)] = block.stmts.as_slice() else {
-            self.found.push(Problem::HandlerNeedsDecision.at(event));
-            self.block(&mut lenient(&frame, block), block);
+            self.report(Problem::HandlerNeedsDecision, event);
+            self.block(&mut lenient(&frame, block), block, true);
             return None;
         };
         self.no_interruption(block);
         let (step, _) = self.whole_step(&mut frame, written)?;
         let task = &self.tasks[step.task.0 as usize];
         if task.header.effect != Effect::Decides {
-            self.found.push(Problem::HandlerNeedsDecision.at(written.span));
+            self.report(Problem::HandlerNeedsDecision, written.span);
             return None;
         }
         let argument = step.args.first().map(|a| (&a.kind, a.span));
@@ -515,7 +467,7 @@ impl<'a> Checker<'a> {
             ("abort", _) => Some(OnFailure::Abort),
             (_, argument) => {
                 let span = argument.map_or(written.span, |(_, span)| span);
-                self.found.push(Problem::NotLiteral("the argument of a handler").at(span));
+                self.report(Problem::NotLiteral("the argument of a handler"), span);
                 None
             }
         }

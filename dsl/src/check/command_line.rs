@@ -4,7 +4,6 @@
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::messages::Problem;
 use crate::program::Expr;
-use crate::span::Span;
 
 use super::Checker;
 
@@ -20,14 +19,9 @@ impl Checker<'_> {
         let found = body.char_indices().find_map(|(at, c)| {
             let begins_word = || at < plain && (at == 0 || body[..at].ends_with([' ', '\t', '=', '\n']));
             let (what, instead) = match c {
-                '\u{a0}'
-                | '\u{ad}'
-                | '\u{2000}'..='\u{200b}'
-                | '\u{2028}'..='\u{202f}'
-                | '\u{205f}'
-                | '\u{2060}'
-                | '\u{3000}'
-                | '\u{feff}' => ("this character is not a plain space", "write a plain space, or remove it"),
+                c if is_odd_space(c) => {
+                    ("this character is not a plain space", "write a plain space, or remove it")
+                }
                 '\u{2018}'..='\u{201e}' if begins_word() => {
                     ("these are typographic quotes", "write plain quotes: `'`")
                 }
@@ -41,12 +35,17 @@ impl Checker<'_> {
             Some((at, c.len_utf8(), what, instead.to_string()))
         });
         let Some((at, length, what, instead)) = found else { return };
-        let start = line.start + (text.len() - body.len() + at) as u32;
-        let problem = Problem::foreign(what, instead);
-        let problem = problem.at(Span { start, end: start + length as u32, ..line });
+        let start = text.len() - body.len() + at;
+        let problem = Problem::foreign(what, instead).at(line.range(start..start + length));
         let label = "for a shell, this is a part of a word".to_string();
         self.found.push(Diagnostic { severity: Severity::Warning, label, ..problem });
     }
+}
+
+/// Returns whether a character looks like a space or is invisible, but does not separate words for a shell.
+fn is_odd_space(c: char) -> bool {
+    matches!(c, '\u{2000}'..='\u{200b}' | '\u{2028}'..='\u{202f}')
+        || ['\u{a0}', '\u{ad}', '\u{205f}', '\u{2060}', '\u{3000}', '\u{feff}'].contains(&c)
 }
 
 #[cfg(test)]

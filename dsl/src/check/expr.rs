@@ -1,8 +1,8 @@
 //! Checks expressions: resolves names, determines types and adds implicit conversions.
 
-use crate::ast::{self, Op as Written};
+use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::literal::quantity;
+use crate::literal::{parse_value, quantity};
 use crate::messages::{Problem, name_list};
 use crate::program::{Expr, ExprKind, Func, Op};
 use crate::scope::Scope;
@@ -15,8 +15,8 @@ use super::{Checker, Meaning};
 /// The `task` of a [`Frame`] in the header of a task. The undo step of a header is not a call from a body.
 pub(super) const HEADER: u32 = u32::MAX;
 
-/// The variables and the context of an expression.
-#[derive(Clone)]
+/// The variables and the context of an expression. The default is the frame of a stage, before any loop.
+#[derive(Clone, Default)]
 pub(super) struct Frame<'a> {
     /// The module that contains the expression.
     pub(super) module: usize,
@@ -43,9 +43,10 @@ pub(super) struct Frame<'a> {
 }
 
 /// The meaning of `here`.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Default, PartialEq)]
 pub(super) enum Here {
     /// There is no loop over nodes, so `here` is not valid.
+    #[default]
     Nowhere,
     /// The node in a slot, either of the innermost loop or of a parameter of the task.
     Local(u32),
@@ -54,6 +55,9 @@ pub(super) enum Here {
 }
 
 pub(super) type Checked = Result<Expr, Diagnostic>;
+
+/// The operands of an operator.
+type Sides = Result<(Expr, Expr), Diagnostic>;
 
 /// Returns the value of an optional parameter that was not given.
 pub(super) fn none(ty: &Type, span: Span) -> Expr {
@@ -85,28 +89,7 @@ impl<'a> Checker<'a> {
         let expr = match &written.kind {
             ast::ExprKind::Word => self.word(frame, span, want)?,
             ast::ExprKind::Endless => return Err(Problem::TooLong.at(span)),
-            ast::ExprKind::Quantity => {
-                let text = self.text(span);
-                let value = quantity(text).map_err(|why| {
-                    let version = format!("v{text}");
-                    let is_version = match want.map(Type::bare) {
-                        Some(Type::Version) => version.parse::<Version>().is_ok(),
-                        Some(Type::Minor) => {
-                            version.parse::<Minor>().is_ok() || version.parse::<Version>().is_ok()
-                        }
-                        _ => false,
-                    };
-                    let problem = Problem::invalid(text, why);
-                    problem.at(span).replace(is_version.then_some(&version))
-                })?;
-                let ty = match &value {
-                    Value::Share(_) => Type::Share,
-                    Value::Size(_) => Type::Size,
-                    Value::Duration(_) => Type::Duration,
-                    _ => Type::Number,
-                };
-                literal(value, ty, span)
-            }
+            ast::ExprKind::Quantity => self.quantity(span, want)?,
             ast::ExprKind::Version => self.version(frame, span, want)?,
             ast::ExprKind::Text(text) => literal(Value::Text(text.clone()), Type::Text, span),
             ast::ExprKind::Interpolated(parts) => {
@@ -122,34 +105,13 @@ impl<'a> Checker<'a> {
             // Named arguments occur only in calls, which check the name.
             ast::ExprKind::Named(_, value) => self.expr(frame, value, want)?,
             ast::ExprKind::Call(name, args) => self.call(frame, *name, args, span)?,
-            ast::ExprKind::Fact(of, name) => {
-                let of = self.expr(frame, of, None)?;
-                if let Type::Record(fields) = of.ty.bare() {
-                    let ty = self.field(fields, *name)?;
-                    let kind = ExprKind::Field(Box::new(of), self.text(*name).to_string());
-                    let field = Expr { kind, ty, span };
-                    return match want {
-                        Some(want) => fit(field, want),
-                        None => Ok(field),
-                    };
-                }
-                self.in_time(frame, &of, "the node of a fact")?;
-                let text = self.text(*name);
-                let Some(ty) = fact(text) else {
-                    return Err(Problem::UnknownFact(text.to_string()).at(*name).suggest(text, fact_names()));
-                };
-                self.references.add(*name, Meaning::Fact);
-                if *of.ty.bare() != Type::Node {
-                    return Err(wrong(&Type::Node, &of.ty, of.span));
-                }
-                let kind = ExprKind::Fact(Box::new(of), text.to_string());
-                Expr { kind, ty, span }
-            }
+            ast::ExprKind::Fact(of, name) => self.fact(frame, of, *name, span)?,
             ast::ExprKind::Not(of) => {
                 let of = self.boolean(frame, of)?;
                 Expr { kind: ExprKind::Not(Box::new(of)), ty: Type::Bool, span }
             }
-            ast::ExprKind::Binary(op, left, right) => self.binary(frame, *op, left, right, span)?,
+            ast::ExprKind::Binary(op, left, right) => self.binary(frame, *op, [left, right], span)?,
+            ast::ExprKind::Where(set, cond) => self.filter(frame, set, cond, span)?,
         };
         match want {
             Some(want) => fit(expr, want),
@@ -157,23 +119,45 @@ impl<'a> Checker<'a> {
         }
     }
 
+    fn quantity(&self, span: Span, want: Option<&Type>) -> Checked {
+        let text = self.text(span);
+        let value = quantity(text).map_err(|why| {
+            let version = format!("v{text}");
+            let wanted = want.map(Type::bare).filter(|want| matches!(want, Type::Version | Type::Minor));
+            let is_version = wanted.is_some_and(|want| parse_value(&version, want).is_ok());
+            Problem::invalid(text, why).at(span).replace(is_version.then_some(&version))
+        })?;
+        let ty = [Type::Share, Type::Size, Type::Duration].into_iter().find(|ty| ty.holds(&value));
+        Ok(literal(value, ty.unwrap_or(Type::Number), span))
+    }
+
+    /// Checks `of.name`: a fact of a node, or a field of a record.
+    fn fact(&mut self, frame: &Frame<'a>, of: &ast::Expr, name: Span, span: Span) -> Checked {
+        let (of, text) = (self.expr(frame, of, None)?, self.text(name));
+        if let Type::Record(fields) = of.ty.bare() {
+            let ty = self.field(fields, name)?;
+            return Ok(Expr { kind: ExprKind::Field(Box::new(of), text.to_string()), ty, span });
+        }
+        self.in_time(frame, &of, "the node of a fact")?;
+        let unknown = || Problem::UnknownFact(text.to_string()).at(name).suggest(text, fact_names());
+        let ty = fact(text).ok_or_else(unknown)?;
+        self.references.add(name, Meaning::Fact);
+        if *of.ty.bare() != Type::Node {
+            return Err(wrong(&Type::Node, &of.ty, of.span));
+        }
+        Ok(Expr { kind: ExprKind::Fact(Box::new(of), text.to_string()), ty, span })
+    }
+
     fn word(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
         let name = self.text(span);
         let bare_want = want.map(Type::bare);
-        let members = match bare_want {
-            Some(Type::Word(members)) => Some(members),
-            Some(Type::List(of)) => match &**of {
-                Type::Word(members) => Some(members),
-                _ => None,
-            },
-            _ => None,
-        };
+        let element = if let Some(Type::List(of)) = bare_want { Some(&**of) } else { bare_want };
+        let members = if let Some(Type::Word(members)) = element { Some(members) } else { None };
         let variable = self.variable(frame, name, span);
         if let Some(members) = members
             && members.iter().any(|m| m == name)
         {
-            let same =
-                |v: &Expr| matches!(v.ty.bare(), Type::Word(own) if own.iter().all(|o| members.contains(o)));
+            let same = |v: &Expr| element.is_some_and(|wanted| v.ty.bare().is_part_of(wanted));
             return Ok(match variable {
                 Some(variable) if same(&variable) => self.used(variable),
                 _ => {
@@ -200,17 +184,12 @@ impl<'a> Checker<'a> {
         if describe("constant", name).is_some() {
             self.references.add(span, Meaning::Constant);
         }
+        let is_optional = matches!(want, Some(Type::Optional(_)));
         match name {
-            "true" => Ok(literal(Value::Bool(true), Type::Bool, span)),
-            "false" => Ok(literal(Value::Bool(false), Type::Bool, span)),
-            "none" if matches!(want, Some(Type::Optional(_))) => {
-                Ok(literal(Value::None, want.cloned().unwrap_or(Type::Bool), span))
-            }
+            "true" | "false" => Ok(literal(Value::Bool(name == "true"), Type::Bool, span)),
+            "none" if is_optional => Ok(none(want.unwrap_or(&Type::Bool), span)),
             "local" => Ok(literal(Value::Node(LOCAL.to_string()), Type::Node, span)),
-            "here" => match here(frame.here, span, matches!(want, Some(Type::Optional(_)))) {
-                Some(here) => Ok(here),
-                None => Err(Problem::HereOutsideEach.at(span)),
-            },
+            "here" => here(frame.here, span, is_optional).ok_or_else(|| Problem::HereOutsideEach.at(span)),
             _ => Err(self.unknown_name(frame, name, span, members, bare_want)),
         }
     }
@@ -262,9 +241,11 @@ impl<'a> Checker<'a> {
         if text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-')) {
             return self.word(frame, span, want);
         }
-        let why =
-            "is not a version; a version looks like `v1.34.2`, a minor version like `v1.34`".to_string();
-        Err(Problem::invalid(text, why).at(span))
+        Err(Problem::invalid(
+            text,
+            "is not a version; a version looks like `v1.34.2`, a minor version like `v1.34`",
+        )
+        .at(span))
     }
 
     fn list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span, want: Option<&Type>) -> Checked {
@@ -317,29 +298,13 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks several values that are joined by commas.
-    pub(super) fn joined(
-        &mut self,
-        frame: &Frame<'a>,
-        values: &[ast::Expr],
-        want: &Type,
-    ) -> Result<Expr, Diagnostic> {
-        match values {
-            [one] => self.expr(frame, one, Some(want)),
-            many => {
-                let span = many[0].span.to(many[many.len() - 1].span);
-                if !matches!(want.bare(), Type::List(_) | Type::Batch | Type::Nodes) {
-                    let span = many[1].span;
-                    let found = "a second value".to_string();
-                    let problem =
-                        Problem::WrongType { expected: want.describe(), found, example: want.example() };
-                    let hint =
-                        "a comma joins the elements of a list; between two arguments, write only a space";
-                    return Err(Diagnostic { hints: vec![hint.to_string()], ..problem.at(span) });
-                }
-                let list = self.list(frame, many, span, Some(want))?;
-                fit(list, want)
-            }
+    pub(super) fn joined(&mut self, frame: &Frame<'a>, values: &[ast::Expr], want: &Type) -> Checked {
+        let [_, second, ..] = values else { return self.expr(frame, &values[0], Some(want)) };
+        if !matches!(want.bare(), Type::List(_) | Type::Batch | Type::Nodes) {
+            let hint = "a comma joins the elements of a list; between two arguments, write only a space";
+            return Err(wrong_value(want, "a second value".to_string(), second.span).only_hint(hint));
         }
+        fit(self.list(frame, values, ast::span_of(values), Some(want))?, want)
     }
 
     fn call(&mut self, frame: &Frame<'a>, name: Span, args: &[ast::Expr], span: Span) -> Checked {
@@ -381,21 +346,13 @@ impl<'a> Checker<'a> {
             }
             _ => None,
         };
-        if let (Func::First | Func::Rest, Some(list)) = (func, self.listed(frame, arg)) {
-            ty = if func == Func::Rest { list.clone() } else { element(&list) };
-            want = Some(list);
+        if let (Func::First | Func::Rest, Some(Type::List(of))) = (func, self.listed(frame, arg)) {
+            ty = if func == Func::Rest { Type::List(of.clone()) } else { (*of).clone() };
+            want = Some(Type::List(of));
         }
-        let arg = match (func, want) {
-            // Here, the name of a set means the set, even if there is a fact with the same name.
-            (Func::Count, _) => {
-                let outside = Frame { it: frame.it && self.is_listed(arg), ..frame.clone() };
-                let arg = self.expr(&outside, arg, None)?;
-                match arg.ty {
-                    Type::Nodes | Type::List(_) => arg,
-                    other => return Err(Problem::NotASet(other.describe()).at(arg.span)),
-                }
-            }
-            (_, want) => self.expr(frame, arg, want.as_ref())?,
+        let arg = match want {
+            Some(want) => self.expr(frame, arg, Some(&want))?,
+            None => self.set_or_list(frame, arg)?,
         };
         Ok(Expr { kind: ExprKind::Call(func, std::iter::once(arg).chain(of).collect()), ty, span })
     }
@@ -414,7 +371,7 @@ impl<'a> Checker<'a> {
         let is_known =
             is_taken(name) || self.param_ids.contains_key(name) || self.broken_names.contains(name);
         if is_known || *ty.bare() != Type::Node || !matches!(written.kind, ast::ExprKind::Word) {
-            return self.expr(&Frame::playbook(), written, Some(ty));
+            return self.expr(&Frame::default(), written, Some(ty));
         }
         let call = |func, of, ty| Expr { kind: ExprKind::Call(func, vec![of]), ty, span };
         let nodes = call(Func::Nodes, literal(Value::Text(name.to_string()), Type::Text, span), Type::Nodes);
@@ -455,117 +412,58 @@ impl<'a> Checker<'a> {
         matches!(ty, Type::List(_)).then_some(ty)
     }
 
-    /// Returns whether an expression is the name of a fact whose value is a list.
-    fn is_listed(&self, written: &ast::Expr) -> bool {
-        let is_list = |ty| matches!(ty, Type::List(_));
-        matches!(written.kind, ast::ExprKind::Word) && fact(self.text(written.span)).is_some_and(is_list)
+    /// Checks `set where cond`.
+    fn filter(&mut self, frame: &Frame<'a>, set: &ast::Expr, cond: &ast::Expr, span: Span) -> Checked {
+        let set = self.expr(frame, set, Some(&Type::Nodes));
+        let cond = self.boolean(&Frame { it: true, ..frame.clone() }, cond);
+        let (set, cond) = self.both(set, cond)?;
+        self.in_time(frame, &set, "the set of a `where`")?;
+        self.in_time(frame, &cond, "the condition of a `where`")?;
+        Ok(Expr { kind: ExprKind::Where(Box::new(set), Box::new(cond)), ty: Type::Nodes, span })
     }
 
-    fn binary(
-        &mut self,
-        frame: &Frame<'a>,
-        op: Written,
-        left: &ast::Expr,
-        right: &ast::Expr,
-        span: Span,
-    ) -> Checked {
-        let make = |op, left, right, ty| {
-            Ok(Expr { kind: ExprKind::Binary(op, Box::new(left), Box::new(right)), ty, span })
+    fn binary(&mut self, frame: &Frame<'a>, op: Op, [left, right]: [&ast::Expr; 2], span: Span) -> Checked {
+        let (left, right) = if matches!(op, Op::And | Op::Or) {
+            let (left, right) = (self.boolean(frame, left), self.boolean(frame, right));
+            self.both(left, right)?
+        } else if op == Op::In {
+            self.element_and_set(frame, left, right)?
+        } else {
+            self.hidden_by_fact(frame, left, right).map_or_else(|| self.sides(frame, left, right), Err)?
         };
-        let op = match op {
-            Written::Where => {
-                let set = self.expr(frame, left, Some(&Type::Nodes));
-                let inside = Frame { it: true, ..frame.clone() };
-                let cond = self.boolean(&inside, right);
-                let (set, cond) = self.both(set, cond)?;
-                self.in_time(frame, &set, "the set of a `where`")?;
-                self.in_time(frame, &cond, "the condition of a `where`")?;
-                return Ok(Expr {
-                    kind: ExprKind::Where(Box::new(set), Box::new(cond)),
-                    ty: Type::Nodes,
-                    span,
-                });
-            }
-            Written::And | Written::Or => {
-                let op = if op == Written::And { Op::And } else { Op::Or };
-                let (left, right) = (self.boolean(frame, left), self.boolean(frame, right));
-                let (left, right) = self.both(left, right)?;
-                return make(op, left, right, Type::Bool);
-            }
-            Written::In => {
-                // The right side is always a set or a list, so the name of a set is not a fact here.
-                let outside = Frame { it: frame.it && self.is_listed(right), ..frame.clone() };
-                let right = self.expr(&outside, right, None)?;
-                let of = match &right.ty {
-                    Type::Nodes => Type::Node,
-                    Type::List(of) => (**of).clone(),
-                    other => return Err(Problem::NotASet(other.describe()).at(right.span)),
-                };
-                // In a `where`, a node can also be given by its name.
-                let of = if of == Type::Node && frame.it { None } else { Some(of) };
-                let left = self.expr(frame, left, of.as_ref())?;
-                if of.is_none() && !matches!(left.ty, Type::Node | Type::Text) {
-                    return Err(wrong(&Type::Node, &left.ty, left.span));
-                }
-                if left.ty.is_secret() {
-                    let (left, right) = (left.ty.describe(), right.ty.describe());
-                    return Err(Problem::WrongOperands { op: Op::In.sign(), left, right }.at(span));
-                }
-                return make(Op::In, left, right, Type::Bool);
-            }
-            Written::Eq => Op::Eq,
-            Written::Ne => Op::Ne,
-            Written::Lt => Op::Lt,
-            Written::Le => Op::Le,
-            Written::Gt => Op::Gt,
-            Written::Ge => Op::Ge,
-            Written::Add => Op::Add,
-            Written::Sub => Op::Sub,
+        let Some(ty) = op.result(left.ty.bare(), right.ty.bare()) else {
+            let (left, right) = (left.ty.describe(), right.ty.describe());
+            return Err(Problem::WrongOperands { op: op.sign(), left, right }.at(span));
         };
-        if let Some(problem) = self.hidden_by_fact(frame, left, right) {
-            return Err(problem);
+        Ok(Expr { kind: ExprKind::Binary(op, Box::new(left), Box::new(right)), ty, span })
+    }
+
+    /// Checks both sides of `in`.
+    fn element_and_set(&mut self, frame: &Frame<'a>, left: &ast::Expr, right: &ast::Expr) -> Sides {
+        let right = self.set_or_list(frame, right)?;
+        let of = if let Type::List(of) = &right.ty { of } else { &Type::Node };
+        // In a `where`, a node can also be given by its name.
+        let want = Some(of).filter(|of| !(frame.it && **of == Type::Node));
+        let left = self.expr(frame, left, want)?;
+        if want.is_none() && !matches!(left.ty, Type::Node | Type::Text) {
+            return Err(wrong(&Type::Node, &left.ty, left.span));
         }
-        let (left, right) = self.sides(frame, left, right)?;
-        let ty = match (op, left.ty.bare(), right.ty.bare()) {
-            // Secrets cannot be compared, because the result would reveal information about them.
-            (_, l, r) if l.is_secret() || r.is_secret() => None,
-            (Op::Add | Op::Sub, l, r) => match (l, r) {
-                (Type::Number, Type::Number) => Some(Type::Number),
-                (Type::Duration, Type::Duration) => Some(Type::Duration),
-                (Type::Size, Type::Size) => Some(Type::Size),
-                (Type::Nodes | Type::Node, Type::Nodes | Type::Node)
-                    if !(*l == Type::Node && op == Op::Sub) =>
-                {
-                    Some(Type::Nodes)
-                }
-                _ => None,
-            },
-            (Op::Eq | Op::Ne, l, r) => {
-                (l == r || matches!((l, r), (Type::Word(_), Type::Word(_)))).then_some(Type::Bool)
-            }
-            (_, l, r) => {
-                let ordered =
-                    [Type::Number, Type::Duration, Type::Size, Type::Share, Type::Version, Type::Minor];
-                (l == r && ordered.contains(l)).then_some(Type::Bool)
-            }
-        };
-        match ty {
-            Some(ty) => make(op, left, right, ty),
-            None => {
-                let (left, right) = (left.ty.describe(), right.ty.describe());
-                Err(Problem::WrongOperands { op: op.sign(), left, right }.at(span))
-            }
+        Ok((left, right))
+    }
+
+    /// Checks a set or a list. Here, the name of a set means the set, even if there is a fact with the same name.
+    fn set_or_list(&mut self, frame: &Frame<'a>, written: &ast::Expr) -> Checked {
+        let is_list_fact = matches!(fact(self.text(written.span)), Some(Type::List(_)));
+        let expr = self.expr(&Frame { it: frame.it && is_list_fact, ..frame.clone() }, written, None)?;
+        match &expr.ty {
+            Type::Nodes | Type::List(_) => Ok(expr),
+            other => Err(Problem::NotASet(other.describe()).at(expr.span)),
         }
     }
 
     /// Checks both sides of an operator. The type of one side determines the meaning of a bare word on the
     /// other side.
-    fn sides(
-        &mut self,
-        frame: &Frame<'a>,
-        left: &ast::Expr,
-        right: &ast::Expr,
-    ) -> Result<(Expr, Expr), Diagnostic> {
+    fn sides(&mut self, frame: &Frame<'a>, left: &ast::Expr, right: &ast::Expr) -> Sides {
         let is_word = |side: &ast::Expr| matches!(side.kind, ast::ExprKind::Word | ast::ExprKind::Version);
         let (left, right) = match self.expr(frame, left, None) {
             Ok(left) => {
@@ -630,19 +528,8 @@ fn is_like_text(value: &Expr) -> bool {
     !is_literal && matches!(value.ty.bare(), Type::Text | Type::Path | Type::Node)
 }
 
-/// Returns the element type of a list.
-fn element(list: &Type) -> Type {
-    match list {
-        Type::List(of) => (**of).clone(),
-        other => other.clone(),
-    }
-}
-
 pub(super) fn value(expr: &Expr) -> Option<Value> {
-    match &expr.kind {
-        ExprKind::Literal(value) => Some(value.clone()),
-        _ => None,
-    }
+    if let ExprKind::Literal(value) = &expr.kind { Some(value.clone()) } else { None }
 }
 
 fn wrong(want: &Type, found: &Type, span: Span) -> Diagnostic {
@@ -653,6 +540,10 @@ fn wrong(want: &Type, found: &Type, span: Span) -> Diagnostic {
         }
         _ => found.describe(),
     };
+    wrong_value(want, found, span)
+}
+
+fn wrong_value(want: &Type, found: String, span: Span) -> Diagnostic {
     Problem::WrongType { expected: want.describe(), found, example: want.example() }.at(span)
 }
 
@@ -675,12 +566,8 @@ fn fit(expr: Expr, want: &Type) -> Checked {
     let retyped = |expr: Expr, ty: Type| Ok(Expr { ty, ..expr });
     match (&expr.ty, want) {
         (Type::Optional(of), Type::Optional(to)) if of == to => Ok(expr),
-        (_, Type::Optional(of)) => {
-            if let ExprKind::Literal(Value::None) = expr.kind {
-                return retyped(expr, want.clone());
-            }
-            fit(expr, of)
-        }
+        (_, Type::Optional(_)) if expr.kind == ExprKind::Literal(Value::None) => retyped(expr, want.clone()),
+        (_, Type::Optional(of)) => fit(expr, of),
         (Type::Version, Type::Minor) => match expr.kind {
             ExprKind::Literal(Value::Version(v)) => Ok(literal(Value::Minor(v.minor()), Type::Minor, span)),
             _ => Ok(Expr { kind: ExprKind::Call(Func::Minor, vec![expr]), ty: Type::Minor, span }),
@@ -702,16 +589,9 @@ fn fit(expr: Expr, want: &Type) -> Checked {
         },
         (Type::Path | Type::Node | Type::Word(_), Type::Text) => retyped(expr, Type::Text),
         (Type::Node, Type::Nodes) => retyped(expr, Type::Nodes),
-        (Type::Word(own), Type::Word(members)) if own.iter().all(|o| members.contains(o)) => {
-            retyped(expr, want.clone())
-        }
-        (Type::List(of), Type::List(to)) => {
-            let subset = match (&**of, &**to) {
-                (Type::Word(own), Type::Word(members)) => own.iter().all(|o| members.contains(o)),
-                _ => false,
-            };
-            if subset { retyped(expr, want.clone()) } else { Err(wrong(want, &expr.ty, span)) }
-        }
+        (own, _) if own.is_part_of(want) => retyped(expr, want.clone()),
+        (Type::List(of), Type::List(to)) if of.is_part_of(to) => retyped(expr, want.clone()),
+        (Type::List(_), Type::List(_)) => Err(wrong(want, &expr.ty, span)),
         (Type::Record(own), Type::Record(fields)) => {
             let same = |(name, ty): &(String, Type)| own.iter().any(|(n, t)| n == name && t == ty);
             match own.len() == fields.len() && fields.iter().all(same) {
@@ -773,19 +653,42 @@ impl Func {
 }
 
 impl Op {
+    /// All operators with their signs.
+    pub(crate) const ALL: [(&'static str, Op); 11] = [
+        ("==", Op::Eq),
+        ("!=", Op::Ne),
+        ("<", Op::Lt),
+        ("<=", Op::Le),
+        (">", Op::Gt),
+        (">=", Op::Ge),
+        ("and", Op::And),
+        ("or", Op::Or),
+        ("in", Op::In),
+        ("+", Op::Add),
+        ("-", Op::Sub),
+    ];
+
     pub(crate) fn sign(self) -> &'static str {
-        match self {
-            Op::Eq => "==",
-            Op::Ne => "!=",
-            Op::Lt => "<",
-            Op::Le => "<=",
-            Op::Gt => ">",
-            Op::Ge => ">=",
-            Op::And => "and",
-            Op::Or => "or",
-            Op::In => "in",
-            Op::Add => "+",
-            Op::Sub => "-",
+        Op::ALL.iter().find(|(_, op)| *op == self).map_or("", |(sign, _)| sign)
+    }
+
+    /// Returns the type of the result, or `None` if the operator does not accept these types.
+    fn result(self, left: &Type, right: &Type) -> Option<Type> {
+        let ordered = [Type::Number, Type::Duration, Type::Size, Type::Share, Type::Version, Type::Minor];
+        match (self, left, right) {
+            // Secrets cannot be compared, because the result would reveal information about them.
+            _ if left.is_secret() || right.is_secret() => None,
+            (Op::And | Op::Or | Op::In, ..) | (Op::Eq | Op::Ne, Type::Word(_), Type::Word(_)) => {
+                Some(Type::Bool)
+            }
+            (Op::Add | Op::Sub, Type::Nodes, Type::Nodes | Type::Node)
+            | (Op::Add, Type::Node, Type::Nodes | Type::Node) => Some(Type::Nodes),
+            _ if left != right => None,
+            (Op::Add | Op::Sub, ..) => {
+                matches!(left, Type::Number | Type::Duration | Type::Size).then(|| left.clone())
+            }
+            (Op::Eq | Op::Ne, ..) => Some(Type::Bool),
+            (Op::Lt | Op::Le | Op::Gt | Op::Ge, ..) => ordered.contains(left).then_some(Type::Bool),
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::program::{Block, Effect, Hook, HookEvent, HookSubject, Stage, StageId
 use crate::similar_names::nearest;
 use crate::span::Span;
 use crate::value::Type;
+use crate::vocabulary::variant;
 
 use super::expr::{Frame, Here};
 use super::{Checker, Meaning};
@@ -13,23 +14,21 @@ use super::{Checker, Meaning};
 impl<'a> Checker<'a> {
     /// Checks `on EVENT { }`. The stage in the event is resolved later, when all stages are known.
     pub(super) fn hook(&mut self, event: Span, block: &'a ast::Block) -> Option<(Hook, Option<Span>)> {
-        let positions: Vec<(&'a str, Span)> = self.words_of(event);
-        let words: Vec<&str> = positions.iter().map(|(word, _)| *word).collect();
-        let subject = |word: &str| HookSubject::ALL.iter().find(|(w, _)| *w == word).map(|(_, on)| *on);
-        let happens = |word: &str| HookEvent::ALL.iter().find(|(w, _)| *w == word).map(|(_, when)| *when);
-        let parsed = match words.as_slice() {
-            [on, when] => subject(on).zip(happens(when)).map(|(on, when)| (on, when, None)),
-            ["stage", _, when] => happens(when).map(|when| (HookSubject::Stage, when, Some(positions[1].1))),
-            _ => None,
+        let words: Vec<&str> = self.text(event).split_whitespace().collect();
+        let (on, when, stage) = match words[..] {
+            [on, when] => (variant(on), variant(when), None),
+            ["stage", name, when] => {
+                (Some(HookSubject::Stage), variant(when), Some(event.of_part(self.text(event), name)))
+            }
+            _ => (None, None, None),
         };
         let text = words.join(" ");
-        let Some((on, when, stage)) = parsed else {
+        let (Some(on), Some(when)) = (on, when) else {
             let near = similar_event(&words).map(|near| format!("on {near}"));
             self.found.push(Problem::UnknownEvent(text).at(event).or_did_you_mean(near.as_deref()));
             return None;
         };
-        let mut frame = Frame::playbook();
-        frame.slots = Hook::NAMES.len() as u32;
+        let mut frame = Frame { slots: Hook::NAMES.len() as u32, ..Frame::default() };
         for (slot, name) in Hook::NAMES.into_iter().enumerate() {
             let known = match name {
                 "node" => matches!(on, HookSubject::Node | HookSubject::Step | HookSubject::Attempt),
@@ -55,48 +54,22 @@ impl<'a> Checker<'a> {
         Some((Hook { on, stage: None, when, body, slots: frame.slots, text, span: event }, stage))
     }
 
-    /// Returns the words of an event with their positions.
-    fn words_of(&self, event: Span) -> Vec<(&'a str, Span)> {
-        let text = self.text(event);
-        let mut words = Vec::new();
-        for word in text.split_whitespace() {
-            let start = event.start + (word.as_ptr() as usize - text.as_ptr() as usize) as u32;
-            words.push((word, Span { start, end: start + word.len() as u32, ..event }));
-        }
-        words
-    }
-
-    /// Resolves the stages that the events of hooks refer to.
-    pub(super) fn stages_of_hooks(
-        &mut self,
-        hooks: Vec<(Hook, Option<Span>)>,
-        stages: &[Stage],
-    ) -> Vec<Hook> {
-        let mut found = Vec::with_capacity(hooks.len());
-        for (mut hook, stage) in hooks {
-            if let Some(span) = stage {
-                let name = self.text(span);
-                match stages.iter().position(|stage| stage.name == name) {
-                    Some(at) => {
-                        self.references.add(span, Meaning::Stage(at as u32));
-                        hook.stage = Some(StageId(at as u32));
-                    }
-                    None => {
-                        let known: Vec<&str> = stages.iter().map(|stage| stage.name.as_str()).collect();
-                        self.unknown_stage(span, &known);
-                    }
-                }
-            }
-            found.push(hook);
-        }
-        found
+    /// Resolves the stage that the event of a hook refers to.
+    pub(super) fn stage_of_hook(&mut self, name: Span, stages: &[Stage]) -> Option<StageId> {
+        let known: Vec<&str> = stages.iter().map(|stage| stage.name.as_str()).collect();
+        let Some(at) = known.iter().position(|known| *known == self.text(name)) else {
+            self.unknown_stage(name, &known);
+            return None;
+        };
+        self.references.add(name, Meaning::Stage(at as u32));
+        Some(StageId(at as u32))
     }
 
     /// Reports steps that change something, directly or through the tasks that they call.
     fn no_changes(&mut self, block: &Block) {
         for step in block.steps() {
             if let Some(verb) = self.changes(step, 0) {
-                self.found.push(Problem::ChangeInHook(verb).at(step.span));
+                self.report(Problem::ChangeInHook(verb), step.span);
             }
         }
     }
@@ -119,7 +92,7 @@ impl<'a> Checker<'a> {
             None => "no result".to_string(),
         };
         let (expected, example) = (Type::Bool.describe(), "gives role == \"leader\"".to_string());
-        self.found.push(Problem::WrongType { expected, found, example }.at(written.span));
+        self.report(Problem::WrongType { expected, found, example }, written.span);
         None
     }
 
@@ -127,7 +100,7 @@ impl<'a> Checker<'a> {
     pub(super) fn changes_in_orders(&mut self) {
         for step in std::mem::take(&mut self.orders) {
             if let Some(verb) = self.changes(&step, 0) {
-                self.found.push(Problem::ChangeInOrder(verb).at(step.span));
+                self.report(Problem::ChangeInOrder(verb), step.span);
             }
         }
     }
@@ -136,14 +109,7 @@ impl<'a> Checker<'a> {
     fn changes(&self, step: &Step, depth: usize) -> Option<String> {
         let task = &self.tasks[step.task.0 as usize];
         match &task.body {
-            TaskBody::Native => match task.header.effect {
-                Effect::Reads => None,
-                Effect::ChangesNode
-                | Effect::DisruptsNode
-                | Effect::ChangesCluster
-                | Effect::ChangesHere
-                | Effect::Decides => Some(task.name.clone()),
-            },
+            TaskBody::Native => (task.header.effect != Effect::Reads).then(|| task.name.clone()),
             TaskBody::Script(_) => None,
             // Recursion was already reported.
             TaskBody::Steps { .. } if depth > 64 => None,

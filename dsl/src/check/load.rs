@@ -20,7 +20,10 @@ pub(super) struct Module {
 }
 
 /// All loaded files. Module 0 is the root.
+#[derive(Default)]
 pub(super) struct Loaded {
+    /// The index of each module, by its path.
+    indexes: HashMap<String, usize>,
     pub(super) sources: Sources,
     pub(super) modules: Vec<Module>,
     pub(super) prelude: Vec<usize>,
@@ -33,17 +36,9 @@ pub(super) struct Loaded {
 
 /// Loads `root`, the modules in `prelude` and `implied`, and all modules that they use.
 pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str], implied: &[&str]) -> Loaded {
-    let mut loaded = Loaded {
-        sources: Sources::default(),
-        modules: Vec::new(),
-        prelude: Vec::new(),
-        shipped: loader.shipped(),
-        implied: Vec::new(),
-        found: Vec::new(),
-    };
-    let mut known: HashMap<String, usize> = HashMap::new();
+    let mut loaded = Loaded { shipped: loader.shipped(), ..Loaded::default() };
     match loader.load(root) {
-        Ok(text) => loaded.add(root, text, &mut known),
+        Ok(text) => loaded.add(root, text),
         Err(error) => {
             let problem = match error {
                 LoadError::NotUtf8 => Problem::Binary,
@@ -53,33 +48,28 @@ pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str], implied: &
                 }
             };
             loaded.found.push(problem.of_file());
-            loaded.add(root, String::new(), &mut known);
+            loaded.add(root, String::new());
             return loaded;
         }
     }
-    loaded.prelude = loaded.add_shipped(prelude, loader, &mut known);
-    loaded.implied = loaded.add_shipped(implied, loader, &mut known);
+    loaded.prelude = loaded.add_shipped(prelude, loader);
+    loaded.implied = loaded.add_shipped(implied, loader);
     let mut next = 0;
     while next < loaded.modules.len() {
-        let mut spans = Vec::new();
-        for item in &loaded.modules[next].ast.items {
-            if let ast::Item::Use(paths) = item {
-                spans.extend(paths.iter().copied());
-            }
-        }
+        let spans: Vec<Span> = loaded.modules[next].ast.uses().flatten().copied().collect();
         let mut uses = Vec::with_capacity(spans.len());
         for span in spans {
             let from = &loaded.modules[next].path;
             // A module of a library has a name such as `lib/announce` instead of a file path.
             let library = next > 0 && !from.ends_with(".kup");
             let path = target(from, loaded.sources.slice(span), library);
-            if !known.contains_key(&path) {
+            if !loaded.indexes.contains_key(&path) {
                 match loader.load(&path) {
-                    Ok(text) => loaded.add(&path, text, &mut known),
+                    Ok(text) => loaded.add(&path, text),
                     Err(error) => loaded.cannot_use(span, &error),
                 }
             }
-            uses.push((span, known.get(&path).copied()));
+            uses.push((span, loaded.indexes.get(&path).copied()));
         }
         loaded.modules[next].uses = uses;
         next += 1;
@@ -103,25 +93,20 @@ pub(super) fn shipped_verbs(loader: &dyn Loader) -> Vec<(String, &'static str)> 
 }
 
 impl Loaded {
-    fn add(&mut self, path: &str, text: String, known: &mut HashMap<String, usize>) {
+    fn add(&mut self, path: &str, text: String) {
         let file = self.sources.add(path, text);
         let (ast, found) = parse(file, self.sources.text(file));
         self.found.extend(found);
-        known.insert(path.to_string(), self.modules.len());
+        self.indexes.insert(path.to_string(), self.modules.len());
         self.modules.push(Module { path: path.to_string(), ast, uses: Vec::new() });
     }
 
     /// Loads modules that no `use` names, and returns their indexes.
-    fn add_shipped(
-        &mut self,
-        paths: &[&str],
-        loader: &dyn Loader,
-        known: &mut HashMap<String, usize>,
-    ) -> Vec<usize> {
+    fn add_shipped(&mut self, paths: &[&str], loader: &dyn Loader) -> Vec<usize> {
         for path in paths {
             match loader.load(path) {
-                _ if known.contains_key(*path) => {}
-                Ok(text) => self.add(path, text, known),
+                _ if self.indexes.contains_key(*path) => {}
+                Ok(text) => self.add(path, text),
                 Err(error) => {
                     let problem =
                         Problem::UnknownModule { path: (*path).to_string(), why: error.to_string() };
@@ -129,7 +114,7 @@ impl Loaded {
                 }
             }
         }
-        paths.iter().filter_map(|path| known.get(*path).copied()).collect()
+        paths.iter().filter_map(|path| self.indexes.get(*path).copied()).collect()
     }
 
     fn cannot_use(&mut self, span: Span, error: &LoadError) {
@@ -144,15 +129,12 @@ impl Loaded {
 
     /// Checks the scripts of all tasks with the loader.
     fn check_scripts(&mut self, loader: &dyn Loader) {
-        for module in &self.modules {
-            for item in &module.ast.items {
-                let ast::Item::Task(task) = item else { continue };
-                let ast::TaskBody::Script(within) = &task.body else { continue };
-                let text = self.sources.slice(*within);
-                let names: Vec<&str> = task.params().map(|(p, _)| self.sources.slice(p.name)).collect();
-                if let Err(BadScript { at, message }) = loader.script(text, &names) {
-                    self.found.push(Problem::InvalidScript(message).at(underlined(*within, text, at)));
-                }
+        for task in self.modules.iter().flat_map(|module| module.ast.tasks()) {
+            let ast::TaskBody::Script(within) = &task.body else { continue };
+            let text = self.sources.slice(*within);
+            let names: Vec<&str> = task.params.iter().map(|(p, _)| self.sources.slice(p.name)).collect();
+            if let Err(BadScript { at, message }) = loader.script(text, &names) {
+                self.found.push(Problem::InvalidScript(message).at(underlined(*within, text, at)));
             }
         }
     }
@@ -198,14 +180,11 @@ pub(super) fn target(from: &str, used: &str, library: bool) -> String {
 /// token.
 fn underlined(within: Span, text: &str, at: usize) -> Span {
     let last = text.trim_end().char_indices().next_back().map_or(0, |(i, _)| i);
-    let mut start = at.min(last);
-    while !text.is_char_boundary(start) {
-        start -= 1;
-    }
+    let start = text.floor_char_boundary(at.min(last));
     let rest = &text[start..];
     let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
     let end = start + if word > 0 { word } else { rest.chars().next().map_or(0, char::len_utf8) };
-    Span { start: within.start + start as u32, end: within.start + end as u32, ..within }
+    within.range(start..end)
 }
 
 #[cfg(test)]

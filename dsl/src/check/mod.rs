@@ -29,15 +29,14 @@ use crate::diagnostic::{Diagnostic, Severity};
 use crate::lint::{Subject, deletion, lint};
 use crate::messages::{Problem, name_list};
 use crate::playbook_test::Test;
-use crate::program::{Block, Hook, OnFailure, Param, Policy, Program, Stage, StageId, Step, Task};
-use crate::scope::Scope;
+use crate::program::{Block, Hook, Param, Policy, Program, Stage, StageId, Step, Task};
 use crate::source::{Loader, Sources};
 use crate::span::{FileId, Span};
 use crate::value::Type;
 use crate::vocabulary::{is_taken, type_names};
 use block::Around;
 use cycle::cycles;
-use expr::{Frame, Here};
+use expr::Frame;
 use load::{Loaded, Module};
 use playbook_test::{Incomplete, Tested};
 use references::References;
@@ -92,10 +91,10 @@ pub fn check_module(
 const START: &str = "start";
 
 /// The size of a set of names that is always compared with a mistyped one.
-const FEW: usize = 500;
+const SMALL_SET: usize = 500;
 
 /// The number of names of larger sets that one check compares with mistyped ones.
-const COMPARISONS: usize = 100_000;
+const MAX_COMPARISONS: usize = 100_000;
 
 /// The state of a check. The methods are in the modules for the constructs that they check.
 struct Checker<'a> {
@@ -169,7 +168,7 @@ impl<'a> Checker<'a> {
             scopes: Vec::new(),
             longest: 0,
             lets: OnceCell::new(),
-            comparisons: Cell::new(COMPARISONS),
+            comparisons: Cell::new(MAX_COMPARISONS),
             broken_names: broken_names.map(|s| loaded.sources.slice(*s)).collect(),
             broken_tasks: HashSet::new(),
             params: Vec::new(),
@@ -190,32 +189,42 @@ impl<'a> Checker<'a> {
     /// Checks the root as a playbook. Returns the program if there are no errors.
     fn check_playbook(&mut self) -> Option<Program> {
         let program = self.playbook();
-        self.broken_items();
-        self.playbook_tests(true);
-        self.late_results();
-        self.changes_in_orders();
-        if self.found.iter().any(|d| d.severity == Severity::Error) {
+        if !self.finish(true) {
             return None;
         }
         self.unused();
-        let program = Program { tasks: std::mem::take(&mut self.tasks), ..program };
-        self.lint(&program.params, &program.policy, &program.on_failure, &program.stages, &program.tasks);
-        Some(program)
+        Some(self.lint(program))
     }
 
     /// Checks the root as a module.
     fn check_module(&mut self) {
         self.declare(true);
         self.bodies();
+        if self.finish(false) {
+            self.tasks = self.lint(Program::default()).tasks;
+        }
+    }
+
+    /// Runs the checks that need all tasks. Returns whether there are no errors.
+    fn finish(&mut self, is_playbook: bool) -> bool {
         self.broken_items();
-        self.playbook_tests(false);
+        self.playbook_tests(is_playbook);
         self.late_results();
         self.changes_in_orders();
-        if !self.found.iter().any(|d| d.severity == Severity::Error) {
-            let tasks = std::mem::take(&mut self.tasks);
-            self.lint(&[], &Policy::default(), &OnFailure::Pause(String::new()), &[], &tasks);
-            self.tasks = tasks;
-        }
+        !self.has_errors()
+    }
+
+    fn has_errors(&self) -> bool {
+        self.found.iter().any(|d| d.severity == Severity::Error)
+    }
+
+    fn report(&mut self, problem: Problem, span: Span) {
+        self.found.push(problem.at(span));
+    }
+
+    /// Reports a name that occurs a second time.
+    fn duplicate(&mut self, what: &'static str, name: Span) {
+        self.report(Problem::Duplicate { what, name: self.text(name).to_string() }, name);
     }
 
     fn text(&self, span: Span) -> &'a str {
@@ -231,11 +240,7 @@ impl<'a> Checker<'a> {
     /// Returns whether a mistyped name is compared with this number of names. With many names and many mistakes,
     /// the comparisons would take longer than the rest of the check.
     fn may_compare(&self, names: usize) -> bool {
-        let left = if names <= FEW {
-            Some(self.comparisons.get())
-        } else {
-            self.comparisons.get().checked_sub(names)
-        };
+        let left = self.comparisons.get().checked_sub(if names <= SMALL_SET { 0 } else { names });
         self.comparisons.set(left.unwrap_or(0));
         left.is_some()
     }
@@ -313,24 +318,14 @@ impl<'a> Checker<'a> {
                     title = Some(self.plain(text, "the title").unwrap_or_default());
                     if let Some(block) = block {
                         self.outermost = true;
-                        let mut frame = Frame::playbook();
+                        let mut frame = Frame::default();
                         (policy, around) = self.only_policy(&mut frame, block);
                         outer_slots = frame.slots;
                         self.outermost = false;
                     }
                 }
                 ast::Item::Stage { name, after, block } => {
-                    let mut frame = Frame::playbook();
-                    let (policy, body) = self.scope(&mut frame, block);
-                    let slots = frame.slots;
-                    stages.push(Stage {
-                        name: self.text(*name).to_string(),
-                        after: Vec::new(),
-                        policy,
-                        body,
-                        slots,
-                        span: *name,
-                    });
+                    stages.push(self.stage(self.text(*name), *name, block));
                     earlier.push(after.as_deref());
                 }
                 ast::Item::On { event, block } if self.text(*event) != "failure" => {
@@ -339,8 +334,7 @@ impl<'a> Checker<'a> {
                 ast::Item::On { event, block } => {
                     let handler = self.handler(*event, block);
                     if on_failure.is_some() {
-                        let name = self.text(*event).to_string();
-                        self.found.push(Problem::Duplicate { what: "handler of", name }.at(*event));
+                        self.duplicate("handler of", *event);
                     }
                     on_failure = on_failure.or(handler);
                 }
@@ -361,17 +355,14 @@ impl<'a> Checker<'a> {
             Some(_) => {}
         }
         self.order(&mut stages, &earlier);
-        let mut hooks = self.stages_of_hooks(hooks, &stages);
+        let resolve = |(hook, name): (Hook, Option<Span>)| Hook {
+            stage: name.and_then(|name| self.stage_of_hook(name, &stages)),
+            ..hook
+        };
+        let mut hooks: Vec<Hook> = hooks.into_iter().map(resolve).collect();
         let stages = stages_around(stages, &mut hooks, around, outer_slots);
-        Program {
-            title: title.unwrap_or_default(),
-            params: self.params.clone(),
-            tasks: Vec::new(),
-            hooks,
-            stages,
-            on_failure: on_failure.unwrap_or(OnFailure::Pause(String::new())),
-            policy,
-        }
+        let (title, on_failure) = (title.unwrap_or_default(), on_failure.unwrap_or_default());
+        Program { title, params: self.params.clone(), tasks: Vec::new(), hooks, stages, on_failure, policy }
     }
 
     fn params(&mut self) {
@@ -383,8 +374,7 @@ impl<'a> Checker<'a> {
                 continue;
             };
             if self.param_ids.contains_key(name) {
-                let problem = Problem::Duplicate { what: "parameter", name: name.to_string() };
-                self.found.push(problem.at(param.name));
+                self.duplicate("parameter", param.name);
                 continue;
             }
             if is_taken(name) && name != "none" {
@@ -416,30 +406,26 @@ impl<'a> Checker<'a> {
             self.references.add(stage.span, Meaning::Stage(i as u32));
             let name = self.text(stage.span);
             if ids.contains_key(name) {
-                let problem = Problem::Duplicate { what: "stage", name: stage.name.clone() };
-                self.found.push(problem.at(stage.span));
+                self.duplicate("stage", stage.span);
             } else {
                 ids.insert(name, StageId(i as u32));
                 known.push(name);
             }
         }
         for (i, (stage, names)) in stages.iter_mut().zip(earlier).enumerate() {
-            match names {
-                None if i == 0 => {}
-                None => stage.after.push(StageId(i as u32 - 1)),
-                Some(names) => {
-                    for span in *names {
-                        match ids.get(self.text(*span)) {
-                            Some(id) => {
-                                self.references.add(*span, Meaning::Stage(id.0));
-                                if !stage.after.contains(id) {
-                                    stage.after.push(*id);
-                                }
-                            }
-                            None if self.text(*span) == START => {}
-                            None => self.unknown_stage(*span, &known),
+            if names.is_none() && i > 0 {
+                stage.after.push(StageId(i as u32 - 1));
+            }
+            for span in names.unwrap_or_default() {
+                match ids.get(self.text(*span)) {
+                    Some(id) => {
+                        self.references.add(*span, Meaning::Stage(id.0));
+                        if !stage.after.contains(id) {
+                            stage.after.push(*id);
                         }
                     }
+                    None if self.text(*span) == START => {}
+                    None => self.unknown_stage(*span, &known),
                 }
             }
         }
@@ -495,40 +481,38 @@ impl<'a> Checker<'a> {
             let Some(module) = module else { continue };
             if !used_modules[*module] && *module != 0 {
                 let problem = Problem::UnusedModule(self.text(*span).to_string()).at(*span);
-                self.found.push(match deletion::module(&self.loaded.sources, &self.root().ast, *span) {
-                    Some(deleted) => problem.fix(deleted, ""),
-                    None => problem,
-                });
+                self.found.push(problem.delete(deletion::module(
+                    &self.loaded.sources,
+                    &self.root().ast,
+                    *span,
+                )));
             }
         }
     }
 
-    /// Runs the lints, which warn about valid code that is probably a mistake.
-    fn lint(
-        &mut self,
-        params: &[Param],
-        policy: &Policy,
-        on_failure: &OnFailure,
-        stages: &[Stage],
-        tasks: &[Task],
-    ) {
-        let tree = &self.root().ast;
-        let sources = &self.loaded.sources;
-        let modules = &self.loaded.modules;
-        let always: Vec<&str> = self.loaded.prelude.iter().map(|m| modules[*m].path.as_str()).collect();
-        let subject = Subject { sources, tree, always: &always, params, policy, on_failure, stages, tasks };
-        self.found.extend(lint(&subject));
+    /// Moves the tasks into the program and runs the lints, which warn about valid code that is probably a mistake.
+    fn lint(&mut self, program: Program) -> Program {
+        let program = Program { tasks: std::mem::take(&mut self.tasks), ..program };
+        let Loaded { sources, modules, prelude, .. } = self.loaded;
+        let always: Vec<&str> = prelude.iter().map(|module| modules[*module].path.as_str()).collect();
+        self.found.extend(lint(&Subject {
+            sources,
+            tree: &self.root().ast,
+            always: &always,
+            program: &program,
+        }));
+        program
+    }
+
+    fn stage(&mut self, name: &str, span: Span, block: &'a ast::Block) -> Stage {
+        let mut frame = Frame::default();
+        let (policy, body) = self.scope(&mut frame, block);
+        Stage { name: name.to_string(), after: Vec::new(), policy, body, slots: frame.slots, span }
     }
 
     /// Returns the text of a string literal without interpolation.
     fn plain(&mut self, text: &ast::Expr, what: &'static str) -> Option<String> {
-        match &text.kind {
-            ast::ExprKind::Text(text) => Some(text.clone()),
-            _ => {
-                self.found.push(Problem::NotLiteral(what).at(text.span));
-                None
-            }
-        }
+        self.keep(text.literal_text().ok_or_else(|| Problem::NotLiteral(what).at(text.span)))
     }
 
     /// Resolves a written type.
@@ -538,61 +522,30 @@ impl<'a> Checker<'a> {
             ast::TypeKind::Record(written) => {
                 let mut fields: Vec<(String, Type)> = Vec::with_capacity(written.len());
                 for (name, ty) in written {
-                    let (span, name) = (*name, self.text(*name).to_string());
                     let ty = self.ty(ty)?;
-                    if fields.iter().any(|(known, _)| *known == name) {
-                        self.found.push(Problem::Duplicate { what: "field", name }.at(span));
-                    } else {
-                        fields.push((name, ty));
+                    match fields.iter().any(|(known, _)| known == self.text(*name)) {
+                        true => self.duplicate("field", *name),
+                        false => fields.push((self.text(*name).to_string(), ty)),
                     }
                 }
                 Type::Record(fields)
             }
-            ast::TypeKind::Words(words) => match words.as_slice() {
-                [one] => {
-                    let name = self.name(*one, Meaning::Type);
-                    match Type::named(name) {
-                        Some(ty) => ty,
-                        None => {
-                            self.found.push(unknown_type(name, *one));
-                            return None;
-                        }
+            ast::TypeKind::Words(words) if words.len() == 1 => {
+                let name = self.name(words[0], Meaning::Type);
+                self.keep(Type::named(name).ok_or_else(|| unknown_type(name, words[0])))?
+            }
+            ast::TypeKind::Words(words) => {
+                let mut members: Vec<String> = Vec::with_capacity(words.len());
+                for word in words {
+                    match members.iter().any(|known| known == self.text(*word)) {
+                        true => self.duplicate("word", *word),
+                        false => members.push(self.text(*word).to_string()),
                     }
                 }
-                words => {
-                    let mut members: Vec<String> = Vec::with_capacity(words.len());
-                    for word in words {
-                        let name = self.text(*word).to_string();
-                        if members.contains(&name) {
-                            self.found.push(Problem::Duplicate { what: "word", name }.at(*word));
-                        } else {
-                            members.push(name);
-                        }
-                    }
-                    Type::Word(members)
-                }
-            },
+                Type::Word(members)
+            }
         };
         Some(if written.optional { Type::Optional(Box::new(ty)) } else { ty })
-    }
-}
-
-impl Frame<'_> {
-    /// Returns the frame of a stage, before any loop.
-    fn playbook() -> Self {
-        Frame {
-            module: 0,
-            task: None,
-            locals: Scope::new(),
-            slots: 0,
-            results: Default::default(),
-            here: Here::Nowhere,
-            it: false,
-            handler: false,
-            in_lane: false,
-            body: None,
-            given: None,
-        }
     }
 }
 

@@ -4,21 +4,18 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use crate::ast::{self, Arg, Expect, TestCluster, TestKind};
+use crate::ast::{self, Arg, Expect, TestCluster};
 use crate::diagnostic::Diagnostic;
 use crate::literal::quantity;
 use crate::messages::Problem;
 use crate::playbook_test::{
-    Answer, Condition, Expectation, ExpectedMessage, Join, Leave, RunOutcome, SHAPE, SelectedArgument,
-    StepOutcome, StepSelector, Test,
+    Answer, Condition, Expectation, ExpectedMessage, Join, Leave, SHAPE, SelectedArgument, StepSelector, Test,
 };
-use crate::program::{
-    Expr, ExprKind, Func, OnFailure, Param, Policy, Program, Stage, Task, TaskBody, TaskParam,
-};
+use crate::program::{Expr, ExprKind, Func, Param, Program, Stage, Task, TaskBody, TaskParam};
 use crate::source::Loader;
 use crate::span::Span;
 use crate::value::{Type, Value};
-use crate::vocabulary::TEST_OPTIONS;
+use crate::vocabulary::{TEST_OPTIONS, variant};
 
 use super::expr::Frame;
 use super::load::{Loaded, target};
@@ -53,13 +50,10 @@ pub(super) fn tested_playbooks(loaded: &Loaded, loader: &dyn Loader, prelude: &[
     let root = &loaded.modules[0];
     for item in &root.ast.items {
         let ast::Item::Test(test) = item else { continue };
-        for line in &test.lines {
-            let TestKind::Playbook(span) = line.kind else { continue };
-            let path = path(&root.path, loaded.sources.slice(span));
-            tested.entry(path.clone()).or_insert_with(|| {
-                SemanticModel::of(&path, loader, prelude, FileKind::TestedPlaybook).into()
-            });
-        }
+        let Some(span) = test.lines.playbook else { continue };
+        let path = path(&root.path, loaded.sources.slice(span));
+        let check = || SemanticModel::of(&path, loader, prelude, FileKind::TestedPlaybook).into();
+        tested.entry(path.clone()).or_insert_with(check);
     }
     tested
 }
@@ -69,19 +63,6 @@ pub(super) fn tested_playbooks(loaded: &Loaded, loader: &dyn Loader, prelude: &[
 fn path(root: &str, written: &str) -> String {
     let path = target(root, written, false);
     if path.ends_with(".kup") { path } else { format!("{path}.kup") }
-}
-
-/// The lines of a test, grouped by kind.
-#[derive(Default)]
-struct Lines<'a> {
-    playbook: Option<Span>,
-    on: Option<(&'a TestCluster, Option<Span>)>,
-    faults: Vec<Span>,
-    answers: Vec<&'a ast::Answer>,
-    approved: Vec<&'a ast::Expr>,
-    nodes: Vec<&'a ast::NodeEvent>,
-    set: Vec<&'a (Span, Vec<ast::Expr>)>,
-    expected: Vec<(&'a Expect, Span)>,
 }
 
 impl<'a> Checker<'a> {
@@ -95,7 +76,7 @@ impl<'a> Checker<'a> {
             let ast::Item::Test(test) = item else { continue };
             let name = self.plain(&test.name, "the name of a test").unwrap_or_default();
             if names.contains(&name) {
-                self.found.push(Problem::Duplicate { what: "test", name: name.clone() }.at(test.name.span));
+                self.report(Problem::Duplicate { what: "test", name: name.clone() }, test.name.span);
             }
             names.push(name.clone());
             let test = self.test(test, name, is_playbook);
@@ -103,92 +84,65 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn test(&mut self, test: &'a ast::Test, name: String, is_playbook: bool) -> Option<Incomplete> {
-        let lines = self.lines(test);
-        let own = !test.block.stmts.is_empty();
-        let mut frame = Frame::playbook();
-        let (policy, body) = self.scope(&mut frame, &test.block);
-        let root = self.root().path.as_str();
-        let (subject, path) = match lines.playbook {
-            Some(span) if own => {
-                self.found.push(Problem::TwoSubjects.at(span));
-                return None;
-            }
-            Some(span) => {
-                let written = self.text(span);
-                let path = path(root, written);
-                let checked = self.tested.and_then(|tested| tested.get(&path))?;
-                let Some(program) = checked.program.clone() else {
-                    let why = match checked.diagnostics.first() {
-                        Some(first) => first.message.clone(),
-                        None => Problem::NoPlaybook.of_file().message,
-                    };
-                    let written = written.to_string();
-                    self.found.push(Problem::BrokenPlaybook { path: written, why }.at(span));
-                    return None;
-                };
-                (Subject::Other(Arc::new(program)), path)
-            }
-            None if own => {
-                let (name, slots, span) = ("test".to_string(), frame.slots, test.name.span);
-                let stage = Stage { name, after: Vec::new(), policy, body, slots, span };
-                (Subject::Steps(Box::new(stage)), root.to_string())
-            }
-            None if is_playbook => (Subject::File, root.to_string()),
-            None => {
-                self.found.push(Problem::NothingToTest.at(test.name.span));
-                return None;
-            }
-        };
+    fn test(&mut self, written: &'a ast::Test, name: String, is_playbook: bool) -> Option<Incomplete> {
+        let (lines, span) = (&written.lines, written.name.span);
+        lines.repeated.iter().for_each(|line| self.duplicate_line("line", *line));
+        let (subject, path) = self.subject(written, is_playbook)?;
         // An `expect` with a syntax error was reported already.
         let is_expect = |line: &str| line.trim_start().starts_with("expect");
-        if lines.expected.is_empty() && !self.text(test.block.span).lines().any(is_expect) {
-            self.found.push(Problem::NothingExpected.at(test.name.span));
+        if lines.expected.is_empty() && !self.text(written.block.span).lines().any(is_expect) {
+            self.report(Problem::NothingExpected, span);
         }
-        let set = self.set(&lines.set, &subject, test.name.span);
-        let expected =
-            lines.expected.iter().filter_map(|(e, span)| self.expected(e, *span, &subject)).collect();
-        let shape = match lines.on {
-            None => (SHAPE.to_string(), test.name.span),
-            Some((TestCluster::Shape(span), _)) => (self.text(*span).to_string(), *span),
-            Some((TestCluster::Hosts(hosts), _)) => self.hosts(hosts),
-        };
-        let faults = lines.faults.iter().map(|span| (self.text(*span).to_string(), *span)).collect();
-        let seed = lines.on.and_then(|(_, seed)| seed).map_or(0, |seed| self.number(seed));
-        let answers = lines.answers.iter().filter_map(|answer| self.answer(answer)).collect();
-        let approved =
-            lines.approved.iter().filter_map(|question| self.plain(question, "a question")).collect();
         let (joins, leaves) = self.joins_and_leaves(&lines.nodes);
-        // An empty program, which `complete` replaces.
-        let program = Arc::new(Program {
-            title: name.clone(),
-            params: Vec::new(),
-            tasks: Vec::new(),
-            stages: Vec::new(),
-            on_failure: OnFailure::Pause(String::new()),
-            hooks: Vec::new(),
-            policy: Policy::default(),
-        });
-        let span = test.name.span;
-        Some(Incomplete {
-            subject,
-            test: Test {
-                name,
-                span,
-                program,
-                is_playbook: !own,
-                path,
-                shape,
-                seed,
-                faults,
-                answers,
-                approved,
-                joins,
-                leaves,
-                set,
-                expected,
+        let test = Test {
+            name,
+            span,
+            // An empty program, which `complete` replaces.
+            program: Arc::default(),
+            is_playbook: written.block.stmts.is_empty(),
+            path,
+            shape: match &lines.cluster {
+                None => (SHAPE.to_string(), span),
+                Some(TestCluster::Shape(span)) => (self.text(*span).to_string(), *span),
+                Some(TestCluster::Hosts(hosts)) => self.hosts(hosts),
             },
-        })
+            seed: lines.seed.map_or(0, |seed| self.number(seed)),
+            faults: lines.faults.iter().map(|span| (self.text(*span).to_string(), *span)).collect(),
+            answers: lines.answers.iter().filter_map(|answer| self.answer(answer)).collect(),
+            approved: lines.approved.iter().filter_map(|text| self.plain(text, "a question")).collect(),
+            joins,
+            leaves,
+            set: self.set(&lines.set, &subject, span),
+            expected: lines.expected.iter().filter_map(|(e, at)| self.expected(e, *at, &subject)).collect(),
+        };
+        Some(Incomplete { subject, test })
+    }
+
+    /// Checks the steps of a test. Returns what it tests, and the path of the file that contains this.
+    fn subject(&mut self, test: &'a ast::Test, is_playbook: bool) -> Option<(Subject, String)> {
+        let stage = self.stage("test", test.name.span, &test.block);
+        let (root, has_steps) = (&self.root().path, !test.block.stmts.is_empty());
+        let subject = match test.lines.playbook {
+            Some(span) if has_steps => Err(Problem::TwoSubjects.at(span)),
+            Some(span) => {
+                let path = path(root, self.text(span));
+                let checked = self.tested?.get(&path)?;
+                let broken = || {
+                    let first = checked.diagnostics.first().cloned();
+                    let why = first.unwrap_or_else(|| Problem::NoPlaybook.of_file()).message;
+                    Problem::BrokenPlaybook { path: self.text(span).to_string(), why }.at(span)
+                };
+                checked
+                    .program
+                    .clone()
+                    .ok_or_else(broken)
+                    .map(|other| (Subject::Other(Arc::new(other)), path))
+            }
+            None if has_steps => Ok((Subject::Steps(Box::new(stage)), root.clone())),
+            None if is_playbook => Ok((Subject::File, root.clone())),
+            None => Err(Problem::NothingToTest.at(test.name.span)),
+        };
+        self.keep(subject)
     }
 
     /// Returns the hosts of a test in the form of `--sim`.
@@ -198,14 +152,13 @@ impl<'a> Checker<'a> {
             let Some(name) = self.plain(host, "the name of a host") else { continue };
             let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
             if names.contains(&name) {
-                self.found.push(Problem::Duplicate { what: "host", name: name.clone() }.at(host.span));
+                self.report(Problem::Duplicate { what: "host", name: name.clone() }, host.span);
             } else if name.is_empty() || !name.chars().all(fits) {
-                let why = "is not the name of a host".to_string();
-                self.found.push(Problem::InvalidQuantity { text: name.clone(), why }.at(host.span));
+                self.report(Problem::invalid(&name, "is not the name of a host"), host.span);
             }
             names.push(name);
         }
-        (format!("hosts:{}", names.join(",")), hosts[0].span.to(hosts[hosts.len() - 1].span))
+        (format!("hosts:{}", names.join(",")), ast::span_of(hosts))
     }
 
     fn answer(&mut self, answer: &'a ast::Answer) -> Option<Answer> {
@@ -215,7 +168,7 @@ impl<'a> Checker<'a> {
         let exit = match options.get("exit") {
             Some(Value::Number(n)) => u8::try_from(*n).unwrap_or_else(|_| {
                 let why = "an exit code is a number from 0 to 255".to_string();
-                self.found.push(Problem::OutOfRange(why).at(answer.line.span));
+                self.report(Problem::OutOfRange(why), answer.line.span);
                 0
             }),
             _ => 0,
@@ -224,7 +177,7 @@ impl<'a> Checker<'a> {
         Some(Answer { line: line?, node, output: output?, exit, after: time(&options) })
     }
 
-    fn joins_and_leaves(&mut self, events: &[&'a ast::NodeEvent]) -> (Vec<Join>, Vec<Leave>) {
+    fn joins_and_leaves(&mut self, events: &'a [ast::NodeEvent]) -> (Vec<Join>, Vec<Leave>) {
         let (mut joins, mut leaves) = (Vec::new(), Vec::new());
         for event in events {
             let (word, span) = (self.text(event.word), event.node);
@@ -257,68 +210,28 @@ impl<'a> Checker<'a> {
                 continue;
             };
             self.references.add(*name, Meaning::Option);
-            let value = self.joined(&Frame::playbook(), values, ty);
+            let value = self.joined(&Frame::default(), values, ty);
             match self.keep(value) {
                 None => {}
                 Some(Expr { kind: ExprKind::Literal(value), .. }) => {
-                    let is_repeated = options.insert(*option, value).is_some();
-                    if is_repeated {
-                        let problem = Problem::Duplicate { what: "argument", name: text.to_string() };
-                        self.found.push(problem.at(*name));
+                    if options.insert(*option, value).is_some() {
+                        self.duplicate("argument", *name);
                     }
                 }
-                Some(value) => self.found.push(Problem::NotLiteral("an option in a test").at(value.span)),
+                Some(value) => self.report(Problem::NotLiteral("an option in a test"), value.span),
             }
         }
         options
     }
 
-    fn lines(&mut self, test: &'a ast::Test) -> Lines<'a> {
-        let mut lines = Lines::default();
-        for line in &test.lines {
-            let twice = match &line.kind {
-                TestKind::Playbook(path) => lines.playbook.replace(*path).is_some(),
-                TestKind::On(cluster, seed) => lines.on.replace((cluster, *seed)).is_some(),
-                TestKind::Faults(faults) => {
-                    lines.faults.extend(faults);
-                    false
-                }
-                TestKind::Answer(answer) => {
-                    lines.answers.push(answer);
-                    false
-                }
-                TestKind::Approve(question) => {
-                    lines.approved.push(question);
-                    false
-                }
-                TestKind::Node(event) => {
-                    lines.nodes.push(event);
-                    false
-                }
-                TestKind::Set(values) => {
-                    lines.set.extend(values);
-                    false
-                }
-                TestKind::Expect(expect) => {
-                    lines.expected.push((expect, line.span));
-                    false
-                }
-            };
-            if twice {
-                self.found.push(self.duplicate_line("line", line.span));
-            }
-        }
-        lines
-    }
-
     /// Checks the parameter values of a test, and that no required parameter is missing.
     fn set(
         &mut self,
-        values: &[&'a (Span, Vec<ast::Expr>)],
+        values: &[(Span, Vec<ast::Expr>)],
         subject: &Subject,
         test: Span,
     ) -> Vec<(String, String)> {
-        let (own, params): (bool, Vec<Param>) = match subject {
+        let (own, params) = match subject {
             Subject::File | Subject::Steps(_) => (true, self.params.clone()),
             Subject::Other(program) => (false, program.params.clone()),
         };
@@ -335,22 +248,18 @@ impl<'a> Checker<'a> {
                 self.references.add(*name, Meaning::Param(at as u32));
             }
             if set.iter().any(|(known, _)| known == text) {
-                let problem = Problem::Duplicate { what: "parameter", name: text.to_string() };
-                self.found.push(problem.at(*name));
+                self.duplicate("parameter", *name);
             }
             // Variables have no value here, so only literals are allowed.
-            let whole = written[0].span.to(written[written.len() - 1].span);
+            let whole = ast::span_of(written);
             if !is_of_nodes(&params[at].ty) {
-                let value = self.joined(&Frame::playbook(), written, &params[at].ty);
+                let value = self.joined(&Frame::default(), written, &params[at].ty);
                 let Some(value) = self.keep(value) else { continue };
                 if !is_constant(&value) {
-                    self.found.push(Problem::NotLiteral("the value of a parameter in a test").at(whole));
+                    self.report(Problem::NotLiteral("the value of a parameter in a test"), whole);
                 }
             }
-            let given = match (&written[0].kind, &params[at].ty) {
-                (ast::ExprKind::Text(text), _) => text.clone(),
-                _ => self.text(whole).to_string(),
-            };
+            let given = written[0].literal_text().unwrap_or_else(|| self.text(whole).to_string());
             set.push((text.to_string(), given));
         }
         // A test with steps needs only the parameters that these steps use, so nothing is reported here.
@@ -372,13 +281,6 @@ impl<'a> Checker<'a> {
             Expect::Changes(number) => Condition::Changes(self.number(*number)),
             Expect::Failure(text) => Condition::Failure(self.plain(text, "the message of a failure")?),
             Expect::RunOutcome(word, message) => {
-                let outcome = match self.text(*word) {
-                    "done" => RunOutcome::Done,
-                    "paused" => RunOutcome::Paused,
-                    "undone" => RunOutcome::Undone,
-                    "failed" => RunOutcome::Failed,
-                    _ => RunOutcome::Refused,
-                };
                 let message = match message {
                     None => ExpectedMessage::Anything,
                     Some(code) if matches!(code.kind, ast::ExprKind::Word) => {
@@ -386,15 +288,15 @@ impl<'a> Checker<'a> {
                     }
                     Some(text) => ExpectedMessage::Text(self.plain(text, "the message of the outcome")?),
                 };
-                Condition::RunOutcome(outcome, message)
+                Condition::RunOutcome(variant(self.text(*word))?, message)
             }
             Expect::Planned(steps) => Condition::Planned(self.selector(steps, subject)?),
             Expect::NoStep(steps, word) => {
-                let outcome = word.map(|word| self.step_outcome(word));
+                let outcome = word.and_then(|word| variant(self.text(word)));
                 Condition::NoStep(self.selector(steps, subject)?, outcome)
             }
             Expect::StepOutcome(steps, word) => {
-                Condition::StepOutcome(self.selector(steps, subject)?, self.step_outcome(*word))
+                Condition::StepOutcome(self.selector(steps, subject)?, variant(self.text(*word))?)
             }
             Expect::Before(first, second) => {
                 let first = self.selector(first, subject);
@@ -402,15 +304,6 @@ impl<'a> Checker<'a> {
             }
         };
         Some(Expectation { condition, span, text: one_line(self.text(span)) })
-    }
-
-    fn step_outcome(&self, word: Span) -> StepOutcome {
-        match self.text(word) {
-            "ran" => StepOutcome::Ran,
-            "skipped" => StepOutcome::Skipped,
-            "failed" => StepOutcome::Failed,
-            _ => StepOutcome::Undone,
-        }
     }
 
     /// Finds the verb at the start of the words. The rest are arguments as in a plan.
@@ -438,7 +331,7 @@ impl<'a> Checker<'a> {
         };
         let task = tasks[id].clone();
         if is_own {
-            let verb = place(&args[0]).to(place(&args[count - 1]));
+            let verb = args[0].span().to(args[count - 1].span());
             self.references.add(verb, Meaning::Verb(id as u32));
         }
         let (args, mistake) = self.selected(&task, &args[count..])?;
@@ -458,10 +351,8 @@ impl<'a> Checker<'a> {
 
     /// Formats an argument as in a plan.
     fn as_shown(&self, arg: &Arg) -> String {
-        let value = |value: &ast::Expr| match &value.kind {
-            ast::ExprKind::Text(text) => text.clone(),
-            _ => one_line(self.text(value.span)),
-        };
+        let value =
+            |value: &ast::Expr| value.literal_text().unwrap_or_else(|| one_line(self.text(value.span)));
         let joined = |values: &[ast::Expr]| match values {
             [ast::Expr { kind: ast::ExprKind::Text(text), .. }] => Value::Text(text.clone()).argument(),
             _ => values.iter().map(value).collect::<Vec<_>>().join(", "),
@@ -485,7 +376,7 @@ impl<'a> Checker<'a> {
                         let expected =
                             "`on NODE`, `ran`, `skipped`, `failed`, `undone` or `before`".to_string();
                         let found = format!("`{}`", self.text(values[0].span));
-                        self.found.push(Problem::expected(expected, found).at(place(arg)));
+                        self.report(Problem::expected(expected, found), arg.span());
                         return None;
                     }
                 },
@@ -494,7 +385,7 @@ impl<'a> Checker<'a> {
                     let Some(param) = task.params.iter().find(|p| p.name == text) else {
                         let names: Vec<&str> = task.params.iter().map(|p| p.name.as_str()).collect();
                         let of = format!("`{}`", task.name);
-                        self.found.push(self.unknown_argument(text, place(arg), &of, &names));
+                        self.found.push(self.unknown_argument(text, arg.span(), &of, &names));
                         return None;
                     };
                     (param, values)
@@ -527,7 +418,7 @@ impl<'a> Checker<'a> {
         // An expectation does not use the names of the playbook, so the check leaves no trace.
         let (references, found) = (self.references.all.len(), self.found.len());
         let used_params = self.used_params.clone();
-        let value = self.joined(&Frame::playbook(), values, &param.ty);
+        let value = self.joined(&Frame::default(), values, &param.ty);
         self.references.all.truncate(references);
         self.found.truncate(found);
         self.used_params = used_params;
@@ -553,8 +444,7 @@ impl<'a> Checker<'a> {
         match quantity(text) {
             Ok(Value::Number(n)) if n >= 0 => n as u64,
             _ => {
-                let why = "is not a count; write for example `3`".to_string();
-                self.found.push(Problem::invalid(text, why).at(span));
+                self.report(Problem::invalid(text, "is not a count; write for example `3`"), span);
                 0
             }
         }
@@ -580,14 +470,9 @@ pub(super) fn complete(
     // Clone the program only if a test needs it, because it can be large.
     let is_tested = tests.iter().any(|test| matches!(test.subject, Subject::File));
     let file = file.filter(|_| is_tested).map(|program| Arc::new(program.clone()));
-    let own = |title: &str, stage: Stage| Program {
-        title: title.to_string(),
-        params: params.to_vec(),
-        tasks: tasks.to_vec(),
-        stages: vec![stage],
-        on_failure: OnFailure::Pause(String::new()),
-        hooks: Vec::new(),
-        policy: Policy::default(),
+    let own = |title: &str, stage: Stage| {
+        let (title, params, tasks) = (title.to_string(), params.to_vec(), tasks.to_vec());
+        Program { title, params, tasks, stages: vec![stage], ..Program::default() }
     };
     let complete = |Incomplete { subject, test }: Incomplete| {
         let program = match subject {
@@ -625,24 +510,14 @@ pub(super) fn absent_verbs(test: &Test) -> Vec<Diagnostic> {
 
 /// Returns whether a value consists only of literals.
 fn is_constant(value: &Expr) -> bool {
-    match &value.kind {
-        ExprKind::Literal(_) => true,
-        ExprKind::List(of) => of.iter().all(is_constant),
-        ExprKind::Record(of) => of.iter().all(|(_, of)| is_constant(of)),
-        // The place of a secret.
-        ExprKind::Call(Func::Env | Func::File | Func::Command, of) => of.iter().all(is_constant),
-        _ => false,
-    }
+    // A call of these functions is the place of a secret.
+    !value.any(&mut |part| match &part.kind {
+        ExprKind::Call(func, _) => !matches!(func, Func::Env | Func::File | Func::Command),
+        kind => !matches!(kind, ExprKind::Literal(_) | ExprKind::List(_) | ExprKind::Record(_)),
+    })
 }
 
 /// Returns whether the values are nodes. Their names depend on the simulated cluster of the test.
 fn is_of_nodes(ty: &Type) -> bool {
     ty.contains(&Type::Node) || ty.contains(&Type::Nodes)
-}
-
-fn place(arg: &Arg) -> Span {
-    match arg {
-        Arg::Plain(values) => values[0].span.to(values[values.len() - 1].span),
-        Arg::Named(name, values) => values.last().map_or(*name, |last| name.to(last.span)),
-    }
 }

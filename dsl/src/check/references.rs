@@ -7,7 +7,7 @@ use crate::value::Type;
 #[derive(Debug, Default)]
 pub(crate) struct References {
     /// Whether names are recorded. A long playbook has many, and only the editor features need them.
-    is_active: bool,
+    pub(super) is_active: bool,
     pub(crate) all: Vec<Reference>,
     /// Task parameters, loop variables and results.
     pub(crate) locals: Vec<Local>,

@@ -8,7 +8,7 @@ use super::load::{load, shipped_verbs};
 use super::playbook_test::{absent_verbs, complete, tested_playbooks};
 use super::references::{Local, Meaning, Reference, References};
 use crate::ast;
-use crate::diagnostic::{Diagnostic, Severity};
+use crate::diagnostic::Diagnostic;
 use crate::messages::{NO_PLAYBOOK, Problem};
 use crate::playbook_test::Test;
 use crate::program::{Param, Program, Task};
@@ -44,8 +44,8 @@ pub(crate) struct SemanticModel {
     pub(crate) is_playbook: bool,
     /// All tasks, unless they belong to the program.
     tasks: Vec<Task>,
-    /// The position of each task in the source.
-    pub(crate) heads: Vec<Head>,
+    /// The syntax tree of each task. Only [`SemanticModel::for_editor`] keeps them.
+    pub(crate) declarations: Vec<ast::Task>,
     /// The verbs that are in scope in each file, by name.
     pub(crate) scopes: Vec<FxHashMap<String, Vec<u32>>>,
     /// The parameters of the playbook.
@@ -61,19 +61,6 @@ pub(crate) struct SemanticModel {
     pub(crate) shipped: Vec<&'static str>,
     /// The verbs of these modules, each with its module. Only [`SemanticModel::for_editor`] reads them.
     pub(crate) shipped_verbs: Vec<(String, &'static str)>,
-}
-
-/// The position of a task declaration.
-#[derive(Debug)]
-pub(crate) struct Head {
-    /// The words of the name.
-    pub(crate) words: Span,
-    /// The span from `task` or `native` to the last parameter.
-    pub(crate) whole: Span,
-    /// For each parameter, the span of its name and the span of the whole parameter.
-    pub(crate) params: Vec<(Span, Span)>,
-    /// The span from `task` to the block, if there are claims between them.
-    pub(crate) with_claims: Option<Span>,
 }
 
 impl SemanticModel {
@@ -137,6 +124,13 @@ impl SemanticModel {
         model
     }
 
+    /// Returns the declaration of a parameter of a task.
+    pub(crate) fn task_param(&self, task: u32, at: u32) -> Option<&ast::Param> {
+        let name = &self.tasks().get(task as usize)?.params.get(at as usize)?.name;
+        let params = self.declarations.get(task as usize)?.params.iter();
+        params.map(|(param, _)| param).find(|param| self.sources.slice(param.name) == name)
+    }
+
     /// Returns all tasks of all modules that were read.
     pub(crate) fn tasks(&self) -> &[Task] {
         self.program.as_ref().map_or(&self.tasks, |program| &program.tasks)
@@ -148,41 +142,20 @@ impl SemanticModel {
                 checker.references.add(*span, Meaning::Module(*used as u32));
             }
         }
-        if !checker.found.iter().any(|d| d.severity == Severity::Error) {
+        if !checker.has_errors() {
             let program = self.program.as_ref();
             let tasks = program.map_or(&checker.tasks, |program| &program.tasks);
             self.tests = complete(std::mem::take(&mut checker.tests), program, &checker.params, tasks);
             checker.found.extend(self.tests.iter().flat_map(absent_verbs));
         }
-        self.stages = checker
-            .root()
-            .ast
-            .items
-            .iter()
-            .filter_map(|item| match item {
-                ast::Item::Stage { name, .. } => Some(*name),
-                _ => None,
-            })
-            .collect();
-        self.heads = checker.declarations.iter().map(|(_, task)| Head::of(task)).collect();
+        let stage =
+            |item: &ast::Item| if let ast::Item::Stage { name, .. } = item { Some(*name) } else { None };
+        self.stages = checker.root().ast.items.iter().filter_map(stage).collect();
+        if checker.references.is_active {
+            self.declarations = checker.declarations.iter().map(|(_, task)| (*task).clone()).collect();
+        }
         (self.references, self.locals) = (checker.references.all, checker.references.locals);
         (self.diagnostics, self.tasks) = (checker.found, checker.tasks);
         (self.scopes, self.params) = (checker.scopes, checker.params);
-    }
-}
-
-impl Head {
-    fn of(task: &ast::Task) -> Head {
-        let words = task.words[0].to(task.words[task.words.len() - 1]);
-        let params: Vec<(Span, Span)> = task.params().map(|(p, _)| (p.name, p.span)).collect();
-        let end = params.iter().map(|(_, whole)| whole.end).max().unwrap_or(words.end);
-        let with_claims = match &task.body {
-            ast::TaskBody::Block(block) if !task.claims.is_empty() => {
-                Some(Span { start: task.start, end: block.span.start, ..words })
-            }
-            _ => None,
-        };
-        let whole = Span { start: task.start, end: end.max(words.end), ..words };
-        Head { words, whole, params, with_claims }
     }
 }

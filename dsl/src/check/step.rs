@@ -13,7 +13,7 @@ use crate::span::Span;
 use crate::value::Type;
 use crate::vocabulary::POLICIES;
 
-use super::expr::{Frame, HEADER, here, none};
+use super::expr::{Frame, HEADER, here};
 use super::unknown_verb::IGNORE_ERRORS;
 use super::{Checker, Meaning};
 
@@ -207,7 +207,6 @@ impl<'a> Checker<'a> {
                     node
                 }
                 (None, Some(default)) => default.clone(),
-                (None, None) if matches!(param.ty, Type::Optional(_)) => none(&param.ty, step),
                 (None, None) => {
                     let ((name, task), ty, example) = (names(), param.ty.describe(), param.ty.example());
                     wrong.push(Problem::MissingArgument { name, ty, task, example }.at(step));
@@ -227,7 +226,7 @@ impl<'a> Checker<'a> {
     fn without_equals(&self, id: u32, arg: &Arg, next: Option<&Arg>) -> Option<Diagnostic> {
         let (name, Arg::Plain(values)) = (word(arg)?, next?) else { return None };
         let is_param = self.tasks[id as usize].params.iter().any(|param| param.name == self.text(name));
-        let value = values[0].span.to(values[values.len() - 1].span);
+        let value = ast::span_of(values);
         let instead = format!("write `{}={}`", self.text(name), one_line(self.text(value)));
         is_param.then(|| Problem::foreign(EQUALS, instead).at(name.to(value)))
     }
@@ -303,13 +302,9 @@ fn leading(args: &[Arg]) -> usize {
 
 /// Returns the span of an argument that is a plain word, which can belong to the verb.
 pub(super) fn word(arg: &Arg) -> Option<Span> {
-    match arg {
-        Arg::Plain(values) => match values.as_slice() {
-            [ast::Expr { kind: Written::Word | Written::Version, span }] => Some(*span),
-            _ => None,
-        },
-        Arg::Named(..) => None,
-    }
+    let Arg::Plain(values) = arg else { return None };
+    let [ast::Expr { kind: Written::Word | Written::Version, span }] = values.as_slice() else { return None };
+    Some(*span)
 }
 
 /// Joins source text that spans several lines, without its comments.

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use crate::ast::{self, Item, Stmt, TaskBody};
 use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
-use crate::program::{self, Binding, Expr, ExprKind, Step, UndoClass};
+use crate::program::{self, Binding, Expr, Step, UndoClass};
 use crate::span::{FileId, Span};
 use crate::value::Type;
 use crate::vocabulary::is_taken;
@@ -36,16 +36,15 @@ impl<'a> Checker<'a> {
         }
         let task = &self.tasks[step.task.0 as usize];
         let Some(ty) = task.header.gives.clone() else {
-            self.found.push(Problem::NoResult(task.name.clone()).at(written.span));
+            self.report(Problem::NoResult(task.name.clone()), written.span);
             self.broken_names.insert(text);
             return Some(around.around_step(step));
         };
         if is_taken(text) {
-            self.found.push(Problem::ReservedName(text.to_string()).at(name));
+            self.report(Problem::ReservedName(text.to_string()), name);
         }
         if frame.locals.named(text).any(|(_, slot)| frame.results.contains(slot)) {
-            let problem = Problem::Duplicate { what: "result", name: text.to_string() };
-            self.found.push(problem.at(name));
+            self.duplicate("result", name);
         }
         let slot = frame.slots;
         frame.slots += 1;
@@ -65,7 +64,7 @@ impl<'a> Checker<'a> {
         is_last: bool,
     ) {
         if frame.body != Some(block.span) || !is_last {
-            self.found.push(Problem::MisplacedGives.at(value.span));
+            self.report(Problem::MisplacedGives, value.span);
         }
         if frame.body.is_some() {
             let value = self.expr(frame, value, None);
@@ -76,9 +75,7 @@ impl<'a> Checker<'a> {
     /// Reports an error if an expression that is needed for building the plan depends on a result. `what`
     /// describes the construct that needs it.
     pub(super) fn in_time(&mut self, frame: &Frame<'a>, expr: &Expr, what: &str) -> Result<(), Diagnostic> {
-        let mut slots = Vec::new();
-        locals(expr, &mut slots);
-        for (slot, span) in slots {
+        for (slot, span) in expr.slots() {
             if frame.results.contains(&slot) {
                 let name = self.text(span).to_string();
                 return Err(Problem::OnlyDuringTheRun { name, what: what.to_string() }.at(span));
@@ -100,11 +97,8 @@ impl<'a> Checker<'a> {
 
     /// Records the arguments of a call that depend on results, or on parameters that could be results.
     pub(super) fn pass_on(&mut self, frame: &Frame<'a>, called: u32, args: &[Expr]) {
-        let mut slots = Vec::new();
         for (at, arg) in args.iter().enumerate() {
-            slots.clear();
-            locals(arg, &mut slots);
-            for (slot, span) in &slots {
+            for (slot, span) in &arg.slots() {
                 let to = (called, at as u32);
                 match frame.task {
                     _ if frame.results.contains(slot) => {
@@ -121,21 +115,17 @@ impl<'a> Checker<'a> {
     /// parameters in its claims and in its undo.
     pub(super) fn early_params(&mut self, id: usize) {
         let task = &self.tasks[id];
-        let mut slots = Vec::new();
-        let header = &task.header;
-        for claim in header.needs.iter().chain(&header.ensures).chain(&header.follows).chain(&header.ends) {
-            claim.of.iter().chain(&claim.when).for_each(|expr| locals(expr, &mut slots));
-        }
-        for (class, when) in &header.undo {
-            when.iter().for_each(|expr| locals(expr, &mut slots));
+        let mut parts: Vec<&Expr> = task.header.claim_parts().collect();
+        for (class, when) in &task.header.undo {
+            parts.extend(when);
             if let UndoClass::By(step) = class {
-                step.args.iter().for_each(|expr| locals(expr, &mut slots));
+                parts.extend(&step.args);
             }
         }
         let nodes =
             (0..).zip(&task.params).filter(|(_, param)| matches!(param.ty.bare(), Type::Node | Type::Nodes));
         let nodes = nodes.map(|(slot, _)| slot);
-        let early = slots.iter().map(|(slot, _)| *slot).chain(nodes);
+        let early = parts.into_iter().flat_map(Expr::slots).map(|(slot, _)| slot).chain(nodes);
         self.early.extend(early.map(|slot| (id as u32, slot)));
     }
 
@@ -143,22 +133,20 @@ impl<'a> Checker<'a> {
     pub(super) fn late_results(&mut self) {
         let mut early = std::mem::take(&mut self.early);
         // A parameter is also needed early if it is passed on to a parameter that is needed early.
-        loop {
-            let known = early.len();
+        let mut known = 0;
+        while early.len() > known {
+            known = early.len();
             for (from, to) in &self.passed {
                 if early.contains(to) {
                     early.insert(*from);
                 }
-            }
-            if early.len() == known {
-                break;
             }
         }
         for (name, span, to) in std::mem::take(&mut self.late) {
             if early.contains(&to) {
                 let task = &self.tasks[to.0 as usize];
                 let what = format!("`{}` of `{}`", task.params[to.1 as usize].name, task.name);
-                self.found.push(Problem::OnlyDuringTheRun { name, what }.at(span));
+                self.report(Problem::OnlyDuringTheRun { name, what }, span);
             }
         }
     }
@@ -192,9 +180,9 @@ impl<'a> Checker<'a> {
     pub(super) fn only_planned_steps(&mut self, block: &ast::Block) {
         for stmt in &block.stmts {
             match stmt {
-                Stmt::Let(name, _) => self.found.push(Problem::NotInAnUndo("`let`").at(*name)),
-                Stmt::When(_) => self.found.push(Problem::NotInAnUndo("`when`").at(stmt.span())),
-                Stmt::Gives(value) => self.found.push(Problem::MisplacedGives.at(value.span)),
+                Stmt::Let(name, _) => self.report(Problem::NotInAnUndo("`let`"), *name),
+                Stmt::When(_) => self.report(Problem::NotInAnUndo("`when`"), stmt.span()),
+                Stmt::Gives(value) => self.report(Problem::MisplacedGives, value.span),
                 Stmt::Step(_) | Stmt::Each(_) | Stmt::If(_) | Stmt::Parallel(_) | Stmt::Policy(_) => {
                     stmt.blocks().into_iter().for_each(|block| self.only_planned_steps(block))
                 }
@@ -211,14 +199,4 @@ fn bindings(block: &ast::Block, into: &mut Vec<Span>) {
         }
         stmt.blocks().into_iter().for_each(|block| bindings(block, into));
     }
-}
-
-/// Collects the slots that an expression reads, each with the position in the source.
-fn locals(expr: &Expr, into: &mut Vec<(u32, Span)>) {
-    expr.any(&mut |part| {
-        if let ExprKind::Local(slot) = &part.kind {
-            into.push((*slot, part.span));
-        }
-        false
-    });
 }

@@ -13,7 +13,7 @@ use crate::span::Span;
 use crate::value::{Type, Value};
 use crate::vocabulary::{KEYWORDS, variant};
 
-use super::expr::{Frame, HEADER, Here, none};
+use super::expr::{Frame, HEADER, Here, literal, none};
 use super::{Checker, Meaning, cycles};
 
 /// The progress of checking a task body.
@@ -43,7 +43,7 @@ impl<'a> Checker<'a> {
                     ast::Item::Stage { name, .. } => ("stage", *name),
                     ast::Item::On { event, .. } => ("on", *event),
                 };
-                self.found.push(Problem::NotInAModule(what).at(span));
+                self.report(Problem::NotInAModule(what), span);
             }
             own.push(ids);
         }
@@ -62,7 +62,7 @@ impl<'a> Checker<'a> {
                 let module = |t: u32| self.declarations[t as usize].0;
                 if module(*id) == m && same.iter().any(|t| module(*t) == m) {
                     let Task { name, span, .. } = &self.tasks[*id as usize];
-                    self.found.push(Problem::Duplicate { what: "task", name: name.clone() }.at(*span));
+                    self.report(Problem::Duplicate { what: "task", name: name.clone() }, *span);
                 } else {
                     same.push(*id);
                 }
@@ -83,13 +83,13 @@ impl<'a> Checker<'a> {
         let name = task.words.iter().map(|w| self.text(*w)).collect::<Vec<_>>().join(" ");
         let first = self.text(task.words[0]);
         if KEYWORDS.contains(&first) {
-            self.found.push(Problem::KeywordAsVerb(first.to_string()).at(task.words[0]));
+            self.report(Problem::KeywordAsVerb(first.to_string()), task.words[0]);
         }
         let mut params: Vec<TaskParam> = Vec::new();
-        for (param, positional) in task.params() {
+        for (param, positional) in &task.params {
             let name = self.text(param.name).to_string();
             if params.iter().any(|p| p.name == name) {
-                self.found.push(Problem::Duplicate { what: "parameter", name }.at(param.name));
+                self.duplicate("parameter", param.name);
                 continue;
             }
             let Some(ty) = self.ty(&param.ty) else {
@@ -103,7 +103,7 @@ impl<'a> Checker<'a> {
                     let here =
                         matches!(default.kind, ast::ExprKind::Word) && self.text(default.span) == "here";
                     let here = if here { Here::Task } else { Here::Nowhere };
-                    let frame = Frame { module, here, task: Some(HEADER), ..Frame::playbook() };
+                    let frame = Frame { module, here, task: Some(HEADER), ..Frame::default() };
                     let expr = self.expr(&frame, default, Some(&ty));
                     if expr.is_err() {
                         self.broken_tasks.insert(self.tasks.len() as u32);
@@ -113,7 +113,7 @@ impl<'a> Checker<'a> {
                 None if matches!(ty, Type::Optional(_)) => Some(none(&ty, param.span)),
                 None => None,
             };
-            params.push(TaskParam { name, ty, positional, default });
+            params.push(TaskParam { name, ty, positional: *positional, default });
         }
         self.longest = self.longest.max(task.words.len());
         self.references.add(task.name(), Meaning::Verb(self.tasks.len() as u32));
@@ -134,8 +134,9 @@ impl<'a> Checker<'a> {
     pub(super) fn bodies(&mut self) {
         // Check the headers first, because calls depend on the effect and the result of a verb.
         for id in 0..self.tasks.len() {
-            match &self.declarations[id].1.body {
-                ast::TaskBody::Native(clauses) => {
+            let ast::Task { body, clauses, .. } = self.declarations[id].1;
+            match body {
+                ast::TaskBody::Native => {
                     let (effect, gives) = (self.effect(id, clauses), self.gives(clauses));
                     self.tasks[id].header = Header { effect, gives, ..self.details(clauses) };
                 }
@@ -161,20 +162,17 @@ impl<'a> Checker<'a> {
         // The body of a caller may be only half checked. Keep its slots, and restore them at the end.
         let slots = std::mem::take(&mut self.references.slots);
         self.declare_params(id);
-        match &self.declarations[id].1.body {
-            ast::TaskBody::Native(clauses) => {
-                self.tasks[id].header = self.header(id, clauses);
-                self.early_params(id);
-            }
+        let ast::Task { body, clauses, .. } = self.declarations[id].1;
+        if !clauses.is_empty() || matches!(body, ast::TaskBody::Native) {
+            self.tasks[id].header = self.header(id, clauses);
+            self.early_params(id);
+        }
+        match body {
+            ast::TaskBody::Native => {}
             ast::TaskBody::Script(span) => {
                 self.tasks[id].body = TaskBody::Script(plain_line_ends(self.text(*span)).into_owned());
             }
             ast::TaskBody::Block(block) => {
-                let claims = &self.declarations[id].1.claims;
-                if !claims.is_empty() {
-                    self.tasks[id].header = self.header(id, claims);
-                    self.early_params(id);
-                }
                 let mut frame = Frame { body: Some(block.span), ..self.frame(id) };
                 let (policy, body) = self.scope(&mut frame, block);
                 let gives = frame.given;
@@ -192,10 +190,10 @@ impl<'a> Checker<'a> {
         let declaration = self.declarations[id].1;
         let within = match &declaration.body {
             ast::TaskBody::Block(block) => block.span,
-            ast::TaskBody::Native(_) | ast::TaskBody::Script(_) => self.tasks[id].span,
+            ast::TaskBody::Native | ast::TaskBody::Script(_) => self.tasks[id].span,
         };
         for (slot, param) in self.tasks[id].params.iter().enumerate() {
-            let mut names = declaration.params().map(|(p, _)| p.name);
+            let mut names = declaration.params.iter().map(|(p, _)| p.name);
             if let Some(name) = names.find(|name| self.loaded.sources.slice(*name) == param.name) {
                 self.references.declare(slot as u32, &param.name, &param.ty, name, within);
             }
@@ -206,8 +204,8 @@ impl<'a> Checker<'a> {
     fn frame(&self, id: usize) -> Frame<'a> {
         let (module, declaration) = self.declarations[id];
         let task = &self.tasks[id];
-        let mut locals = Scope::new();
-        for name in declaration.params().map(|(p, _)| self.text(p.name)) {
+        let mut locals = Scope::default();
+        for name in declaration.params.iter().map(|(p, _)| self.text(p.name)) {
             if let Some(slot) = task.params.iter().position(|p| p.name == name)
                 && locals.get(name).is_none()
             {
@@ -215,14 +213,10 @@ impl<'a> Checker<'a> {
             }
         }
         let is_here = |d: &Option<Expr>| d.as_ref().is_some_and(|d| matches!(d.kind, ExprKind::Here));
-        let here = task
-            .params
-            .iter()
-            .position(|p| p.ty == Type::Node && is_here(&p.default))
-            .map_or(Here::Task, |slot| Here::Local(slot as u32));
-        let slots = task.params.len() as u32;
-        let task = Some(id as u32);
-        Frame { module, task, locals, slots, here, ..Frame::playbook() }
+        let slot = task.params.iter().position(|p| p.ty == Type::Node && is_here(&p.default));
+        let here = slot.map_or(Here::Task, |slot| Here::Local(slot as u32));
+        let (task, slots) = (Some(id as u32), task.params.len() as u32);
+        Frame { module, task, locals, slots, here, ..Frame::default() }
     }
 
     fn effect(&mut self, id: usize, clauses: &[ast::Clause]) -> Effect {
@@ -240,11 +234,8 @@ impl<'a> Checker<'a> {
             };
             let span = of.map_or(*word, |of| word.to(of));
             match read {
-                None => self.found.push(Problem::UnknownEffect.at(span)),
-                Some(_) if effect.is_some() => {
-                    let name = self.text(span).to_string();
-                    self.found.push(Problem::Duplicate { what: "effect", name }.at(span));
-                }
+                None => self.report(Problem::UnknownEffect, span),
+                Some(_) if effect.is_some() => self.duplicate("effect", span),
                 Some(_) => {}
             }
             // An invalid effect was already reported, so do not report a missing one.
@@ -262,8 +253,7 @@ impl<'a> Checker<'a> {
         for clause in clauses {
             let ast::Clause::Gives(word, ty) = clause else { continue };
             if gives.is_some() {
-                let name = self.text(*word).to_string();
-                self.found.push(Problem::Duplicate { what: "clause", name }.at(*word));
+                self.duplicate("clause", *word);
             }
             gives = self.ty(ty).or(gives);
         }
@@ -276,8 +266,8 @@ impl<'a> Checker<'a> {
         for clause in clauses {
             let ast::Clause::Detail(word, values) = clause else { continue };
             if self.detail(&mut header, self.text(*word), values).is_none() {
-                let span = values[0].span.to(values[values.len() - 1].span);
-                self.found.push(Problem::InvalidClause(self.text(*word).to_string()).at(span));
+                let span = ast::span_of(values);
+                self.report(Problem::InvalidClause(self.text(*word).to_string()), span);
             }
         }
         header
@@ -351,17 +341,13 @@ impl<'a> Checker<'a> {
         let mut of = Vec::with_capacity(claim.of.len());
         for span in &claim.of {
             let name = self.text(*span);
-            if let Some((_, slot)) = frame.locals.get(name) {
-                self.references.add_local(*span, *slot);
-            }
-            // A word that is not a parameter represents itself: `snapshot(cluster)`.
             of.push(match frame.locals.get(name) {
-                Some((ty, slot)) => Expr { kind: ExprKind::Local(*slot), ty: ty.clone(), span: *span },
-                None => Expr {
-                    kind: ExprKind::Literal(Value::Word(name.to_string())),
-                    ty: Type::Word(vec![name.to_string()]),
-                    span: *span,
-                },
+                Some((ty, slot)) => {
+                    self.references.add_local(*span, *slot);
+                    Expr { kind: ExprKind::Local(*slot), ty: ty.clone(), span: *span }
+                }
+                // A word that is not a parameter represents itself: `snapshot(cluster)`.
+                None => literal(Value::Word(name.to_string()), Type::Word(vec![name.to_string()]), *span),
             });
         }
         let when = claim.when.as_ref().and_then(|w| self.condition(frame, w));
@@ -375,7 +361,7 @@ impl<'a> Checker<'a> {
         };
         for (cycle, span) in cycles(self.tasks.len(), edge) {
             let names: Vec<String> = cycle.iter().map(|t| format!("`{}`", self.tasks[*t].name)).collect();
-            self.found.push(Problem::Recursion(names.join(" -> ")).at(span));
+            self.report(Problem::Recursion(names.join(" -> ")), span);
         }
     }
 }

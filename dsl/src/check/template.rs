@@ -43,8 +43,7 @@ impl<'a> Checker<'a> {
             // The syntax of CI systems is `\${{ name }}`.
             let is_escaped = before.ends_with('$');
             if let Some((inner, _)) = piece.split_once("}}").filter(|_| !is_escaped) {
-                let (name, from) = (inner.trim(), string.start + start as u32);
-                let place = Span { start: from, end: from + inner.len() as u32 + 4, ..string };
+                let (name, place) = (inner.trim(), string.range(start..start + inner.len() + 4));
                 let variable = self.variable(frame, name, place);
                 // Do not propose `${name}` for a secret, because a string cannot contain one.
                 if variable.is_some_and(|found| !found.ty.is_secret()) && !GO_WORDS.contains(&name) {

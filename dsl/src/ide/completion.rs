@@ -3,7 +3,6 @@
 
 use super::completion_context::{BlockKind, Context, Purpose, context};
 use super::{Analysis, FILE};
-use crate::ast::Item;
 use crate::check::Meaning;
 use crate::program::{Effect, Func, Task, TaskBody};
 use crate::span::Span;
@@ -67,7 +66,6 @@ impl Analysis {
         let text = self.text();
         let (context, start) = context(text, byte);
         let mut list = List { start, all: Vec::new() };
-        let may_be_step = |task: &Task| task.header.effect != Effect::Decides;
         match context {
             Context::Nothing => {}
             Context::Item => list.keywords(&ITEMS),
@@ -98,28 +96,7 @@ impl Analysis {
                     Some(_) | None => list.facts(),
                 }
             }
-            Context::Statement(block) => match block {
-                BlockKind::Scope => {
-                    list.keywords(&STEPS);
-                    self.verbs(&mut list, "", may_be_step);
-                    list.keywords(&POLICY);
-                }
-                BlockKind::Steps => {
-                    list.keywords(&STEPS);
-                    self.verbs(&mut list, "", may_be_step);
-                }
-                BlockKind::Test => {
-                    list.keywords(&TEST);
-                    list.keywords(&STEPS);
-                    self.verbs(&mut list, "", may_be_step);
-                }
-                BlockKind::Result => self.verbs(&mut list, "", |task| task.header.gives.is_some()),
-                BlockKind::Policy => list.keywords(&POLICY),
-                BlockKind::Hook => self.verbs(&mut list, "", |task| {
-                    task.header.effect == Effect::Reads && !matches!(task.body, TaskBody::Steps { .. })
-                }),
-                BlockKind::Handler => self.verbs(&mut list, "", |task| !may_be_step(task)),
-            },
+            Context::Statement(block) => self.statements(&mut list, block),
             Context::Expectation => {
                 list.keywords(&EXPECTED);
                 self.verbs(&mut list, "", may_be_step);
@@ -158,6 +135,27 @@ impl Analysis {
         list.all
     }
 
+    fn statements(&self, list: &mut List, block: BlockKind) {
+        if block == BlockKind::Test {
+            list.keywords(&TEST);
+        }
+        if matches!(block, BlockKind::Scope | BlockKind::Steps | BlockKind::Test) {
+            list.keywords(&STEPS);
+        }
+        self.verbs(list, "", |task| match block {
+            BlockKind::Scope | BlockKind::Steps | BlockKind::Test => may_be_step(task),
+            BlockKind::Result => task.header.gives.is_some(),
+            BlockKind::Policy => false,
+            BlockKind::Hook => {
+                task.header.effect == Effect::Reads && !matches!(task.body, TaskBody::Steps { .. })
+            }
+            BlockKind::Handler => !may_be_step(task),
+        });
+        if matches!(block, BlockKind::Scope | BlockKind::Policy) {
+            list.keywords(&POLICY);
+        }
+    }
+
     fn stages(&self, list: &mut List) {
         for stage in &self.model.stages {
             list.add(self.model.sources.slice(*stage), CompletionKind::Stage, "stage", "");
@@ -175,13 +173,9 @@ impl Analysis {
 
     fn verbs(&self, list: &mut List, begin: &str, fits: impl Fn(&Task) -> bool) {
         let Some(scope) = self.model.scopes.first() else { return };
-        let mut names: Vec<(&String, u32)> = scope
-            .iter()
-            .filter(|(name, _)| name.starts_with(begin))
-            .filter_map(|(n, ids)| Some((n, *ids.first()?)))
-            .collect();
-        names.sort_unstable();
-        for (name, id) in names {
+        let mut verbs: Vec<_> = scope.iter().filter(|(name, _)| name.starts_with(begin)).collect();
+        verbs.sort_unstable();
+        for (name, id) in verbs.into_iter().filter_map(|(name, ids)| Some((name, *ids.first()?))) {
             let Some(task) = self.model.tasks().get(id as usize).filter(|task| fits(task)) else { continue };
             let doc = self.describe(Meaning::Verb(id), name).unwrap_or_default();
             list.add(name, CompletionKind::Verb, &task.module, &doc);
@@ -202,11 +196,8 @@ impl Analysis {
             let doc = self.describe(Meaning::Argument(id, at as u32), &param.name).unwrap_or_default();
             let detail = param.ty.to_string();
             // Required arguments come first.
-            let required = list
-                .all
-                .iter()
-                .position(|p| p.kind == CompletionKind::Argument)
-                .filter(|_| param.default.is_none());
+            let first = list.all.iter().position(|p| p.kind == CompletionKind::Argument);
+            let required = first.filter(|_| param.default.is_none());
             let completion =
                 list.completion(&format!("{}=", param.name), CompletionKind::Argument, &detail, &doc);
             list.all.insert(required.unwrap_or(list.all.len()), completion);
@@ -279,12 +270,8 @@ impl Analysis {
                 list.add(name, CompletionKind::Function, &ty.to_string(), doc);
             }
         }
-        let has_example = |ty: &&Type| {
-            !matches!(
-                ty,
-                Type::Bool | Type::Word(_) | Type::Node | Type::Nodes | Type::Secret | Type::Record(_)
-            )
-        };
+        let is_named = |ty: &Type| matches!(ty, Type::Bool | Type::Word(_) | Type::Node | Type::Nodes);
+        let has_example = |ty: &&Type| !is_named(ty) && !matches!(ty, Type::Secret | Type::Record(_));
         if let Some(ty) = element.filter(has_example) {
             list.add(&ty.example(), CompletionKind::Example, "", "");
         }
@@ -301,9 +288,8 @@ impl Analysis {
     }
 
     fn modules(&self, list: &mut List) {
-        let items = self.model.tree.items.iter();
-        let paths = items.filter_map(|item| if let Item::Use(paths) = item { Some(paths) } else { None });
-        let used: Vec<&str> = paths.flatten().map(|path| self.model.sources.slice(*path)).collect();
+        let used: Vec<&str> =
+            self.model.tree.uses().flatten().map(|path| self.model.sources.slice(*path)).collect();
         let shipped = self.model.shipped.iter();
         for path in shipped.filter(|path| !self.prelude.contains(path) && !used.contains(path)) {
             list.add(path, CompletionKind::Module, "", "");
@@ -344,6 +330,10 @@ impl List {
     }
 }
 
+fn may_be_step(task: &Task) -> bool {
+    task.header.effect != Effect::Decides
+}
+
 /// Returns the type of the next positional argument.
 fn next_positional(task: &Task, front: &[&str], used: usize) -> Option<Type> {
     let given = front.get(used..).unwrap_or_default();
@@ -369,7 +359,6 @@ fn converts(ty: &Type, wanted: &Type) -> bool {
         | (Type::Path | Type::Node | Type::Word(_), Type::Text)
         | (Type::Text, Type::Path)
         | (Type::Node, Type::Nodes) => true,
-        (Type::Word(own), Type::Word(members)) => own.iter().all(|o| members.contains(o)),
-        (ty, wanted) => ty == wanted,
+        (ty, wanted) => ty == wanted || ty.is_part_of(wanted),
     }
 }

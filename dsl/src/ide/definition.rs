@@ -14,19 +14,14 @@ impl Analysis {
     /// Returns all references to the name at an offset, including its declaration, in all files that were
     /// read.
     pub fn references(&self, byte: usize) -> Vec<Span> {
-        match self.definition(byte) {
-            Some((_, declaration)) => self.references_of(declaration),
-            None => Vec::new(),
-        }
+        self.definition(byte).map_or_else(Vec::new, |(_, declaration)| self.references_of(declaration))
     }
 
     /// Returns all references to the declaration at a position in any file.
     pub fn references_to(&self, path: &str, start: u32, end: u32) -> Vec<Span> {
         let sources = &self.model.sources;
-        match sources.files().find(|file| sources.path(*file) == path) {
-            Some(file) => self.references_of(Span { file, start, end }),
-            None => Vec::new(),
-        }
+        let file = sources.files().find(|file| sources.path(*file) == path);
+        file.map_or_else(Vec::new, |file| self.references_of(Span { file, start, end }))
     }
 
     fn references_of(&self, declaration: Span) -> Vec<Span> {
@@ -38,12 +33,8 @@ impl Analysis {
     pub(super) fn declaration(&self, of: Meaning) -> Option<Span> {
         let model = &self.model;
         match of {
-            Meaning::Verb(id) => Some(model.heads.get(id as usize)?.words),
-            Meaning::Argument(id, param) => {
-                let name = &model.tasks().get(id as usize)?.params.get(param as usize)?.name;
-                let params = &model.heads.get(id as usize)?.params;
-                params.iter().map(|(span, _)| *span).find(|span| model.sources.slice(*span) == name)
-            }
+            Meaning::Verb(id) => Some(model.declarations.get(id as usize)?.name()),
+            Meaning::Argument(id, param) => Some(model.task_param(id, param)?.name),
             Meaning::Param(id) => Some(model.params.get(id as usize)?.span),
             Meaning::Local(id) => Some(model.locals.get(id as usize)?.span),
             Meaning::Stage(id) => model.stages.get(id as usize).copied(),

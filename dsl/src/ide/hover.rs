@@ -2,6 +2,7 @@
 
 use super::completion_context::item_start;
 use super::{Analysis, FILE};
+use crate::ast;
 use crate::check::{Meaning, SemanticModel};
 use crate::lexer::tokens;
 use crate::span::{FileId, Span};
@@ -32,16 +33,15 @@ impl Analysis {
             Meaning::Verb(id) => {
                 let task = model.tasks().get(id as usize)?;
                 let doc = if task.doc.is_empty() { String::new() } else { format!("\n{}\n", task.doc) };
-                format!("{}{doc}\n*{}*", code(&header(model, id as usize)), task.module)
+                format!(
+                    "{}{doc}\n*{}*",
+                    code(&header(model, model.declarations.get(id as usize)?)),
+                    task.module
+                )
             }
             Meaning::Argument(id, at) => {
-                let task = model.tasks().get(id as usize)?;
-                let param = task.params.get(at as usize)?;
-                let params =
-                    model.heads.get(id as usize).map(|head| head.params.as_slice()).unwrap_or_default();
-                let written = params.iter().find(|(name, _)| model.sources.slice(*name) == param.name);
-                let written = written.map_or(param.name.as_str(), |(_, whole)| model.sources.slice(*whole));
-                format!("{}\nof `{}`", code(written), task.name)
+                let written = model.sources.slice(model.task_param(id, at)?.span);
+                format!("{}\nof `{}`", code(written), model.tasks().get(id as usize)?.name)
             }
             Meaning::Param(id) => {
                 let param = model.params.get(id as usize)?;
@@ -94,17 +94,15 @@ fn code(lines: &str) -> String {
 }
 
 /// Returns the header of a task as written, with its clauses. It ends before the body.
-fn header(model: &SemanticModel, task: usize) -> String {
-    let Some(head) = model.heads.get(task) else { return String::new() };
-    if let Some(with_claims) = head.with_claims {
-        return model.sources.slice(with_claims).trim_end().to_string();
+fn header(model: &SemanticModel, task: &ast::Task) -> String {
+    let (text, start) = (model.sources.text(task.name().file), task.start as usize);
+    if let (ast::TaskBody::Block(block), [_, ..]) = (&task.body, task.clauses.as_slice()) {
+        return text[start..block.span.start as usize].trim_end().to_string();
     }
-    let text = model.sources.text(head.whole.file);
-    let start = head.whole.start as usize;
     // The closing parenthesis can be on a separate line.
-    let params = match (head.params.is_empty(), head.whole.end as usize) {
-        (true, end) => end,
-        (false, end) => text[end..].find(')').map_or(end, |at| end + at),
+    let params = match task.params.last().map(|(last, _)| last.span.end as usize) {
+        None => task.name().end as usize,
+        Some(end) => text[end..].find(')').map_or(end, |at| end + at),
     };
     let end = text[params..].find('\n').map_or(text.len(), |at| params + at);
     let (line, below) = (&text[start..end], &text[end..]);

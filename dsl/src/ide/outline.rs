@@ -53,7 +53,7 @@ impl Analysis {
                 let (end, block) = match &task.body {
                     TaskBody::Block(block) => (block.span, Some(block)),
                     TaskBody::Script(span) => (*span, None),
-                    TaskBody::Native(_) => (task.name(), None),
+                    TaskBody::Native => (task.name(), None),
                 };
                 (OutlineKind::Task, task.name(), end, block)
             }

@@ -4,6 +4,7 @@
 use super::{Analysis, FILE};
 use crate::check::{Meaning, SemanticModel};
 use crate::diagnostic::Severity;
+use crate::parse::is_name;
 use crate::source::{LoadError, Loader};
 use crate::span::Span;
 
@@ -29,7 +30,7 @@ impl Analysis {
         let is_of_task = match reference.meaning {
             Meaning::Verb(_) | Meaning::Argument(..) => true,
             Meaning::Local(_) => {
-                self.model.heads.iter().any(|h| h.params.iter().any(|(name, _)| *name == declared))
+                self.model.tree.tasks().flat_map(|task| &task.params).any(|(param, _)| param.name == declared)
             }
             _ => false,
         };
@@ -47,11 +48,7 @@ impl Analysis {
         let refuse = |why: String| Err(RenameError(why));
         let span = self.renamable(byte)?;
         let verb = self.reference(byte).is_some_and(|r| matches!(r.meaning, Meaning::Verb(_)));
-        let is_word = |word: &str| {
-            let rest = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
-            word.starts_with(|c: char| c.is_ascii_alphabetic()) && word.chars().all(rest)
-        };
-        let good = if verb { name.split(' ').all(is_word) } else { is_word(name) };
+        let good = if verb { name.split(' ').all(is_name) } else { is_name(name) };
         if !good {
             return refuse(format!("`{name}` is not a name: a name has letters, digits, `_` and `-`"));
         }

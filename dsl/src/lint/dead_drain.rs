@@ -1,17 +1,15 @@
 //! K1022: a `drain` that never runs, because the `uncordon` comes before any step that needs it.
 
-use crate::program::{Block, Claim, Effect, Expr, ExprKind, Step, Stmt, Task, TaskBody};
+use crate::program::{Block, Claim, Effect, Expr, ExprKind, Step, Stmt, Task};
 
-use super::{Found, Lint, Subject};
-
-pub(super) const LINT: Lint = Lint { code: "K1022", check };
+use super::{Found, Subject};
 
 const HINT: &str = "write the steps that need it between them; to only move the pods, write a check there, such as \
                     `check nodes ready`";
 
-fn check(subject: &Subject<'_>, found: &mut Found) {
+pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
     // An `undo` block can call a task, and then runs all its steps. So only stages are checked.
-    for stage in subject.stages {
+    for stage in &subject.program.stages {
         check_block(subject, &stage.body, found);
         for stmt in stage.body.all() {
             // The steps of a `parallel` block have no order.
@@ -31,9 +29,9 @@ fn check_block(subject: &Subject<'_>, block: &Block, found: &mut Found) {
             unused.clear();
             continue;
         };
-        let verb = &subject.tasks[step.task.0 as usize];
+        let verb = &subject.program.tasks[step.task.0 as usize];
         // A person can work on the drained node before approving the step.
-        if !matches!(verb.body, TaskBody::Native) || step.policy.approve.is_some() {
+        if !verb.is_native() || step.policy.approve.is_some() {
             unused.clear();
             continue;
         }
@@ -76,6 +74,7 @@ fn fact<'s>(claim: &'s Claim, step: &'s Step) -> Option<(&'s str, &'s ExprKind)>
 
 #[cfg(test)]
 mod tests {
+
     use expect_test::expect;
 
     use crate::tests::steps;

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use crate::ast::{self, Item, PolicyKind, Stmt};
+use crate::ast::{self, PolicyKind, Stmt};
 use crate::source::Sources;
 use crate::span::Span;
 
@@ -39,19 +39,11 @@ impl<'t> StepBlocks<'t> {
         StepBlocks(all)
     }
 
-    /// Returns the span of a policy after a step: the whole block if it contains nothing else, or the line.
-    pub(super) fn policy(
-        &self,
-        subject: &Subject<'_>,
-        step: Span,
-        is_it: impl Fn(&PolicyKind) -> bool,
-    ) -> Option<Span> {
+    /// Returns the span of the `retry` of a step: the whole block if it contains nothing else, or the line.
+    pub(super) fn retry(&self, subject: &Subject<'_>, step: Span) -> Option<Span> {
         let block = self.0.get(&step)?;
-        let policies = block.stmts.iter().filter_map(|stmt| match stmt {
-            Stmt::Policy(policy) if is_it(&policy.kind) => Some(policy.span),
-            _ => None,
-        });
-        let at = policies.last()?;
+        let mut policies = block.stmts.iter().filter_map(Stmt::policy);
+        let at = policies.rfind(|policy| matches!(policy.kind, PolicyKind::Retry(..)))?.span;
         if block.stmts.len() > 1 {
             return line(subject.sources, at, subject.text(at));
         }
@@ -63,18 +55,11 @@ impl<'t> StepBlocks<'t> {
 /// Returns the text to delete in order to remove a module from a `use`. This is the path and its comma, or
 /// the whole line.
 pub(crate) fn module(sources: &Sources, tree: &ast::File, path: Span) -> Option<Span> {
-    let paths = tree.items.iter().find_map(|item| match item {
-        Item::Use(paths) if paths.contains(&path) => Some(paths),
-        _ => None,
-    })?;
+    let paths = tree.uses().find(|paths| paths.contains(&path))?;
     let at = paths.iter().position(|p| *p == path)?;
-    let listed = match paths.get(at + 1) {
-        Some(next) => Some(Span { end: next.start, ..path }),
-        None if at > 0 => Some(Span { start: paths[at - 1].end, ..path }),
-        None => None,
-    };
-    match listed {
-        Some(listed) => without_comment(sources, listed),
+    match paths.get(at + 1) {
+        Some(next) => without_comment(sources, Span { end: next.start, ..path }),
+        None if at > 0 => without_comment(sources, Span { start: paths[at - 1].end, ..path }),
         None => line(sources, path, &format!("use {}", sources.slice(path))),
     }
 }

@@ -1,69 +1,52 @@
-//! Lints: warnings about valid code that is probably a mistake. Each lint is in its own file, with its
-//! messages and its test. A lint must not have false positives.
+//! Lints: warnings about valid code that is probably a mistake. Each lint is a function with its
+//! messages and its test, in the file for its subject. A lint must not have false positives.
 
-mod batch_of_all;
-mod constant_condition;
-mod control_plane_batch;
+mod conditions;
 mod dead_drain;
-mod dead_hook;
-mod dead_undo;
 pub(crate) mod deletion;
-mod empty_block;
-mod empty_message;
-mod handler_before_stage;
-mod missing_timeout;
-mod redundant_use;
+mod empty;
+mod handlers;
+mod loops;
+mod policies;
 mod shadowed_name;
-mod single_parallel;
-mod soak_without_canary;
-mod timeout_below_grace;
 mod unattended_approval;
-mod unsafe_retry;
-mod unused_loop_variable;
-mod unused_result;
-mod unused_task_param;
+mod unused;
 mod visit;
-mod when_without_result;
-mod zero_retry;
 
 pub use unattended_approval::unattended;
 
 use crate::ast;
-use crate::diagnostic::{Diagnostic, Patch, Severity};
-use crate::program::{OnFailure, Param, Policy, Stage, Task};
+use crate::diagnostic::{Diagnostic, Severity};
+use crate::program::Program;
 use crate::source::Sources;
 use crate::span::{FileId, Span};
 
-/// A lint with its code and its check.
-pub(crate) struct Lint {
-    /// The code, in the range K10xx.
-    pub(crate) code: &'static str,
-    check: fn(&Subject<'_>, &mut Found),
-}
+/// A function that finds one kind of mistake.
+type Lint = fn(&Subject<'_>, &mut Found);
 
-/// All lints. Add new lints here.
-pub(crate) const LINTS: &[Lint] = &[
-    shadowed_name::LINT,
-    batch_of_all::LINT,
-    control_plane_batch::LINT,
-    timeout_below_grace::LINT,
-    empty_block::LINT,
-    constant_condition::LINT,
-    soak_without_canary::LINT,
-    missing_timeout::LINT,
-    unsafe_retry::LINT,
-    zero_retry::LINT,
-    handler_before_stage::LINT,
-    dead_undo::LINT,
-    single_parallel::LINT,
-    redundant_use::LINT,
-    empty_message::LINT,
-    unused_loop_variable::LINT,
-    unused_task_param::LINT,
-    unused_result::LINT,
-    when_without_result::LINT,
-    dead_hook::LINT,
-    dead_drain::LINT,
+/// All lints with their codes. Add new lints here.
+pub(crate) const LINTS: &[(&str, Lint)] = &[
+    ("K1001", shadowed_name::check),
+    ("K1002", loops::batch_of_all),
+    ("K1003", loops::control_plane_batch),
+    ("K1004", policies::timeout_below_grace),
+    ("K1005", empty::empty_block),
+    ("K1006", conditions::constant_condition),
+    ("K1007", loops::soak_without_canary),
+    ("K1008", policies::missing_timeout),
+    ("K1009", policies::unsafe_retry),
+    ("K1010", policies::zero_retry),
+    ("K1011", handlers::handler_before_stage),
+    ("K1012", policies::dead_undo),
+    ("K1013", empty::single_parallel),
+    ("K1014", unused::redundant_use),
+    ("K1015", empty::empty_message),
+    ("K1016", unused::unused_loop_variable),
+    ("K1017", unused::unused_task_param),
+    ("K1018", handlers::dead_hook),
+    ("K1019", unused::unused_result),
+    ("K1020", conditions::when_without_result),
+    ("K1022", dead_drain::check),
 ];
 
 /// The playbook or module to check, as a syntax tree and as a checked program. Lints report only problems in
@@ -75,16 +58,8 @@ pub(crate) struct Subject<'a> {
     pub(crate) tree: &'a ast::File,
     /// The modules that are in scope without a `use`.
     pub(crate) always: &'a [&'a str],
-    /// The parameters of the playbook.
-    pub(crate) params: &'a [Param],
-    /// The policy of the playbook.
-    pub(crate) policy: &'a Policy,
-    /// The reaction of the playbook to a failed step.
-    pub(crate) on_failure: &'a OnFailure,
-    /// The stages. A module has none.
-    pub(crate) stages: &'a [Stage],
-    /// All tasks of all modules that were read.
-    pub(crate) tasks: &'a [Task],
+    /// The checked program, with the tasks of all modules that were read. That of a module has nothing else.
+    pub(crate) program: &'a Program,
 }
 
 /// Collects the warnings of one lint.
@@ -95,13 +70,12 @@ pub(crate) struct Found {
 
 /// Runs all lints.
 pub(crate) fn lint(subject: &Subject<'_>) -> Vec<Diagnostic> {
-    let mut all = Vec::new();
-    for lint in LINTS {
-        let mut found = Found { code: lint.code, all };
-        (lint.check)(subject, &mut found);
-        all = found.all;
+    let mut found = Found { code: "", all: Vec::new() };
+    for (code, lint) in LINTS {
+        found.code = code;
+        lint(subject, &mut found);
     }
-    all
+    found.all
 }
 
 impl Subject<'_> {
@@ -116,26 +90,16 @@ impl Subject<'_> {
 impl Found {
     /// Adds a warning. `label` is printed next to the underlined text.
     fn add(&mut self, span: Span, message: impl Into<String>, label: &str, hint: &str) {
-        self.add_with_deletion(span, message, label, hint, None);
+        self.all.push(warning(self.code, span, message.into(), label, hint));
     }
 
-    /// Adds a warning with a fix that deletes a text, if it is known.
-    fn add_with_deletion(
-        &mut self,
-        span: Span,
-        message: impl Into<String>,
-        label: &str,
-        hint: &str,
-        deletion: Option<Span>,
-    ) {
-        self.all.push(Diagnostic {
-            code: self.code,
-            severity: Severity::Warning,
-            message: message.into(),
-            span: Some(span),
-            label: label.to_string(),
-            hints: vec![hint.to_string()],
-            patch: deletion.map(|span| Box::new(Patch { span, with: String::new() })),
-        });
+    /// Adds a warning with a fix that deletes a text if it is known.
+    fn add_removable(&mut self, span: Span, message: &str, label: &str, hint: &str, deletion: Option<Span>) {
+        self.all.push(warning(self.code, span, message.to_string(), label, hint).delete(deletion));
     }
+}
+
+fn warning(code: &'static str, span: Span, message: String, label: &str, hint: &str) -> Diagnostic {
+    let (label, hints) = (label.to_string(), vec![hint.to_string()]);
+    Diagnostic { code, severity: Severity::Warning, message, span: Some(span), label, hints, patch: None }
 }

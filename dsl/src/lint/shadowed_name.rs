@@ -5,47 +5,33 @@ use crate::scope::Scope;
 use crate::span::Span;
 use crate::vocabulary::names;
 
-use super::{Found, Lint, Subject};
+use super::{Found, Subject};
 
-pub(super) const LINT: Lint = Lint { code: "K1001", check };
-
-fn check(subject: &Subject<'_>, found: &mut Found) {
-    let mut scope = Scope::new();
+pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
+    let mut scope = Scope::default();
     names("set").for_each(|set| scope.push(set, "the set"));
     let sets = scope.clone();
-    subject.params.iter().for_each(|param| scope.push(&param.name, "the parameter"));
+    subject.program.params.iter().for_each(|param| scope.push(&param.name, "the parameter"));
     for item in &subject.tree.items {
-        match item {
-            Item::Stage { block, .. } => within(subject, block, &mut scope, found),
-            Item::Task(task) => {
-                let outside = scope.len();
-                for (param, _) in task.params() {
-                    // A task parameter often has the same name as the playbook parameter that is passed to
-                    // it.
-                    report(subject, param.name, &sets, found);
-                    scope.push(subject.text(param.name), "the parameter");
-                }
-                if let ast::TaskBody::Block(block) = &task.body {
-                    within(subject, block, &mut scope, found);
-                }
-                scope.truncate(outside);
-            }
-            Item::Use(_)
-            | Item::Playbook { .. }
-            | Item::Param(_)
-            | Item::On { .. }
-            | Item::Broken { .. }
-            | Item::Test(_) => {}
+        if let Item::Stage { block, .. } = item {
+            within(subject, block, &mut scope, found);
         }
+    }
+    for task in subject.tree.tasks() {
+        let outside = scope.len();
+        for (param, _) in &task.params {
+            // A task parameter often has the same name as the playbook parameter that is passed to it.
+            report(subject, param.name, &sets, found);
+            scope.push(subject.text(param.name), "the parameter");
+        }
+        if let ast::TaskBody::Block(block) = &task.body {
+            within(subject, block, &mut scope, found);
+        }
+        scope.truncate(outside);
     }
 }
 
-fn within<'s>(
-    subject: &'s Subject<'_>,
-    block: &ast::Block,
-    scope: &mut Scope<'s, &'static str>,
-    found: &mut Found,
-) {
+fn within<'s>(subject: &'s Subject<'_>, block: &ast::Block, scope: &mut Scope<'s, &str>, found: &mut Found) {
     let outside = scope.len();
     for stmt in &block.stmts {
         let known = scope.len();
@@ -79,6 +65,7 @@ fn report(subject: &Subject<'_>, span: Span, scope: &Scope<'_, &str>, found: &mu
 
 #[cfg(test)]
 mod tests {
+
     use expect_test::expect;
 
     use crate::tests::{check, steps};

@@ -3,8 +3,10 @@
 
 use std::collections::HashSet;
 
-use crate::diagnostic::{Diagnostic, Severity};
+use crate::diagnostic::Diagnostic;
 use crate::program::{Block, Expr, Policy, Program, Stmt, TaskBody, TaskId};
+
+use super::warning;
 
 /// Returns a warning at the first approval of a playbook that is run with `--yes`. `asks` is the part of the
 /// message that says how often the playbook asks, for example `asks once`.
@@ -13,15 +15,9 @@ pub fn unattended(program: &Program, asks: &str) -> Option<Diagnostic> {
     let mut stages = program.stages.iter();
     let asked = || stages.find_map(|stage| search.scope(&stage.policy, &stage.body));
     let question = program.policy.approve.as_deref().or_else(asked)?;
-    Some(Diagnostic {
-        code: "K1021",
-        severity: Severity::Warning,
-        message: format!("the playbook {asks} during the run, and `--yes` does not answer that"),
-        span: Some(question.span),
-        label: "asked during the run".to_string(),
-        hints: vec!["stay at the terminal, or answer a paused run with `kup approve`".to_string()],
-        patch: None,
-    })
+    let message = format!("the playbook {asks} during the run, and `--yes` does not answer that");
+    let hint = "stay at the terminal, or answer a paused run with `kup approve`";
+    Some(warning("K1021", question.span, message, "asked during the run", hint))
 }
 
 /// Searches the stages, and the tasks that they call, for the first approval in the order of the steps.

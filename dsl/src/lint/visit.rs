@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use crate::ast;
-use crate::program::{Block, Each, Expr, ExprKind, Policy, Step, Stmt, Task, TaskBody};
+use crate::program::{Block, Each, Expr, Policy, Step, Stmt, Task, TaskBody};
 use crate::span::Span;
 
 use super::Subject;
@@ -45,7 +45,7 @@ pub(super) fn blocks<'t>(tree: &'t ast::File, visit: &mut dyn FnMut(Owner<'t>, &
             ast::Item::On { block, .. } => within(Owner::Handler, block, visit),
             ast::Item::Task(task) => match &task.body {
                 ast::TaskBody::Block(block) => within(Owner::Task(task.name()), block, visit),
-                ast::TaskBody::Native(_) | ast::TaskBody::Script(_) => {}
+                ast::TaskBody::Native | ast::TaskBody::Script(_) => {}
             },
             ast::Item::Playbook { block: None, .. }
             | ast::Item::Use(_)
@@ -54,6 +54,11 @@ pub(super) fn blocks<'t>(tree: &'t ast::File, visit: &mut dyn FnMut(Owner<'t>, &
             | ast::Item::Test(_) => {}
         }
     }
+}
+
+/// Visits all lines of policy of a syntax tree.
+pub(super) fn policy_lines(tree: &ast::File, visit: &mut dyn FnMut(&ast::Policy)) {
+    blocks(tree, &mut |_, block| block.stmts.iter().filter_map(ast::Stmt::policy).for_each(&mut *visit));
 }
 
 fn within<'t>(owner: Owner<'t>, block: &'t ast::Block, visit: &mut dyn FnMut(Owner<'t>, &'t ast::Block)) {
@@ -99,13 +104,13 @@ pub(super) struct Around<'p> {
 
 /// Visits all statements in the stages and tasks of the file. Outer statements are visited first.
 pub(super) fn stmts<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Stmt, &Around<'p>)) {
-    let mut around = Around { policies: vec![subject.policy], in_task: false };
-    for stage in subject.stages {
+    let mut around = Around { policies: vec![&subject.program.policy], in_task: false };
+    for stage in &subject.program.stages {
         around.policies.push(&stage.policy);
         through(&stage.body, &mut around, visit);
         around.policies.pop();
     }
-    for task in subject.tasks.iter().filter(|t| t.span.file == Subject::ROOT) {
+    for task in subject.program.tasks.iter().filter(|t| t.span.file == Subject::ROOT) {
         if let TaskBody::Steps { policy, body, .. } = &task.body {
             through(body, &mut Around { policies: vec![policy], in_task: true }, visit);
         }
@@ -114,10 +119,9 @@ pub(super) fn stmts<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Stmt, &
 
 /// Visits all steps with the tasks that they call.
 pub(super) fn steps<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Step, &'p Task, &Around<'p>)) {
-    let tasks = subject.tasks;
     stmts(subject, &mut |stmt, around| {
         if let Stmt::Step(step) = stmt {
-            visit(step, &tasks[step.task.0 as usize], around);
+            visit(step, &subject.program.tasks[step.task.0 as usize], around);
         }
     });
 }
@@ -152,37 +156,38 @@ fn through<'p>(block: &'p Block, around: &mut Around<'p>, visit: &mut dyn FnMut(
     }
 }
 
-/// Collects the slots of the parameters, loop variables and results that a block uses.
-pub(super) fn slots(block: &Block, into: &mut HashSet<u32>) {
+/// Returns the slots of the parameters, loop variables and results that a scope uses, also in further expressions.
+pub(super) fn used_slots<'p>(
+    policy: &'p Policy,
+    body: &'p Block,
+    further: impl IntoIterator<Item = &'p Expr>,
+) -> HashSet<u32> {
+    let mut parts: Vec<&Expr> = further.into_iter().collect();
+    expressions(Some(policy), body, &mut parts);
+    parts.into_iter().flat_map(Expr::slots).map(|(slot, _)| slot).collect()
+}
+
+/// Collects the expressions in a policy and in a block.
+fn expressions<'p>(policy: Option<&'p Policy>, block: &'p Block, into: &mut Vec<&'p Expr>) {
+    let mut policies: Vec<&Policy> = policy.into_iter().collect();
     for stmt in block.all() {
         match stmt {
             Stmt::Step(step) => {
-                step.args.iter().for_each(|arg| slots_of(arg, into));
-                slots_of_policy(&step.policy, into);
+                into.extend(&step.args);
+                policies.push(&step.policy);
             }
             Stmt::Each(each) => {
-                let head = [Some(&each.over), each.batch.as_ref(), each.canary.as_ref(), each.soak.as_ref()];
-                head.into_iter().flatten().for_each(|expr| slots_of(expr, into));
-                slots_of_policy(&each.policy, into);
+                into.extend(
+                    [&each.batch, &each.canary, &each.soak].into_iter().flatten().chain([&each.over]),
+                );
+                policies.push(&each.policy);
             }
-            Stmt::If(choice) | Stmt::When(choice) => slots_of(&choice.cond, into),
+            Stmt::If(choice) | Stmt::When(choice) => into.push(&choice.cond),
             Stmt::Parallel(_) | Stmt::Sequence(_) => {}
         }
     }
-}
-
-/// Collects the slots that a policy uses.
-pub(super) fn slots_of_policy(policy: &Policy, into: &mut HashSet<u32>) {
-    [&policy.name, &policy.approve].into_iter().flatten().for_each(|text| slots_of(text, into));
-    policy.undo.iter().for_each(|undo| slots(undo, into));
-}
-
-/// Collects the slots that an expression uses.
-pub(super) fn slots_of(expr: &Expr, into: &mut HashSet<u32>) {
-    expr.any(&mut |part| {
-        if let ExprKind::Local(slot) = part.kind {
-            into.insert(slot);
-        }
-        false
-    });
+    for policy in policies {
+        into.extend([&policy.name, &policy.approve].into_iter().filter_map(Option::as_deref));
+        policy.undo.iter().for_each(|undo| expressions(None, undo, into));
+    }
 }

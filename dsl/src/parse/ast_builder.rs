@@ -15,6 +15,7 @@ use crate::ast::*;
 use crate::diagnostic::Diagnostic;
 use crate::lexer::plain_line_ends;
 use crate::messages::Problem;
+use crate::program::Op;
 use crate::span::{FileId, Span};
 
 /// The operators from lowest to highest precedence.
@@ -25,20 +26,14 @@ static PRECEDENCE: LazyLock<PrattParser<Rule>> = LazyLock::new(|| {
         .op(left(Rule::or_op))
         .op(left(Rule::and_op))
         .op(PrattOp::prefix(Rule::not_op))
-        .op(left(Rule::eq_op)
-            | left(Rule::ne_op)
-            | left(Rule::lt_op)
-            | left(Rule::le_op)
-            | left(Rule::gt_op)
-            | left(Rule::ge_op)
-            | left(Rule::in_op))
-        .op(left(Rule::add_op) | left(Rule::sub_op))
+        .op(left(Rule::compare_op))
+        .op(left(Rule::sum_op))
         .op(PrattOp::postfix(Rule::fact))
 });
 
 /// The maximum number of parts in an expression and those around it. The tree of a longer one would be too
 /// deep to traverse.
-const PARTS: usize = 400;
+const MAX_PARTS: usize = 400;
 
 /// Builds the syntax tree of a file.
 pub(super) fn file(
@@ -117,33 +112,28 @@ impl<'t> Builder<'t> {
 
     /// Reports lines that are not an item, and returns the blocks in them.
     fn broken_item(&mut self, lines: Range<usize>) -> Vec<Item> {
-        let (start, text) = (lines.start, &self.source[lines]);
-        self.found.push(syntax_error::item(self.file, text, self.offset + start));
-        if let Some((from, to)) = syntax_error::item_name(text) {
-            self.broken_names.push(self.span(start + from, start + to));
-        }
+        let (start, span) = (lines.start, self.span(lines.start, lines.end));
+        let text = &self.source[lines];
+        self.found.push(syntax_error::item(text, span));
+        self.broken_names.extend(syntax_error::item_name(text, span));
         self.recovered_items(text, start)
     }
 
-    fn words(&self, pairs: Pairs<'_, Rule>) -> Vec<Span> {
-        pairs
-            .filter(|p| matches!(p.as_rule(), Rule::word | Rule::use_path))
-            .map(|p| self.span_of(&p))
-            .collect()
+    /// Returns the span of the next pair.
+    pub(super) fn next_span(&self, pairs: &mut Pairs<'_, Rule>) -> Span {
+        self.span_of(&next(pairs))
+    }
+
+    /// Returns the spans of the pairs of a rule.
+    pub(super) fn spans(&self, pairs: Pairs<'_, Rule>, rule: Rule) -> Vec<Span> {
+        pairs.filter(|p| p.as_rule() == rule).map(|p| self.span_of(&p)).collect()
     }
 
     /// Returns the names after `after`, which are one pair.
-    fn stages(&self, names: &Pair<'_, Rule>) -> Vec<Span> {
-        let whole = self.span_of(names);
-        let mut start = whole.start;
-        let name = |part: &str| {
-            let blanks = part.len() - part.trim_start().len();
-            let end = start + part.trim_end().len() as u32;
-            let span = Span { start: start + blanks as u32, end, ..whole };
-            start += part.len() as u32 + 1;
-            span
-        };
-        names.as_str().split(',').map(name).collect()
+    fn stages(&self, after: Pair<'_, Rule>) -> Vec<Span> {
+        let names = next(&mut after.into_inner());
+        let (whole, text) = (self.span_of(&names), names.as_str());
+        text.split(',').map(|name| whole.of_part(text, name.trim())).collect()
     }
 
     fn item(&mut self, pair: Pair<'_, Rule>) -> Item {
@@ -151,94 +141,68 @@ impl<'t> Builder<'t> {
         let rule = pair.as_rule();
         let mut inner = pair.into_inner();
         match rule {
-            Rule::use_item => Item::Use(self.words(inner)),
+            Rule::use_item => Item::Use(self.spans(inner, Rule::use_path)),
             Rule::playbook_item => {
                 let title = self.atom(next(&mut inner));
                 Item::Playbook { title, block: inner.next().map(|p| self.block(p)), span }
             }
             Rule::param_item => Item::Param(self.param(next(&mut inner))),
             Rule::stage_item => {
-                let name = self.span_of(&next(&mut inner));
-                let mut after = None;
-                let mut pair = next(&mut inner);
-                if pair.as_rule() == Rule::after {
-                    after = Some(self.stages(&next(&mut pair.into_inner())));
-                    pair = next(&mut inner);
-                }
-                Item::Stage { name, after, block: self.block(pair) }
+                let name = self.next_span(&mut inner);
+                let after = (inner.len() > 1).then(|| self.stages(next(&mut inner)));
+                Item::Stage { name, after, block: self.block(next(&mut inner)) }
             }
-            Rule::task_item | Rule::native_item => Item::Task(self.task(inner, rule, span.start)),
+            Rule::task_item | Rule::native_item => Item::Task(self.task(inner, span.start)),
             Rule::on_item => {
-                let event = self.span_of(&next(&mut inner));
-                Item::On { event, block: self.block(next(&mut inner)) }
+                Item::On { event: self.next_span(&mut inner), block: self.block(next(&mut inner)) }
             }
             _ => Item::Test(Box::new(self.test(inner))),
         }
     }
 
-    fn task(&mut self, inner: Pairs<'_, Rule>, rule: Rule, start: u32) -> Task {
-        let mut task = Task {
-            words: Vec::new(),
-            positional: Vec::new(),
-            named: Vec::new(),
-            claims: Vec::new(),
-            body: TaskBody::Native(Vec::new()),
-            start,
-        };
-        let mut clauses = Vec::new();
+    fn task(&mut self, mut inner: Pairs<'_, Rule>, start: u32) -> Task {
+        let words = self.spans(next(&mut inner).into_inner(), Rule::word);
+        let (mut params, mut clauses, mut body) = (Vec::new(), Vec::new(), TaskBody::Native);
         for pair in inner {
             match pair.as_rule() {
-                Rule::task_name => task.words = self.words(pair.into_inner()),
-                Rule::params => {
-                    let mut is_named = false;
-                    for pair in pair.into_inner() {
-                        match pair.as_rule() {
-                            Rule::semicolon => is_named = true,
-                            Rule::param if is_named => task.named.push(self.param(pair)),
-                            Rule::param => task.positional.push(self.param(pair)),
-                            _ => {}
-                        }
-                    }
-                }
-                Rule::block => task.body = TaskBody::Block(self.block(pair)),
+                Rule::params => params = self.params(pair.into_inner()),
+                Rule::block => body = TaskBody::Block(self.block(pair)),
                 Rule::script => {
-                    let raw = self.span_of(&next(&mut pair.into_inner()));
-                    task.body = TaskBody::Script(Span { start: raw.start + 3, end: raw.end - 3, ..raw });
+                    let raw = self.next_span(&mut pair.into_inner());
+                    body = TaskBody::Script(Span { start: raw.start + 3, end: raw.end - 3, ..raw });
                 }
                 Rule::invalid_clause => {
-                    let (at, text) = (pair.as_span().start(), self.written(&pair));
-                    self.found.push(syntax_error::clause(self.file, text, self.offset + at));
+                    self.found.push(syntax_error::clause(self.written(&pair), self.span_of(&pair)))
                 }
                 _ => clauses.push(self.clause(pair)),
             }
         }
-        match rule {
-            Rule::native_item => task.body = TaskBody::Native(clauses),
-            _ => task.claims = clauses,
-        }
-        task
+        Task { words, params, clauses, body, start }
+    }
+
+    /// Builds the parameters of a task, and says whether each of them is positional.
+    fn params(&mut self, pairs: Pairs<'_, Rule>) -> Vec<(Param, bool)> {
+        let positional = pairs.clone().take_while(|p| p.as_rule() == Rule::param).count();
+        let params = pairs.filter(|p| p.as_rule() == Rule::param).enumerate();
+        params.map(|(at, pair)| (self.param(pair), at < positional)).collect()
     }
 
     fn param(&mut self, pair: Pair<'_, Rule>) -> Param {
         let span = self.span_of(&pair);
         let mut inner = pair.into_inner();
-        let name = self.span_of(&next(&mut inner));
-        let mut rest = inner.filter(|p| !matches!(p.as_rule(), Rule::colon | Rule::equals));
-        let ty = rest.next().expect("a parameter has a type");
-        let ty = self.ty(ty);
-        Param { name, ty, default: rest.next().map(|p| self.expr(p)), span }
+        let (name, ty) = (self.next_span(&mut inner), self.ty(next(&mut inner)));
+        Param { name, ty, default: inner.next().map(|p| self.expr(p)), span }
     }
 
     fn ty(&mut self, pair: Pair<'_, Rule>) -> Type {
         let mut inner = pair.into_inner();
         let what = next(&mut inner);
         let kind = match what.as_rule() {
-            Rule::type_words => TypeKind::Words(self.words(what.into_inner())),
+            Rule::type_words => TypeKind::Words(self.spans(what.into_inner(), Rule::word)),
             Rule::record_type => {
                 let fields = what.into_inner().map(|field| {
                     let mut inner = field.into_inner();
-                    let name = self.span_of(&next(&mut inner));
-                    (name, self.ty(next(&mut inner)))
+                    (self.next_span(&mut inner), self.ty(next(&mut inner)))
                 });
                 TypeKind::Record(fields.collect())
             }
@@ -248,29 +212,17 @@ impl<'t> Builder<'t> {
     }
 
     fn clause(&mut self, pair: Pair<'_, Rule>) -> Clause {
-        let rule = pair.as_rule();
-        let span = self.span_of(&pair);
-        if matches!(rule, Rule::timeout | Rule::retry) {
-            return Clause::Policy(self.policy(pair));
-        }
-        let mut inner = pair.into_inner();
-        match rule {
+        let (span, mut inner) = (self.span_of(&pair), pair.clone().into_inner());
+        match pair.as_rule() {
+            Rule::timeout | Rule::retry => Clause::Policy(self.policy(pair)),
             Rule::flag => Clause::Flag(span),
-            Rule::gives => {
-                let word = self.span_of(&next(&mut inner));
-                Clause::Gives(word, self.ty(next(&mut inner)))
-            }
-            Rule::detail => {
-                let word = self.span_of(&next(&mut inner));
-                Clause::Detail(word, inner.map(|p| self.atom(p)).collect())
-            }
+            Rule::gives => Clause::Gives(self.next_span(&mut inner), self.ty(next(&mut inner))),
+            Rule::detail => Clause::Detail(self.next_span(&mut inner), inner.map(|p| self.atom(p)).collect()),
             Rule::effect => {
-                let word = self.span_of(&next(&mut inner));
-                Clause::Effect(word, inner.next().map(|p| self.span_of(&p)))
+                Clause::Effect(self.next_span(&mut inner), inner.next().map(|p| self.span_of(&p)))
             }
             Rule::claims => {
-                let word = self.span_of(&next(&mut inner));
-                Clause::Claims(word, inner.map(|p| self.claim(p)).collect())
+                Clause::Claims(self.next_span(&mut inner), inner.map(|p| self.claim(p)).collect())
             }
             _ => {
                 let what = next(&mut inner);
@@ -279,28 +231,21 @@ impl<'t> Builder<'t> {
                     Rule::none => Undo::None(self.atom(next(&mut inner))),
                     _ => Undo::Step(self.step(what)),
                 };
-                Clause::Undo(undo, inner.next().map(|p| self.condition(p)))
+                Clause::Undo(undo, self.condition(inner))
             }
         }
     }
 
-    fn condition(&mut self, pair: Pair<'_, Rule>) -> Expr {
-        let expr = pair.into_inner().find(|p| p.as_rule() == Rule::expr);
-        self.expr(expr.expect("a condition has an expression"))
+    /// Builds the condition among the pairs of a clause, if there is one.
+    fn condition(&mut self, mut pairs: Pairs<'_, Rule>) -> Option<Expr> {
+        let condition = pairs.find(|p| p.as_rule() == Rule::condition)?;
+        Some(self.expr(next(&mut condition.into_inner())))
     }
 
     fn claim(&mut self, pair: Pair<'_, Rule>) -> Claim {
         let mut inner = pair.into_inner();
-        let fact = self.span_of(&next(&mut inner));
-        let mut claim = Claim { fact, of: Vec::new(), when: None };
-        for pair in inner {
-            match pair.as_rule() {
-                Rule::word => claim.of.push(self.span_of(&pair)),
-                Rule::condition => claim.when = Some(self.condition(pair)),
-                _ => {}
-            }
-        }
-        claim
+        let fact = self.next_span(&mut inner);
+        Claim { fact, of: self.spans(inner.clone(), Rule::word), when: self.condition(inner) }
     }
 
     pub(super) fn block(&mut self, pair: Pair<'_, Rule>) -> Block {
@@ -310,16 +255,11 @@ impl<'t> Builder<'t> {
         let mut stmts = Vec::with_capacity(inner.len());
         for pair in inner {
             match pair.as_rule() {
-                Rule::missing_close => {
-                    let at = self.span_of(&pair);
-                    self.missing_close(at, span);
-                }
+                Rule::missing_close => self.missing_close(self.span_of(&pair), span),
                 Rule::invalid_stmt => {
                     let (at, text) = (pair.as_span().start(), self.written(&pair));
-                    self.found.push(syntax_error::stmt(self.file, text, self.offset + at));
-                    if let Some((from, to)) = syntax_error::let_name(text) {
-                        self.broken_names.push(self.span(at + from, at + to));
-                    }
+                    self.found.push(syntax_error::stmt(text, self.span_of(&pair)));
+                    self.broken_names.extend(syntax_error::let_name(text, self.span_of(&pair)));
                     stmts.extend(self.recovered_stmts(text, at));
                 }
                 _ => stmts.push(self.stmt(pair)),
@@ -342,98 +282,67 @@ impl<'t> Builder<'t> {
             Rule::each_stmt => Stmt::Each(Box::new(self.each(pair))),
             Rule::let_stmt => {
                 let mut inner = pair.into_inner();
-                let name = self.span_of(&next(&mut inner));
-                Stmt::Let(name, Box::new(self.step(next(&mut inner))))
+                Stmt::Let(self.next_span(&mut inner), self.step(next(&mut inner)))
             }
-            rule @ (Rule::if_stmt | Rule::when_stmt) => {
-                let mut arms = Vec::new();
-                let mut cond = None;
-                let mut other = None;
-                for pair in pair.into_inner() {
-                    match pair.as_rule() {
-                        Rule::expr => cond = Some(self.expr(pair)),
-                        _ => {
-                            let block = self.block(pair);
-                            match cond.take() {
-                                Some(cond) => arms.push((cond, block)),
-                                None => other = Some(block),
-                            }
-                        }
-                    }
-                }
-                let choice = If { arms, other };
-                if rule == Rule::if_stmt { Stmt::If(choice) } else { Stmt::When(choice) }
-            }
+            Rule::if_stmt => Stmt::If(self.choice(pair.into_inner())),
+            Rule::when_stmt => Stmt::When(self.choice(pair.into_inner())),
             Rule::gives_stmt => Stmt::Gives(self.expr(next(&mut pair.into_inner()))),
             Rule::parallel_stmt => Stmt::Parallel(self.block(next(&mut pair.into_inner()))),
             _ => Stmt::Policy(self.policy(pair)),
         }
     }
 
+    /// Builds an `if` or a `when`. A block follows each condition, and the block of `else` has none.
+    fn choice(&mut self, mut inner: Pairs<'_, Rule>) -> If {
+        let mut arms = Vec::new();
+        while inner.len() > 1 {
+            arms.push((self.expr(next(&mut inner)), self.block(next(&mut inner))));
+        }
+        If { arms, other: inner.next().map(|other| self.block(other)) }
+    }
+
     fn each(&mut self, pair: Pair<'_, Rule>) -> Each {
-        let start = self.span_of(&pair);
+        let whole = self.span_of(&pair);
         let mut inner = pair.into_inner();
-        let name = self.span_of(&next(&mut inner));
-        let over = self.expr(next(&mut inner));
-        let mut span = start.to(over.span);
-        span.end = over.span.end;
+        let (name, over) = (self.next_span(&mut inner), self.expr(next(&mut inner)));
+        let block = inner.next_back().expect("the grammar ends `each` with a block");
+        let end = inner.clone().next_back().map_or(over.span, |last| self.span_of(&last)).end;
         let (mut order, mut asks, mut options) = (Vec::new(), None, Vec::new());
         for pair in inner {
-            let place = self.span_of(&pair);
-            match pair.as_rule() {
-                Rule::order => {
-                    for key in pair.into_inner() {
-                        if key.as_rule() == Rule::order_key {
-                            let mut parts = key.into_inner();
-                            order.push((self.span_of(&next(&mut parts)), parts.next().is_some()));
-                        } else if key.as_rule() == Rule::asked {
-                            let span = self.span_of(&key);
-                            asks = Some(Step { span, ..self.step(key) });
-                        }
-                    }
-                    span.end = place.end;
+            if pair.as_rule() == Rule::named {
+                options.push(self.named(pair));
+                continue;
+            }
+            for key in pair.into_inner() {
+                if key.as_rule() == Rule::order_key {
+                    let mut parts = key.into_inner();
+                    order.push((self.next_span(&mut parts), parts.next().is_some()));
+                } else if key.as_rule() == Rule::asked {
+                    asks = Some(Step { span: self.span_of(&key), ..self.step(key) });
                 }
-                Rule::named => {
-                    options.push(self.named(pair));
-                    span.end = place.end;
-                }
-                _ => return Each { name, over, order, asks, options, block: self.block(pair), span },
             }
         }
-        unreachable!("the grammar ends `each` with a block")
+        Each { name, over, order, asks, options, block: self.block(block), span: Span { end, ..whole } }
     }
 
     fn policy(&mut self, pair: Pair<'_, Rule>) -> Policy {
-        let span = self.span_of(&pair);
-        let rule = pair.as_rule();
-        let mut inner = pair.into_inner().filter(|p| !matches!(p.as_rule(), Rule::backoff | Rule::range));
+        let (span, rule) = (self.span_of(&pair), pair.as_rule());
+        let mut inner = pair.into_inner();
         let kind = match rule {
             Rule::long_policy => PolicyKind::Long,
             Rule::hosts => PolicyKind::Hosts(inner.map(|p| self.atom(p)).collect()),
-            _ => {
-                let mut part = || inner.next();
-                let first = part().expect("this policy has a value");
-                match rule {
-                    Rule::timeout => PolicyKind::Timeout(self.span_of(&first)),
-                    Rule::retry => {
-                        let backoff = part().zip(part());
-                        PolicyKind::Retry(
-                            self.span_of(&first),
-                            backoff.map(|(a, b)| (self.span_of(&a), self.span_of(&b))),
-                        )
-                    }
-                    Rule::undo_policy => PolicyKind::Undo(self.block(first)),
-                    Rule::before => PolicyKind::Before(self.block(first)),
-                    Rule::after_policy => PolicyKind::After(self.block(first)),
-                    Rule::name_policy => PolicyKind::Name(self.atom(first)),
-                    Rule::approve => PolicyKind::Approve(self.atom(first)),
-                    Rule::window => PolicyKind::Window(self.atom(first)),
-                    _ => {
-                        let reason = part().expect("`allow` has a reason");
-                        PolicyKind::Allow(self.span_of(&first), self.atom(reason))
-                    }
-                }
+            Rule::timeout => PolicyKind::Timeout(self.next_span(&mut inner)),
+            Rule::retry => {
+                let numbers = self.spans(inner, Rule::quantity);
+                PolicyKind::Retry(numbers[0], numbers.get(2).map(|last| (numbers[1], *last)))
             }
+            Rule::undo_policy => PolicyKind::Undo(self.block(next(&mut inner))),
+            Rule::before => PolicyKind::Before(self.block(next(&mut inner))),
+            Rule::after_policy => PolicyKind::After(self.block(next(&mut inner))),
+            Rule::name_policy => PolicyKind::Name(self.atom(next(&mut inner))),
+            Rule::approve => PolicyKind::Approve(self.atom(next(&mut inner))),
+            Rule::window => PolicyKind::Window(self.atom(next(&mut inner))),
+            _ => PolicyKind::Allow(self.next_span(&mut inner), self.atom(next(&mut inner))),
         };
         Policy { kind, span }
     }
@@ -454,13 +363,9 @@ impl<'t> Builder<'t> {
                     break;
                 }
                 Rule::words => {
-                    // A space follows each word.
-                    let mut start = place.start;
-                    for word in pair.as_str().split_terminator(' ') {
-                        let span = Span { start, end: start + word.len() as u32, ..place };
-                        args.push(Arg::Plain(vec![Expr { kind: ExprKind::Word, span }]));
-                        start = span.end + 1;
-                    }
+                    let (text, word) =
+                        (pair.as_str(), |span| Arg::Plain(vec![Expr { kind: ExprKind::Word, span }]));
+                    args.extend(text.split_terminator(' ').map(|part| word(place.of_part(text, part))));
                 }
                 Rule::join => joined = true,
                 Rule::named => {
@@ -469,10 +374,8 @@ impl<'t> Builder<'t> {
                 }
                 Rule::fact => {
                     facts += 1;
-                    if facts > PARTS {
-                        continue;
-                    }
-                    if let Some(Arg::Plain(values)) = args.last_mut()
+                    if facts <= MAX_PARTS
+                        && let Some(Arg::Plain(values)) = args.last_mut()
                         && let Some(of) = values.pop()
                     {
                         values.push(self.fact(of, pair));
@@ -494,8 +397,7 @@ impl<'t> Builder<'t> {
 
     pub(super) fn named(&mut self, pair: Pair<'_, Rule>) -> (Span, Vec<Expr>) {
         let mut inner = pair.into_inner();
-        let name = self.span_of(&next(&mut inner));
-        (name, inner.map(|p| self.expr(p)).collect())
+        (self.next_span(&mut inner), inner.map(|p| self.expr(p)).collect())
     }
 
     fn fact(&self, of: Expr, pair: Pair<'_, Rule>) -> Expr {
@@ -511,7 +413,7 @@ impl<'t> Builder<'t> {
             return self.atom(next(&mut inner));
         }
         let around = self.parts;
-        if around + inner.len() > PARTS {
+        if around + inner.len() > MAX_PARTS {
             return Expr { kind: ExprKind::Endless, span: place };
         }
         self.parts += inner.len();
@@ -528,7 +430,11 @@ impl<'t> Builder<'t> {
             .map_postfix(|of, pair| light.fact(of, pair))
             .map_infix(|left, op, right| {
                 let span = left.span.to(right.span);
-                let kind = ExprKind::Binary(operator(op.as_rule()), Box::new(left), Box::new(right));
+                let (left, right) = (Box::new(left), Box::new(right));
+                let kind = match Op::ALL.iter().find(|(sign, _)| *sign == op.as_str()) {
+                    Some((_, op)) => ExprKind::Binary(*op, left, right),
+                    None => ExprKind::Where(left, right),
+                };
                 Expr { kind, span }
             })
             .parse(inner);
@@ -543,19 +449,8 @@ impl<'t> Builder<'t> {
             Rule::string => self.text(pair.as_str(), span),
             Rule::version => ExprKind::Version,
             Rule::quantity => ExprKind::Quantity,
-            Rule::list => {
-                let values = pair.into_inner().filter(|p| p.as_rule() == Rule::multiline_expr);
-                ExprKind::List(values.map(|p| self.expr(p)).collect())
-            }
-            Rule::record => {
-                let fields = pair.into_inner().filter(|p| p.as_rule() == Rule::field_value);
-                let field = |pair: Pair<'_, Rule>| {
-                    let mut inner = pair.into_inner();
-                    let name = self.span_of(&next(&mut inner));
-                    (name, self.expr(next(&mut inner)))
-                };
-                ExprKind::Record(fields.map(field).collect())
-            }
+            Rule::list => ExprKind::List(pair.into_inner().map(|p| self.expr(p)).collect()),
+            Rule::record => ExprKind::Record(pair.into_inner().map(|p| self.field(p)).collect()),
             Rule::paren => {
                 let inner = self.expr(next(&mut pair.into_inner()));
                 // The text of these is read at their span, so it must not have the parentheses.
@@ -564,24 +459,25 @@ impl<'t> Builder<'t> {
             }
             Rule::call => {
                 let mut inner = pair.into_inner();
-                let name = self.span_of(&next(&mut inner));
-                let args = inner.filter_map(|p| match p.as_rule() {
-                    Rule::multiline_expr => Some(self.expr(p)),
-                    Rule::by_name => {
-                        let span = self.span_of(&p);
-                        let mut inner = p.into_inner();
-                        let name = self.span_of(&next(&mut inner));
-                        let value = Box::new(self.expr(next(&mut inner)));
-                        Some(Expr { kind: ExprKind::Named(name, value), span })
-                    }
-                    _ => None,
-                });
-                let args = args.collect();
-                ExprKind::Call(name, args)
+                ExprKind::Call(self.next_span(&mut inner), inner.map(|p| self.argument(p)).collect())
             }
             _ => ExprKind::Word,
         };
         Expr { kind, span }
+    }
+
+    /// Builds a field of a record, or a named argument of a function.
+    fn field(&mut self, pair: Pair<'_, Rule>) -> (Span, Expr) {
+        let mut inner = pair.into_inner();
+        (self.next_span(&mut inner), self.expr(next(&mut inner)))
+    }
+
+    fn argument(&mut self, pair: Pair<'_, Rule>) -> Expr {
+        if pair.as_rule() != Rule::by_name {
+            return self.expr(pair);
+        }
+        let (span, (name, value)) = (self.span_of(&pair), self.field(pair));
+        Expr { kind: ExprKind::Named(name, Box::new(value)), span }
     }
 
     /// Resolves the escapes of a string and parses the expressions in `${ }`.
@@ -674,7 +570,7 @@ impl<'t> Builder<'t> {
             }
             (closed, _) => {
                 self.found.push(match foreign.filter(|_| closed.is_some()) {
-                    Some(foreign) => foreign.diagnostic(self.file, start),
+                    Some(foreign) => foreign.diagnostic(Span { start: start as u32, ..place }),
                     None => Problem::InvalidInterpolation(written.to_string()).at(place),
                 });
                 None
@@ -709,21 +605,4 @@ fn unindent(text: &str) -> String {
     let common = body.lines().filter(|l| !l.trim().is_empty()).map(indent).min().unwrap_or(0);
     let lines: Vec<&str> = body.split('\n').map(|l| l.get(common.min(indent(l))..).unwrap_or("")).collect();
     lines.join("\n")
-}
-
-fn operator(rule: Rule) -> Op {
-    match rule {
-        Rule::eq_op => Op::Eq,
-        Rule::ne_op => Op::Ne,
-        Rule::lt_op => Op::Lt,
-        Rule::le_op => Op::Le,
-        Rule::gt_op => Op::Gt,
-        Rule::ge_op => Op::Ge,
-        Rule::and_op => Op::And,
-        Rule::or_op => Op::Or,
-        Rule::in_op => Op::In,
-        Rule::add_op => Op::Add,
-        Rule::sub_op => Op::Sub,
-        _ => Op::Where,
-    }
 }

@@ -5,10 +5,10 @@ use std::iter;
 use std::ops::Range;
 
 use super::syntax_error::{first_word, is_word};
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{Diagnostic, Patch};
 use crate::lexer::{Kind, first};
 use crate::messages::Problem;
-use crate::span::{FileId, Span};
+use crate::span::Span;
 use crate::vocabulary::{ITEMS, POLICIES};
 
 /// Foreign syntax with its position, and a fix if it is certain.
@@ -20,7 +20,7 @@ pub(super) struct ForeignSyntax {
 
 impl ForeignSyntax {
     fn new(what: &'static str, instead: impl Into<String>, at: Range<usize>) -> ForeignSyntax {
-        ForeignSyntax { problem: Problem::ForeignSyntax { what, instead: instead.into() }, at, fix: None }
+        ForeignSyntax { problem: Problem::foreign(what, instead), at, fix: None }
     }
 
     /// Adds a fix that replaces the reported text.
@@ -38,18 +38,10 @@ impl ForeignSyntax {
         if is_certain { self.fix_at(at, with) } else { self }
     }
 
-    /// Converts it to a diagnostic. `offset` is the position in the file at which the examined text starts.
-    pub(super) fn diagnostic(self, file: FileId, offset: usize) -> Diagnostic {
-        let span = |at: Range<usize>| Span {
-            file,
-            start: (offset + at.start) as u32,
-            end: (offset + at.end) as u32,
-        };
-        let problem = self.problem.at(span(self.at));
-        match self.fix {
-            Some((at, with)) => problem.fix(span(at), with),
-            None => problem,
-        }
+    /// Converts it to a diagnostic. `origin` is the span of the examined text.
+    pub(super) fn diagnostic(self, origin: Span) -> Diagnostic {
+        let patch = self.fix.map(|(at, with)| Box::new(Patch { span: origin.range(at), with }));
+        Diagnostic { patch, ..self.problem.at(origin.range(self.at)) }
     }
 }
 
@@ -67,22 +59,14 @@ pub(crate) const EQUALS: &str = "a value is given with `=`";
 /// The signs with which users pass a value.
 const SIGNS: [&str; 6] = ["=>", "->", ":=", "==", "=", ":"];
 
-/// Programs that users often write as a step, and the argument that says where each of them usually runs.
-const PROGRAMS: [(&str, &str); 9] = [
-    ("apt", ""),
-    ("apt-get", ""),
-    ("crictl", ""),
-    ("ctr", ""),
-    ("dnf", ""),
-    ("etcdctl", ""),
-    ("kubectl", " on=local"),
-    ("systemctl", ""),
-    ("yum", ""),
-];
+/// Programs that users often write as a step.
+const PROGRAMS: [&str; 9] =
+    ["apt", "apt-get", "crictl", "ctr", "dnf", "etcdctl", "kubectl", "systemctl", "yum"];
 
 /// Explains how to run a program, if a step starts with the name of a program.
 pub(crate) fn program(step: &str) -> Option<Problem> {
-    let (name, place) = PROGRAMS.iter().find(|(name, _)| *name == first_word(step))?;
+    let name = PROGRAMS.into_iter().find(|name| *name == first_word(step))?;
+    let place = if name == "kubectl" { " on=local" } else { "" };
     let instead =
         format!("write `run command \"{name} ...\"{place}`, or `read command` if it changes nothing");
     Some(Problem::foreign("a program needs a verb to run it", instead))
@@ -91,18 +75,9 @@ pub(crate) fn program(step: &str) -> Option<Problem> {
 /// Recognizes foreign syntax at the position `at`, where parsing failed.
 pub(super) fn recognize(text: &str, at: usize) -> Option<ForeignSyntax> {
     let place = Place::new(text, at);
-    place
-        .comment()
-        .or_else(|| place.anywhere())
-        .or_else(|| place.quotes())
-        .or_else(|| place.letter())
-        .or_else(|| place.minus())
-        .or_else(|| place.sign())
-        .or_else(|| place.equals())
-        .or_else(|| place.option())
-        .or_else(|| place.several_defaults())
-        .or_else(|| place.order())
-        .or_else(|| place.word())
+    let signs = [Place::comment, Place::anywhere, Place::quotes, Place::letter, Place::minus, Place::sign];
+    let forms = [Place::equals, Place::option, Place::several_defaults, Place::order, Place::word];
+    signs.iter().chain(&forms).find_map(|recognize| recognize(&place))
 }
 
 /// Recognizes foreign syntax in an expression of a string, where parsing failed at `at`.
@@ -446,7 +421,7 @@ pub(super) fn outside(line: &str) -> impl Iterator<Item = usize> {
 }
 
 /// Returns whether a text has the form of a name.
-pub(super) fn is_name(text: &str) -> bool {
+pub(crate) fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphabetic())
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-'))
 }

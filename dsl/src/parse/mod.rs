@@ -14,7 +14,7 @@ use std::thread;
 
 use pest::Parser;
 
-pub(crate) use foreign_syntax::{EQUALS, SEPARATE_UNIT, program, unit};
+pub(crate) use foreign_syntax::{EQUALS, SEPARATE_UNIT, is_name, program, unit};
 pub(crate) use syntax_error::starts_item;
 
 use crate::ast;
@@ -31,11 +31,11 @@ pub(crate) struct Grammar;
 
 /// The maximum nesting depth of brackets. It is far more than a readable file needs, and far less than what
 /// would overflow the stack.
-const DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// The length from which a part of a file is parsed separately. The parts of a long file are parsed at the same time, and the tokens
 /// of a short part stay in the cache of the processor.
-const PART: usize = 16 * 1024;
+const PART_SIZE: usize = 16 * 1024;
 
 /// Parses a file.
 pub(crate) fn parse(file: FileId, text: &str) -> (ast::File, Vec<Diagnostic>) {
@@ -112,7 +112,7 @@ fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Dia
     let (mut braces, mut others, mut starts, mut quotes) = (0usize, 0usize, vec![0], Vec::new());
     for (at, mark) in Marks::new(text) {
         match mark {
-            b'(' | b'[' | b'{' if braces + others == DEPTH => {
+            b'(' | b'[' | b'{' if braces + others == MAX_DEPTH => {
                 return Err(Problem::TooDeep.at(Span { file, start: at as u32, end: at as u32 + 1 }));
             }
             b'{' => braces += 1,
@@ -121,7 +121,7 @@ fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Dia
             _ => {
                 let open = if mark == b'}' { &mut braces } else { &mut others };
                 *open = open.saturating_sub(1);
-                if braces + others == 0 && at - starts[starts.len() - 1] > PART {
+                if braces + others == 0 && at - starts[starts.len() - 1] > PART_SIZE {
                     starts.extend(next_item(text, at + 1));
                 }
             }
@@ -157,11 +157,11 @@ mod tests {
             "stage a { drain }\n\u{a0}".to_string(),
         ];
         for text in texts {
-            let text = text.repeat(4 * PART / text.len());
+            let text = text.repeat(4 * PART_SIZE / text.len());
             let whole = part(FileId(0), &text, &text, 0);
             assert_eq!(format!("{:?}", parse(FileId(0), &text)), format!("{whole:?}"));
         }
-        let text = "stage a { drain }\n".repeat(PART);
+        let text = "stage a { drain }\n".repeat(PART_SIZE);
         let (starts, _) = part_starts(FileId(0), &text).unwrap();
         assert!(starts.len() > 10 && starts.iter().all(|start| text[*start..].starts_with("stage")));
     }

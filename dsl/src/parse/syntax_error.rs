@@ -10,7 +10,7 @@ use super::{Grammar, Rule};
 use crate::diagnostic::Diagnostic;
 use crate::messages::{END_OF_LINE, Problem, alternatives};
 use crate::similar_names::nearest;
-use crate::span::{FileId, Span};
+use crate::span::Span;
 use crate::vocabulary::{CLAIMS, CLAUSES, ITEMS};
 
 /// Returns whether a line starts an item.
@@ -29,24 +29,23 @@ pub(super) fn begins_item(line: &str) -> bool {
 }
 
 /// Explains text at the top level of a file that cannot be parsed.
-pub(super) fn item(file: FileId, text: &str, offset: usize) -> Diagnostic {
-    let at = |start: usize, end: usize| span(file, offset, start, end);
+pub(super) fn item(text: &str, span: Span) -> Diagnostic {
     if text.starts_with('}') {
-        return Problem::StrayClose.at(at(0, 1));
+        return Problem::StrayClose.at(span.range(0..1));
     }
     let word = first_word(text);
     if ITEMS.contains(&word) {
-        return explain(file, Rule::item, text, offset);
+        return explain(Rule::item, text, span);
     }
     let line = text.lines().next().unwrap_or_default().trim_end();
     if let Some(foreign) = recognize(text, 0) {
-        return foreign.diagnostic(file, offset);
+        return foreign.diagnostic(span);
     }
     if word.is_empty() {
-        let (expected, found) = ("an item such as `stage`".to_string(), found(text, 0));
-        return Problem::expected(expected, found).at(at(0, token(text, 0)));
+        return Problem::expected("an item such as `stage`", found(text, 0))
+            .at(span.range(0..token(text, 0)));
     }
-    let problem = Problem::UnknownItem(word.to_string()).at(at(0, word.len()));
+    let problem = Problem::UnknownItem(word.to_string()).at(span.range(0..word.len()));
     if let Some(item) = separated(word) {
         let is_certain = item == "on failure" && line[word.len()..].trim_start().starts_with('{');
         return problem.did_you_mean(&item).replace(is_certain.then_some(item.as_str()));
@@ -55,7 +54,9 @@ pub(super) fn item(file: FileId, text: &str, offset: usize) -> Diagnostic {
         (None, Some("use")) => problem.did_you_mean("use").replace(Some("use")),
         (None, Some(item)) => problem.did_you_mean(item),
         _ if line[word.len()..].starts_with(':') => problem,
-        (None, None) if is_stmt(text) => Problem::StepAtTopLevel(word.to_string()).at(at(0, word.len())),
+        (None, None) if is_stmt(text) => {
+            Problem::StepAtTopLevel(word.to_string()).at(span.range(0..word.len()))
+        }
         (Some(_) | None, _) => problem.suggest(word, ITEMS),
     }
 }
@@ -86,114 +87,106 @@ fn synonym(word: &str) -> Option<&'static str> {
 }
 
 /// Returns the position of the name of a broken item, which is the first word after its keyword.
-pub(super) fn item_name(text: &str) -> Option<(usize, usize)> {
-    let word = first_word(text);
-    let mut at = word.len();
-    if word == "native" {
-        at += text[at..].find("task").map_or(0, |i| i + 4);
-    }
-    let rest = &text[at..];
-    let start = at + rest.len() - rest.trim_start_matches([' ', '\t']).len();
-    let name = first_word(&text[start..]);
-    (begins_item(text) && !name.is_empty()).then_some((start, start + name.len()))
+pub(super) fn item_name(text: &str, span: Span) -> Option<Span> {
+    let rest = match first_word(text) {
+        "native" => text.split_once("task").map_or(&text["native".len()..], |(_, rest)| rest),
+        word => &text[word.len()..],
+    };
+    name_at_start(rest).filter(|_| begins_item(text)).map(|name| span.of_part(text, name))
+}
+
+fn name_at_start(text: &str) -> Option<&str> {
+    Some(first_word(text.trim_start_matches([' ', '\t']))).filter(|name| !name.is_empty())
 }
 
 /// Returns the position of the name in a broken `let`.
-pub(super) fn let_name(text: &str) -> Option<(usize, usize)> {
+pub(super) fn let_name(text: &str, span: Span) -> Option<Span> {
     let rest = text.strip_prefix("let").filter(|rest| rest.starts_with([' ', '\t']))?;
-    let start = text.len() - rest.trim_start_matches([' ', '\t']).len();
-    let name = first_word(&text[start..]);
-    (!name.is_empty()).then_some((start, start + name.len()))
+    name_at_start(rest).map(|name| span.of_part(text, name))
 }
 
 /// Explains text in a block that cannot be parsed.
-pub(super) fn stmt(file: FileId, text: &str, offset: usize) -> Diagnostic {
+pub(super) fn stmt(text: &str, span: Span) -> Diagnostic {
     let word = first_word(text);
     let found = match word {
         "else" => "an `else` without its `if` or `when`".to_string(),
         _ if ITEMS.contains(&word) => format!("`{word}`, which is allowed only at the top level of a file"),
-        _ => return explain(file, Rule::stmt, text, offset),
+        _ => return explain(Rule::stmt, text, span),
     };
-    Problem::Expected { expected: "a step".to_string(), found }.at(span(file, offset, 0, word.len()))
+    Problem::expected("a step", found).at(span.range(0..word.len()))
 }
 
 /// Explains text in a test that cannot be parsed.
-pub(super) fn test(file: FileId, text: &str, offset: usize) -> Diagnostic {
+pub(super) fn test(text: &str, span: Span) -> Diagnostic {
     match first_word(text) {
         "playbook" | "on" | "fault" | "answer" | "approve" | "join" | "leave" | "set" | "expect" => {
-            explain(file, Rule::test_line, text, offset)
+            explain(Rule::test_line, text, span)
         }
-        _ => stmt(file, text, offset),
+        _ => stmt(text, span),
     }
 }
 
 /// Explains a clause of a native task that cannot be parsed.
-pub(super) fn clause(file: FileId, text: &str, offset: usize) -> Diagnostic {
+pub(super) fn clause(text: &str, span: Span) -> Diagnostic {
     let word = first_word(text);
     if CLAUSES.contains(&word) {
-        return explain(file, Rule::clause, text, offset);
+        return explain(Rule::clause, text, span);
     }
     let end = token(text, 0);
-    Problem::UnknownClause(text[..end].to_string()).at(span(file, offset, 0, end)).suggest(word, CLAUSES)
+    Problem::UnknownClause(text[..end].to_string()).at(span.range(0..end)).suggest(word, CLAUSES)
 }
 
 /// Explains a line between the head and the block of a task that is not a claim. `at` is where the block is missing.
-fn not_a_claim(file: FileId, text: &str, at: usize, offset: usize) -> Option<Diagnostic> {
+fn not_a_claim(text: &str, at: usize, span: Span) -> Option<Diagnostic> {
     let start = text.len() - text[at..].trim_start().len();
     let line = text[start..].lines().next().filter(|_| first_word(text) == "task")?;
     let word = first_word(line);
     if CLAIMS.contains(&word) {
-        let (expected, found) = ("an indented line".to_string(), format!("`{word}`"));
-        let problem = Problem::expected(expected, found);
-        let problem = problem.at(span(file, offset, start, start + word.len()));
+        let problem = Problem::expected("an indented line", format!("`{word}`"));
+        let problem = problem.at(span.range(start..start + word.len()));
         return Some(problem.hint("write each claim on a separate line, and indent it"));
     }
     // If the line is a step, the block only lacks its `{`.
     let is_clause =
         matches!(word, "reads" | "changes" | "disrupts" | "decides" | "follows" | "prepares" | "preflight")
             || (line.contains('(') && nearest(word, CLAIMS).is_some());
-    let problem = Problem::NotAClaim(word.to_string()).at(span(file, offset, start, start + word.len()));
+    let problem = Problem::NotAClaim(word.to_string()).at(span.range(start..start + word.len()));
     is_clause.then(|| problem.suggest(word, CLAIMS))
 }
 
 /// Returns the offset at which pest reported the error.
 pub(super) fn position(error: &Error<Rule>) -> usize {
-    match error.location {
-        InputLocation::Pos(at) | InputLocation::Span((at, _)) => at,
-    }
+    let (InputLocation::Pos(at) | InputLocation::Span((at, _))) = error.location;
+    at
 }
 
-fn explain(file: FileId, rule: Rule, text: &str, offset: usize) -> Diagnostic {
+fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
     let (at, expected) = match Grammar::parse(rule, &parser_input(text)) {
         Ok(pairs) => {
             // The text is valid on its own, so the error is the text that follows.
-            let end = pairs.as_str().len();
-            let rest = text[end..].len() - text[end..].trim_start().len();
-            (end + rest, vec![Rule::a_line_end])
+            let rest = text[pairs.as_str().len()..].trim_start();
+            (text.len() - rest.len(), vec![Rule::a_line_end])
         }
-        Err(error) => {
-            let at = position(&error);
-            match error.variant {
-                ErrorVariant::ParsingError { positives, .. } => (at, positives),
-                ErrorVariant::CustomError { .. } => (at, Vec::new()),
-            }
-        }
+        Err(error) => match &error.variant {
+            ErrorVariant::ParsingError { positives, .. } => (position(&error), positives.clone()),
+            ErrorVariant::CustomError { .. } => (position(&error), Vec::new()),
+        },
     };
     let at = at.min(text.len());
     if expected.contains(&Rule::a_open)
-        && let Some(problem) = not_a_claim(file, text, at, offset)
+        && let Some(problem) = not_a_claim(text, at, span)
     {
         return problem;
     }
     if let Some(foreign) = recognize(text, at) {
-        return foreign.diagnostic(file, offset);
+        return foreign.diagnostic(span);
     }
     // At the end of a line, report the position after the last token.
     let blank = text[at..].starts_with(['\n', '\r', '#']) || text[at..].is_empty();
     let start = if blank { text[..at].trim_end_matches([' ', '\t']).len() } else { at };
     let end = if blank { start } else { token(text, at) };
-    let problem = Problem::Expected { expected: names(&expected), found: found(text, at) };
-    let problem = problem.at(span(file, offset, start, end));
+    let problem = Problem::expected(names(&expected), found(text, at));
+    let problem = problem.at(span.range(start..end));
     match follows_inner_quote(text, at) {
         true => problem.hint("inside a string, write `\\\"` for a quote"),
         false => problem,
@@ -208,10 +201,6 @@ fn follows_inner_quote(text: &str, at: usize) -> bool {
     // `"""` strings have no escapes, and `name=` is an argument without a space before it.
     let is_string = before.ends_with('"') && !before.ends_with("\"\"\"");
     is_string && !word.is_empty() && !rest.starts_with('=') && rest.contains('"')
-}
-
-fn span(file: FileId, offset: usize, start: usize, end: usize) -> Span {
-    Span { file, start: (offset + start) as u32, end: (offset + end) as u32 }
 }
 
 pub(super) fn is_word(c: char) -> bool {
@@ -240,8 +229,7 @@ fn found(text: &str, at: usize) -> String {
 /// Describes the rules that pest expected.
 fn names(rules: &[Rule]) -> String {
     let mut names: Vec<&str> = Vec::new();
-    for rule in rules {
-        let name = name(*rule);
+    for name in rules.iter().copied().map(name) {
         if !names.contains(&name) {
             names.push(name);
         }

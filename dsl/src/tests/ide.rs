@@ -72,7 +72,7 @@ fn completion_in_a_record_proposes_values_but_no_field_names() {
     completes(
         "calm note={ a: bo¦",
         expect![
-            "box for `bo`, target for `bo`, mode for `bo`, nodes for `bo`, control_plane for `bo`, workers for `bo`, etcd for `bo`, local for `bo`, here for `bo`, first for `bo`, rest for `bo`, count for `bo`, minor for `bo`, pools for `bo`, zones for `bo`, groups for `bo`, hops for `bo`"
+            "box for `bo`, target for `bo`, mode for `bo`, nodes for `bo`, control_plane for `bo`, workers for `bo`, etcd for `bo`, local for `bo`, here for `bo`, first for `bo`, rest for `bo`, count for `bo`, minor for `bo`, bare for `bo`, pools for `bo`, zones for `bo`, groups for `bo`, hops for `bo`"
         ],
     );
     completes(
@@ -93,7 +93,7 @@ fn completion_continues_the_first_words_of_a_verb() {
     completes(
         "wait ¦",
         expect![
-            "wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `"
+            "wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"
         ],
     );
     completes("package re¦", expect!["package repository for `package re`"]);
@@ -139,7 +139,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "if ¦",
         expect![
-            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, pools, zones, groups, hops"
+            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops"
         ],
     );
     completes(
@@ -152,7 +152,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "run command \"echo ${¦\" on=local",
         expect![
-            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, pools, zones, groups, hops"
+            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops"
         ],
     );
     completes("run command \"echo ¦\"", expect![]);
@@ -164,7 +164,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "each x in nodes where ¦",
         expect![
-            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, kubelet, apiserver, package_manager, windows, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, pools, zones, groups, hops"
+            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, kubelet, apiserver, package_manager, windows, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops"
         ],
     );
     completes(
@@ -195,7 +195,7 @@ fn completion_at_the_top_level_proposes_items_and_their_parts() {
     expect!["true, false"].assert_eq(&completions("param x: bool = ¦"));
     expect!["after"].assert_eq(&completions("playbook \"p\"\nstage a { drain }\nstage b ¦"));
     expect!["a, start"].assert_eq(&completions("playbook \"p\"\nstage a { drain }\nstage b after ¦"));
-    expect!["reads for `pre`, changes for `pre`, disrupts for `pre`, decides for `pre`, needs for `pre`, ensures for `pre`, follows for `pre`, ends for `pre`, gives for `pre`, prepares for `pre`, preflight for `pre`, long for `pre`, undo for `pre`, timeout for `pre`, kind for `pre`, takes for `pre`, rights for `pre`, root for `pre`, note for `pre`, source for `pre`, retry for `pre`"].assert_eq(&completions("native task x ()\n  pre¦"));
+    expect!["reads for `pre`, changes for `pre`, disrupts for `pre`, decides for `pre`, needs for `pre`, ensures for `pre`, follows for `pre`, ends for `pre`, gives for `pre`, prepares for `pre`, preflight for `pre`, long for `pre`, undo for `pre`, timeout for `pre`, retry for `pre`, kind for `pre`, takes for `pre`, rights for `pre`, root for `pre`, note for `pre`, source for `pre`"].assert_eq(&completions("native task x ()\n  pre¦"));
     expect!["version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret"]
         .assert_eq(&completions("task x (node: ¦"));
     expect!["needs, ensures, ends"].assert_eq(&completions("task x (node: node) ¦"));

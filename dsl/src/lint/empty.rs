@@ -1,15 +1,14 @@
-//! K1005: a block without steps.
+//! Lints about blocks and texts that contain too little.
 
-use crate::ast::Stmt;
+use crate::ast::{Expr, Item, PolicyKind, Stmt};
 use crate::program::ExprKind;
 use crate::value::Value;
 
-use super::visit::{Owner, blocks, steps};
-use super::{Found, Lint, Subject};
+use super::visit::{Owner, blocks, policy_lines, steps};
+use super::{Found, Subject};
 
-pub(super) const LINT: Lint = Lint { code: "K1005", check };
-
-fn check(subject: &Subject<'_>, found: &mut Found) {
+/// K1005: a block without steps.
+pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Found) {
     blocks(subject.tree, &mut |owner, block| {
         let has_step = block.stmts.iter().any(|stmt| !matches!(stmt, Stmt::Policy(_)));
         let (span, what) = match owner {
@@ -42,8 +41,44 @@ fn check(subject: &Subject<'_>, found: &mut Found) {
     });
 }
 
+/// K1013: a `parallel` block with only one statement.
+pub(super) fn single_parallel(subject: &Subject<'_>, found: &mut Found) {
+    blocks(subject.tree, &mut |owner, block| {
+        if let (Owner::Parallel, [Stmt::Step(_) | Stmt::Let(..) | Stmt::Each(_)]) =
+            (owner, block.stmts.as_slice())
+        {
+            let message = "this `parallel` has only one step";
+            let hint = "add a step that can run at the same time, or remove `parallel`";
+            found.add(block.span, message, "only one step", hint);
+        }
+    });
+}
+
+/// K1015: an empty title, reason or approval question.
+pub(super) fn empty_message(subject: &Subject<'_>, found: &mut Found) {
+    let is_empty = |text: &Expr| text.literal_text().is_some_and(|text| text.trim().is_empty());
+    for item in &subject.tree.items {
+        if let Item::Playbook { title, .. } = item
+            && is_empty(title)
+        {
+            found.add(title.span, "the title is empty", "empty", "write what the playbook does");
+        }
+    }
+    policy_lines(subject.tree, &mut |policy| match &policy.kind {
+        PolicyKind::Allow(law, reason) if is_empty(reason) => {
+            let message = format!("`{}` is disabled without a reason", subject.text(*law));
+            found.add(reason.span, message, "empty", "write the reason for the readers of the report");
+        }
+        PolicyKind::Approve(question) if is_empty(question) => {
+            found.add(question.span, "this question is empty", "empty", "write what the person should check");
+        }
+        _ => {}
+    });
+}
+
 #[cfg(test)]
 mod tests {
+
     use expect_test::expect;
 
     use crate::tests::{check, steps};
@@ -84,6 +119,34 @@ mod tests {
                     remove it, or add a step
                 11:6 `rest` warning K1005 the task `rest` has no step, so it does nothing
                     remove it, or add a step
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_parallel_block_with_one_step_is_reported() {
+        steps(
+            "parallel { run command \"a\" on=local }\nparallel { run command \"a\" on=local\n run command \"b\" on=local }",
+            expect![[r#"
+                3:10 `{ run command "a" on=local }` warning K1013 this `parallel` has only one step
+                    add a step that can run at the same time, or remove `parallel`
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn empty_titles_reasons_and_questions_are_reported() {
+        check(
+            "playbook \" \"\nstage s {\n approve \"  \"\n each node in workers {\n allow no-skew \"\"\n drain { allow budget \"it is empty\" }\n}\n}",
+            expect![[r#"
+                1:10 `" "` warning K1015 the title is empty
+                    write what the playbook does
+                3:10 `"  "` warning K1015 this question is empty
+                    write what the person should check
+                5:16 `""` warning K1015 `no-skew` is disabled without a reason
+                    write the reason for the readers of the report
                 ok
             "#]],
         );

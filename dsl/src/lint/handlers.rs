@@ -1,17 +1,29 @@
-//! K1018: a hook that never does anything, because its event never occurs or because it has no steps. Also a hook for
-//! failed runs in a playbook that pauses after a failed step, because the hook would not report this failure.
+//! Lints about handlers and hooks.
 
 use crate::ast::Item;
 use crate::program::{OnFailure, Stmt, TaskBody};
 
-use super::{Found, Lint, Subject};
+use super::{Found, Subject};
 
-pub(super) const LINT: Lint = Lint { code: "K1018", check };
+/// K1011: a handler above a stage, where it looks like a part of the sequence.
+pub(super) fn handler_before_stage(subject: &Subject<'_>, found: &mut Found) {
+    let items = &subject.tree.items;
+    let last = items.iter().rposition(|item| matches!(item, Item::Stage { .. }));
+    for item in &items[..last.unwrap_or(0)] {
+        if let Item::On { event, .. } = item {
+            let message =
+                format!("`on {}` applies to the whole playbook, but stages follow it", subject.text(*event));
+            found.add(*event, message, "there are stages below", "move it after the last stage");
+        }
+    }
+}
 
-fn check(subject: &Subject<'_>, found: &mut Found) {
+/// K1018: a hook that never does anything, because its event never occurs or because it has no steps. Also a hook for
+/// failed runs in a playbook that pauses after a failed step, because the hook would not report this failure.
+pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Found) {
     let has_loop = || {
-        let stages = subject.stages.iter().map(|stage| &stage.body);
-        let tasks = subject.tasks.iter().filter_map(|task| match &task.body {
+        let stages = subject.program.stages.iter().map(|stage| &stage.body);
+        let tasks = subject.program.tasks.iter().filter_map(|task| match &task.body {
             TaskBody::Steps { body, .. } => Some(body),
             TaskBody::Native | TaskBody::Script(_) => None,
         });
@@ -25,10 +37,7 @@ fn check(subject: &Subject<'_>, found: &mut Found) {
             matches!(words_of(*event)[..], ["run", "waiting"] | ["stage" | "step" | "attempt", "failed"])
         })
     };
-    let pauses = match subject.on_failure {
-        OnFailure::Pause(_) | OnFailure::Continue(_) => true,
-        OnFailure::Rollback | OnFailure::Abort => false,
-    };
+    let pauses = matches!(subject.program.on_failure, OnFailure::Pause(_) | OnFailure::Continue(_));
     for item in &subject.tree.items {
         let Item::On { event, block } = item else { continue };
         let words = words_of(*event);
@@ -58,9 +67,29 @@ fn check(subject: &Subject<'_>, found: &mut Found) {
 
 #[cfg(test)]
 mod tests {
+
     use expect_test::expect;
 
     use crate::tests::{check, run};
+
+    #[test]
+    fn a_handler_before_the_last_stage_is_reported() {
+        let stage = "stage s { run command \"x\" on=local }\n";
+        check(
+            &format!("playbook \"p\"\non failure {{ rollback }}\n{stage}"),
+            expect![[r#"
+            2:4 `failure` warning K1011 `on failure` applies to the whole playbook, but stages follow it
+                move it after the last stage
+            ok
+        "#]],
+        );
+        check(
+            &format!("playbook \"p\"\n{stage}on failure {{ rollback }}\n"),
+            expect![[r#"
+            ok
+        "#]],
+        );
+    }
 
     #[test]
     fn a_hook_without_an_effect_is_reported() {

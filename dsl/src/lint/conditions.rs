@@ -1,14 +1,15 @@
-//! K1006: a constant condition, which is always true or always false.
+//! Lints about the conditions of `if`, `when` and `where`.
+
+use std::collections::HashSet;
 
 use crate::program::{Expr, ExprKind, Func, Op, Stmt};
 use crate::value::Value;
 
 use super::visit::stmts;
-use super::{Found, Lint, Subject};
+use super::{Found, Subject};
 
-pub(super) const LINT: Lint = Lint { code: "K1006", check };
-
-fn check(subject: &Subject<'_>, found: &mut Found) {
+/// K1006: a constant condition, which is always true or always false.
+pub(super) fn constant_condition(subject: &Subject<'_>, found: &mut Found) {
     stmts(subject, &mut |stmt, _| {
         let cond = match stmt {
             Stmt::If(choice) | Stmt::When(choice) => &choice.cond,
@@ -52,7 +53,7 @@ fn impossible_runtime(expr: &Expr) -> Option<&str> {
 }
 
 /// Returns whether the value of an expression can vary.
-pub(super) fn depends(expr: &Expr) -> bool {
+fn depends(expr: &Expr) -> bool {
     expr.any(&mut |part| match &part.kind {
         ExprKind::Param(_)
         | ExprKind::Local(_)
@@ -61,7 +62,7 @@ pub(super) fn depends(expr: &Expr) -> bool {
         | ExprKind::Set(_)
         | ExprKind::It => true,
         // `label` reads the node that `where` tests.
-        ExprKind::Call(func, _) => matches!(func, Func::Label | Func::Hops),
+        ExprKind::Call(func, _) => matches!(func, Func::Label | Func::Hops | Func::Nodes),
         ExprKind::Literal(_)
         | ExprKind::Fact(..)
         | ExprKind::Field(..)
@@ -74,8 +75,32 @@ pub(super) fn depends(expr: &Expr) -> bool {
     })
 }
 
+/// K1020: a `when` that does not depend on any result. Its value is known before the run, so it should be an
+/// `if`.
+pub(super) fn when_without_result(subject: &Subject<'_>, found: &mut Found) {
+    // In a task, a parameter can hold a result, so only stages are checked.
+    for stage in &subject.program.stages {
+        let mut results = HashSet::new();
+        for stmt in stage.body.all() {
+            match stmt {
+                Stmt::Step(step) => results.extend(step.result.as_ref().map(|result| result.slot)),
+                // K1006 already reports a constant condition.
+                Stmt::When(choice)
+                    if depends(&choice.cond)
+                        && !choice.cond.slots().iter().any(|(slot, _)| results.contains(slot)) =>
+                {
+                    let hint = "use `if`, so that the plan contains only the steps that run";
+                    found.add(choice.cond.span, "this is known when the plan is made", "no result", hint);
+                }
+                Stmt::Each(_) | Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => {}
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+
     use expect_test::expect;
 
     use crate::tests::steps;
@@ -108,6 +133,19 @@ mod tests {
                     compare with the whole value, such as `containerd://1.7.27`, or compare `runtime_version`
                 4:28 `runtime in ["containerd", "cri-o"]` warning K1006 `runtime` contains the version, so it is never `containerd`
                     compare with the whole value, such as `containerd://1.7.27`, or compare `runtime_version`
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_when_without_a_result_is_reported() {
+        steps(
+            "each node in workers {\nlet a = read command \"a\"\nwhen node.gpu > 0 { drain }\n\
+             when node.gpu > 0 and a == \"x\" { uncordon }\n}",
+            expect![[r#"
+                5:6 `node.gpu > 0` warning K1020 this is known when the plan is made
+                    use `if`, so that the plan contains only the steps that run
                 ok
             "#]],
         );

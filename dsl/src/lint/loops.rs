@@ -1,0 +1,169 @@
+//! Lints about the options of an `each`.
+
+use crate::program::{Block, Effect, Expr, ExprKind, Func, Op, Set, Task, TaskBody};
+use crate::value::{Batch, BatchSize, Type, Value};
+
+use super::visit::loops;
+use super::{Found, Subject, deletion};
+
+const ALL_NODES: BatchSize = BatchSize::Share(10_000);
+
+/// K1002: a `batch` that takes all nodes out of service at the same time.
+pub(super) fn batch_of_all(subject: &Subject<'_>, found: &mut Found) {
+    loops(subject, &mut |each, _| {
+        let Some(batch) = &each.batch else { return };
+        let ExprKind::Literal(Value::Batch(Batch(sizes))) = &batch.kind else { return };
+        if sizes.contains(&ALL_NODES)
+            && each.over.ty == Type::Nodes
+            && disrupts(&subject.program.tasks, &each.body)
+        {
+            let nodes = if sizes[0] == ALL_NODES { "all of these nodes" } else { "all remaining nodes" };
+            let message = format!("this takes {nodes} out of service at the same time");
+            let hint = "use a smaller batch, such as `batch=10%`";
+            found.add(batch.span, message, "no node stays in service", hint);
+        }
+    });
+}
+
+/// Returns whether a block takes its node out of service. The recursion ends, because lints run only if no
+/// task calls itself.
+fn disrupts(tasks: &[Task], block: &Block) -> bool {
+    block.steps().any(|step| {
+        let task = &tasks[step.task.0 as usize];
+        match &task.body {
+            TaskBody::Native => task.header.effect == Effect::DisruptsNode,
+            TaskBody::Steps { body, .. } => disrupts(tasks, body),
+            TaskBody::Script(_) => false,
+        }
+    })
+}
+
+/// The law that limits control plane nodes to one at a time.
+const LAW: &str = "one-control-plane-at-a-time";
+
+/// K1003: a `batch` over control plane nodes or members of etcd. It has no effect, because they always run one at a time.
+pub(super) fn control_plane_batch(subject: &Subject<'_>, found: &mut Found) {
+    loops(subject, &mut |each, around| {
+        let Some(batch) = &each.batch else { return };
+        let mut policies = around.policies.iter().copied().chain([&each.policy]);
+        let is_allowed = policies.any(|policy| policy.allow.iter().any(|(law, _)| law == LAW));
+        // In a task, the caller can disable the law.
+        if let Some(servers) = only_servers(&each.over).filter(|_| !around.in_task && !is_allowed) {
+            let message = format!("{servers} always run one at a time, so `batch` has no effect");
+            let deletion = deletion::argument(subject, "batch", batch.span);
+            found.add_removable(batch.span, &message, "no effect", "remove `batch`", deletion);
+        }
+    });
+}
+
+/// Returns what a set contains, if these are only control plane nodes or members of etcd.
+fn only_servers(set: &Expr) -> Option<&'static str> {
+    match &set.kind {
+        ExprKind::Set(Set::ControlPlane) => Some("control plane nodes"),
+        ExprKind::Set(Set::Etcd) => Some("the members of etcd"),
+        ExprKind::Where(of, _) | ExprKind::Binary(Op::Sub, of, _) => only_servers(of),
+        ExprKind::Call(Func::Rest | Func::First, of) => only_servers(of.first()?),
+        ExprKind::Binary(Op::Add, left, right) => only_servers(right).and(only_servers(left)),
+        _ => None,
+    }
+}
+
+/// K1007: a `soak` or a `canary` without effect, because there are no canary lanes.
+pub(super) fn soak_without_canary(subject: &Subject<'_>, found: &mut Found) {
+    loops(subject, &mut |each, _| match (&each.canary, &each.soak) {
+        (None, Some(soak)) => {
+            let message = "`soak` waits after the canaries, but there are none";
+            let hint = "add `canary=1`, or end the block with the step `soak TIME` to wait after each lane";
+            found.add(soak.span, message, "no effect", hint);
+        }
+        (Some(canary), _) if matches!(canary.kind, ExprKind::Literal(Value::Number(0))) => {
+            let message = "`canary=0` has no effect, because no lane runs first";
+            let deletion = deletion::argument(subject, "canary", canary.span);
+            let hint = "write `canary=1`, or remove it";
+            found.add_removable(canary.span, message, "no effect", hint, deletion);
+        }
+        (Some(_) | None, _) => {}
+    });
+}
+
+#[cfg(test)]
+mod tests {
+
+    use expect_test::expect;
+
+    use crate::tests::steps;
+
+    #[test]
+    fn a_batch_of_one_is_allowed() {
+        steps(
+            "each node in workers batch=1 { drain }\neach node in workers batch=[1, 5] { drain }",
+            expect![[r#"
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_batch_of_all_nodes_is_reported_if_they_go_out_of_service() {
+        steps(
+            "each node in workers batch=100% { drain }\neach node in workers batch=[1, 100%] { drain }\n\
+             each node in workers batch=100% { run command \"hostname\" }",
+            expect![[r#"
+                3:28 `100%` warning K1002 this takes all of these nodes out of service at the same time
+                    use a smaller batch, such as `batch=10%`
+                4:28 `[1, 100%]` warning K1002 this takes all remaining nodes out of service at the same time
+                    use a smaller batch, such as `batch=10%`
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_batch_of_control_plane_nodes_has_no_effect() {
+        steps(
+            "each node in rest(control_plane) batch=2 { drain }\neach node in nodes batch=2 { drain }",
+            expect![[r#"
+                3:40 `2` warning K1003 control plane nodes always run one at a time, so `batch` has no effect
+                    remove `batch`
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_batch_of_etcd_members_has_no_effect() {
+        steps(
+            "each node in etcd batch=3 { drain }",
+            expect![[r#"
+                3:25 `3` warning K1003 the members of etcd always run one at a time, so `batch` has no effect
+                    remove `batch`
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_disabled_law_makes_the_batch_effective() {
+        steps(
+            "each node in control_plane batch=2 {\n allow one-control-plane-at-a-time \"a rehearsal\"\n drain\n}",
+            expect![[r#"
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_soak_without_canaries_is_reported() {
+        steps(
+            "each node in workers soak=5m { drain }\neach node in workers canary=0 soak=5m { drain }\n\
+             each node in workers canary=1 soak=5m { drain }",
+            expect![[r#"
+                3:27 `5m` warning K1007 `soak` waits after the canaries, but there are none
+                    add `canary=1`, or end the block with the step `soak TIME` to wait after each lane
+                4:29 `0` warning K1007 `canary=0` has no effect, because no lane runs first
+                    write `canary=1`, or remove it
+                ok
+            "#]],
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! Lints about modules, variables and parameters that have no use.
+
+use std::collections::HashMap;
+
+use crate::program::{ExprKind, Policy, Task, TaskBody};
+use crate::span::Span;
+use crate::value::Type;
+
+use super::visit::{loops, used_slots};
+use super::{Found, Subject, deletion};
+
+/// K1014: a `use` of a module that is already in scope.
+pub(super) fn redundant_use(subject: &Subject<'_>, found: &mut Found) {
+    let mut seen: Vec<&str> = Vec::new();
+    for span in subject.tree.uses().flatten() {
+        let path = subject.text(*span);
+        let message = if subject.always.contains(&path) {
+            format!("the verbs of `{path}` are always in scope")
+        } else if seen.contains(&path) {
+            format!("`{path}` is already in use")
+        } else {
+            seen.push(path);
+            continue;
+        };
+        let deletion = deletion::module(subject.sources, subject.tree, *span);
+        found.add_removable(*span, &message, "no effect", "remove it", deletion);
+    }
+}
+
+/// K1016: a loop over a list whose steps never use the loop variable, so all lanes do the same.
+pub(super) fn unused_loop_variable(subject: &Subject<'_>, found: &mut Found) {
+    loops(subject, &mut |each, _| {
+        // If the elements are nodes, the steps use the node of the lane even without naming it.
+        let Type::List(of) = &each.over.ty else { return };
+        if **of == Type::Node || each.body.0.is_empty() {
+            return;
+        }
+        if !used_slots(&each.policy, &each.body, []).contains(&each.slot) {
+            let message = format!("no step uses `{}`, so all lanes do the same", each.name);
+            let hint = "use the loop variable, or remove the loop";
+            found.add(each.span, message, "all lanes do the same", hint);
+        }
+    });
+}
+
+/// K1017: a task parameter that the steps of the task never use.
+pub(super) fn unused_task_param(subject: &Subject<'_>, found: &mut Found) {
+    let tasks: HashMap<Span, &Task> = subject.program.tasks.iter().map(|task| (task.span, task)).collect();
+    for declaration in subject.tree.tasks() {
+        let Some(task) = tasks.get(&declaration.name()) else { continue };
+        let TaskBody::Steps { policy, body, gives, .. } = &task.body else { continue };
+        let used = used_slots(policy, body, gives.iter().chain(task.header.claim_parts()));
+        for (param, _) in &declaration.params {
+            let name = subject.text(param.name);
+            let Some(slot) = task.params.iter().position(|p| p.name == name) else { continue };
+            // A task can have the node of the lane as a parameter without using it.
+            let default = task.params[slot].default.as_ref();
+            let is_here = default.is_some_and(|default| matches!(default.kind, ExprKind::Here));
+            if !is_here && !body.0.is_empty() && !used.contains(&(slot as u32)) {
+                let message = format!("`{}` never uses its parameter `{name}`", task.name);
+                found.add(param.name, message, "never used", "remove it, or use it");
+            }
+        }
+    }
+}
+
+/// K1019: a result that is never used.
+pub(super) fn unused_result(subject: &Subject<'_>, found: &mut Found) {
+    let tasks = subject.program.tasks.iter().filter(|task| task.span.file == Subject::ROOT);
+    let bodies = tasks.filter_map(|task| match &task.body {
+        TaskBody::Steps { body, gives, .. } => Some((body, gives.as_ref())),
+        TaskBody::Native | TaskBody::Script(_) => None,
+    });
+    // A slot belongs to the same variable in the whole stage or task.
+    for (body, gives) in subject.program.stages.iter().map(|stage| (&stage.body, None)).chain(bodies) {
+        let results: Vec<_> = body.steps().filter_map(|step| step.result.as_ref()).collect();
+        if results.is_empty() {
+            continue;
+        }
+        let used = used_slots(&Policy::default(), body, gives);
+        for result in results {
+            if !used.contains(&result.slot) {
+                let message = format!("the result `{}` is never used", result.name);
+                found.add(result.span, message, "never used", "use it, or write the step without `let`");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use expect_test::expect;
+
+    use crate::tests::{check, steps};
+
+    #[test]
+    fn a_second_use_of_a_module_is_reported() {
+        check(
+            "use std/node, std/etcd\nuse std/etcd\nplaybook \"p\"\nstage s { drain node=local\n etcd snapshot into=\"./s\" }",
+            expect![[r#"
+                1:5 `std/node` warning K1014 the verbs of `std/node` are always in scope
+                    remove it
+                2:5 `std/etcd` warning K1014 `std/etcd` is already in use
+                    remove it
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn an_unused_loop_variable_is_reported() {
+        steps(
+            "each x in [\"a\", \"b\"] { run command \"date\" on=local }\n\
+             each x in [\"a\", \"b\"] { run command \"date\" on=local { name \"${x}\" } }\n\
+             each x in [\"a\", \"b\"] { each node in workers where zone == x { drain } }\n\
+             each node in workers { run command \"date\" on=local }",
+            expect![[r#"
+                3:1 `each x in ["a", "b"]` warning K1016 no step uses `x`, so all lanes do the same
+                    use the loop variable, or remove the loop
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn an_unused_parameter_of_a_task_is_reported() {
+        check(
+            "playbook \"p\"\nstage s { each node in workers { greet name=\"a\" loud=true often=3 } }\n\
+             task greet (node: node = here; name: string, loud: bool, often: number) {\n\
+             if loud { run command \"echo ${name}\" on=local }\n}",
+            expect![[r#"
+                3:58 `often` warning K1017 `greet` never uses its parameter `often`
+                    remove it, or use it
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
+    fn an_unused_result_is_reported() {
+        steps(
+            "let a = read command \"a\" on=local\nlet b = read command \"b\" on=local\n\
+             when b == \"x\" { let c = read command \"c\" on=local\n\
+             run command \"x\" on=local { undo { run command \"back to ${c}\" on=local } } }\n\
+             let d = read command \"d\" on=local\nrun command \"y\" on=local { name \"y for ${d}\" }",
+            expect![[r#"
+                3:5 `a` warning K1019 the result `a` is never used
+                    use it, or write the step without `let`
+                ok
+            "#]],
+        );
+    }
+}
