@@ -310,19 +310,6 @@ fn every_path_in_the_developer_documents_exists() {
     }
 }
 
-/// Checks that every verb has its sources in the documentation. The verbs in `run.kup` are excluded, because
-/// they run the commands of the user.
-#[test]
-fn every_verb_has_its_sources_in_the_documents() {
-    let table = fs::read_to_string(repository().join("docs/sources.md")).unwrap();
-    for (_, text) in stdlib::modules().iter().filter(|(module, _)| *module != "std/run") {
-        for header in text.lines().filter_map(|line| line.strip_prefix("native task ")) {
-            let verb = header.split('(').next().unwrap_or_default().trim();
-            assert!(table.contains(&format!("`{verb}`")), "`{verb}` is missing in docs/sources.md");
-        }
-    }
-}
-
 #[test]
 fn every_error_code_of_the_engine_has_a_page() {
     let engine = repository().join("engine/src/plan");

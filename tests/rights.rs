@@ -393,7 +393,7 @@ fn the_rights_of_every_playbook_and_verb_are_tested() {
     for (module, text) in stdlib::modules() {
         for header in text.lines().filter_map(|line| line.strip_prefix("native task ")) {
             let verb = header.split('(').next().unwrap_or_default().trim();
-            assert!(stdlib::access::is_known(verb), "`{verb}` of {module} is missing in access.toml");
+            assert!(stdlib::access::is_known(verb), "`{verb}` of {module} has no `rights`");
         }
     }
 }

@@ -169,10 +169,6 @@ mod tests {
     #[test]
     fn every_table_has_the_date_of_its_last_update() {
         for file in files(source(), "toml") {
-            // This table describes kup itself, so it cannot become outdated.
-            if file.ends_with("access.toml") {
-                continue;
-            }
             let table: toml::Table = toml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
             let day =
                 table.get("known_until").and_then(toml::Value::as_str).map(str::parse::<jiff::civil::Date>);

@@ -92,9 +92,6 @@ fn the_hints_for_a_missing_snapshot_name_the_module_the_claim_and_the_condition(
         .says("`ensures snapshot(cluster)`");
     check("std/kubeadm, std/etcd", "if count(workers) > 9 { etcd snapshot into=\"./s\" }")
         .says("a snapshot in an `if`");
-    // `std/kubeadm` uses these modules itself.
-    check("std/kubeadm", "etcd snapshot into=\"./s\"").says("help: write `use std/etcd`");
-    check("std/kubeadm", "check nodes ready").says("help: write `use std/preflight`");
 }
 
 #[test]

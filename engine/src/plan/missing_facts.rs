@@ -33,7 +33,8 @@ fn missing_fact<'e>(value: &'e Expr, env: &Env<'_>) -> Option<(&'e str, &'e Expr
         let is_missing = eval_ref(value, env).is_ok_and(|found| *found == Value::None);
         return is_missing.then_some((fact.as_str(), value));
     }
-    let (ExprKind::Text(parts) | ExprKind::List(parts) | ExprKind::Call(Func::Minor, parts)) = &value.kind
+    let (ExprKind::Text(parts) | ExprKind::List(parts) | ExprKind::Call(Func::Minor | Func::Bare, parts)) =
+        &value.kind
     else {
         return None;
     };

@@ -151,7 +151,7 @@ impl Scheduler {
         match record.state {
             // A step whose work was already done has no result.
             StepState::Done | StepState::Skipped => {
-                Some(record.value.clone().unwrap_or_else(|| gives.nothing()))
+                Some(record.value.clone().unwrap_or_else(|| gives.implied_result(record.changed)))
             }
             // The step may have been undone since. Its undo still needs the result.
             StepState::Undoing | StepState::Undone | StepState::UndoFailed => record.value.clone(),

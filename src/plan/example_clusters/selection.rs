@@ -47,6 +47,7 @@ impl Selection {
                 match &part.kind {
                     ExprKind::Set(set) => selection.has_roles |= *set != Set::Nodes,
                     ExprKind::Where(set, condition) => selection.add(program, set, condition),
+                    ExprKind::Call(Func::Nodes, names) => selection.add_named(program, names),
                     ExprKind::Binary(Op::Sub, ..) => selection.has_conditions = true,
                     _ => {}
                 }
@@ -54,6 +55,15 @@ impl Selection {
             });
         }
         selection
+    }
+
+    /// Adds the nodes of `nodes("a", "b")`.
+    fn add_named(&mut self, program: &Program, names: &[Expr]) {
+        self.has_conditions = true;
+        for name in names.iter().flat_map(|name| texts(program, name)).take(MOST_NODES) {
+            let control_plane = SERVER_NAMES.iter().any(|part| name.contains(part));
+            self.nodes.push(Wanted { name: Some(name), labels: Vec::new(), control_plane });
+        }
     }
 
     /// Adds nodes that match `set where condition`.
