@@ -1,7 +1,6 @@
 //! The actions of read-only verbs that return a result immediately. Their check does all the work.
 
 use engine::finding::Finding;
-use engine::finding::WARNING;
 use futures::future::BoxFuture;
 
 use crate::finding;
@@ -11,42 +10,44 @@ use crate::verb::*;
 const FAILS_LATER: &str = "a later step would fail";
 
 /// The work of a read-only verb: returns a summary, or the failure.
-pub(crate) type CheckFunction = for<'a> fn(&'a Context) -> BoxFuture<'a, Result<String, Failure>>;
+type CheckFunction<T> = for<'a> fn(&'a Context) -> BoxFuture<'a, Result<T, Failure>>;
 
 /// A read-only verb. It does all its work in its check, so that its result is known when the plan is made.
-struct ReadOnlyAction {
+struct ReadOnlyAction<T> {
     name: &'static str,
-    run: CheckFunction,
+    run: CheckFunction<T>,
 }
 
-/// Returns the action of a read-only verb.
-pub(crate) fn check(name: &'static str, run: CheckFunction) -> Verb {
+/// Returns the action of a read-only verb. The summary is a text or a [`Note`].
+pub(crate) fn check<T: Into<Note> + 'static>(name: &'static str, run: CheckFunction<T>) -> Verb {
     verb(name, ReadOnlyAction { name, run })
 }
 
-impl ReadOnlyAction {
-    async fn result(&self, cx: &Context) -> Result<String, Failure> {
-        (self.run)(cx).await.map_err(|failure| named(self.name, failure))
+impl<T: Into<Note>> ReadOnlyAction<T> {
+    async fn result(&self, cx: &Context) -> Result<Note, Failure> {
+        (self.run)(cx).await.map(Into::into).map_err(|failure| named(self.name, failure))
     }
 }
 
 #[async_trait]
-impl Action for ReadOnlyAction {
+impl<T: Into<Note>> Action for ReadOnlyAction<T> {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
-        self.result(cx).await.map(|text| Check::Done(text.into()))
+        self.result(cx).await.map(Check::Done)
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        self.result(cx).await.map(|text| Progress::Done(Value::Text(text)))
+        self.result(cx).await.map(Progress::Noted)
     }
 }
 
 /// Runs the check of a verb that changes something as a separate read-only verb. This shows problems before the first step of a run.
-pub(crate) async fn dry_run(action: &impl Action, cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn dry_run(action: &impl Action, cx: &Context) -> Result<Note, Failure> {
     Ok(match action.check(cx).await? {
-        Check::Done(text) => text.to_string(),
-        Check::Needs { current, desired, .. } if current.is_empty() => format!("can be applied: {desired}"),
-        Check::Needs { current, desired, .. } => format!("can go from {current} to {desired}"),
+        Check::Done(note) => note,
+        Check::Needs { current, desired, .. } if current.is_empty() => {
+            format!("can be applied: {desired}").into()
+        }
+        Check::Needs { current, desired, .. } => format!("can go from {current} to {desired}").into(),
     })
 }
 
@@ -116,7 +117,7 @@ impl Findings {
 
     /// Returns a summary with all warnings and notes, or a final failure if a finding prevents the
     /// change. `hint` explains how to resolve the findings.
-    pub(crate) fn conclude(self, well: String, hint: &str) -> Result<String, Failure> {
+    pub(crate) fn conclude(self, summary: String, hint: &str) -> Result<Note, Failure> {
         let hinted = |finding: Finding| match finding.hint.is_empty() {
             true => finding.with_hint(hint),
             false => finding,
@@ -127,9 +128,8 @@ impl Findings {
         let against: Vec<Finding> = against.map(hinted).collect();
         let warnings = advised(warnings, &against);
         if against.is_empty() {
-            let mut text = std::iter::once(well).chain(notes).collect::<Vec<_>>().join("; ");
-            warnings.iter().for_each(|warning| text.push_str(&format!("{WARNING}{warning}")));
-            return Ok(text);
+            let text = std::iter::once(summary).chain(notes).collect::<Vec<_>>().join("; ");
+            return Ok(Note::from(text).with_warnings(warnings));
         }
         let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
         let more = warnings.chain(notes).collect::<Vec<_>>().join("\n");
@@ -154,14 +154,7 @@ fn advised(mut warnings: Vec<Finding>, against: &[Finding]) -> Vec<String> {
 
 /// Makes a finding that can only be accepted with the whole check.
 pub(crate) fn nameless(text: String) -> Finding {
-    Finding {
-        kind: String::new(),
-        places: vec![String::new()],
-        text,
-        leads: false,
-        never: String::new(),
-        hint: String::new(),
-    }
+    finding::UNNAMED.here(text)
 }
 
 /// Makes a finding that cannot be accepted at all.

@@ -1,6 +1,7 @@
 //! The kinds of findings that checks report. The user can accept a finding by name: `disk-space@w3`. If a
 //! check has no names for its findings, the user accepts them all by the name of the check: `check-gpus`.
 
+use engine::event::Failure;
 use engine::finding::Finding;
 
 /// A kind of finding.
@@ -32,6 +33,9 @@ pub(crate) struct FindingKind {
     place: Place,
     never: &'static str,
 }
+
+/// Stands in for a kind until a finding gets the name of its check.
+pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: Place::Cluster, never: "" };
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $id:ident: $name:literal, $place:ident $(, never $never:literal)?;)*) => {
@@ -135,12 +139,11 @@ kinds! {
     BATCH_TOO_LARGE: "batch-too-large", Object;
 }
 
-/// Returns every kind of finding that the user can accept by name.
-pub fn kinds() -> Vec<Kind> {
+/// Returns every kind of finding that the user can accept by name. `verbs` are the names of all verbs.
+pub(crate) fn kinds<'v>(verbs: impl Iterator<Item = &'v str>) -> Vec<Kind> {
     let named =
         ALL.iter().map(|kind| Kind { name: kind.name.to_string(), place: kind.place, never: kind.never });
-    let actions = crate::actions();
-    let checks = actions.names().filter(|verb| verb.starts_with("check "));
+    let checks = verbs.filter(|verb| verb.starts_with("check "));
     named.chain(checks.map(|verb| Kind { name: whole(verb), place: Place::Cluster, never: "" })).collect()
 }
 
@@ -172,6 +175,11 @@ impl FindingKind {
     pub(crate) fn here(self, text: impl Into<String>) -> Finding {
         self.at("", text)
     }
+
+    /// Returns the failure of a check whose only finding is about the whole cluster.
+    pub(crate) fn failure(self, text: impl Into<String>, hint: impl Into<String>) -> Failure {
+        Failure::of(vec![self.here(text).with_hint(hint)])
+    }
 }
 
 #[cfg(test)]
@@ -190,7 +198,8 @@ mod tests {
 
     #[test]
     fn every_kind_has_a_unique_name() {
-        let mut names: Vec<String> = kinds().into_iter().map(|kind| kind.name).collect();
+        let mut names: Vec<String> =
+            kinds(crate::actions().names()).into_iter().map(|kind| kind.name).collect();
         assert!(names.contains(&"check-gpus".to_string()));
         let all = names.len();
         names.sort();

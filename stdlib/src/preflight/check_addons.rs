@@ -13,8 +13,9 @@ use serde::Deserialize;
 
 use crate::checks::Findings;
 use crate::finding::ADDON;
+use crate::kubeadm::registry::without_tag;
 use crate::providers::rancher::RKE2;
-use crate::release::{Dated, minor, numbers, table};
+use crate::release::{Dated, numbers, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
@@ -48,7 +49,6 @@ struct Addon {
 /// The oldest release that works from a minor release of Kubernetes on.
 #[derive(Deserialize)]
 struct Minimum {
-    #[serde(deserialize_with = "minor")]
     from: Minor,
     release: String,
 }
@@ -65,16 +65,14 @@ enum Verdict {
 #[derive(Deserialize)]
 struct TestedRange {
     release: String,
-    #[serde(deserialize_with = "minor")]
     from: Minor,
-    #[serde(deserialize_with = "minor")]
     to: Minor,
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("addons.toml")));
 
 /// Implements `check addons`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::minor(cx, "to")?;
     let refuse = args::is(cx, "untested", "refuse");
     let kube = api::client(&cx.ports)?;
@@ -109,21 +107,18 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         known.push(name);
     }
     findings.notes.extend(TABLE.dated.note("add-ons", to));
-    let well = match known.is_empty() {
+    let summary = match known.is_empty() {
         true => "the cluster has none of the add-ons that kup knows".to_string(),
         false => format!("add-ons: {}", known.join(", ")),
     };
-    findings.conclude(well, "upgrade these add-ons first")
+    findings.conclude(summary, "upgrade these add-ons first")
 }
 
 /// Warns about kured, which reboots nodes: a second control plane node may be away during the upgrade of another one. kured waits while its lock is taken.
 /// <https://kured.dev/docs/operation/#disabling-reboots>
 fn reboots(set: &DaemonSet) -> Option<Finding> {
     const LOCK: &str = "weave.works/kured-node-lock";
-    let program = |image: &String| {
-        let last = image.split('@').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
-        last.split(':').next() == Some("kured")
-    };
+    let program = |image: &String| without_tag(image).rsplit('/').next() == Some("kured");
     let is_held = || api::annotation(&set.metadata, LOCK).is_some_and(|lock| lock.contains("\"manual\""));
     if !images_of(&set.spec.template).iter().any(program) || is_held() {
         return None;
@@ -132,9 +127,10 @@ fn reboots(set: &DaemonSet) -> Option<Finding> {
     let namespace = set.metadata.namespace.as_deref().unwrap_or_default();
     let annotate = format!("kubectl -n {namespace} annotate daemonset {name} {LOCK}");
     let text = "kured may reboot a node while another one is upgraded";
-    Some(ADDON.at("kured", text).with_hint(format!(
+    let hint = format!(
         "hold it back during the upgrade: `{annotate}='{{\"nodeID\":\"manual\"}}'`, and afterwards `{annotate}-`"
-    )))
+    );
+    Some(ADDON.at("kured", text).with_hint(hint))
 }
 
 fn images_of(template: &PodTemplateSpec) -> Vec<String> {
@@ -173,8 +169,7 @@ pub fn is_addon(image: &str) -> bool {
 impl Addon {
     /// Returns whether an image belongs to this add-on.
     fn has(&self, image: &str) -> bool {
-        let tagged = image.split('@').next().unwrap_or_default();
-        let path = api::tag(image).map_or(tagged, |tag| &tagged[..tagged.len() - tag.len() - 1]);
+        let path = without_tag(image);
         let last = path.rsplit('/').next().unwrap_or_default().trim_start_matches("mirrored-");
         let is = |name: &String| {
             path == name || path.ends_with(&format!("/{name}")) || last == name.replace('/', "-")
@@ -191,8 +186,8 @@ impl Addon {
         if let Some(from) = self.supported_from.as_deref().filter(|from| of < numbers(from)) {
             return Verdict::Untested(format!("is out of support; its vendor supports {from} and later"));
         }
-        if let Some(needs) = self.needs.iter().rfind(|needs| needs.from <= to && of < numbers(&needs.release))
-        {
+        let is_unmet = |needs: &&Minimum| needs.from <= to && of < numbers(&needs.release);
+        if let Some(needs) = self.needs.iter().rfind(is_unmet) {
             return Verdict::Untested(format!("is too old for {to}, which needs {} or later", needs.release));
         }
         if self.same_minor {
@@ -202,28 +197,26 @@ impl Addon {
                 _ => Verdict::Untested(format!("is tested with v{}.{} only, not with {to}", of[0], of[1])),
             };
         }
-        let Some(first) = self.releases.first() else { return Verdict::Fits };
-        if let Some(TestedRange { from, to: until, .. }) =
-            self.releases.iter().find(|tested| of.starts_with(&numbers(&tested.release)))
-        {
-            return match (*from..=*until).contains(&to) {
-                true => Verdict::Fits,
-                false => Verdict::Untested(format!("is tested with {from} to {until}, not with {to}")),
-            };
-        }
-        if of < numbers(&first.release) && self.supported_from.is_none() {
-            return Verdict::Untested(format!(
-                "is older than kup's table, which begins with {}",
-                first.release
-            ));
-        }
-        match self.releases.iter().find(|newer| of < numbers(&newer.release) && newer.to < to) {
-            Some(newer) => Verdict::Untested(format!(
-                "is not in kup's table, and even {} is not tested with {to}",
-                newer.release
-            )),
-            None => Verdict::Note("is not in kup's table".to_string()),
-        }
+        self.judge_by_tests(&of, to)
+    }
+
+    /// Compares a release with those that the vendor has tested.
+    fn judge_by_tests(&self, of: &[u32], to: Minor) -> Verdict {
+        let Some(TestedRange { release: first, .. }) = self.releases.first() else { return Verdict::Fits };
+        let is_before = |release: &str| of < numbers(release).as_slice();
+        let own = self.releases.iter().find(|tested| of.starts_with(&numbers(&tested.release)));
+        let newer = self.releases.iter().find(|newer| is_before(&newer.release) && newer.to < to);
+        Verdict::Untested(match (own, newer) {
+            (Some(own), _) if (own.from..=own.to).contains(&to) => return Verdict::Fits,
+            (Some(own), _) => format!("is tested with {} to {}, not with {to}", own.from, own.to),
+            _ if is_before(first) && self.supported_from.is_none() => {
+                format!("is older than kup's table, which begins with {first}")
+            }
+            (_, Some(newer)) => {
+                format!("is not in kup's table, and even {} is not tested with {to}", newer.release)
+            }
+            (_, None) => return Verdict::Note("is not in kup's table".to_string()),
+        })
     }
 }
 
@@ -241,7 +234,7 @@ mod tests {
         bench.cluster.put(path, json!({ "metadata": named("cni", "node"), "spec": spec }));
         let cx = bench
             .step(&[("to", Value::Minor(to.parse().unwrap())), ("untested", Value::Text(untested.into()))]);
-        super::check(&cx).await.map_err(|failure| failure.message)
+        super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::checks::Findings;
 use crate::finding::BAD_RELEASE;
-use crate::release::{Dated, Weight, table, version};
+use crate::release::{Dated, Weight, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
@@ -20,9 +20,7 @@ struct Table {
 /// A range of releases with the same bug.
 #[derive(Deserialize)]
 struct BadRelease {
-    #[serde(deserialize_with = "version")]
     from: Version,
-    #[serde(deserialize_with = "version")]
     fixed: Version,
     weight: Weight,
     what: String,
@@ -32,11 +30,11 @@ struct BadRelease {
 static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("bad_releases.toml")));
 
 /// Implements `check bad releases`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     judge(&args::version(cx, "to")?)
 }
 
-fn judge(to: &Version) -> Result<String, Failure> {
+fn judge(to: &Version) -> Result<Note, Failure> {
     let mut findings = Findings::default();
     let release = to.release();
     for bad in TABLE.release.iter().filter(|bad| bad.from <= release && release < bad.fixed) {
@@ -53,7 +51,7 @@ mod tests {
     use super::*;
 
     fn check(to: &str) -> Result<String, String> {
-        judge(&to.parse().unwrap()).map_err(|failure| failure.message)
+        judge(&to.parse().unwrap()).map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[test]

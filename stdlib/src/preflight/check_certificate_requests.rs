@@ -8,7 +8,7 @@ use crate::finding::CERTIFICATE_REQUEST;
 use crate::verb::*;
 
 /// Controllers approve requests within this time, so younger requests are ignored.
-const SOON: SignedDuration = SignedDuration::from_secs(60);
+const APPROVAL_TIME: SignedDuration = SignedDuration::from_secs(60);
 
 /// Implements `check certificate requests`.
 pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
@@ -17,7 +17,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     let mut waiting = Vec::new();
     api::each("list the certificate requests", &kube, |request: CertificateSigningRequest| {
         let created = request.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        if is_pending(&request) && created.is_none_or(|created| created + SOON < now) {
+        if is_pending(&request) && created.is_none_or(|created| created + APPROVAL_TIME < now) {
             let who = request.spec.username.as_deref().unwrap_or("an unknown user");
             let name = request.metadata.name.as_deref().unwrap_or_default();
             let signer = &request.spec.signer_name;

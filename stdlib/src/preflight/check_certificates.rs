@@ -16,7 +16,7 @@ const AUTHORITY: &str = "an authority is never renewed by kubeadm: https://kuber
 const OTHERS: &str = "renew the certificates: `kup run std/certs-renew`";
 
 /// Implements `check certificates`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let left = args::duration(cx, "left")?;
     let renewing = cx.args.get("renewing") == Some(&Value::Bool(true));
     let mut findings = Findings::default();
@@ -30,7 +30,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         nodes.map(|node| async move { (node.name.clone(), Certificates::of(&Host::named(cx, node)).await) });
     let answers = together(reads.collect()).await;
     if answers.is_empty() {
-        return Ok("no control plane node has certificates of kubeadm".to_string());
+        return Ok("no control plane node has certificates of kubeadm".into());
     }
     let mut short = Vec::new();
     let mut first: Option<(String, Certificate)> = None;
@@ -103,7 +103,7 @@ mod tests {
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         cx.inventory = inventory.into();
-        check(&cx).await
+        check(&cx).await.map(|note| note.to_string())
     }
 
     #[tokio::test]

@@ -19,10 +19,10 @@ use crate::verb::*;
 const AT_ONCE: usize = 4;
 
 /// The maximum number of pods that a message names.
-const NAMED: usize = 5;
+const MOST_NAMED: usize = 5;
 
 /// Implements `check disruption budgets`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let kube = api::client(&cx.ports)?;
     let mut spaces: BTreeMap<String, Vec<PodDisruptionBudget>> = BTreeMap::new();
     for budget in api::all::<PodDisruptionBudget>("list the disruption budgets", &kube).await? {
@@ -30,15 +30,16 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     }
     let total: usize = spaces.values().map(Vec::len).sum();
     if total == 0 {
-        return Ok("no disruption budgets".to_string());
+        return Ok("no disruption budgets".into());
     }
     let nodes = api::nodes(&kube).await?;
-    let reads =
-        spaces.into_iter().map(|(namespace, budgets)| look(cx, kube.clone(), &nodes, namespace, budgets));
-    let mut looks = futures::stream::iter(reads).buffered(AT_ONCE);
+    let reads = spaces
+        .into_iter()
+        .map(|(namespace, budgets)| check_namespace(cx, kube.clone(), &nodes, namespace, budgets));
+    let mut results = futures::stream::iter(reads).buffered(AT_ONCE);
     let (mut findings, mut short) = (Findings::default(), Vec::new());
-    while let Some(look) = looks.next().await {
-        let (found, now) = look?;
+    while let Some(result) = results.next().await {
+        let (found, now) = result?;
         findings.extend(found);
         short.extend(now);
     }
@@ -54,7 +55,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
 }
 
 /// The hint for pods that fit on no other node.
-const ROOM: &str = "add a node that can run them, or lower the budget while the node is drained";
+const ADD_NODE: &str = "add a node that can run them, or lower the budget while the node is drained";
 
 /// The pods that a budget selects.
 #[derive(Clone, Default)]
@@ -78,7 +79,7 @@ impl Pods {
 }
 
 /// Compares the pods of a namespace with its budgets, page by page. Also returns the budgets that currently allow no disruption.
-async fn look(
+async fn check_namespace(
     cx: &Context,
     kube: kube::Client,
     nodes: &[Node],
@@ -127,7 +128,7 @@ async fn look(
     })
     .await?;
     if !shared.is_empty() {
-        let pods = first_of(&shared, NAMED);
+        let pods = first_of(&shared, MOST_NAMED);
         let text = format!("more than one disruption budget selects {pods}: no eviction can succeed");
         let hint = "let one budget select a pod, not two";
         findings.refuse(SHARED_BUDGET.at(&namespace, text).with_hint(hint));
@@ -151,7 +152,7 @@ async fn look(
             (None, _) => {
                 short.extend(exhausted(budget));
                 if let Some(text) = stuck(budget, pods) {
-                    findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ROOM));
+                    findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ADD_NODE));
                 }
             }
         }
@@ -277,7 +278,7 @@ mod tests {
         });
         budgets(&cluster);
         let cx = context(&cluster, "", &[]).await;
-        match check(&cx).await {
+        match check(&cx).await.map(|note| note.to_string()) {
             Ok(text) => text,
             Err(failure) => format!("no: {}", failure.message),
         }

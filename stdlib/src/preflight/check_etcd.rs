@@ -13,47 +13,39 @@ use crate::providers::rancher::embedded_etcd;
 use crate::verb::*;
 
 /// Implements `check etcd`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let embedded = embedded_etcd::members(&cx.inventory);
     if let Some(first) = embedded.first() {
         if args::is(cx, "embedded", "refuse") {
             embedded_etcd::refuse(&Host::named(cx, first))?;
         }
-        return embedded_etcd::check(cx, &embedded).await;
+        return embedded_etcd::check(cx, &embedded).await.map(Into::into);
     }
     let known: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
     let Some(first) = known.first() else {
         if args::is(cx, "unknown", "allow") {
-            return Ok("kup knows no host that runs etcd, and saves nothing".to_string());
+            return Ok("kup knows no host that runs etcd, and saves nothing".into());
         }
-        let unknown = ETCD_UNKNOWN.here("kup knows no host that runs the cluster's etcd");
-        return Err(Failure::of(vec![unknown]).with_hint(
-            "give its hosts the role `etcd` in a hosts file, with `--hosts FILE`; or save it yourself, and allow it",
-        ));
+        let hint = "give its hosts the role `etcd` in a hosts file, with `--hosts FILE`; or save it yourself, and allow it";
+        return Err(Failure::of(vec![ETCD_UNKNOWN.here("kup knows no host that runs the cluster's etcd")])
+            .with_hint(hint));
     };
     let host = Host::named(cx, first);
-    let well = Etcd::on(&host).await?.healthy().await.map_err(|failure| match failure.class {
+    let status = Etcd::on(&host).await?.healthy().await.map_err(|failure| match failure.class {
         Class::Final => Failure { findings: vec![ETCD_BROKEN.here(failure.message.clone())], ..failure },
         // A member that does not answer may be restarting.
         Class::Transient | Class::Unknown => failure,
     })?;
     let mut findings = Findings::default();
-    if well.members.len() != known.len() {
-        let members: Vec<&str> = well.members.iter().map(|member| member.name.as_str()).collect();
+    let members = status.members.len();
+    if members != known.len() {
+        let names: Vec<&str> = status.members.iter().map(|member| member.name.as_str()).collect();
         let hosts: Vec<&str> = known.iter().map(|node| node.name.as_str()).collect();
-        let text = format!(
-            "etcd has {} members ({}), and kup knows {} of their hosts ({})",
-            members.len(),
-            members.join(", "),
-            hosts.len(),
-            hosts.join(", ")
-        );
-        findings.refuse(ETCD_MEMBERS.here(text).with_hint(
-                "give every host of a member the role `etcd` in the hosts file, or remove the member that has no host",
-            ),
-        );
+        let hosts = format!("{} of their hosts ({})", hosts.len(), hosts.join(", "));
+        let text = format!("etcd has {members} members ({}), and kup knows {hosts}", names.join(", "));
+        let hint = "give every host of a member the role `etcd` in the hosts file, or remove the member that has no host";
+        findings.refuse(ETCD_MEMBERS.here(text).with_hint(hint));
     }
-    let members = well.members.len();
     let place = if first.outside_cluster { ", external" } else { "" };
     // kubeadm does not upgrade an etcd that it did not set up.
     let moves = known.iter().any(|node| node.stacked() && node.apiserver.is_some());
@@ -64,11 +56,9 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     };
     let tag = kept.as_ref().and_then(|kept| kept.value.pointer("/etcd/local/imageTag")?.as_str());
     let upgrade = Upgrade { to: to.as_ref(), pinned: tag.filter(|tag| !tag.is_empty()) };
-    releases::judge(&mut findings, &well.version, members, upgrade);
-    findings.conclude(
-        format!("{} of etcd {} well{place}", count(members, "member"), well.version),
-        if moves { releases::HINT } else { releases::OTHER_TOOL },
-    )
+    releases::judge(&mut findings, &status.version, members, upgrade);
+    let summary = format!("{} of etcd {} well{place}", count(members, "member"), status.version);
+    findings.conclude(summary, if moves { releases::HINT } else { releases::OTHER_TOOL })
 }
 
 #[cfg(test)]
@@ -112,7 +102,7 @@ mod tests {
         };
         let inventory = Inventory { nodes: hosts.iter().map(node).collect(), ..Inventory::default() };
         let cx = with(ports(None, shells, &Arc::<Still>::default()), inventory, "", args);
-        match check(&cx).await {
+        match check(&cx).await.map(|note| note.to_string()) {
             Ok(text) => text,
             Err(failure) => format!("no: {}", failure.message),
         }

@@ -18,7 +18,7 @@ use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::expected_pod;
 use crate::kubeadm::flags::{self, Flags, MANIFESTS};
 use crate::kubeadm::settings::{self, Holds, Kubelet};
-use crate::release::{Dated, minor, table};
+use crate::release::{Dated, table};
 use crate::verb::*;
 
 const GATES: &str = "feature-gates";
@@ -39,7 +39,6 @@ struct Table {
 /// Feature gates that only take one value.
 #[derive(Deserialize)]
 struct Locked {
-    #[serde(deserialize_with = "minor")]
     since: Minor,
     value: bool,
     names: Vec<String>,
@@ -48,7 +47,6 @@ struct Locked {
 /// Since when the first version of KMS needs a feature gate.
 #[derive(Deserialize)]
 struct KmsV1 {
-    #[serde(deserialize_with = "minor")]
     since: Minor,
     gate: String,
 }
@@ -57,7 +55,6 @@ struct KmsV1 {
 struct Flag {
     component: String,
     names: Vec<String>,
-    #[serde(deserialize_with = "minor")]
     removed: Minor,
     #[serde(default)]
     kubeadm_takes_out: bool,
@@ -67,7 +64,6 @@ struct Flag {
 
 #[derive(Deserialize)]
 struct Gates {
-    #[serde(deserialize_with = "minor")]
     removed: Minor,
     names: Vec<String>,
 }
@@ -76,7 +72,6 @@ struct Gates {
 #[derive(Deserialize)]
 struct Removed {
     names: Vec<String>,
-    #[serde(deserialize_with = "minor")]
     removed: Minor,
     #[cfg(test)]
     source: String,
@@ -85,7 +80,7 @@ struct Removed {
 static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("removed_flags.toml")));
 
 /// Implements `check flags`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::minor(cx, "to")?;
     let kube = api::client(&cx.ports)?;
     let nodes = cx.inventory.nodes.values().filter(|node| !node.outside_cluster && !node.windows);
@@ -106,21 +101,18 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
             findings.warn(REMOVED_FLAG.on(node, text).with_hint(hint));
         }
     }
-    findings.against.extend(of_configuration(
-        &kept.map(|kept| kept.value).unwrap_or_default(),
-        &in_manifests,
-        to,
-    ));
+    let cluster = kept.map(|kept| kept.value).unwrap_or_default();
+    findings.against.extend(of_configuration(&cluster, &in_manifests, to));
     if let Some((place, configuration)) = proxy {
         let texts = gates_in(&configuration).filter_map(|(name, value)| gate("kube-proxy", name, value, to));
         findings.against.extend(texts.map(|text| format!("{text}: {place}")));
     }
     findings.notes.extend(TABLE.dated.note("removed flags", to));
-    let well = format!(
-        "no component of {} nodes has a flag that {to} does not know, as far as kup's table goes",
-        all.len()
+    let count = all.len();
+    let summary = format!(
+        "no component of {count} nodes has a flag that {to} does not know, as far as kup's table goes"
     );
-    findings.conclude(well, "remove them first: from the ClusterConfiguration with `kup run std/kubeadm-config --set from=FILE`, from all other places there")
+    findings.conclude(summary, "remove them first: from the ClusterConfiguration with `kup run std/kubeadm-config --set from=FILE`, from all other places there")
 }
 
 /// Reads the settings of the kubelet and of the static pods of a node.
@@ -141,12 +133,10 @@ fn pods(facts: &Facts) -> impl Iterator<Item = (&'static str, Json)> {
 fn of_static_pods(facts: &Facts, to: Minor) -> Vec<String> {
     let mut found = Vec::new();
     for (component, pod) in pods(facts) {
-        let flags = flags::of_container(settings::container(component, &pod));
+        let flags = settings::flags_of(component, &pod);
         found.extend(of_component(component, &flags, true, to));
-        for file in [Holds::Configuration, Holds::Keys]
-            .into_iter()
-            .flat_map(|holds| settings::of_pod(component, &pod, holds))
-        {
+        let files = [Holds::Configuration, Holds::Keys].map(|holds| settings::of_pod(component, &pod, holds));
+        for file in files.iter().flatten() {
             let texts = of_file(component, facts.of(&file.on_node), &flags, to);
             found.extend(texts.into_iter().map(|text| format!("{text}: {}", file.on_node)));
         }
@@ -174,13 +164,10 @@ fn of_file(component: &str, text: &str, flags: &Flags, to: Minor) -> Vec<String>
     let KmsV1 { since, gate } = &TABLE.kms_v1;
     let has_old_kms =
         settings::values(text, "kms").count() > versions.iter().filter(|version| **version == "v2").count();
-    if has_old_kms
-        && to >= *since
-        && !flags::switches(flags, GATES).any(|switch| switch == (gate.as_str(), true))
-    {
-        found.push(format!(
-            "{component} has a provider of KMS v1, which needs the feature gate {gate}=true since {since}"
-        ));
+    let has_gate = flags::switches(flags, GATES).any(|switch| switch == (gate.as_str(), true));
+    if has_old_kms && to >= *since && !has_gate {
+        let needs = format!("the feature gate {gate}=true since {since}");
+        found.push(format!("{component} has a provider of KMS v1, which needs {needs}"));
     }
     found
 }
@@ -195,9 +182,8 @@ fn of_kubelet(kubelet: &Kubelet, to: Minor) -> Vec<String> {
     for source in &kubelet.sources {
         let texts = removed_flags("kubelet", &source.flags, source.is_kubeadms, to);
         found.extend(texts.into_iter().map(|text| format!("{text}: {}", source.place)));
-        gates.extend(
-            flags::switches(&source.flags, GATES).map(|(name, value)| (name, (value, source.place.as_str()))),
-        );
+        let switches = flags::switches(&source.flags, GATES);
+        gates.extend(switches.map(|(name, value)| (name, (value, source.place.as_str()))));
     }
     let text = |(name, (value, place))| Some(format!("{}: {place}", gate("kubelet", name, value, to)?));
     found.extend(gates.into_iter().filter_map(text));
@@ -224,10 +210,8 @@ pub(crate) fn of_component(component: &str, flags: &Flags, kubeadms: bool, to: M
     // etcd has feature gates that are independent of Kubernetes.
     let gates: IndexMap<&str, bool> = flags::switches(flags, GATES).filter(|_| component != "etcd").collect();
     found.extend(gates.into_iter().filter_map(|(name, value)| gate(component, name, value, to)));
-    let lists = ["enable-admission-plugins", "disable-admission-plugins"]
-        .into_iter()
-        .filter_map(|name| flags.get(name));
-    let plugins: Vec<&str> = lists.flat_map(|list| flags::listed(list)).collect();
+    let lists = ["enable-admission-plugins", "disable-admission-plugins"].map(|name| flags.get(name));
+    let plugins: Vec<&str> = lists.into_iter().flatten().flat_map(|list| flags::listed(list)).collect();
     found.extend(gone(&TABLE.plugin, &plugins, &format!("{component} has the admission plugin"), to));
     found
 }
@@ -236,20 +220,17 @@ fn removed_flags(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> V
     let mut found = Vec::new();
     let known = TABLE.flag.iter().filter(|flag| flag.component == component && flag.removed <= to);
     for flag in known.filter(|flag| !(kubeadms && flag.kubeadm_takes_out)) {
-        let used = flag.names.iter().filter(|name| flags.contains_key(*name));
-        found.extend(
-            used.map(|name| format!("{component} has --{name}, which is gone since {}", flag.removed)),
-        );
+        for name in flag.names.iter().filter(|name| flags.contains_key(*name)) {
+            found.push(format!("{component} has --{name}, which is gone since {}", flag.removed));
+        }
     }
     found
 }
 
 /// Returns a sentence that begins with `start` for each of the used names that the target has removed.
 fn gone(rows: &[Removed], used: &[&str], start: &str, to: Minor) -> Vec<String> {
-    let names = rows
-        .iter()
-        .filter(|row| row.removed <= to)
-        .flat_map(|row| row.names.iter().map(move |name| (name, row)));
+    let rows = rows.iter().filter(|row| row.removed <= to);
+    let names = rows.flat_map(|row| row.names.iter().map(move |name| (name, row)));
     let names = names.filter(|(name, _)| used.contains(&name.as_str()));
     names.map(|(name, row)| format!("{start} {name}, which is gone since {}", row.removed)).collect()
 }
@@ -259,12 +240,9 @@ fn gate(who: &str, name: &str, value: bool, to: Minor) -> Option<String> {
     if let Some(gone) = TABLE.gates.iter().find(|gates| gates.removed <= to && has(&gates.names)) {
         return Some(format!("{who} has the feature gate {name}, which is gone since {}", gone.removed));
     }
-    let lock =
-        TABLE.locked.iter().find(|lock| lock.since <= to && lock.value != value && has(&lock.names))?;
-    Some(format!(
-        "{who} has the feature gate {name}={value}, which is locked to {} since {}",
-        lock.value, lock.since
-    ))
+    let is_broken = |lock: &&Locked| lock.since <= to && lock.value != value && has(&lock.names);
+    let Locked { since, value: only, .. } = TABLE.locked.iter().find(is_broken)?;
+    Some(format!("{who} has the feature gate {name}={value}, which is locked to {only} since {since}"))
 }
 
 #[cfg(test)]
@@ -290,7 +268,7 @@ mod tests {
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         cx.inventory = inventory.into();
-        super::check(&cx).await.map_err(|failure| failure.message)
+        super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

@@ -15,10 +15,10 @@ use crate::preflight::removed_apis;
 use crate::verb::*;
 
 /// The maximum size of an unpacked release. The size of a Secret only limits the packed release.
-const MOST: u64 = 64 * 1024 * 1024;
+const MOST_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Implements `check helm releases`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::minor(cx, "to")?;
     let secrets = Api::<Secret>::all(api::client(&cx.ports)?);
     let mut findings = Findings::default();
@@ -43,12 +43,12 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     })
     .await?;
     findings.notes.extend(removed_apis::TABLE.dated.note("removed APIs", to));
-    let well = match releases {
+    let summary = match releases {
         0 => "Helm keeps no release here".to_string(),
         1 => format!("the only Helm release uses no API that {to} has removed"),
         many => format!("{many} Helm releases use no API that {to} has removed"),
     };
-    findings.conclude(well, "upgrade the chart, or let the plugin `helm mapkubeapis` change Helm's records, before you upgrade the cluster")
+    findings.conclude(summary, "upgrade the chart, or let the plugin `helm mapkubeapis` change Helm's records, before you upgrade the cluster")
 }
 
 fn text<'a>(object: &'a Json, key: &str) -> &'a str {
@@ -62,7 +62,7 @@ fn unpack(packed: &[u8]) -> Option<String> {
     let mut release = Vec::new();
     // An uncompressed release is plain JSON.
     if packed.starts_with(&[0x1f, 0x8b]) {
-        flate2::read::GzDecoder::new(&packed[..]).take(MOST).read_to_end(&mut release).ok()?;
+        flate2::read::GzDecoder::new(&packed[..]).take(MOST_BYTES).read_to_end(&mut release).ok()?;
     } else {
         release = packed;
     }
@@ -94,7 +94,7 @@ mod tests {
         let secret = json!({ "metadata": metadata, "data": { "release": data } });
         bench.cluster.put("/api/v1/namespaces/shop/secrets/sh.helm.release.v1.web.v3", secret);
         let cx = bench.step(&[("to", Value::Minor(to.parse().unwrap()))]);
-        super::check(&cx).await.map_err(|failure| failure.message)
+        super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     const OLD: &str =

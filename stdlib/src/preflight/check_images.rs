@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use dsl::value::Minor;
 use serde::Deserialize;
+use serde_json::Value as Json;
 
 use crate::checks::Findings;
 use crate::finding::IMAGE_REGISTRY;
@@ -13,7 +14,7 @@ use crate::host::facts;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::registry::{self, DEFAULT, text};
 use crate::kubeadm::settings::{self, Kubelet};
-use crate::release::{Dated, minor, table};
+use crate::release::{Dated, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
@@ -28,7 +29,6 @@ struct Table {
 struct RetiredRegistry {
     name: String,
     /// The newest minor release whose images the registry has.
-    #[serde(deserialize_with = "minor")]
     last: Minor,
     instead: String,
     source: String,
@@ -37,7 +37,7 @@ struct RetiredRegistry {
 static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("registries.toml")));
 
 /// Implements `check images`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::minor(cx, "to")?;
     let wanted = args::optional_text(cx, "registry").map(|registry| registry.trim_end_matches('/'));
     let kept = CLUSTER.read(&api::client(&cx.ports)?).await?.value;
@@ -49,20 +49,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         let text = format!("kubeadm pulls from {main}, and not from {wanted}");
         findings.refuse(IMAGE_REGISTRY.at(main, text));
     }
-    for (place, what) in [
-        ("/imageRepository", "kubeadm pulls"),
-        ("/dns/imageRepository", "CoreDNS comes"),
-        ("/etcd/local/imageRepository", "etcd comes"),
-    ] {
-        let left = text(&kept, place).and_then(|from| Some((from, TABLE.left(from)?)));
-        if let Some((from, left)) = left.filter(|(_, left)| left.last < to) {
-            let text = format!(
-                "{what} from {from}, which has no images of {to}: its last were of {}; see {}",
-                left.last, left.source
-            );
-            findings.refuse(IMAGE_REGISTRY.at(from, text));
-        }
-    }
+    retired_registries(&kept, to, &mut findings);
     let first = facts::control_planes(cx).next();
     if let (Some(node), Ok(to)) = (first, args::version(cx, "to")) {
         let lacks = registry::lacks(&Host::named(cx, node), &kept, &to).await?;
@@ -76,23 +63,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
             findings.note(format!("kubeadm keeps {what} at {tag}, which its configuration pins"));
         }
     }
-    let mut sandboxes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for kubelet in &all {
-        if let Some(image) = sandbox(kubelet) {
-            sandboxes.entry(image).or_default().push(&kubelet.facts.node.name);
-        }
-    }
-    for (image, nodes) in sandboxes {
-        let nodes = nodes.join(", ");
-        if let Some(left) = TABLE.left(image) {
-            findings.note(format!(
-                "{nodes}: pods are started with {image}, which may disappear from there; use the one of {}",
-                left.instead
-            ));
-        } else if wanted.is_some_and(|wanted| !image.starts_with(&format!("{wanted}/"))) {
-            findings.note(format!("{nodes}: pods are started with {image}, which the mirror does not have"));
-        }
-    }
+    findings.notes.extend(sandbox_notes(&all, wanted));
     findings.notes.extend(TABLE.dated.note("registries", to));
     findings.conclude(
         format!("images come from {main}"),
@@ -100,11 +71,40 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     )
 }
 
-impl Table {
-    /// Returns the registry of an image or a repository, if Kubernetes no longer uses it.
-    fn left(&self, image: &str) -> Option<&RetiredRegistry> {
-        self.registry.iter().find(|left| image.split('/').next() == Some(left.name.as_str()))
+/// Reports the registries of a ClusterConfiguration that have no images of the target.
+fn retired_registries(cluster: &Json, to: Minor, findings: &mut Findings) {
+    for (place, what) in [("", "kubeadm pulls"), ("/dns", "CoreDNS comes"), ("/etcd/local", "etcd comes")] {
+        let Some(from) = text(cluster, &format!("{place}/imageRepository")) else { continue };
+        if let Some(RetiredRegistry { last, source, .. }) = retired(from).filter(|old| old.last < to) {
+            let text = format!(
+                "{what} from {from}, which has no images of {to}: its last were of {last}; see {source}"
+            );
+            findings.refuse(IMAGE_REGISTRY.at(from, text));
+        }
     }
+}
+
+/// Returns notes about sandbox images that come from a retired registry, or not from the wanted one.
+fn sandbox_notes(kubelets: &[Kubelet], wanted: Option<&str>) -> Vec<String> {
+    let mut sandboxes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for kubelet in kubelets {
+        let Some(image) = sandbox(kubelet) else { continue };
+        sandboxes.entry(image).or_default().push(&kubelet.facts.node.name);
+    }
+    let note = |(image, nodes): (&str, Vec<&str>)| {
+        let why = match retired(image) {
+            Some(old) => format!("may disappear from there; use the one of {}", old.instead),
+            None if !image.starts_with(&format!("{}/", wanted?)) => "the mirror does not have".to_string(),
+            None => return None,
+        };
+        Some(format!("{}: pods are started with {image}, which {why}", nodes.join(", ")))
+    };
+    sandboxes.into_iter().filter_map(note).collect()
+}
+
+/// Returns the registry of an image or a repository, if Kubernetes no longer uses it.
+fn retired(image: &str) -> Option<&'static RetiredRegistry> {
+    TABLE.registry.iter().find(|old| image.split('/').next() == Some(old.name.as_str()))
 }
 
 /// Returns the sandbox image of a node: `sandbox_image` of containerd 1, `sandbox` of containerd 2, or the kubelet's flag.
@@ -155,7 +155,7 @@ mod tests {
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         cx.inventory = inventory.into();
-        super::check(&cx).await.map_err(|failure| failure.message)
+        super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

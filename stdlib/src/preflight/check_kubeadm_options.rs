@@ -39,7 +39,7 @@ const DNS_PATCH: (&str, u32) = ("corednsdeployment", 31);
 const SYSTEM: &str = "SystemVerification";
 
 /// Implements `check kubeadm options`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::version(cx, "to")?;
     // The upgrade refuses the same options.
     let options = Options::of(cx).map_err(Failure::for_certain)?;
@@ -115,9 +115,10 @@ fn wrong_socket(node: &LiveNode) -> Option<Finding> {
     let (_, _, usual) = RUNTIMES.iter().find(|(known, ..)| *known == name && asked != known)?;
     let node = &node.name;
     let text = format!("{node}: its kubelet uses {name}, and kubeadm would ask {socket}");
-    Some(nameless(text).with_hint(format!(
+    let hint = format!(
         "name the socket of {name} to kubeadm: `kubectl annotate node {node} --overwrite kubeadm.alpha.kubernetes.io/cri-socket={usual}`"
-    )))
+    );
+    Some(nameless(text).with_hint(hint))
 }
 
 /// Judges the options and the add-ons. Since v1.32, kubeadm installs a missing add-on unless the
@@ -128,42 +129,39 @@ fn judge(
     cluster: &Json,
     addons: &[Addon],
     against: Vec<Finding>,
-) -> Result<String, Failure> {
-    let mut findings = Findings::default();
-    findings.named.extend(against);
+) -> Result<Note, Failure> {
+    let mut findings = Findings { named: against, ..Findings::default() };
     // Up to v1.32.0 kubeadm did not read `disabled`: https://github.com/kubernetes/kubeadm/issues/3137
-    let (first, reads_disabled) = ((1, 32, 0), (to.major, to.minor, to.patch) > (1, 32, 0));
-    let can_skip = (to.major, to.minor, to.patch) >= first;
-    for addon in addons {
-        let is_disabled = reads_disabled && cluster[addon.part]["disabled"] == true;
-        if is_disabled || options.skips(&format!("addon/{}", addon.name)) {
+    let release = (to.major, to.minor, to.patch);
+    let (can_skip, reads_disabled) = (release >= (1, 32, 0), release > (1, 32, 0));
+    for Addon { name, part, is_there, patch: (patch, since), lost } in addons {
+        let is_disabled = reads_disabled && cluster[part]["disabled"] == true;
+        if is_disabled || options.skips(&format!("addon/{name}")) {
             continue;
         }
-        if !addon.lost.is_empty() {
-            let text =
-                format!("kubeadm {to} overwrites these changes of {}: {}", addon.name, addon.lost.join(", "));
+        if !lost.is_empty() {
+            let text = format!("kubeadm {to} overwrites these changes of {name}: {}", lost.join(", "));
             let mut hint = "make the changes again after the upgrade".to_string();
-            if to.minor >= addon.patch.1 {
-                hint +=
-                    &format!(", or keep them in a patch `{}.yaml` (`--set patches=FOLDER`)", addon.patch.0);
+            if to.minor >= *since {
+                hint += &format!(", or keep them in a patch `{patch}.yaml` (`--set patches=FOLDER`)");
             }
             if can_skip {
-                hint += &format!(", or upgrade {0} yourself with skip_phases=addon/{0}", addon.name);
+                hint += &format!(", or upgrade {name} yourself with skip_phases=addon/{name}");
             }
-            findings.warn(CHANGED_ADDON.at(addon.name, text).with_hint(hint));
+            findings.warn(CHANGED_ADDON.at(name, text).with_hint(hint));
         }
-        if addon.is_there || !can_skip {
+        if *is_there || !can_skip {
             continue;
         }
         // This is only a warning. Another program may replace the add-on, as Cilium does for
         // kube-proxy, and both can run at the same time.
-        let text = format!("the cluster has no {}, and kubeadm {to} installs it", addon.name);
+        let text = format!("the cluster has no {name}, and kubeadm {to} installs it");
         let disabled = match reads_disabled {
-            true => format!("`{}: {{ disabled: true }}` in the ClusterConfiguration, or ", addon.part),
+            true => format!("`{part}: {{ disabled: true }}` in the ClusterConfiguration, or "),
             false => String::new(),
         };
-        let hint = format!("if it was removed on purpose: {disabled}skip_phases=addon/{}", addon.name);
-        findings.warn(REMOVED_ADDON.at(addon.name, text).with_hint(hint));
+        let hint = format!("if it was removed on purpose: {disabled}skip_phases=addon/{name}");
+        findings.warn(REMOVED_ADDON.at(name, text).with_hint(hint));
     }
     findings.notes.extend(options::note(to.minor()));
     findings.conclude(format!("kubeadm {to} takes the options"), "")
@@ -191,6 +189,7 @@ mod tests {
             Addon { name: "coredns", part: "dns", is_there: there[1], patch: DNS_PATCH, lost: Vec::new() },
         ];
         judge(&to.parse().unwrap(), &options, &cluster, &addons, Vec::new())
+            .map(|note| note.to_string())
             .map_err(|failure| failure.message)
     }
 
@@ -259,7 +258,7 @@ mod tests {
         let mut inventory = (*cx.inventory).clone();
         (inventory.nodes[0].control_plane, inventory.nodes[0].cgroup) = (true, cgroup.into());
         cx.inventory = inventory.into();
-        super::check(&cx).await
+        super::check(&cx).await.map(|note| note.to_string())
     }
 
     fn list(word: &str) -> Value {

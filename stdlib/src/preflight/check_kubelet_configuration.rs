@@ -6,12 +6,12 @@ use serde_json::Value as Json;
 
 use crate::checks::Findings;
 use crate::finding::{DANGEROUS_LOSS, LOST_FLAG};
-use crate::host::facts;
-use crate::host::try_together;
+use crate::host::{facts, try_together};
 use crate::kubeadm::configuration::{KUBELET, refuse_other_clusters};
+use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::settings::{self, Holds, Kubelet};
-use crate::kubeadm::{kubelet_certificate, losses, options, upload_configuration};
+use crate::kubeadm::{losses, options, upload_configuration};
 use crate::preflight::check_machines::{SWAPS, has_swap};
 use crate::verb::*;
 
@@ -25,17 +25,17 @@ const KEEP: &str = "keep this setting: in the configuration of the cluster (`kup
     in a patch `kubeletconfiguration.yaml` on the node (`--set patches=FOLDER`)";
 
 /// Implements `check kubelet configuration`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let refuse = !args::is(cx, "lost", "allow");
     let folder = options::patches(cx).map_err(Failure::for_certain)?;
     let kube = api::client(&cx.ports)?;
     let Some(kept) = KUBELET.find(&kube).await? else {
         refuse_other_clusters(&kube).await?;
-        return Ok("kubeadm keeps no configuration of kubelets in this cluster".to_string());
+        return Ok("kubeadm keeps no configuration of kubelets in this cluster".into());
     };
     let next = upload_configuration::next(cx, &KUBELET, &kept).await?;
     if next.as_ref().is_some_and(|next| *next == kept.value) {
-        return Ok("no kubelet is configured anew: the KubeletConfiguration stays as it is".to_string());
+        return Ok("no kubelet is configured anew: the KubeletConfiguration stays as it is".into());
     }
     let only = args::node(cx, "node");
     let is_meant =
@@ -47,46 +47,45 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     let (mut all, wanted) =
         futures::try_join!(settings::kubelets(cx, nodes.clone(), &looks), try_together(reads))?;
     let mut findings = Findings::default();
-    let file = settings::usual("kubelet", Holds::Configuration);
+    // Settings from the old configuration may change. Only the others can be lost.
+    let before = next.as_ref().map(|_| &kept.value);
     for (kubelet, wanted) in all.iter().zip(&wanted) {
-        let (node, used) = (&kubelet.facts.node.name, kubelet.path(Holds::Configuration));
-        if used != file {
-            let text = format!(
-                "the kubelet reads {used}, so it does not get the configuration that kubeadm writes to {file}"
-            );
-            findings.warn(LOST_FLAG.on(node, text).with_hint(format!("maintain {used} yourself")));
-            continue;
-        }
-        let Some(((_, there), drop_ins)) = kubelet.files.split_first().filter(|((path, _), _)| path == file)
-        else {
-            continue;
-        };
-        // Settings from the old configuration may change. Only the others can be lost.
-        let before = next.as_ref().map(|_| &kept.value);
-        for (path, text) in lost("", there, wanted, before) {
-            // A drop-in has the last word, and kubeadm does not change it.
-            if drop_ins.iter().any(|(_, drop_in)| !at(drop_in, &path).is_null()) {
-                continue;
-            }
-            match danger(kubelet, &path, there, wanted) {
-                Some(effect) => {
-                    findings.refuse(
-                        DANGEROUS_LOSS.on(node, format!("{file} {text}, and {effect}")).with_hint(KEEP),
-                    );
-                }
-                None => findings.put(refuse, LOST_FLAG.on(node, format!("{file} {text}"))),
-            }
-        }
+        compare(kubelet, wanted, before, refuse, &mut findings);
     }
     // A new configuration restarts the kubelets. Before an upgrade, `check machines` looks at their certificates.
     if next.is_some() {
-        let checks = all
-            .iter_mut()
-            .map(|kubelet| kubelet_certificate::check(cx, kubelet, kubelet_certificate::SOON, true));
+        let checks = all.iter_mut().map(|kubelet| kubelet_certificate::check(cx, kubelet, SOON, true));
         try_together(checks.collect()).await?.into_iter().for_each(|found| findings.extend(found));
     }
     findings
         .conclude(format!("the kubelets of {} nodes are as kubeadm would configure them", all.len()), HINT)
+}
+
+/// Reports the settings that a kubelet would lose.
+fn compare(kubelet: &Kubelet, wanted: &Json, before: Option<&Json>, refuse: bool, findings: &mut Findings) {
+    let file = settings::usual("kubelet", Holds::Configuration);
+    let (node, used) = (&kubelet.facts.node.name, kubelet.path(Holds::Configuration));
+    if used != file {
+        let text = format!(
+            "the kubelet reads {used}, so it does not get the configuration that kubeadm writes to {file}"
+        );
+        return findings.warn(LOST_FLAG.on(node, text).with_hint(format!("maintain {used} yourself")));
+    }
+    let files = kubelet.files.split_first().filter(|((path, _), _)| path == file);
+    let Some(((_, there), drop_ins)) = files else { return };
+    for (path, text) in lost("", there, wanted, before) {
+        // A drop-in has the last word, and kubeadm does not change it.
+        if drop_ins.iter().any(|(_, drop_in)| !at(drop_in, &path).is_null()) {
+            continue;
+        }
+        let text = format!("{file} {text}");
+        match danger(kubelet, &path, there, wanted) {
+            Some(why) => {
+                findings.refuse(DANGEROUS_LOSS.on(node, format!("{text}, and {why}")).with_hint(KEEP))
+            }
+            None => findings.put(refuse, LOST_FLAG.on(node, text)),
+        }
+    }
 }
 
 /// Returns the configuration that kubeadm would write on a node. The node may not have the folder of patches.
@@ -126,29 +125,23 @@ fn danger(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> Option<
 /// Returns the settings that are there and would be others or none, each with its path and a text.
 fn lost(path: &str, there: &Json, wanted: &Json, before: Option<&Json>) -> Vec<(String, String)> {
     if let Json::Object(fields) = there {
-        let fields =
-            fields.iter().filter(|(key, _)| !path.is_empty() || !OF_THE_NODE.contains(&key.as_str()));
-        return fields
-            .flat_map(|(key, value)| {
-                let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-                lost(&inner, value, &wanted[key.as_str()], before.map(|before| &before[key.as_str()]))
-            })
-            .collect();
+        let mut found = Vec::new();
+        for (key, value) in
+            fields.iter().filter(|(key, _)| !path.is_empty() || !OF_THE_NODE.contains(&key.as_str()))
+        {
+            let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+            found.extend(lost(&inner, value, &wanted[key], before.map(|before| &before[key])));
+        }
+        return found;
     }
-    let text = match wanted {
+    let fate = match wanted {
         _ if there == wanted || before == Some(there) => return Vec::new(),
         // kubeadm writes out what is not set: `0s`, `0`, and empty lists.
         Json::Null if is_unset(there) => return Vec::new(),
-        Json::Null => {
-            format!(
-                "has {path}: {there}, which the cluster's configuration does not have: kubeadm would remove it"
-            )
-        }
-        other => {
-            format!("has {path}: {there}, and the cluster's configuration {other}: kubeadm would change it")
-        }
+        Json::Null => "which the cluster's configuration does not have: kubeadm would remove it".to_string(),
+        other => format!("and the cluster's configuration {other}: kubeadm would change it"),
     };
-    vec![(path.to_string(), text)]
+    vec![(path.to_string(), format!("has {path}: {there}, {fate}"))]
 }
 
 fn is_unset(value: &Json) -> bool {
@@ -206,7 +199,7 @@ mod tests {
         }
         let map = json!({ "metadata": { "name": "kubelet-config" }, "data": { "kubelet": KEPT } });
         bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubelet-config", map);
-        super::check(&bench.step(&args)).await.map_err(|failure| failure.message)
+        super::check(&bench.step(&args)).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

@@ -16,7 +16,7 @@ use crate::host::try_together;
 use crate::kubeadm::flags::{self, MANIFESTS};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::settings::{self, Holds, Kubelet};
-use crate::release::{Dated, Weight, minor, numbers, table};
+use crate::release::{Dated, Weight, numbers, table};
 use crate::verb::*;
 
 /// The command that lists the active swap.
@@ -74,7 +74,7 @@ const IMAGES: f64 = 2.0 * GIB;
 const GIB: f64 = 1_073_741_824.0;
 
 /// The maximum difference between clocks in seconds. etcd logs warnings above it, and larger differences break certificates and leases.
-const APART: f64 = 1.0;
+const MOST_CLOCK_OFFSET: f64 = 1.0;
 
 #[derive(Deserialize)]
 struct Table {
@@ -90,7 +90,6 @@ struct Runtime {
     name: String,
     /// The rule only applies to older versions. Without it, the rule applies to all versions.
     below: Option<String>,
-    #[serde(deserialize_with = "minor")]
     from: Minor,
     weight: Weight,
     what: String,
@@ -103,21 +102,19 @@ pub(super) fn has_old_cgroups(node: &Node, to: Minor) -> bool {
 
 #[derive(Deserialize)]
 struct Since {
-    #[serde(deserialize_with = "minor")]
     from: Minor,
 }
 
 #[derive(Deserialize)]
 struct Kernel {
     least: String,
-    #[serde(deserialize_with = "minor")]
     from: Minor,
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("machines.toml")));
 
 /// Implements `check machines`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::minor(cx, "to")?;
     let nodes = cx.inventory.nodes.values().filter(|node| !node.outside_cluster && !node.windows);
     let (mut all, mut findings) = (Vec::new(), Findings::default());
@@ -132,11 +129,12 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     clocks(&all, &mut findings);
     duplicate_machine_ids(&all, &mut findings);
     findings.notes.extend(TABLE.dated.note("what machines must have", to));
-    let well = match all.len() {
+    let summary = match all.len() {
         1 => "1 machine has what it needs".to_string(),
         many => format!("{many} machines have what they need"),
     };
-    findings.conclude(well, "repair these nodes first: an upgrade would stop halfway or leave them NotReady")
+    findings
+        .conclude(summary, "repair these nodes first: an upgrade would stop halfway or leave them NotReady")
 }
 
 /// Reads the settings of a node, measures its folders, and checks the certificate of its kubelet.
@@ -154,7 +152,7 @@ async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings),
 }
 
 /// Parses the output of `df`. Returns the total and the available amount.
-fn room(text: &str) -> Option<(f64, f64)> {
+fn parse_df(text: &str) -> Option<(f64, f64)> {
     let row = text.lines().nth(1)?;
     let columns: Vec<&str> = row.split_whitespace().collect();
     let all: f64 = columns.get(1)?.parse().ok()?;
@@ -165,7 +163,7 @@ fn room(text: &str) -> Option<(f64, f64)> {
 fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
     let (node, own) = (&kubelet.facts.node.name, &folders.kubelet);
     let said = |command: &str, folder: &str| kubelet.facts.of(&measure(command, folder).0);
-    let of = |command: &str, folder: &str| room(said(command, folder));
+    let of = |command: &str, folder: &str| parse_df(said(command, folder));
     let is_short = |signal: &str, (all, left): (f64, f64)| left < eviction(kubelet, signal, all);
     let part = |(all, left): (f64, f64)| format!("{:.0} % are left", 100.0 * left / all);
     if let Some(room) = of(SPACE, own).filter(|room| is_short("nodefs.available", *room)) {
@@ -187,18 +185,12 @@ fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
         }
     }
     // Before kubeadm upgrades a stacked etcd, it copies the whole data folder to /etc/kubernetes/tmp.
-    let etcd = folders
-        .etcd
-        .as_ref()
-        .and_then(|folder| said(SIZE, folder).split_whitespace().next()?.parse::<f64>().ok());
-    if let (Some(size), Some((_, left))) = (etcd, of(SPACE, KUBEADM))
-        && left < 1.2 * size
-    {
-        let text = format!(
-            "kubeadm will copy etcd's {:.1} GiB to /etc/kubernetes/tmp, where {:.1} GiB are left",
-            size / GIB,
-            left / GIB
-        );
+    let size = |folder: &String| said(SIZE, folder).split_whitespace().next()?.parse::<f64>().ok();
+    let copy = folders.etcd.as_ref().and_then(size).zip(of(SPACE, KUBEADM));
+    if let Some((size, (_, left))) = copy.filter(|(size, (_, left))| *left < 1.2 * size) {
+        let (size, left) = (size / GIB, left / GIB);
+        let text =
+            format!("kubeadm will copy etcd's {size:.1} GiB to {KUBEADM}/tmp, where {left:.1} GiB are left");
         findings.refuse(ETCD_COPY.on(node, text));
     }
 }
@@ -220,16 +212,9 @@ fn eviction(kubelet: &Kubelet, signal: &str, all: f64) -> f64 {
     if let Some(share) = text.strip_suffix('%') {
         return share.parse::<f64>().unwrap_or(0.0) / 100.0 * all;
     }
-    const UNITS: [(&str, f64); 7] = [
-        ("Ki", 1024.0),
-        ("Mi", 1_048_576.0),
-        ("Gi", GIB),
-        ("Ti", 1024.0 * GIB),
-        ("k", 1e3),
-        ("M", 1e6),
-        ("G", 1e9),
-    ];
-    let unit = UNITS.iter().find_map(|(unit, size)| Some((text.strip_suffix(unit)?, *size)));
+    let binary = [("Ki", 1024.0), ("Mi", 1_048_576.0), ("Gi", GIB), ("Ti", 1024.0 * GIB)];
+    let mut units = binary.into_iter().chain([("k", 1e3), ("M", 1e6), ("G", 1e9)]);
+    let unit = units.find_map(|(unit, size)| Some((text.strip_suffix(unit)?, size)));
     let (number, size) = unit.unwrap_or((text, 1.0));
     number.parse::<f64>().unwrap_or(0.0) * size
 }
@@ -259,9 +244,9 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
         findings.put(rule.weight == Weight::Refuse, RUNTIME.on(&node.name, text));
     }
     if has_old_cgroups(node, to) && !kubelet.is_off("fail-cgroupv1", "failCgroupV1") {
+        let since = TABLE.cgroup.from;
         let text = format!(
-            "control groups v1, with which a kubelet of {} and later does not start (failCgroupV1)",
-            TABLE.cgroup.from
+            "control groups v1, with which a kubelet of {since} and later does not start (failCgroupV1)"
         );
         let hint = "move these nodes to cgroups v2. Or set `failCgroupV1: false` for the kubelets with `kup run \
                     std/kubeadm-config --set from=FILE`, and upgrade with `--set ignore_preflight_errors=SystemVerification`";
@@ -290,7 +275,7 @@ fn clocks(all: &[Facts], findings: &mut Findings) {
     for facts in all {
         let Some((ahead, doubt)) = facts.ahead else { continue };
         let off = ahead - middle;
-        if off.abs() > APART + doubt {
+        if off.abs() > MOST_CLOCK_OFFSET + doubt {
             let way = if off > 0.0 { "ahead of" } else { "behind" };
             let text = format!("its clock is {:.1} s {way} the others", off.abs());
             findings.refuse(CLOCK.on(&facts.node.name, text));
@@ -370,7 +355,7 @@ mod tests {
         (node.runtime, node.cgroup, node.kernel) =
             (machine.runtime.into(), machine.cgroup.into(), "6.1.0-37".into());
         cx.inventory = inventory.into();
-        super::check(&cx).await.map_err(|failure| failure.message)
+        super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

@@ -13,11 +13,11 @@ use crate::host::facts::{self, Facts, NamedCommand};
 use crate::host::try_together;
 use crate::kubeadm::configuration::{self, CLUSTER};
 use crate::kubeadm::expected_pod::{self, DATA_FOLDER, Settings, TABLE};
-use crate::kubeadm::flags::{self, MANIFESTS};
+use crate::kubeadm::flags::MANIFESTS;
 use crate::kubeadm::losses::Change;
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::settings::{self, Holds};
-use crate::kubeadm::{options, upload_configuration};
+use crate::kubeadm::settings;
+use crate::kubeadm::{manifest, options, upload_configuration};
 use crate::verb::*;
 
 const FOLDER: NamedCommand = ("files", "ls -A /etc/kubernetes/manifests");
@@ -34,7 +34,7 @@ const KEEP: &str = "keep this setting: in the ClusterConfiguration (`kup run std
 const USUAL: &str = "/etc/kubernetes/patches";
 
 /// Implements `check manifests`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let refuse = !args::is(cx, "lost", "allow");
     let folder = options::patches(cx).map_err(Failure::for_certain)?;
     let only = args::node(cx, "node");
@@ -48,7 +48,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     )?;
     let next = upload_configuration::next(cx, &CLUSTER, &kept).await?;
     if next.as_ref().is_some_and(|next| *next == kept.value) {
-        return Ok("no static pod is written: the ClusterConfiguration stays as it is".to_string());
+        return Ok("no static pod is written: the ClusterConfiguration stays as it is".into());
     }
     let unused = (folder.is_none() && all.iter().all(|facts| !facts.of(USUAL).is_empty())).then_some(USUAL);
     let mut report = Report { folder, refuse, next, unused, ..Report::default() };
@@ -66,10 +66,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         match patches {
             Some(patches) => report.of_node(facts, &kept.value, patches),
             None => {
-                let text = format!(
-                    "there is no folder {}, and kubeadm would stop there",
-                    folder.unwrap_or_default()
-                );
+                let folder = folder.unwrap_or_default();
+                let text = format!("there is no folder {folder}, and kubeadm would stop there");
                 let hint = "create the folder there, with the patches of this node or empty";
                 report.found.refuse(PATCHES.on(name, text).with_hint(hint));
             }
@@ -81,18 +79,14 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     if let Some(minor) = cx.inventory.version.as_ref().map(|version| version.minor()) {
         findings.notes.extend(TABLE.dated.note("kubeadm's own flags", minor));
     }
-    let well = format!("the static pods of {} control planes are as kubeadm would write them", all.len());
-    findings.conclude(well, &hint)
+    let summary = format!("the static pods of {} control planes are as kubeadm would write them", all.len());
+    findings.conclude(summary, &hint)
 }
 
 /// Reads all files in the folder of manifests, and the files that the flags of the API server name.
 async fn read(cx: &Context, node: &Node) -> Result<Facts, Failure> {
-    let mut facts = Facts::read(
-        cx,
-        node,
-        facts::looks(&[&MANIFESTS[..], &[FOLDER, (USUAL, "ls -A /etc/kubernetes/patches")]].concat()),
-    )
-    .await?;
+    let looks = [&MANIFESTS[..], &[FOLDER, (USUAL, "ls -A /etc/kubernetes/patches")]].concat();
+    let mut facts = Facts::read(cx, node, facts::looks(&looks)).await?;
     let mut more: Vec<_> = other_files(&facts).iter().map(|path| facts::file(path)).collect();
     let pod = document::object(facts.of(APISERVER)).unwrap_or_default();
     more.extend(settings::looks_of_pod(APISERVER, &pod));
@@ -113,10 +107,8 @@ async fn read_patches(cx: &Context, node: &Node, folder: Option<&str>) -> Result
 /// <https://github.com/kubernetes-sigs/kubespray/issues/11500>.
 async fn missing_files(host: &Host, cluster: &Json) -> Result<Vec<String>, Failure> {
     let mut missing = Vec::new();
-    for key in ["caFile", "certFile", "keyFile"] {
-        let Some(path) = cluster["etcd"]["external"][key].as_str().filter(|path| !path.is_empty()) else {
-            continue;
-        };
+    let paths = ["caFile", "certFile", "keyFile"].map(|key| cluster["etcd"]["external"][key].as_str());
+    for path in paths.into_iter().flatten().filter(|path| !path.is_empty()) {
         if host.run(Command::read(["test", "-e", path]).as_root()).await?.code == 1 {
             missing.push(path.to_string());
         }
@@ -147,67 +139,65 @@ impl Report<'_> {
             let hint = "name the file as kubeadm does, e.g. kube-apiserver0+merge.yaml";
             self.found.warn(PATCHES.on(name, text).with_hint(hint));
         }
-        let etcd = document::object(facts.of("etcd")).unwrap_or_default();
-        let own_etcd =
-            flags::of_container(settings::container("etcd", &etcd)).remove("advertise-client-urls");
-        let own_etcd = own_etcd.unwrap_or_default();
         let mut patched = IndexSet::new();
         for (component, _) in MANIFESTS {
-            let file = format!("/etc/kubernetes/manifests/{component}.yaml");
-            // Without a manifest nothing is compared: etcd may be elsewhere.
             let is_left = self.next.as_ref().is_some_and(|next| !is_written(component, cluster, next));
             let is_external = component == "etcd" && cluster["etcd"]["external"].is_object();
-            if facts.of(component).trim().is_empty() || is_left || is_external {
-                continue;
-            }
-            let Some(pod) = document::object(facts.of(component)) else {
-                let broken = LOST_FLAG.on(name, format!("{file} is not YAML"));
-                self.found.refuse(broken.with_hint("correct the file"));
-                continue;
-            };
-            let target = self.next.as_ref().unwrap_or(cluster);
-            match expected_pod::after_upgrade(component, &pod, target, patches) {
-                Err(why) => self.found.refuse(PATCHES.on(name, why).with_hint("correct the patch")),
-                Ok(then) => {
-                    let all = expected_pod::settings(component, &pod);
-                    let mut now = all.clone();
-                    if self.next.is_some() {
-                        // Settings from the old configuration may change. Only the others can be lost.
-                        let before = expected_pod::after_upgrade(component, &pod, cluster, patches);
-                        let before = before.unwrap_or_default();
-                        now.retain(|name, value| before.get(name) != Some(value));
-                    }
-                    let keys = settings::of_pod(component, &pod, Holds::Keys);
-                    let sockets =
-                        keys.iter().flat_map(|file| settings::values(facts.of(&file.on_node), "endpoint"));
-                    let change = Change {
-                        component,
-                        now: &all,
-                        then: &then,
-                        sockets: sockets.map(|socket| socket.trim_start_matches("unix://")).collect(),
-                        own_etcd: flags::listed(&own_etcd).collect(),
-                    };
-                    for (setting, is_lost, text) in differences(&now, &then, self.folder) {
-                        let danger = change.danger(setting).filter(|_| is_lost || self.next.is_none());
-                        if let Some(effect) = danger {
-                            let finding = DANGEROUS_LOSS.on(name, format!("{file} {text}, and {effect}"));
-                            self.found.refuse(finding.with_hint(self.advice(setting, &now)));
-                            continue;
-                        }
-                        match is_lost {
-                            true => self.found.put(self.refuse, LOST_FLAG.on(name, format!("{file} {text}"))),
-                            false if self.next.is_some() => {}
-                            false => self.found.note(format!("{name}: {file} {text}")),
-                        }
-                    }
-                    let plain = expected_pod::after_upgrade(component, &pod, target, &Patches::default());
-                    let plain = plain.unwrap_or_default();
-                    let new = then.keys().filter(|key| !plain.contains_key(*key));
-                    patched.extend(new.map(|key| format!("{key} of {component}")));
-                }
+            // Without a manifest nothing is compared: etcd may be elsewhere.
+            if !facts.of(component).trim().is_empty() && !is_left && !is_external {
+                let settings = self.of_manifest(facts, component, cluster, patches);
+                patched.extend(settings.iter().map(|setting| format!("{setting} of {component}")));
             }
         }
         self.patched.insert(name.to_string(), patched);
+    }
+
+    /// Compares a manifest with the one that kubeadm would write. Returns the settings that only the patches add.
+    fn of_manifest(
+        &mut self,
+        facts: &Facts,
+        component: &str,
+        cluster: &Json,
+        patches: &Patches,
+    ) -> Vec<String> {
+        let name = facts.node.name.as_str();
+        let Some(pod) = document::object(facts.of(component)) else {
+            let broken = LOST_FLAG.on(name, format!("{} is not YAML", manifest::path(component)));
+            self.found.refuse(broken.with_hint("correct the file"));
+            return Vec::new();
+        };
+        let written = |cluster, patches| expected_pod::after_upgrade(component, &pod, cluster, patches);
+        let (target, no_patches) = (self.next.as_ref().unwrap_or(cluster), Patches::default());
+        let then = match written(target, patches) {
+            Ok(then) => then,
+            Err(why) => {
+                self.found.refuse(PATCHES.on(name, why).with_hint("correct the patch"));
+                return Vec::new();
+            }
+        };
+        let unpatched = written(target, &no_patches).unwrap_or_default();
+        // Settings from the old configuration may change. Only the others can be lost.
+        let before = self.next.as_ref().and_then(|_| written(cluster, patches).ok()).unwrap_or_default();
+        self.of_change(name, &Change::new(facts, component, &pod, &then), &before);
+        then.into_keys().filter(|setting| !unpatched.contains_key(setting)).collect()
+    }
+
+    /// Reports the settings that a pod loses or gets, except for the values in `may_change`.
+    fn of_change(&mut self, node: &str, change: &Change<'_>, may_change: &Settings) {
+        let mut now = change.now.clone();
+        now.retain(|name, value| may_change.get(name) != Some(value));
+        for (setting, is_lost, text) in differences(&now, change.then, self.folder) {
+            let text = format!("{} {text}", manifest::path(change.component));
+            match change.danger(setting) {
+                _ if !is_lost && self.next.is_some() => {}
+                Some(effect) => {
+                    let finding = DANGEROUS_LOSS.on(node, format!("{text}, and {effect}"));
+                    self.found.refuse(finding.with_hint(self.advice(setting, &now)));
+                }
+                None if is_lost => self.found.put(self.refuse, LOST_FLAG.on(node, text)),
+                None => self.found.note(format!("{node}: {text}")),
+            }
+        }
     }
 
     /// Returns how to keep a setting whose loss is dangerous.
@@ -272,10 +262,8 @@ fn is_component(name: &str) -> bool {
 fn copies(facts: &Facts, findings: &mut Findings) {
     let mut known: IndexMap<String, String> = IndexMap::new();
     for path in other_files(facts) {
-        let pod = document::documents(facts.of(&path))
-            .ok()
-            .and_then(|all| all.into_iter().next())
-            .unwrap_or_default();
+        let documents = document::documents(facts.of(&path)).unwrap_or_default();
+        let Some(pod) = documents.first() else { continue };
         let Some(name) = pod["metadata"]["name"].as_str().filter(|_| pod["kind"] == "Pod") else { continue };
         let namespace = pod["metadata"]["namespace"].as_str();
         if is_component(name) && namespace.is_none_or(|namespace| namespace == api::SYSTEM) {
@@ -323,12 +311,9 @@ fn differences<'a>(
         };
         found.push((name.as_str(), true, text));
     }
-    let new = then.iter().filter(|(name, _)| name.starts_with("--") && !now.contains_key(*name));
-    found.extend(
-        new.map(|(name, value)| {
-            (name.as_str(), false, format!("lacks {name}={value}: kubeadm would add it"))
-        }),
-    );
+    for (name, value) in then.iter().filter(|(name, _)| name.starts_with("--") && !now.contains_key(*name)) {
+        found.push((name.as_str(), false, format!("lacks {name}={value}: kubeadm would add it")));
+    }
     found
 }
 
@@ -362,7 +347,7 @@ mod tests {
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         cx.inventory = inventory.into();
-        super::check(&cx).await
+        super::check(&cx).await.map(|note| note.to_string())
     }
 
     async fn check(apiserver: &str, lost: &str) -> Result<String, String> {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use dsl::value::Version;
 use engine::event::Class;
+use engine::finding::Finding;
 use engine::inventory::{Inventory, Node, PackageManager};
 
 use crate::checks::Findings;
@@ -15,64 +16,53 @@ use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBE
 use crate::host::{binary, failure, together};
 use crate::node::package_repository::{self, SOON};
 use crate::packages::repository::Repository;
-use crate::packages::{KUBERNETES, Packages, lifted, offered};
+use crate::packages::{KUBERNETES, Packages, lifted, madison, offered, words_of};
 use crate::preflight::check_version_skew::is_kubeadm;
 use crate::providers::rancher;
+use crate::release::Weight;
 use crate::verb::*;
 
 /// The hint for a key that expires.
-const KEY: &str = "fetch the key anew: key=fetch";
+const FETCH_KEY: &str = "fetch the key anew: key=fetch";
 
 /// The hint for a kubelet that is not from a package, in a cluster for which kup has no playbook.
 const OTHER_TOOL: &str =
     "upgrade these nodes with the tool that set them up, Kubespray's with its playbook upgrade-cluster.yml";
 
 /// Implements `check packages`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let version = args::version(cx, "version")?;
     let base = package_repository::base(cx)?;
     // Windows nodes have no Kubernetes packages. `check windows nodes` covers them.
     let packaged = |node: &&Node| !node.outside_cluster && !node.windows && !is_at(node, &version);
-    let nodes = cx.inventory.nodes.values().filter(packaged);
-    let asks: Vec<_> = nodes.map(|node| ask(cx, node, &version, base)).collect();
-    let asked = asks.len();
+    let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(packaged).collect();
+    let answers = together(nodes.iter().map(|node| ask(cx, node, &version, base)).collect()).await;
     let mut findings = Findings::default();
-    let mut class = Class::Transient;
-    let mut busy = true;
-    for (node, answer) in together(asks).await {
+    // The result is only transient if all that prevents the upgrade is a transient failure.
+    let (mut is_transient, mut busy) = (true, true);
+    for (node, answer) in nodes.iter().zip(answers) {
         match answer {
-            Ok(PackageStatus::Available) => {}
-            Ok(PackageStatus::KeyEndsSoon(text)) => {
-                findings.warn(EXPIRED_KEY.on(&node, text).with_hint(KEY));
-            }
-            Ok(PackageStatus::Missing(why)) => {
-                class = Class::Final;
-                findings.refuse(NO_PACKAGES.on(&node, why));
-            }
-            Ok(PackageStatus::Unpackaged(why)) => {
-                class = Class::Final;
-                findings.refuse(UNPACKAGED_KUBELET.on(&node, why).with_hint(other_tool(&cx.inventory)));
-            }
-            Ok(PackageStatus::KeyEnded(why)) => {
-                class = Class::Final;
-                findings.refuse(EXPIRED_KEY.on(&node, why).with_hint(KEY));
+            Ok(None) => {}
+            Ok(Some((weight, finding))) => {
+                is_transient &= weight != Weight::Refuse;
+                findings.put(weight == Weight::Refuse, finding);
             }
             Err(failure) => {
+                is_transient &= failure.class == Class::Transient;
                 busy &= failure.busy;
-                // The result is only transient if all failures are transient.
-                class = if failure.class == Class::Transient { class } else { Class::Final };
-                findings.refuse(PACKAGES_UNKNOWN.on(&node, failure.message).with_hint(failure.hint));
+                findings.refuse(PACKAGES_UNKNOWN.on(&node.name, failure.message).with_hint(failure.hint));
             }
         }
     }
-    let well = match asked {
+    let class = if is_transient { Class::Transient } else { Class::Final };
+    let summary = match nodes.len() {
         0 => format!("every node is at {version} already"),
         1 => format!("{version} is in the repository of 1 node"),
         asked => format!("{version} is in the repositories of {asked} nodes"),
     };
     findings
-        .conclude(well, "repair the package repository of these nodes, or name another version")
-        .map_err(|failure| Failure { class, busy: busy && class == Class::Transient, ..failure })
+        .conclude(summary, "repair the package repository of these nodes, or name another version")
+        .map_err(|failure| Failure { class, busy: busy && is_transient, ..failure })
 }
 
 /// Returns the hint for a kubelet that is not from a package: the playbook that fits the cluster, if there is one.
@@ -95,37 +85,15 @@ fn package(text: &str) -> Option<Version> {
     text.replace('~', "-").parse().ok().as_ref().map(Version::release)
 }
 
-/// The result for one node.
-enum PackageStatus {
-    /// The repository has the version.
-    Available,
-    /// The repository has the version, but its signing key expires soon.
-    KeyEndsSoon(String),
-    /// The repository does not have the version.
-    Missing(String),
-    /// The kubelet was not installed from a package.
-    Unpackaged(String),
-    /// The signing key of the repository has expired.
-    KeyEnded(String),
-}
+/// The finding about one node, if there is one, and whether it prevents the upgrade.
+type Verdict = Option<(Weight, Finding)>;
 
 /// Checks one node.
-async fn ask(
-    cx: &Context,
-    node: &Node,
-    version: &Version,
-    base: Option<&str>,
-) -> (String, Result<PackageStatus, Failure>) {
+async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -> Result<Verdict, Failure> {
     let host = Host::named(cx, node);
-    let offered = async {
-        match node.packages {
-            Some(PackageManager::Apt) => with_apt(cx, &host, version, base).await,
-            Some(PackageManager::Dnf) => dnf(&host, version, base).await.map(|offer| offer.answer(version)),
-            None => Ok(PackageStatus::Missing(format!("kup knows no package manager of {:?}", node.os))),
-        }
-    };
-    let (offered, unpackaged) = futures::join!(offered, unpackaged(&host));
-    (node.name.clone(), unpackaged.map_or(offered, |why| Ok(PackageStatus::Unpackaged(why))))
+    let (verdict, unpackaged) = futures::join!(of_repository(cx, &host, version, base), unpackaged(&host));
+    let Some(why) = unpackaged else { return verdict };
+    Ok(Some((Weight::Refuse, UNPACKAGED_KUBELET.on(&node.name, why).with_hint(other_tool(&cx.inventory)))))
 }
 
 /// Returns a finding if the kubelet of a node was not installed from a package, as in Kubespray
@@ -142,33 +110,42 @@ async fn unpackaged(host: &Host) -> Option<String> {
     installed.is_empty().then(|| "the kubelet belongs to no package".to_string())
 }
 
-async fn with_apt(
+/// Checks that the repository of a node has the version, and that its key is valid.
+async fn of_repository(
     cx: &Context,
     host: &Host,
     version: &Version,
     base: Option<&str>,
-) -> Result<PackageStatus, Failure> {
-    let repository = Repository::find(host, PackageManager::Apt).await?;
-    match apt(host, repository.as_ref(), version, base).await?.answer(version) {
-        PackageStatus::Available => key(cx, host, repository.as_ref()).await,
-        other => Ok(other),
+) -> Result<Verdict, Failure> {
+    let missing = |why: String| Some((Weight::Refuse, NO_PACKAGES.on(&host.name, why)));
+    let Some(manager) = host.packages() else {
+        let os = host.node.as_ref().map_or("", |node| &node.os);
+        return Ok(missing(format!("kup knows no package manager of {os:?}")));
+    };
+    let repository = Repository::find(host, manager).await?;
+    let repository = repository.as_ref();
+    match manager {
+        PackageManager::Dnf => {
+            Ok(dnf(host, repository, version, base).await?.lacks(version).and_then(missing))
+        }
+        PackageManager::Apt => match apt(host, repository, version, base).await?.lacks(version) {
+            Some(why) => Ok(missing(why)),
+            None => key(cx, host, repository).await,
+        },
     }
 }
 
 /// Checks when the signing keys expire that apt uses for the repository. Ignores a keyring that cannot be read.
-async fn key(cx: &Context, host: &Host, repository: Option<&Repository>) -> Result<PackageStatus, Failure> {
-    let Some(path) = repository.and_then(Repository::keyring) else { return Ok(PackageStatus::Available) };
+async fn key(cx: &Context, host: &Host, repository: Option<&Repository>) -> Result<Verdict, Failure> {
+    let Some(path) = repository.and_then(Repository::keyring) else { return Ok(None) };
     let ends = package_repository::keyring(host, path).await?.and_then(|keyring| keyring.ends());
-    let Some(ends) = ends.filter(|_| !package_repository::fetches(cx)) else {
-        return Ok(PackageStatus::Available);
-    };
     let now = cx.ports.clock.wall();
-    let key = format!("the signing key in {path}");
-    Ok(match timestamp(ends).strftime("%Y-%m-%d") {
-        day if ends <= now => PackageStatus::KeyEnded(format!("{key} ended on {day}")),
-        day if ends <= now + SOON => PackageStatus::KeyEndsSoon(format!("{key} ends on {day}")),
-        _ => PackageStatus::Available,
-    })
+    let Some(ends) = ends.filter(|ends| *ends <= now + SOON && !package_repository::fetches(cx)) else {
+        return Ok(None);
+    };
+    let (weight, verb) = if ends <= now { (Weight::Refuse, "ended") } else { (Weight::Note, "ends") };
+    let text = format!("the signing key in {path} {verb} on {}", timestamp(ends).strftime("%Y-%m-%d"));
+    Ok(Some((weight, EXPIRED_KEY.on(&host.name, text).with_hint(FETCH_KEY))))
 }
 
 /// The available versions of each package in a repository.
@@ -176,21 +153,19 @@ async fn key(cx: &Context, host: &Host, repository: Option<&Repository>) -> Resu
 struct OfferedVersions(BTreeMap<String, Vec<Version>>);
 
 impl OfferedVersions {
-    fn add(&mut self, name: &str, version: &str) {
-        if KUBERNETES.contains(&name)
-            && let Some(version) = package(version)
-        {
-            self.0.entry(name.to_string()).or_default().push(version);
+    /// Keeps the packages of Kubernetes from pairs of a name and a version.
+    fn of<'t>(packages: impl Iterator<Item = (&'t str, &'t str)>) -> OfferedVersions {
+        let mut offer = OfferedVersions::default();
+        for (name, version) in packages.filter(|(name, _)| KUBERNETES.contains(name)) {
+            let Some(version) = package(version) else { continue };
+            offer.0.entry(name.to_string()).or_default().push(version);
         }
+        offer
     }
 
     /// Returns whether every package is available in this version.
     fn has(&self, version: &Version) -> bool {
         !self.0.is_empty() && self.0.values().all(|versions| versions.contains(&version.release()))
-    }
-
-    fn answer(&self, version: &Version) -> PackageStatus {
-        self.lacks(version).map_or(PackageStatus::Available, PackageStatus::Missing)
     }
 
     /// Returns a finding if the version is missing, with the newest version that is available.
@@ -214,42 +189,31 @@ async fn apt(
     base: Option<&str>,
 ) -> Result<OfferedVersions, Failure> {
     if let Some(base) = base {
-        return index(host, &format!("{base}/{}/deb", version.minor()), version).await;
+        return index(host, base, version).await;
     }
     let address = repository.and_then(Repository::address);
-    let other = match address {
-        Some((_, minor)) if minor != version.minor() => None,
-        _ => {
-            let madison = Command::read(["apt-cache", "madison"].into_iter().chain(KUBERNETES));
-            let offer = madison_offer(&host.ask(madison).await?);
-            if offer.has(version) {
-                return Ok(offer);
-            }
-            Some(offer)
-        }
-    };
-    // apt's package lists may be outdated or for another minor release, so the index itself decides.
-    match (address, other) {
-        (Some((base, _)), known) => {
-            match index(host, &format!("{base}/{}/deb", version.minor()), version).await {
-                Ok(offer) => Ok(offer),
-                Err(failure) => known.filter(|offer| !offer.0.is_empty()).ok_or(failure),
-            }
-        }
-        (None, known) => Ok(known.unwrap_or_default()),
+    let mut known = OfferedVersions::default();
+    if address.is_none_or(|(_, minor)| minor == version.minor()) {
+        let said = host.ask(Command::read(["apt-cache", "madison"].into_iter().chain(KUBERNETES))).await?;
+        known = OfferedVersions::of(madison(&said));
     }
+    let Some((base, _)) = address.filter(|_| !known.has(version)) else { return Ok(known) };
+    // apt's package lists may be outdated or for another minor release, so the index itself decides.
+    index(host, base, version)
+        .await
+        .or_else(|failure| if known.0.is_empty() { Err(failure) } else { Ok(known) })
 }
 
 /// Reads the index of a repository without adding the repository to the node.
-async fn index(host: &Host, url: &str, version: &Version) -> Result<OfferedVersions, Failure> {
+async fn index(host: &Host, base: &str, version: &Version) -> Result<OfferedVersions, Failure> {
     let file = format!("/tmp/kup-packages-{}", version.minor());
-    let from = format!("{url}/Packages");
+    let from = format!("{base}/{}/deb/Packages", version.minor());
     let helper = ["/usr/lib/apt/apt-helper", "download-file", &from, &file];
     let output = host.run(Command::read(helper)).await?;
     let text = if output.ok() { host.read(&file).await } else { Ok(None) };
     host.run(Command::read(["rm", "-f", &file])).await?;
     match text? {
-        Some(text) => Ok(index_offer(&text)),
+        Some(text) => Ok(OfferedVersions::of(entries(&text))),
         None if output.ok() => Err(Failure::transient(format!("apt-helper left no {file}"))),
         None => Err(not_fetched(&from, &output)),
     }
@@ -261,39 +225,28 @@ fn not_fetched(url: &str, output: &runtime::port::Output) -> Failure {
     let said = failure::classify("apt-helper download-file", output);
     let absent = output.stderr.contains(" 404 ") || output.stderr.contains(" 403 ");
     let class = if absent { Class::Final } else { Class::Transient };
-    let why = said.message.split_once("`: ").filter(|_| said.is_busy());
-    let why = why.map(|(_, why)| format!(": {why}")).unwrap_or_default();
+    let why = failure::known(&failure::said(output)).filter(|_| said.is_busy());
+    let why = why.map(|known| format!(": {}", known.message)).unwrap_or_default();
     Failure { class, message: format!("cannot read {url}{why}"), ..said }
 }
 
-async fn dnf(host: &Host, version: &Version, base: Option<&str>) -> Result<OfferedVersions, Failure> {
-    let repository = Repository::find(host, PackageManager::Dnf).await?;
-    let known = repository.as_ref().and_then(Repository::address);
-    let known = known.filter(|(_, minor)| *minor != version.minor());
-    let other = base.or(known.map(|(base, _)| base)).map(|base| format!("{base}/{}/rpm/", version.minor()));
-    let list = ["dnf", "-q", "list", "--showduplicates"];
-    let argv: Vec<String> = match other {
-        Some(url) => {
-            let from = format!("--repofrompath=kup,{url}");
-            // Without this option, dnf may succeed even if the repository does not answer.
-            let asks = "--setopt=kup.skip_if_unavailable=False";
-            let rest = [
-                "kubeadm",
-                "--setopt=disable_excludes=main",
-                "--disablerepo=*",
-                &from,
-                "--enablerepo=kup",
-                asks,
-            ];
-            list.into_iter().chain(rest).map(str::to_string).collect()
+async fn dnf(
+    host: &Host,
+    repository: Option<&Repository>,
+    version: &Version,
+    base: Option<&str>,
+) -> Result<OfferedVersions, Failure> {
+    let other = repository.and_then(Repository::address).filter(|(_, minor)| *minor != version.minor());
+    let mut argv = words_of("dnf -q list --showduplicates");
+    match base.or(other.map(|(base, _)| base)) {
+        Some(base) => {
+            argv.extend(words_of("kubeadm --setopt=disable_excludes=main --disablerepo=*"));
+            argv.push(format!("--repofrompath=kup,{base}/{}/rpm/", version.minor()));
+            // Without the last option, dnf may succeed even if the repository does not answer.
+            argv.extend(words_of("--enablerepo=kup --setopt=kup.skip_if_unavailable=False"));
         }
-        _ => list
-            .into_iter()
-            .chain(KUBERNETES)
-            .map(str::to_string)
-            .chain([lifted(repository.as_ref())])
-            .collect(),
-    };
+        None => argv.extend(KUBERNETES.map(String::from).into_iter().chain([lifted(repository)])),
+    }
     let offer = dnf_list(host, argv.clone()).await?;
     if offer.has(version) {
         return Ok(offer);
@@ -305,7 +258,10 @@ async fn dnf(host: &Host, version: &Version, base: Option<&str>) -> Result<Offer
 async fn dnf_list(host: &Host, argv: Vec<String>) -> Result<OfferedVersions, Failure> {
     let output = host.run(Command::read(argv).as_root()).await?;
     if output.ok() {
-        return Ok(dnf_offer(&output.stdout));
+        // The version may start with an epoch: `1:1.34.4`.
+        let plain = offered(&output.stdout)
+            .map(|(name, version)| (name, version.rsplit(':').next().unwrap_or_default()));
+        return Ok(OfferedVersions::of(plain));
     }
     // dnf exits with 1 if nothing matches, but also if a repository does not answer.
     if output.stderr.contains("No matching") {
@@ -314,40 +270,13 @@ async fn dnf_list(host: &Host, argv: Vec<String>) -> Result<OfferedVersions, Fai
     Err(failure::classify("dnf list", &output))
 }
 
-/// Parses lines such as ` kubeadm | 1.34.4-1.1 | http://host/v1.34/deb  Packages`.
-fn madison_offer(text: &str) -> OfferedVersions {
-    let mut offer = OfferedVersions::default();
-    for line in text.lines() {
-        let mut columns = line.split('|').map(str::trim);
-        if let (Some(name), Some(version)) = (columns.next(), columns.next()) {
-            offer.add(name, version);
-        }
-    }
-    offer
-}
-
 /// Parses the entries of a `Packages` file.
-fn index_offer(text: &str) -> OfferedVersions {
-    let mut offer = OfferedVersions::default();
+fn entries(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let mut name = "";
-    for line in text.lines() {
-        match line.split_once(':') {
-            Some(("Package", package)) => name = package.trim(),
-            Some(("Version", version)) => offer.add(name, version.trim()),
-            _ => {}
-        }
-    }
-    offer
-}
-
-/// Parses the output of `dnf list`.
-fn dnf_offer(text: &str) -> OfferedVersions {
-    let mut offer = OfferedVersions::default();
-    for (name, version) in offered(text) {
-        // The version may start with an epoch: `1:1.34.4`.
-        offer.add(name, version.rsplit(':').next().unwrap_or_default());
-    }
-    offer
+    text.lines().filter_map(move |line| {
+        name = line.strip_prefix("Package:").map_or(name, str::trim);
+        Some((name, line.strip_prefix("Version:")?.trim()))
+    })
 }
 
 #[cfg(test)]
@@ -391,7 +320,7 @@ mod tests {
         let version = Value::Version(version.parse().unwrap());
         let args = [&[("version", version)][..], more].concat();
         let cx = with(ports(None, shells, &Default::default()), inventory, "", &args);
-        match super::check(&cx).await {
+        match super::check(&cx).await.map(|note| note.to_string()) {
             Ok(text) => text,
             Err(failure) => format!("no: {}; hint: {}", failure.message, failure.hint),
         }

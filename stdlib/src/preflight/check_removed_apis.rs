@@ -15,7 +15,7 @@ use crate::document;
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
 use crate::host::facts::{self, Facts, NamedCommand};
 use crate::host::try_together;
-use crate::kubeadm::flags::{self, MANIFESTS};
+use crate::kubeadm::flags::MANIFESTS;
 use crate::kubeadm::settings;
 use crate::preflight::removed_apis::{self, Removed};
 use crate::verb::*;
@@ -29,21 +29,21 @@ const METRICS: NamedCommand = (
 );
 
 /// The time after which the counters of an apiserver are reliable. Nightly jobs and some operators send requests only once a day.
-const LONG: f64 = 24.0 * 3600.0;
+const RELIABLE_AFTER: f64 = 24.0 * 3600.0;
 
 /// The hint for an apiserver that does not show its metrics.
-const LOOK: &str = "ask there, as root: `kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://127.0.0.1:6443 \
+const ASK_METRICS: &str = "ask there, as root: `kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://127.0.0.1:6443 \
     --tls-server-name=kubernetes get --raw=/metrics`";
 
 /// The hint for objects that are stored in a version that their CRD no longer has.
-const STORE: &str = "add the version to the CRD again (`served: false`), write each object once, and only then remove it: see `Upgrade existing \
+const STORE_AGAIN: &str = "add the version to the CRD again (`served: false`), write each object once, and only then remove it: see `Upgrade existing \
     objects to a new stored version` in the documentation of CRDs";
 
 /// Where `kubectl apply` keeps what was applied.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Implements `check removed apis`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::minor(cx, "to")?;
     let refuse = !args::is(cx, "used", "allow");
     let unseen = refuse && !args::is(cx, "unseen", "note");
@@ -62,8 +62,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     stored(&kube, &mut findings).await?;
     findings.notes.extend(removed_apis::TABLE.dated.note("removed APIs", to));
     let seen_by = count(apiservers.len(), "apiserver");
-    let well = format!("{seen_by} saw no client that uses an API that {to} has removed");
-    findings.conclude(well, "change these clients and manifests first")
+    let summary = format!("{seen_by} saw no client that uses an API that {to} has removed");
+    findings.conclude(summary, "change these clients and manifests first")
 }
 
 /// Reads the metrics of the apiserver of a node. Its manifest can name another address and port than the usual ones.
@@ -71,7 +71,7 @@ async fn metrics(cx: &Context, node: &Node) -> Result<Facts, Failure> {
     let mut facts = Facts::read(cx, node, facts::looks(&MANIFESTS[1..2])).await?;
     let (component, _) = MANIFESTS[1];
     let pod = document::object(facts.of(component)).unwrap_or_default();
-    let flags = flags::of_container(settings::container(component, &pod));
+    let flags = settings::flags_of(component, &pod);
     let address = flags.get("bind-address").and_then(|address| address.parse::<IpAddr>().ok());
     let address = address.filter(|address| !address.is_unspecified()).unwrap_or(Ipv4Addr::LOCALHOST.into());
     let port = flags.get("secure-port").and_then(|port| port.parse().ok()).unwrap_or(6443);
@@ -88,26 +88,20 @@ fn asked_for(facts: &Facts, to: Minor, now: f64, (refuse, unseen): (bool, bool),
         if let Some(value) = line.strip_prefix("process_start_time_seconds") {
             started = value.trim().parse().ok();
         } else if let Some(used) = deprecated(line).filter(|used| used.removed <= to) {
-            let api = format!("{}/{}/{}", used.group, used.version, used.resource);
-            let text = format!(
-                "{}/{} {} was asked for at {node}, and is gone since {}",
-                used.group, used.version, used.resource, used.removed
-            );
+            let DeprecatedRequest { group, version, resource, removed } = used;
+            let api = format!("{group}/{version}/{resource}");
+            let text =
+                format!("{group}/{version} {resource} was asked for at {node}, and is gone since {removed}");
             findings.put(refuse, REMOVED_API.at(&api, text));
         }
     }
-    match started {
-        None => findings.put(
-            unseen,
-            NO_METRICS
-                .on(node, "the apiserver does not show its metrics, so kup cannot see who uses which API")
-                .with_hint(LOOK),
-        ),
-        Some(started) if now - started < LONG => {
-            let hours = ((now - started) / 3600.0).max(0.0);
-            findings.note(format!("the apiserver of {node} has counted for {hours:.0} hours only"));
-        }
-        Some(_) => {}
+    let Some(started) = started else {
+        let text = "the apiserver does not show its metrics, so kup cannot see who uses which API";
+        return findings.put(unseen, NO_METRICS.on(node, text).with_hint(ASK_METRICS));
+    };
+    if now - started < RELIABLE_AFTER {
+        let hours = ((now - started) / 3600.0).max(0.0);
+        findings.note(format!("the apiserver of {node} has counted for {hours:.0} hours only"));
     }
 }
 
@@ -122,19 +116,11 @@ struct DeprecatedRequest {
 /// Parses a line such as `apiserver_requested_deprecated_apis{group="policy",removed_release="1.25",...} 1`.
 fn deprecated(line: &str) -> Option<DeprecatedRequest> {
     let (labels, value) = line.split_once('{')?.1.rsplit_once('}')?;
-    let labels: BTreeMap<&str, &str> = labels
-        .split(',')
-        .filter_map(|label| label.split_once('='))
-        .map(|(name, value)| (name, value.trim_matches('"')))
-        .collect();
-    let of = |name: &str| labels.get(name).map(|text| text.to_string()).unwrap_or_default();
-    let removed = format!("v{}", labels.get("removed_release")?).parse().ok()?;
-    (value.trim() != "0").then(|| DeprecatedRequest {
-        group: of("group"),
-        version: of("version"),
-        resource: of("resource"),
-        removed,
-    })
+    let labels: BTreeMap<&str, &str> = labels.split(',').filter_map(|label| label.split_once('=')).collect();
+    let of = |name: &str| labels.get(name).map_or("", |value| value.trim_matches('"')).to_string();
+    let removed = format!("v{}", of("removed_release")).parse().ok()?;
+    let [group, version, resource] = ["group", "version", "resource"].map(of);
+    (value.trim() != "0").then_some(DeprecatedRequest { group, version, resource, removed })
 }
 
 /// Lists the objects of the kinds that lose a version, and reports those that were written or applied in that version.
@@ -148,14 +134,11 @@ async fn written(
     let (group, version) = instead.split_once('/').unwrap_or(("", instead));
     for kind in &gone.kinds {
         let gvk = GroupVersionKind::gvk(group, version, &kind.kind);
-        let objects = Api::<DynamicObject>::all_with(
-            kube.clone(),
-            &ApiResource::from_gvk_with_plural(&gvk, &kind.resource),
-        );
+        let resource = ApiResource::from_gvk_with_plural(&gvk, &kind.resource);
+        let objects = Api::<DynamicObject>::all_with(kube.clone(), &resource);
         let what = format!("list the {}", kind.resource);
         // The current version may not serve the replacement API yet.
-        let first = api::raw(objects.list(&ListParams::default().limit(1))).await;
-        match first {
+        match api::raw(objects.list(&ListParams::default().limit(1))).await {
             None => return Err(api::silent(&what)),
             Some(Err(kube::Error::Api(status))) if status.code == 404 => continue,
             // `kup rbac` only grants the rights for minor releases whose packages kup knows.
@@ -199,12 +182,11 @@ fn applied(object: &DynamicObject) -> Option<String> {
 async fn stored(kube: &kube::Client, findings: &mut Findings) -> Result<(), Failure> {
     api::each("list the CRDs", kube, |crd: CustomResourceDefinition| {
         let stored = crd.status.iter().flat_map(|status| status.stored_versions.iter().flatten());
-        for version in
-            stored.filter(|stored| crd.spec.versions.iter().all(|version| version.name != **stored))
-        {
+        let is_gone = |stored: &&String| crd.spec.versions.iter().all(|version| version.name != **stored);
+        for version in stored.filter(is_gone) {
             let name = api::full_name(&crd.metadata);
             let text = format!("objects of CRD {name} are stored as {version}, which it no longer has");
-            findings.refuse(STORED_VERSION.at(&name, text).with_hint(STORE));
+            findings.refuse(STORED_VERSION.at(&name, text).with_hint(STORE_AGAIN));
         }
     })
     .await
@@ -233,7 +215,7 @@ mod tests {
         inventory.nodes[0].control_plane = true;
         inventory.version = "v1.33.4".parse().ok();
         cx.inventory = inventory.into();
-        super::check(&cx).await.map_err(|failure| failure.message)
+        super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

@@ -8,10 +8,10 @@ use crate::finding::SINGLE_POINT;
 use crate::verb::*;
 
 /// The maximum number of workloads that a message names.
-const NAMED: usize = 5;
+const MOST_NAMED: usize = 5;
 
 /// Implements `check single points`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let refuse = args::is(cx, "single", "refuse");
     let kube = api::client(&cx.ports)?;
     let mut findings = Findings::default();
@@ -46,7 +46,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     }
     alone.retain(|name| !dns(name));
     if !alone.is_empty() {
-        let text = format!("with one replica, not available while it moves: {}", first_of(&alone, NAMED));
+        let text =
+            format!("with one replica, not available while it moves: {}", first_of(&alone, MOST_NAMED));
         one(&mut findings, "workloads", text);
     }
     findings.conclude("looked for single points of failure".to_string(), "give these a second replica")

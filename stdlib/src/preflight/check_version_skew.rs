@@ -2,7 +2,7 @@
 //! release at most and never down, and all components must stay within the limits of Kubernetes' version skew policy.
 
 use dsl::value::{Minor, Version};
-use engine::finding::{Finding, WARNING};
+use engine::finding::Finding;
 use engine::inventory::{Inventory, Node};
 use engine::law::is_combined;
 use jiff::civil::Date;
@@ -15,7 +15,7 @@ use crate::release::RELEASES;
 use crate::verb::*;
 
 /// Implements `check version skew`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let target = args::version(cx, "to")?;
     let candidates = args::is(cx, "candidates", "allow");
     // Reads the current versions, because the run may have been paused for a day.
@@ -23,37 +23,42 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     let all = inventory::cluster(&kube).await?;
     let cluster = all.without(&cx.inventory.excluded);
     let today = timestamp(cx.ports.clock.wall()).to_zoned(jiff::tz::TimeZone::UTC).date();
-    if args::is(cx, "within", "patch") {
-        same_minor(&cluster, &target).map_err(never)?;
-    }
-    let mut text = judge(&cluster, &target, candidates, Some(today))?;
-    // A patch must not end the way back of an upgrade that is still on its way.
     let is_patch = args::is(cx, "within", "patch");
+    if is_patch {
+        same_minor(&cluster, &target).map_err(unacceptable)?;
+    }
+    let judged = judge(&cluster, &target, candidates, Some(today))?;
+    let (mut text, mut warnings) = (judged.text().to_string(), judged.warnings().to_vec());
+    // A patch must not end the way back of an upgrade that is still on its way.
     let oldest = if is_patch { target.minor() } else { emulation::before(&target) };
     emulation::check_servers(&kube, &target, oldest).await?;
     // A left-out node that violates the policy is only a note and does not stop the upgrade.
     for name in &cluster.excluded {
         let kubelet = all.nodes.get(name).and_then(|node| node.kubelet.as_ref());
-        if let Some(late) = kubelet.and_then(|kubelet| behind(name, &kubelet.release(), &target.release())) {
+        if let Some(late) = kubelet.and_then(|kubelet| too_old(name, &kubelet.release(), &target.release())) {
             text.push_str(&format!("; note: {late}, and {name} is left out"));
         }
     }
     if is_kubeadm(&cluster)
         && let Some(kept) = CLUSTER.find(&kube).await?
-        && let Some(Ok(configured)) = kept.value["kubernetesVersion"].as_str().map(str::parse)
+        && let Some(configured) = kept.version()
     {
-        text.push_str(&old_configuration(&cluster, &configured, &target)?);
+        warnings.extend(old_configuration(&cluster, &configured, &target)?);
     }
-    Ok(text)
+    Ok(Note::from(text).with_warnings(warnings))
 }
 
 /// Compares the version in kubeadm's configuration with the apiservers. Another tool may have upgraded only them. Fails if
 /// the kubeadm of the target refuses the configuration, and otherwise returns a warning or nothing.
 /// <https://github.com/kubernetes-sigs/kubespray/issues/12880>
-fn old_configuration(cluster: &Inventory, configured: &Version, target: &Version) -> Result<String, Failure> {
+fn old_configuration(
+    cluster: &Inventory,
+    configured: &Version,
+    target: &Version,
+) -> Result<Option<String>, Failure> {
     let oldest = apiservers(cluster).into_iter().map(|(_, version)| version).min();
     let Some(runs) = oldest.filter(|runs| configured.minor() < runs.minor()) else {
-        return Ok(String::new());
+        return Ok(None);
     };
     let text =
         format!("the ConfigMap kubeadm-config has the version {configured}, but the API servers run {runs}");
@@ -62,29 +67,24 @@ fn old_configuration(cluster: &Inventory, configured: &Version, target: &Version
     );
     if configured.minor() < emulation::before(target) {
         let text = format!("{text}: kubeadm {target} refuses such an old configuration");
-        return Err(Failure::of(vec![VERSION_SKEW.here(text).with_hint(hint)]));
+        return Err(VERSION_SKEW.failure(text, hint));
     }
-    Ok(format!("{WARNING}{text}. To do: {hint}"))
+    Ok(Some(format!("{text}. To do: {hint}")))
 }
 
 /// Marks a failure as a finding that the user cannot accept.
-fn never(failure: Failure) -> Failure {
+fn unacceptable(failure: Failure) -> Failure {
     Failure { findings: vec![VERSION_SKEW.here(failure.message.clone())], ..failure }
 }
 
 /// Checks that the target has the same minor release as every apiserver.
 fn same_minor(cluster: &Inventory, target: &Version) -> Result<(), Failure> {
-    match apiservers(cluster).iter().find(|(_, version)| version.minor() != target.minor()) {
-        Some((node, version)) => {
-            let text = format!(
-                "the kube-apiserver of {node} is {version}: {target} is not a patch of {}",
-                version.minor()
-            );
-            let hint = format!("for another minor: `kup run std/kubeadm-minor --set target={target}`");
-            Err(Failure::last(text).with_hint(hint))
-        }
-        None => Ok(()),
-    }
+    let other = apiservers(cluster).into_iter().find(|(_, version)| version.minor() != target.minor());
+    let Some((node, version)) = other else { return Ok(()) };
+    let text =
+        format!("the kube-apiserver of {node} is {version}: {target} is not a patch of {}", version.minor());
+    Err(Failure::last(text)
+        .with_hint(format!("for another minor: `kup run std/kubeadm-minor --set target={target}`")))
 }
 
 fn judge(
@@ -92,37 +92,18 @@ fn judge(
     target: &Version,
     candidates: bool,
     today: Option<Date>,
-) -> Result<String, Failure> {
+) -> Result<Note, Failure> {
     // Vendor suffixes do not count in comparisons.
     let to = target.release();
-    let apiservers = apiservers(cluster);
-    let kubelets: Vec<(&str, Version)> = cluster
-        .nodes
-        .values()
-        .filter_map(|node| Some((node.name.as_str(), node.kubelet.as_ref()?.release())))
-        .collect();
-    let (Some(low), Some(high)) =
-        (apiservers.iter().min_by_key(|(_, v)| v), apiservers.iter().max_by_key(|(_, v)| v))
-    else {
-        return Err(Failure::last("the version of the apiserver is not known")
-            .with_hint("look at the image tag of the pods `kube-apiserver-NODE`"));
-    };
-    apart(low, high).map_err(never)?;
+    let (apiservers, kubelets) = (apiservers(cluster), versions(cluster, |node| &node.kubelet));
+    let low = apiservers.iter().min_by_key(|(_, version)| version).ok_or_else(unknown_apiserver)?;
+    let high = apiservers.iter().max_by_key(|(_, version)| version).ok_or_else(unknown_apiserver)?;
     let unfinished = unfinished(&apiservers, &high.1);
-    upward(&low.1, &unfinished, &to).map_err(never)?;
-    let newer = apiservers.iter().map(|(node, v)| ("kube-apiserver", node, v));
-    let newer = newer.chain(kubelets.iter().map(|(node, v)| ("kubelet", node, v))).find(|(_, _, v)| **v > to);
-    if let Some((what, node, version)) = newer {
-        let failure = Failure::last(format!("the {what} of {node} is {version}, newer than {target}"));
-        let back = match is_kubeadm(cluster) {
-            true => "; to go back on purpose, see `kup doc std/rollback-control-plane.kup`",
-            false => "",
-        };
-        return Err(never(failure.with_hint(format!("name a version that is not older{back}"))));
-    }
-    if let Some(failure) = old_kubelets(cluster, &kubelets, &high.1, &to) {
-        return Err(never(failure));
-    }
+    apart(low, high).map_err(unacceptable)?;
+    upward(&low.1, &unfinished, &to).map_err(unacceptable)?;
+    not_newer(cluster, "kube-apiserver", &apiservers, target).map_err(unacceptable)?;
+    not_newer(cluster, "kubelet", &kubelets, target).map_err(unacceptable)?;
+    not_too_old(cluster, &kubelets, &high.1, &to).map_err(unacceptable)?;
     // Findings that the user can accept come last, after all other rules have passed.
     let mut found = Vec::new();
     if to.is_prerelease() && !candidates {
@@ -130,54 +111,67 @@ fn judge(
         found.push(PRE_RELEASE.here(format!("{target} is a pre-release")).with_hint(hint));
     }
     let advice = advice(cluster, &kubelets, &low.1, &high.1);
-    let newer = kubelets.iter().filter_map(|(node, kubelet)| ahead(cluster, node, kubelet, &high.1));
+    let newer = kubelets.iter().filter_map(|(node, kubelet)| too_new(cluster, node, kubelet, &high.1));
     found.extend(newer.map(|finding| finding.with_hint(&advice)));
     if !found.is_empty() {
         return Err(Failure::of(found));
     }
-    let all_there =
-        apiservers.iter().map(|(_, v)| v).chain(kubelets.iter().map(|(_, v)| v)).all(|v| *v == to);
-    if all_there {
-        return Ok(format!("already {target}"));
+    if apiservers.iter().chain(&kubelets).all(|(_, version)| *version == to) {
+        return Ok(format!("already {target}").into());
     }
-    let hop = if low.1.minor() == to.minor() { "the same minor" } else { "one minor up" };
-    let mut text = format!("{} to {target}, {hop}", low.1);
-    for note in notes(cluster, &low.1, &to, today) {
-        text.push_str("; ");
-        text.push_str(&note);
-    }
+    let (low, old) = (&low.1, low.1.minor());
+    let hop = if old == to.minor() { "the same minor" } else { "one minor up" };
+    let notes: String =
+        notes(cluster, low, &to, today).iter().map(|note| format!("; note: {note}")).collect();
     // These kubelets are not newer than the target, so the upgrade of the control plane ends this skew.
-    if kubelets.iter().any(|(node, kubelet)| ahead(cluster, node, kubelet, &low.1).is_some()) {
-        text.push_str(&format!(
-            "{WARNING}the control plane on {unfinished} is still {}, older than the kubelets of workers: \
-             upgrade it before them",
-            low.1.minor()
-        ));
-    }
-    Ok(text)
+    let is_late = kubelets.iter().any(|(node, kubelet)| too_new(cluster, node, kubelet, low).is_some());
+    let warning = format!(
+        "the control plane on {unfinished} is still {old}, older than the kubelets of workers: upgrade it before them"
+    );
+    Ok(Note::from(format!("{low} to {target}, {hop}{notes}")).with_warnings(is_late.then_some(warning)))
+}
+
+/// Returns the failure for a cluster without the version of an apiserver.
+pub(crate) fn unknown_apiserver() -> Failure {
+    Failure::last("the version of the apiserver is not known")
+        .with_hint("look at the image tag of the pods `kube-apiserver-NODE`")
+}
+
+/// Returns the versions of a component by node, without vendor suffixes.
+fn versions(cluster: &Inventory, of: fn(&Node) -> &Option<Version>) -> Vec<(&str, Version)> {
+    cluster
+        .nodes
+        .values()
+        .filter_map(|node| Some((node.name.as_str(), of(node).as_ref()?.release())))
+        .collect()
 }
 
 /// Returns the apiservers by node. A managed control plane counts as one apiserver.
-fn apiservers(cluster: &Inventory) -> Vec<(&str, Version)> {
-    let of_nodes: Vec<(&str, Version)> = cluster
-        .nodes
-        .values()
-        .filter_map(|node| Some((node.name.as_str(), node.apiserver.as_ref()?.release())))
-        .collect();
+pub(crate) fn apiservers(cluster: &Inventory) -> Vec<(&str, Version)> {
+    let of_nodes = versions(cluster, |node| &node.apiserver);
     match &cluster.version {
         Some(version) if of_nodes.is_empty() => vec![("the cluster", version.release())],
         _ => of_nodes,
     }
 }
 
+/// Checks that no node has a newer version of a component than the target.
+fn not_newer(cluster: &Inventory, what: &str, all: &[(&str, Version)], to: &Version) -> Result<(), Failure> {
+    let Some((node, version)) = all.iter().find(|(_, version)| *version > to.release()) else {
+        return Ok(());
+    };
+    let back = "; to go back on purpose, see `kup doc std/rollback-control-plane.kup`";
+    let hint = format!("name a version that is not older{}", if is_kubeadm(cluster) { back } else { "" });
+    Err(Failure::last(format!("the {what} of {node} is {version}, newer than {to}")).with_hint(hint))
+}
+
 /// Checks that the apiservers are at most one minor release apart.
-fn apart(low: &(&str, Version), high: &(&str, Version)) -> Result<(), Failure> {
-    if high.1.major == low.1.major && high.1.minor - low.1.minor <= 1 {
+fn apart((first, low): &(&str, Version), (last, high): &(&str, Version)) -> Result<(), Failure> {
+    if high.major == low.major && high.minor - low.minor <= 1 {
         return Ok(());
     }
     let text = format!(
-        "the kube-apiserver of {} is {} and that of {} is {}: more than one minor apart",
-        low.0, low.1, high.0, high.1
+        "the kube-apiserver of {first} is {low} and that of {last} is {high}: more than one minor apart"
     );
     Err(Failure::last(text).with_hint("upgrade the older one first"))
 }
@@ -214,30 +208,30 @@ pub(crate) fn lag(kubelet: Minor) -> u32 {
 }
 
 /// Returns a text about a kubelet that is too old for an apiserver of the version `to`, or `None` if it is not.
-fn behind(node: &str, kubelet: &Version, to: &Version) -> Option<String> {
+fn too_old(node: &str, kubelet: &Version, to: &Version) -> Option<String> {
     let allowed = lag(kubelet.minor());
     (to.minor.saturating_sub(kubelet.minor) > allowed).then(|| {
         format!("the kubelet of {node} is {kubelet}: too old for {to}, which allows {allowed} minors")
     })
 }
 
-/// Returns the failure for kubelets that are too old for the target, or `None` if there are none. `newest` is the version
-/// of the newest apiserver.
-fn old_kubelets(
+/// Checks that no kubelet is too old for the target. `newest` is the version of the newest apiserver.
+fn not_too_old(
     cluster: &Inventory,
     kubelets: &[(&str, Version)],
     newest: &Version,
     to: &Version,
-) -> Option<Failure> {
-    let old = kubelets.iter().filter_map(|(node, kubelet)| Some((*node, behind(node, kubelet, to)?)));
-    let (nodes, texts): (Vec<&str>, Vec<String>) = old.unzip();
-    let mut text = texts.into_iter().next()?;
+) -> Result<(), Failure> {
+    let old_for = |version: &Version| -> (Vec<&str>, Vec<String>) {
+        kubelets.iter().filter_map(|(node, kubelet)| Some((*node, too_old(node, kubelet, version)?))).unzip()
+    };
+    let (nodes, texts) = old_for(to);
+    let Some(mut text) = texts.into_iter().next() else { return Ok(()) };
     if nodes.len() > 1 {
         text.push_str(&format!("; also too old: {}", nodes[1..].join(", ")));
     }
     // Every playbook that upgrades kubelets refuses one that is already too old for the control plane. Only a new node helps.
-    let too_late = kubelets.iter().filter(|(node, kubelet)| behind(node, kubelet, newest).is_some());
-    let too_late: Vec<&str> = too_late.map(|(node, _)| *node).collect();
+    let (too_late, _) = old_for(newest);
     let (what, command) = match too_late.first() {
         Some(node) => (
             format!("replace these nodes with new ones ({})", too_late.join(", ")),
@@ -249,12 +243,12 @@ fn old_kubelets(
         ),
     };
     let hint = if is_kubeadm(cluster) { format!("{what}: `kup run {command}`") } else { what };
-    Some(Failure::last(text).with_hint(hint))
+    Err(Failure::last(text).with_hint(hint))
 }
 
 /// Returns a finding if the kubelet of a worker is newer than `apiserver`. The kubelet of a control plane node is only
 /// compared with the apiserver on the same node: after an interrupted upgrade, it can be newer than the other apiservers.
-fn ahead(cluster: &Inventory, node: &str, kubelet: &Version, apiserver: &Version) -> Option<Finding> {
+fn too_new(cluster: &Inventory, node: &str, kubelet: &Version, apiserver: &Version) -> Option<Finding> {
     let own = cluster.nodes.get(node).and_then(|node| node.apiserver.as_ref()).map(Version::release);
     let bound = own.as_ref().unwrap_or(apiserver);
     let text = format!("the kubelet of {node} is {kubelet}, newer than the apiserver, which is {bound}");
@@ -264,16 +258,16 @@ fn ahead(cluster: &Inventory, node: &str, kubelet: &Version, apiserver: &Version
 /// Returns what to do about kubelets that are newer than the newest apiserver. If this includes all workers, the control
 /// plane was probably restored or rolled back, and the kubelets are not the mistake.
 fn advice(cluster: &Inventory, kubelets: &[(&str, Version)], oldest: &Version, newest: &Version) -> String {
-    let is_ahead = |(node, kubelet): &&(&str, Version)| ahead(cluster, node, kubelet, newest).is_some();
+    let is_too_new = |(node, kubelet): &&(&str, Version)| too_new(cluster, node, kubelet, newest).is_some();
     let is_server =
         |(node, _): &&(&str, Version)| cluster.nodes.get(*node).is_some_and(|node| node.control_plane);
     let (servers, workers) = kubelets.iter().partition::<Vec<_>, _>(is_server);
-    if workers.is_empty() || !workers.iter().all(is_ahead) {
+    if workers.is_empty() || !workers.iter().all(is_too_new) {
         let hint = "drain the node and install the kubelet of the apiserver's minor again; hold its packages";
         return hint.to_string();
     }
     // `std/rollback-worker` leaves control plane nodes as they are.
-    let playbook = if servers.iter().any(is_ahead) { "rollback-control-plane" } else { "rollback-worker" };
+    let playbook = if servers.iter().any(is_too_new) { "rollback-control-plane" } else { "rollback-worker" };
     let (such_as, back) = match is_kubeadm(cluster) {
         true => (", such as std/kubeadm-minor", format!(": `kup run std/{playbook} --set to={oldest}`")),
         false => ("", format!(", install {oldest} again on their nodes")),
@@ -292,24 +286,18 @@ pub(crate) fn is_kubeadm(cluster: &Inventory) -> bool {
 
 /// Returns notes for the user that do not stop the upgrade.
 fn notes(cluster: &Inventory, low: &Version, to: &Version, today: Option<Date>) -> Vec<String> {
+    let Some(release) = RELEASES.of(to.minor()) else {
+        return vec![format!("kup's table ends before {} ({})", to.minor(), RELEASES.known_until)];
+    };
     let mut notes = Vec::new();
-    match RELEASES.of(to.minor()) {
-        None => {
-            notes.push(format!("note: kup's table ends before {} ({})", to.minor(), RELEASES.known_until))
-        }
-        Some(release) => {
-            if today.is_some_and(|today| today > release.eol) {
-                notes.push(format!("note: {} is out of support since {}", to.minor(), release.eol));
-            }
-            // kubeadm does not upgrade an etcd that it did not set up.
-            let stacked = cluster.nodes.values().any(|node| node.stacked() && node.apiserver.is_some());
-            let from =
-                RELEASES.of(low.minor()).filter(|from| stacked && from.etcd_minor() != release.etcd_minor());
-            if let Some(from) = from {
-                notes.push(format!("note: etcd goes from {} to {}", from.etcd_minor(), release.etcd_minor()));
-            }
-        }
+    if today.is_some_and(|today| today > release.eol) {
+        notes.push(format!("{} is out of support since {}", to.minor(), release.eol));
     }
+    // kubeadm does not upgrade an etcd that it did not set up.
+    let stacked = cluster.nodes.values().any(|node| node.stacked() && node.apiserver.is_some());
+    let from = RELEASES.of(low.minor()).filter(|from| stacked && from.etcd_minor() != release.etcd_minor());
+    notes
+        .extend(from.map(|from| format!("etcd goes from {} to {}", from.etcd_minor(), release.etcd_minor())));
     notes
 }
 
@@ -335,7 +323,7 @@ mod tests {
         }
         cluster.version = cluster.nodes.values().filter_map(|node| node.apiserver.clone()).min();
         let today = "2026-03-01".parse().ok();
-        judge(&cluster, &to.parse().unwrap(), candidates, today)
+        judge(&cluster, &to.parse().unwrap(), candidates, today).map(|note| note.to_string())
     }
 
     fn check(nodes: &[&str], to: &str, candidates: bool) -> String {

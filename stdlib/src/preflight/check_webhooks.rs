@@ -45,35 +45,30 @@ impl Webhook {
 const EXCLUDE: &str = "exclude kube-system from it (namespaceSelector), or let it fail open during the upgrade (failurePolicy: Ignore)";
 
 /// Implements `check webhooks`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let kube = api::client(&cx.ports)?;
     let webhooks = all(&kube).await?;
-    let count = webhooks.len();
     let mut findings = Findings::default();
-    for webhook in webhooks.into_iter().filter(|webhook| webhook.must_answer) {
+    for webhook in webhooks.iter().filter(|webhook| webhook.must_answer) {
         let Some(service) = &webhook.service else { continue };
-        let at = format!("{}/{}", service.namespace, service.name);
+        let (name, at) = (&webhook.name, format!("{}/{}", service.namespace, service.name));
         if ready_endpoints(&kube, service).await?.is_empty() {
-            let text = format!(
-                "webhook {} is required (failurePolicy: Fail), and {at} has no ready endpoint",
-                webhook.name
-            );
-            findings.refuse(WEBHOOK.at(&webhook.name, text));
+            let text =
+                format!("webhook {name} is required (failurePolicy: Fail), and {at} has no ready endpoint");
+            findings.refuse(WEBHOOK.at(name, text));
         } else if webhook.covers(api::SYSTEM, None) {
-            let text = format!(
-                "webhook {} also covers pods of kube-system: they cannot start while {at} moves to another node",
-                webhook.name
-            );
-            findings.warn(WEBHOOK.at(&webhook.name, text).with_hint(EXCLUDE));
+            let effect = format!("they cannot start while {at} moves to another node");
+            let text = format!("webhook {name} also covers pods of kube-system: {effect}");
+            findings.warn(WEBHOOK.at(name, text).with_hint(EXCLUDE));
         }
     }
-    let well = match count {
+    let summary = match webhooks.len() {
         0 => "there are no admission webhooks".to_string(),
         _ => "all required admission webhooks have ready endpoints".to_string(),
     };
     let hint = "bring its pods back; or let it fail open during the upgrade (failurePolicy: Ignore)";
     // Its pods may be on their way.
-    findings.conclude(well, hint).map_err(|failure| Failure { class: Class::Transient, ..failure })
+    findings.conclude(summary, hint).map_err(|failure| Failure { class: Class::Transient, ..failure })
 }
 
 /// Returns all webhooks.
@@ -83,7 +78,8 @@ pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>, Failure> {
         ($webhook:expr) => {{
             let webhook = $webhook;
             Webhook {
-                must_answer: must_answer(webhook.failure_policy.as_deref()),
+                // In v1 of the API, the default policy is `Fail`.
+                must_answer: webhook.failure_policy.as_deref() != Some("Ignore"),
                 is_for_pods: is_for_pods(webhook.rules.as_deref()),
                 namespaces: webhook.namespace_selector,
                 objects: webhook.object_selector,
@@ -104,17 +100,9 @@ pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>, Failure> {
     Ok(webhooks)
 }
 
-/// Returns whether a webhook is required. In v1 of the API, the default policy is `Fail`.
-fn must_answer(policy: Option<&str>) -> bool {
-    policy != Some("Ignore")
-}
-
 fn is_for_pods(rules: Option<&[RuleWithOperations]>) -> bool {
-    let of_pods = |rule: &RuleWithOperations| {
-        let resources = rule.resources.as_deref().unwrap_or_default();
-        resources.iter().any(|resource| matches!(resource.as_str(), "pods" | "*" | "*/*"))
-    };
-    rules.unwrap_or_default().iter().any(of_pods)
+    let mut resources = rules.into_iter().flatten().flat_map(|rule| rule.resources.iter().flatten());
+    resources.any(|resource| matches!(resource.as_str(), "pods" | "*" | "*/*"))
 }
 
 /// Returns the ready endpoints of a Service.
@@ -154,7 +142,7 @@ mod tests {
             let slice = json!({ "metadata": metadata, "addressType": "IPv4", "endpoints": [{ "addresses": ["10.0.0.9"], "conditions": { "ready": ready } }] });
             bench.cluster.put("/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/policy-1", slice);
         }
-        super::check(&bench.step(&[])).await.map_err(|failure| failure.message)
+        super::check(&bench.step(&[])).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

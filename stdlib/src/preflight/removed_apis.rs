@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use dsl::value::Minor;
 use serde::Deserialize;
 
-use crate::release::{Dated, minor, table};
+use crate::release::{Dated, table};
 
 /// The table of removed APIs.
 #[derive(Deserialize)]
@@ -21,7 +21,6 @@ pub(crate) struct Table {
 #[derive(Debug, Deserialize)]
 pub(crate) struct Removed {
     /// The first minor release without them.
-    #[serde(deserialize_with = "minor")]
     pub(crate) removed: Minor,
     /// The API group and version: `policy/v1beta1`
     pub(crate) version: String,

@@ -6,14 +6,13 @@ use std::sync::LazyLock;
 use dsl::value::{Minor, Version};
 use engine::upgrade_path::ReleaseTable;
 use jiff::civil::Date;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer};
 
 /// A minor release.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Release {
     /// The version, such as `v1.34`.
-    #[serde(deserialize_with = "minor")]
     pub(crate) minor: Minor,
     /// The release date of its `.0`.
     #[cfg(test)]
@@ -98,7 +97,6 @@ pub(crate) struct Dated {
     /// The day on which the table was last compared with its sources.
     pub(crate) known_until: Date,
     /// The newest minor release that the sources described on that day.
-    #[serde(deserialize_with = "minor")]
     pub(crate) newest: Minor,
 }
 
@@ -124,16 +122,6 @@ pub(crate) fn numbers(release: &str) -> Vec<u32> {
     let release = release.trim_start_matches('v');
     let head = release.split(|c: char| !c.is_ascii_digit() && c != '.').next().unwrap_or_default();
     head.split('.').map_while(|number| number.parse().ok()).collect()
-}
-
-/// Deserializes a minor release such as `v1.34`.
-pub(crate) fn minor<'de, D: Deserializer<'de>>(from: D) -> Result<Minor, D::Error> {
-    String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
-}
-
-/// Deserializes a version such as `v1.34.2`.
-pub(crate) fn version<'de, D: Deserializer<'de>>(from: D) -> Result<Version, D::Error> {
-    String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
 }
 
 #[cfg(test)]
