@@ -11,7 +11,7 @@ use crate::verb::*;
 const DAY: i64 = 24 * 60 * 60;
 
 /// A certificate that `kubeadm certs check-expiration` lists.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Certificate {
     /// The name, e.g. `apiserver` or `admin.conf`.
@@ -92,12 +92,10 @@ impl Certificates {
             }
             let Some(table) = tables.last_mut() else { continue };
             match cells.as_slice() {
-                [name] if name.starts_with("!MISSING! ") => table.push(Certificate {
-                    name: name.trim_start_matches("!MISSING! ").to_string(),
-                    residual_time: 0,
-                    externally_managed: false,
-                    missing: true,
-                }),
+                [cell] if cell.starts_with("!MISSING! ") => {
+                    let name = cell.trim_start_matches("!MISSING! ").to_string();
+                    table.push(Certificate { name, missing: true, ..Certificate::default() });
+                }
                 [name, _, left, .., external] => table.push(Certificate {
                     name: (*name).to_string(),
                     residual_time: seconds(left)?,
@@ -107,17 +105,18 @@ impl Certificates {
                 _ => {}
             }
         }
-        match <[Vec<Certificate>; 2]>::try_from(tables) {
-            Ok([certificates, certificate_authorities]) if !certificates.is_empty() => {
-                Some(Certificates { certificates, certificate_authorities })
-            }
-            _ => None,
-        }
+        let [certificates, certificate_authorities] = <[Vec<Certificate>; 2]>::try_from(tables).ok()?;
+        (!certificates.is_empty()).then_some(Certificates { certificates, certificate_authorities })
     }
 
     /// Returns the certificates that kubeadm can renew on this node.
     pub(crate) fn renewable(&self) -> impl Iterator<Item = &Certificate> {
         self.certificates.iter().filter(|c| !c.missing && !c.externally_managed)
+    }
+
+    /// Returns the one of them that expires first.
+    pub(crate) fn first_renewable(&self) -> Option<&Certificate> {
+        Certificates::first(self.renewable())
     }
 
     /// Returns the certificate that expires first.

@@ -4,24 +4,20 @@
 //! A file on the node marks that the renewal has started. kup deletes it when the last pod has
 //! restarted. Until then, the certificates on disk are new, but the pods may still use the old ones.
 
-use std::time::Duration;
-
 use engine::event::Class;
 
 use crate::etcd::static_pods;
 use crate::host::FOLDER;
 use crate::kubeadm::certificates::Certificates;
+use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::upgrade;
 use crate::preflight::check_version_skew::is_kubeadm;
 use crate::verb::*;
 
-const BEGUN: &str = "/var/lib/kup/certs-renew";
+const STARTED_MARK: &str = "/var/lib/kup/certs-renew";
 
 /// The components to restart. etcd is first, because the apiserver needs it.
 const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-
-/// How often kup polls a restarting component.
-const AGAIN: Duration = Duration::from_secs(2);
 
 /// The grace period for a container to stop, in seconds.
 const GRACE: &str = "30";
@@ -34,11 +30,11 @@ impl Action for CertsRenew {
         let host = Host::of(cx)?;
         let left = args::duration(cx, "left")?;
         let found = Certificates::of(&host).await.map_err(|failure| with_other_tool(cx, failure))?;
-        let Some(first) = Certificates::first(found.renewable()) else {
+        let Some(first) = found.first_renewable() else {
             return Err(Failure::last(format!("kubeadm renews no certificate of {}", host.name))
                 .with_hint("another tool manages them: renew them there"));
         };
-        let half_done = host.read(BEGUN).await?.is_some();
+        let half_done = host.read(STARTED_MARK).await?.is_some();
         if first.lasts(left) && !half_done {
             return Ok(Check::Done(format!("first to end: {}", first.remaining()).into()));
         }
@@ -50,33 +46,34 @@ impl Action for CertsRenew {
         let left = args::duration(cx, "left")?;
         let old = Certificates::of(&host).await?;
         host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
-        host.write(BEGUN, "renewed, and perhaps not in use yet\n", 0o600).await?;
+        host.write(STARTED_MARK, "renewed, and perhaps not in use yet\n", 0o600).await?;
         host.ask(Command::change(["kubeadm", "certs", "renew", "all"])).await?;
         let new = Certificates::of(&host).await?;
-        if let (Some(old), Some(new)) =
-            (Certificates::first(old.renewable()), Certificates::first(new.renewable()))
+        if let (Some(old), Some(new)) = (old.first_renewable(), new.first_renewable())
             && !new.lasts(left)
             && !old.ends_before(new)
         {
-            return Err(Failure::last(format!(
-                "kubeadm renewed the certificates, and still {}",
-                new.remaining()
-            ))
-            .with_hint(
-                "name fewer days with `left=`: kubeadm's certificates last as long as its configuration says",
-            ));
+            let text = format!("kubeadm renewed the certificates, and still {}", new.remaining());
+            let hint =
+                "name fewer days with `left=`: kubeadm's certificates last as long as its configuration says";
+            return Err(Failure::last(text).with_hint(hint));
         }
         restart(&host, 0).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
-        let (at, was) = read(handle)?;
+        let (at, was) = manifest::position(handle, COMPONENTS.len())
+            .ok_or_else(|| Failure::unknown("the journal's record of this renewal cannot be read"))?;
         let component = COMPONENTS[at];
         // If the container runtime does not answer for a moment, this is not a failure.
         let now = static_pods::container(&host, component).await?;
         if now.is_none_or(|now| now.id == was) {
-            return Ok(pending(handle, format!("waiting for the kubelet to start {component} again"), AGAIN));
+            return Ok(pending(
+                handle,
+                format!("waiting for the kubelet to start {component} again"),
+                POLL_INTERVAL,
+            ));
         }
         if let Some(kube) = &cx.ports.kube {
             // The apiserver is one of the components that restart, so it may not answer.
@@ -85,7 +82,7 @@ impl Action for CertsRenew {
                 Err(failure) => Some(failure.message),
             };
             if let Some(reason) = reason {
-                return Ok(pending(handle, reason, AGAIN));
+                return Ok(pending(handle, reason, POLL_INTERVAL));
             }
         }
         restart(&host, at + 1).await
@@ -109,21 +106,12 @@ async fn restart(host: &Host, from: usize) -> Result<Progress, Failure> {
         let Some(container) = static_pods::container(host, component).await? else { continue };
         host.ask(Command::change(container.stop(GRACE))).await?;
         let handle = record([("at", number(at)), ("was", Value::Text(container.id))]);
-        return Ok(pending(&handle, format!("{component} restarts"), AGAIN));
+        return Ok(pending(&handle, format!("{component} restarts"), POLL_INTERVAL));
     }
-    host.ask(Command::change(["rm", "-f", BEGUN])).await?;
+    host.ask(Command::change(["rm", "-f", STARTED_MARK])).await?;
     let found = Certificates::of(host).await?;
-    let first = Certificates::first(found.renewable()).map(|first| first.remaining()).unwrap_or_default();
+    let first = found.first_renewable().map(|first| first.remaining()).unwrap_or_default();
     Ok(Progress::Done(Value::Text(format!("first to end: {first}"))))
-}
-
-/// Returns the index of the component that restarts, and the ID of its old container.
-fn read(handle: &Value) -> Result<(usize, &str), Failure> {
-    let at = usize::try_from(read_number(handle.get("at"))).ok().filter(|at| *at < COMPONENTS.len());
-    match (at, handle.get("was").and_then(Value::as_text)) {
-        (Some(at), Some(was)) => Ok((at, was)),
-        _ => Err(Failure::unknown("the journal's record of this renewal cannot be read")),
-    }
 }
 
 #[cfg(test)]
@@ -180,7 +168,7 @@ mod tests {
     async fn skips_valid_certificates_and_completes_an_interrupted_renewal() {
         let bench = bench(&[200]);
         assert!(matches!(CertsRenew.check(&step(&bench)).await, Ok(Check::Done(_))));
-        let bench = bench.file(BEGUN, "x");
+        let bench = bench.file(STARTED_MARK, "x");
         assert!(matches!(CertsRenew.check(&step(&bench)).await, Ok(Check::Needs { .. })));
     }
 

@@ -3,11 +3,11 @@
 //! after all kubelets, and only with the manifests that kubeadm has backed up. etcd can never go back.
 
 use dsl::value::Version;
-use engine::inventory::{Inventory, Node};
+use engine::inventory::Inventory;
 
 use crate::inventory;
 use crate::kubeadm::restore_static_pods;
-use crate::preflight::check_version_skew::lag;
+use crate::preflight::check_version_skew::{apiservers, lag, unknown_apiserver};
 use crate::verb::*;
 
 /// Implements `check rollback`.
@@ -18,10 +18,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         return kubelets(&cluster, &to);
     }
     let distance = control_plane(&cluster, &to);
-    for node in cx.inventory.nodes.values().filter(|node| node.apiserver.is_some()) {
-        if node.apiserver.as_ref().is_some_and(|version| version.release() == to) {
-            continue;
-        }
+    let is_other = |version: &Version| version.release() != to;
+    for node in cx.inventory.nodes.values().filter(|node| node.apiserver.as_ref().is_some_and(is_other)) {
         let host = Host::named(cx, node);
         if restore_static_pods::find_backup(&host, &to).await?.is_none() {
             // The run would first change the kubelets, and then fail at this node.
@@ -33,20 +31,10 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     Ok(format!("the control plane can be held at {to} again; etcd stays as it is"))
 }
 
-fn apiservers(cluster: &Inventory) -> Vec<(&Node, Version)> {
-    cluster.nodes.values().filter_map(|node| Some((node, node.apiserver.as_ref()?.release()))).collect()
-}
-
 /// Checks that kubelets of a version are compatible with all apiservers.
 fn kubelets(cluster: &Inventory, to: &Version) -> Result<String, Failure> {
-    let mut versions: Vec<Version> = apiservers(cluster).into_iter().map(|(_, version)| version).collect();
-    if versions.is_empty() {
-        versions.extend(cluster.version.as_ref().map(Version::release));
-    }
-    let (Some(oldest), Some(newest)) = (versions.iter().min(), versions.iter().max()) else {
-        return Err(Failure::last("the version of the apiserver is not known")
-            .with_hint("look at the image tag of the pods `kube-apiserver-NODE`"));
-    };
+    let versions: Vec<Version> = apiservers(cluster).into_iter().map(|(_, version)| version).collect();
+    let (oldest, newest) = versions.iter().min().zip(versions.iter().max()).ok_or_else(unknown_apiserver)?;
     if to > oldest {
         return Err(Failure::last(format!("{to} is newer than the oldest apiserver, which is {oldest}"))
             .with_hint("a kubelet is never newer than an apiserver: name an older version"));
@@ -61,18 +49,18 @@ fn kubelets(cluster: &Inventory, to: &Version) -> Result<String, Failure> {
 
 /// Checks that the apiservers go back by one minor release at most.
 fn control_plane(cluster: &Inventory, to: &Version) -> Result<(), Failure> {
-    for (node, version) in apiservers(cluster) {
+    for node in cluster.nodes.values() {
+        let Some(version) = node.apiserver.as_ref().map(Version::release) else { continue };
+        let runs = format!("the kube-apiserver of {} is {version}", node.name);
         if to > &version {
             let playbook = if to.minor() == version.minor() { "kubeadm-patch" } else { "kubeadm-minor" };
-            return Err(Failure::last(format!(
-                "the kube-apiserver of {} is {version}, older than {to}",
-                node.name
-            ))
-            .with_hint(format!("this is not a rollback: `kup run std/{playbook} --set target={to}`")));
+            let hint = format!("this is not a rollback: `kup run std/{playbook} --set target={to}`");
+            return Err(Failure::last(format!("{runs}, older than {to}")).with_hint(hint));
         }
         if to.major != version.major || version.minor - to.minor > 1 {
-            return Err(Failure::last(format!("the kube-apiserver of {} is {version}, more than one minor above {to}", node.name))
-                .with_hint("the older version may not be able to read what is stored now: repair the newer one, or use std/etcd-restore"));
+            let hint = "the older version may not be able to read what is stored now: repair the newer one, or use \
+                        std/etcd-restore";
+            return Err(Failure::last(format!("{runs}, more than one minor above {to}")).with_hint(hint));
         }
     }
     Ok(())
@@ -80,6 +68,8 @@ fn control_plane(cluster: &Inventory, to: &Version) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use engine::inventory::Node;
+
     use indexmap::IndexMap;
 
     use super::*;

@@ -12,7 +12,7 @@ use crate::kubeadm::flags::{self, Flags};
 use crate::release::{RELEASES, numbers};
 use crate::verb::*;
 
-const WITHOUT: &str = "leave out `way_back` to upgrade without it";
+const NO_WAY_BACK: &str = "leave out `way_back` to upgrade without it";
 
 /// The state of the control plane.
 struct ControlPlane {
@@ -68,21 +68,15 @@ fn unstable_features(to: &Version, servers: &[Flags]) -> Result<String, Failure>
     let enabled = |flag: &'static str| {
         servers.iter().flat_map(move |flags| flags::switches(flags, flag)).filter(|(_, on)| *on)
     };
-    let is_unstable = |api: &str| {
-        api == "api/all"
-            || api
-                .split('/')
-                .skip(1)
-                .take(1)
-                .any(|version| version.contains("beta") || version.contains("alpha"))
-    };
+    let is_early = |version: &str| version.contains("beta") || version.contains("alpha");
+    let is_unstable = |api: &str| api == "api/all" || api.split('/').nth(1).is_some_and(is_early);
     if let Some((api, _)) = enabled("runtime-config").find(|(api, _)| is_unstable(api)) {
         let old = emulation::before(to);
         let text = format!(
             "`--runtime-config` of the kube-apiserver enables {api}: the scheduler and the controllers of {to} may need a \
              newer version of it, which an API server that behaves like {old} does not serve"
         );
-        return refuse(text, WITHOUT);
+        return refuse(text, NO_WAY_BACK);
     }
     let note = "; note: the kube-apiserver enables feature gates, and Kubernetes does not support alpha features with a way back";
     Ok(enabled("feature-gates").next().map_or("", |_| note).to_string())
@@ -91,72 +85,70 @@ fn unstable_features(to: &Version, servers: &[Flags]) -> Result<String, Failure>
 fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String, Failure> {
     let (old, new) = (emulation::before(to), to.minor());
     if now.servers.is_empty() {
-        return refuse("no kube-apiserver runs as a static pod".to_string(), WITHOUT);
+        return refuse("no kube-apiserver runs as a static pod".to_string(), NO_WAY_BACK);
     }
-    let (settled, others): (Vec<&Server>, Vec<&Server>) =
-        now.servers.iter().partition(|server| server.behaves_like() >= new);
-    if let Some(first) = settled.first() {
-        // The programs are replaced first, so the upgrade is on its way if all of them are new.
-        return match now.servers.iter().find(|server| server.version.minor() != new) {
-            None if !others.is_empty() => {
-                Ok(format!("the way back to {old} is closed, and the upgrade continues"))
-            }
-            None if now.servers.iter().all(|server| server.version == *to) => Ok(format!("already {to}")),
-            None => refuse(
-                format!("{to} has the minor version of the cluster, so there is no older one to behave like"),
-                &format!("without `way_back`: `kup run std/kubeadm-patch --set target={to}`"),
-            ),
-            Some(other) => refuse(
-                format!(
-                    "the kube-apiserver of {} is {} and that of {} already behaves like {new}",
-                    other.node, other.version, first.node
-                ),
-                WITHOUT,
-            ),
-        };
+    if let Some(settled) = now.servers.iter().find(|server| server.behaves_like() >= new) {
+        return judge_closed(to, &now.servers, settled);
     }
     // The flag leaves the ClusterConfiguration when the upgrade is finished. Until then, only one run can go back.
     let is_open = now.configured.iter().any(|(_, minor)| minor.is_some());
-    let is_switched = |server: &&&Server| server.version.minor() > server.behaves_like();
+    let is_switched = |server: &&Server| server.version.minor() > server.behaves_like();
     if is_open
         && now.opened_by.as_deref() != Some(run)
-        && let Some(server) = others.iter().find(is_switched)
+        && let Some(server) = now.servers.iter().find(is_switched)
     {
         return Err(belongs_to_another(server, now.opened_by.as_deref()));
     }
     if new < TABLE.since {
         let text = format!("{new} cannot behave like {old}: Kubernetes can do this since {}", TABLE.since);
-        return refuse(text, WITHOUT);
+        return refuse(text, NO_WAY_BACK);
     }
-    if let Some(server) = others.iter().find(|server| server.behaves_like() != old) {
-        let text = format!(
-            "the kube-apiserver of {} behaves like {}, and {to} would behave like {old}",
-            server.node,
-            server.behaves_like()
-        );
+    if let Some(server) = now.servers.iter().find(|server| server.behaves_like() != old) {
+        let (node, other) = (&server.node, server.behaves_like());
+        let text =
+            format!("the kube-apiserver of {node} behaves like {other}, and {to} would behave like {old}");
         return refuse(text, &format!("upgrade the cluster to {old} first"));
     }
-    if let Some((component, Some(other))) =
-        now.configured.iter().find(|(_, minor)| minor.is_some_and(|minor| minor != old))
-    {
-        return refuse(
-            format!("the ClusterConfiguration lets the {component} behave like {other}, not like {old}"),
-            "remove `emulated-version` there: `kubectl -n kube-system edit configmap kubeadm-config`",
-        );
+    for (component, minor) in now.configured {
+        if let Some(other) = minor.filter(|minor| *minor != old) {
+            let text =
+                format!("the ClusterConfiguration lets the {component} behave like {other}, not like {old}");
+            let hint =
+                "remove `emulated-version` there: `kubectl -n kube-system edit configmap kubeadm-config`";
+            return refuse(text, hint);
+        }
     }
     // etcd stays the same until the way back is closed, so it must be one that the new version works with.
     let needed = RELEASES.of(old).map_or("", |release| release.etcd.as_str());
     if let Some((node, tag)) = now.etcd.iter().find(|(_, tag)| numbers(tag) < numbers(needed)) {
-        return refuse(
-            format!(
-                "etcd of {node} is {tag}: {to} needs at least {needed}, and a way back keeps etcd as it is"
-            ),
-            &format!(
-                "upgrade to the newest patch release of {old} first: `kup run std/kubeadm-patch --set target=VERSION`"
-            ),
+        let text = format!(
+            "etcd of {node} is {tag}: {to} needs at least {needed}, and a way back keeps etcd as it is"
         );
+        let command = "kup run std/kubeadm-patch --set target=VERSION";
+        return refuse(text, &format!("upgrade to the newest patch release of {old} first: `{command}`"));
     }
     Ok(format!("{to} can behave like {old} until you finish the upgrade"))
+}
+
+/// Judges a control plane in which the apiserver `settled` already behaves like the new version.
+fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<String, Failure> {
+    let (old, new) = (emulation::before(to), to.minor());
+    // The programs are replaced first, so the upgrade is on its way if all of them are new.
+    if let Some(Server { node, version, .. }) = servers.iter().find(|server| server.version.minor() != new) {
+        let older = format!("the kube-apiserver of {node} is {version}");
+        return refuse(
+            format!("{older} and that of {} already behaves like {new}", settled.node),
+            NO_WAY_BACK,
+        );
+    }
+    if servers.iter().any(|server| server.behaves_like() < new) {
+        return Ok(format!("the way back to {old} is closed, and the upgrade continues"));
+    }
+    if servers.iter().all(|server| server.version == *to) {
+        return Ok(format!("already {to}"));
+    }
+    let text = format!("{to} has the minor version of the cluster, so there is no older one to behave like");
+    refuse(text, &format!("without `way_back`: `kup run std/kubeadm-patch --set target={to}`"))
 }
 
 /// Returns the failure for a control plane on which another run keeps a way back open, with the next commands.
@@ -175,11 +167,11 @@ fn belongs_to_another(server: &Server, run: Option<&str>) -> Failure {
         ),
     };
     let text = format!("the kube-apiserver of {node} is {version} and behaves like {old}: {whose}");
-    Failure::of(vec![VERSION_SKEW.here(text).with_hint(format!("{back}; {finish}"))])
+    VERSION_SKEW.failure(text, format!("{back}; {finish}"))
 }
 
 fn refuse(text: String, hint: &str) -> Result<String, Failure> {
-    Err(Failure::of(vec![VERSION_SKEW.here(text).with_hint(hint)]))
+    Err(VERSION_SKEW.failure(text, hint))
 }
 
 #[cfg(test)]

@@ -8,17 +8,22 @@
 //! A node without this file uses the configuration in the annotation. Without an annotation, kup has never changed the
 //! configuration, and the nodes use the current one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use dsl::value::Version;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, Patch, PatchParams};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 
 use crate::document;
 use crate::host::FOLDER;
 use crate::host::background::hex;
 use crate::verb::*;
+
+/// Applies a merge patch to a document (RFC 7396): `null` removes a key, and a list is replaced as a whole.
+pub(crate) use json_patch::merge;
 
 /// The annotation with the configuration that the nodes used before kup changed it.
 pub(crate) const REFLECTED: &str = "kup.dev/reflected";
@@ -69,10 +74,7 @@ pub(crate) struct ConfigurationHash {
 
 /// Fails if the cluster was not created by kubeadm. This blocks a plan, because no step can change it.
 pub(crate) async fn refuse_other_clusters(kube: &kube::Client) -> Result<(), Failure> {
-    match CLUSTER.find(kube).await? {
-        Some(_) => Ok(()),
-        None => Err(CLUSTER.missing().for_certain()),
-    }
+    CLUSTER.find(kube).await?.map(drop).ok_or_else(|| CLUSTER.missing().for_certain())
 }
 
 impl ConfigurationKind {
@@ -94,13 +96,10 @@ impl ConfigurationKind {
         let (annotation, way_back) = (annotated(REFLECTED), annotated(WAY_BACK));
         let text = map.data.unwrap_or_default().remove(self.key).unwrap_or_default();
         let documents = document::configuration(&text).unwrap_or_default();
-        let value = documents.into_iter().find(|document| document["kind"] == self.name);
-        let Some(value) = value else {
-            return Err(Failure::last(format!("ConfigMap kube-system/{} holds no {}", self.map, self.name))
-                .with_hint(format!(
-                    "look at it: kubectl -n kube-system get configmap {} -o yaml",
-                    self.map
-                )));
+        let Some(value) = documents.into_iter().find(|document| document["kind"] == self.name) else {
+            let text = format!("ConfigMap kube-system/{} holds no {}", self.map, self.name);
+            let hint = format!("look at it: kubectl -n kube-system get configmap {} -o yaml", self.map);
+            return Err(Failure::last(text).with_hint(hint));
         };
         Ok(Some(StoredConfiguration { text, value, annotation, way_back }))
     }
@@ -123,9 +122,8 @@ impl ConfigurationKind {
 
     async fn patch(&self, kube: &kube::Client, patch: Json) -> Result<(), Failure> {
         let params = PatchParams { field_manager: Some("kup".to_string()), ..PatchParams::default() };
-        let maps = self.maps(kube);
         let what = format!("change ConfigMap {}", self.map);
-        api::call(&what, maps.patch(self.map, &params, &Patch::Merge(&patch))).await.map(drop)
+        api::call(&what, self.maps(kube).patch(self.map, &params, &Patch::Merge(&patch))).await.map(drop)
     }
 
     fn maps(&self, kube: &kube::Client) -> Api<ConfigMap> {
@@ -152,6 +150,11 @@ impl ConfigurationKind {
 }
 
 impl StoredConfiguration {
+    /// Returns the version of Kubernetes in a ClusterConfiguration.
+    pub(crate) fn version(&self) -> Option<Version> {
+        self.value["kubernetesVersion"].as_str()?.parse().ok()
+    }
+
     /// Returns the hashes of this configuration.
     pub(crate) fn reflection(&self) -> ConfigurationHash {
         let mut most = self.value.clone();
@@ -183,122 +186,75 @@ impl fmt::Display for ConfigurationHash {
 
 /// Returns a hash of a document that does not depend on the order of its keys.
 fn hash(value: &Json) -> String {
-    let mut hasher = Sha256::new();
-    feed(&mut hasher, value);
-    hex(&hasher.finalize()[..16])
+    hex(&Sha256::digest(canonical(value))[..16])
 }
 
-fn feed(hasher: &mut Sha256, value: &Json) {
+/// Writes a document with sorted keys, and without separators. The marks on nodes depend on this form.
+fn canonical(value: &Json) -> String {
     match value {
         Json::Object(map) => {
-            let mut keys: Vec<&String> = map.keys().collect();
-            keys.sort();
-            hasher.update(b"{");
-            for key in keys {
-                hasher.update(Json::String(key.clone()).to_string().as_bytes());
-                feed(hasher, &map[key]);
-            }
-            hasher.update(b"}");
+            let sorted: BTreeMap<&String, &Json> = map.iter().collect();
+            let fields = sorted.into_iter().map(|(key, value)| json!(key).to_string() + &canonical(value));
+            format!("{{{}}}", fields.collect::<String>())
         }
-        Json::Array(items) => {
-            hasher.update(b"[");
-            items.iter().for_each(|item| feed(hasher, item));
-            hasher.update(b"]");
-        }
-        plain => hasher.update(plain.to_string().as_bytes()),
-    }
-}
-
-/// Applies a merge patch to a document (RFC 7396): `null` removes a key, and a list is replaced as a whole.
-pub(crate) fn merge(into: &mut Json, patch: &Json) {
-    let Json::Object(patch) = patch else {
-        *into = patch.clone();
-        return;
-    };
-    if !into.is_object() {
-        *into = Json::Object(Map::new());
-    }
-    let Json::Object(map) = into else { return };
-    for (key, value) in patch {
-        if value.is_null() {
-            map.remove(key);
-        } else {
-            merge(map.entry(key.clone()).or_insert(Json::Null), value);
-        }
+        Json::Array(items) => format!("[{}]", items.iter().map(canonical).collect::<String>()),
+        plain => plain.to_string(),
     }
 }
 
 /// Returns the paths at which two documents differ. Lists are compared as a whole.
 pub(crate) fn differences(one: &Json, other: &Json) -> Vec<String> {
-    let mut found = Vec::new();
-    differ("", one, other, &mut found);
-    found
+    differences_below("", one, other)
 }
 
-fn differ(path: &str, one: &Json, other: &Json, found: &mut Vec<String>) {
+fn differences_below(path: &str, one: &Json, other: &Json) -> Vec<String> {
     let (Json::Object(a), Json::Object(b)) = (one, other) else {
-        if one != other {
-            found.push(path.to_string());
-        }
-        return;
+        return if one == other { Vec::new() } else { vec![path.to_string()] };
     };
-    let mut keys: Vec<&String> = a.keys().chain(b.keys().filter(|key| !a.contains_key(*key))).collect();
-    keys.sort();
-    for key in keys {
+    let mut found = Vec::new();
+    for key in a.keys().chain(b.keys()).collect::<BTreeSet<_>>() {
         let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
         // kubeadm treats a missing value and an empty object in the same way.
-        let of = |map: &Map<String, Json>| match map.get(key) {
-            Some(value) => value.clone(),
-            None if a.get(key).or(b.get(key)).is_some_and(Json::is_object) => Json::Object(Map::new()),
-            None => Json::Null,
-        };
-        differ(&inner, &of(a), &of(b), found);
+        let missing = if one[key].is_object() || other[key].is_object() { json!({}) } else { Json::Null };
+        found.extend(differences_below(
+            &inner,
+            a.get(key).unwrap_or(&missing),
+            b.get(key).unwrap_or(&missing),
+        ));
     }
+    found
 }
 
 /// Formats a document as YAML in block style, which is easy to read in a ConfigMap.
 pub(crate) fn yaml(value: &Json) -> String {
-    let mut text = String::new();
-    block(value, 0, &mut text);
-    text
-}
-
-fn block(value: &Json, depth: usize, text: &mut String) {
-    let indent = "  ".repeat(depth);
     match value {
-        Json::Object(map) => {
-            for (key, value) in map {
-                text.push_str(&format!("{indent}{}:", scalar(&Json::String(key.clone()))));
-                after(value, depth + 1, text);
-            }
-        }
-        Json::Array(items) => {
-            for item in items {
-                let mut inner = String::new();
-                match item {
-                    Json::Object(map) if !map.is_empty() => block(item, depth + 1, &mut inner),
-                    item => inner.push_str(&format!("{indent}  {}\n", scalar(item))),
-                }
-                // The first line of an item starts after its dash.
-                text.push_str(&format!("{indent}- {}", &inner[indent.len() + 2..]));
-            }
-        }
-        plain => text.push_str(&format!("{indent}{}\n", scalar(plain))),
+        Json::Object(map) => map.iter().map(|(key, value)| yaml_field(key, value)).collect(),
+        Json::Array(items) => items.iter().map(yaml_item).collect(),
+        plain => format!("{}\n", scalar(plain)),
     }
 }
 
-fn after(value: &Json, depth: usize, text: &mut String) {
+fn yaml_field(key: &str, value: &Json) -> String {
+    let key = scalar(&json!(key));
     match value {
-        Json::Object(map) if !map.is_empty() => {
-            text.push('\n');
-            block(value, depth, text);
+        Json::Object(map) if !map.is_empty() => format!("{key}:\n{}", indented(value)),
+        Json::Array(items) if !items.is_empty() && !items.iter().any(Json::is_array) => {
+            format!("{key}:\n{}", yaml(value))
         }
-        Json::Array(items) if !items.is_empty() && items.iter().all(|item| !item.is_array()) => {
-            text.push('\n');
-            block(value, depth - 1, text);
-        }
-        plain => text.push_str(&format!(" {}\n", scalar(plain))),
+        plain => format!("{key}: {}\n", scalar(plain)),
     }
+}
+
+fn yaml_item(value: &Json) -> String {
+    match value {
+        // The first line of an item starts after its dash.
+        Json::Object(map) if !map.is_empty() => format!("- {}", indented(value).trim_start()),
+        plain => format!("- {}\n", scalar(plain)),
+    }
+}
+
+fn indented(value: &Json) -> String {
+    yaml(value).lines().map(|line| format!("  {line}\n")).collect()
 }
 
 /// Formats a value on one line. A text is quoted if YAML could read it as another type.

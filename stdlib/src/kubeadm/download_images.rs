@@ -19,8 +19,9 @@ const PULL: &str = r#"for image; do echo "pulls $image"; crictl pull "$image" ||
 /// The folders in which container runtimes store images: containerd, CRI-O and Docker.
 const STORES: [&str; 3] = ["/var/lib/containerd", "/var/lib/containers", "/var/lib/docker"];
 
-/// The approximate size of the images of a minor release, for a control plane node and for a worker.
-const SIZES: [u64; 2] = [2 << 30, 256 << 20];
+/// The approximate size of the images of a minor release.
+const CONTROL_PLANE_SIZE: u64 = 2 << 30;
+const WORKER_SIZE: u64 = 256 << 20;
 
 pub(crate) struct DownloadImages;
 
@@ -55,12 +56,11 @@ impl Action for DownloadImages {
             return Ok(background::started(cx, &unit, &host, WHAT));
         }
         let images = match missing(cx, &host, &version).await? {
-            Missing::NoClient => return Ok(Progress::Done(Value::None)),
-            Missing::Images(images) if images.is_empty() => return Ok(Progress::Done(Value::None)),
-            Missing::Images(images) => images,
+            Missing::Images(images) if !images.is_empty() => images,
+            Missing::Images(_) | Missing::NoClient => return Ok(Progress::Done(Value::None)),
             Missing::Unknown(failure) => return Err(failure),
         };
-        let size = SIZES[usize::from(!host.is_control_plane())];
+        let size = if host.is_control_plane() { CONTROL_PLANE_SIZE } else { WORKER_SIZE };
         host.expect_room(&STORES, size, &format!("the images of {version}")).await?;
         let script = ["sh", "-c", PULL, "sh"].map(String::from);
         let command = Command::change(script.into_iter().chain(images));
@@ -129,13 +129,11 @@ async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing
 async fn wanted(cx: &Context, host: &Host, version: &Version) -> Result<Vec<String>, Failure> {
     let kube = api::client(&cx.ports)?;
     let kept = CLUSTER.read(&kube).await?.value;
-    match host.node.as_ref().filter(|node| node.control_plane) {
-        Some(node) => Ok(of_control_plane(&kept, version, node.etcd)),
-        None => {
-            let proxy = api::proxy_image(&kube).await?;
-            Ok(proxy.map(|_| component(&kept, "kube-proxy", version).to_string()).into_iter().collect())
-        }
+    if let Some(node) = host.node.as_ref().filter(|node| node.control_plane) {
+        return Ok(of_control_plane(&kept, version, node.etcd));
     }
+    let proxy = api::proxy_image(&kube).await?;
+    Ok(proxy.map(|_| component(&kept, "kube-proxy", version).to_string()).into_iter().collect())
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ async fn missing(host: &Host, packages: &Packages<'_>, version: &Version) -> Res
         PackageManager::Apt => '_',
         PackageManager::Dnf => '-',
     };
-    let release = version.to_string().trim_start_matches('v').replace('-', "~");
+    let release = version.bare().replace('-', "~");
     let pattern = format!("kube*{between}{release}-*");
     // `find` reports an error for caches that do not exist on this node, and still lists the others.
     let find = ["find"].into_iter().chain(CACHES).chain(["-name", &pattern]);

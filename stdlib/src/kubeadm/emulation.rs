@@ -14,8 +14,9 @@ use serde_json::{Value as Json, json};
 
 use crate::finding::VERSION_SKEW;
 use crate::kubeadm::configuration::{CLUSTER, merge, yaml};
+use crate::kubeadm::upgrade::{self, Component};
 use crate::kubeadm::{expected_pod, flags};
-use crate::release::{Dated, minor, table};
+use crate::release::{Dated, table};
 use crate::verb::*;
 
 /// The name of the flag.
@@ -38,7 +39,6 @@ pub(crate) struct Table {
     #[serde(flatten)]
     pub(crate) dated: Dated,
     /// The first of these releases.
-    #[serde(deserialize_with = "minor")]
     pub(crate) since: Minor,
 }
 
@@ -65,17 +65,11 @@ impl Server {
 
 /// Lists the apiservers that run as static pods.
 pub(crate) async fn servers(kube: &kube::Client) -> Result<Vec<Server>, Failure> {
-    const NAME: &str = "kube-apiserver";
-    let pods = api::static_pods(kube).await?;
-    let server = |pod: &Pod| {
-        let node = pod.spec.as_ref()?.node_name.clone()?;
-        Some(Server { node, version: api::image_version(pod, NAME)?.release(), emulates: of_pod(pod, NAME) })
+    let pods = upgrade::static_pods(kube).await?.into_iter().filter(|pod| pod.name == "kube-apiserver");
+    let server = |pod: Component| {
+        Some(Server { node: pod.node?, version: pod.version?.release(), emulates: pod.emulates })
     };
-    Ok(pods
-        .iter()
-        .filter(|pod| api::label(&pod.metadata, "component") == Some(NAME))
-        .filter_map(server)
-        .collect())
+    Ok(pods.filter_map(server).collect())
 }
 
 /// Returns the minor version that a component of a static pod emulates; `None` if it does not have the flag.
@@ -155,14 +149,14 @@ pub(crate) async fn check_servers(
     let servers = servers(kube).await?;
     let old = servers.iter().find_map(|server| Some((server, server.emulates.filter(|old| *old < oldest)?)));
     let Some((Server { node, version, .. }, old)) = old else { return Ok(()) };
+    let new = target.minor();
     let text = format!(
-        "the kube-apiserver of {node} is {version}, but it behaves like {old}, which is too old for {}",
-        target.minor()
+        "the kube-apiserver of {node} is {version}, but it behaves like {old}, which is too old for {new}"
     );
     let hint = format!(
         "finish that upgrade first: continue its run with `kup resume`, or `kup run std/kubeadm-minor --set target={version}`"
     );
-    Err(Failure::of(vec![VERSION_SKEW.here(text).with_hint(hint)]))
+    Err(VERSION_SKEW.failure(text, hint))
 }
 
 #[cfg(test)]

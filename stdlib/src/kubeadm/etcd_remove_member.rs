@@ -39,17 +39,15 @@ async fn leaving(etcd: &Etcd<'_>, node: &str) -> Result<Option<(u64, usize)>, Fa
     let Some(member) = members.iter().find(|member| member.name == node) else { return Ok(None) };
     let left: Vec<&ListedMember> = members.iter().filter(|other| other.id != member.id).collect();
     if left.len() < 2 {
-        return Err(Failure::last(format!(
-            "etcd has {} members, and needs two without {node}",
-            members.len()
-        ))
-        .with_hint("join another control plane node first; if the quorum is lost, use std/etcd-restore")
-        .for_certain());
+        let text = format!("etcd has {} members, and needs two without {node}", members.len());
+        let hint = "join another control plane node first; if the quorum is lost, use std/etcd-restore";
+        return Err(Failure::last(text).with_hint(hint).for_certain());
     }
     // A learner has no vote, and a member that was never started has no client URL.
     let voters = left.iter().filter(|other| !other.is_learner).count();
-    let well = etcd.healthy_endpoints().await?;
-    let answer = left.iter().filter(|other| !other.is_learner && other.urls.iter().any(|u| well.contains(u)));
+    let healthy = etcd.healthy_endpoints().await?;
+    let answer =
+        left.iter().filter(|other| !other.is_learner && other.urls.iter().any(|u| healthy.contains(u)));
     let (answer, quorum) = (answer.count(), voters / 2 + 1);
     if answer < quorum {
         return Err(Failure::transient(format!(

@@ -22,6 +22,10 @@ pub(crate) struct Table {
     /// How current the table is.
     #[serde(flatten)]
     pub(crate) dated: Dated,
+    spec: Vec<String>,
+    container: Vec<String>,
+    filled_in: Vec<String>,
+    added_to: Vec<String>,
     volumes: Vec<String>,
     requests: BTreeMap<String, BTreeMap<String, String>>,
     flags: BTreeMap<String, BTreeMap<String, String>>,
@@ -29,38 +33,6 @@ pub(crate) struct Table {
 
 /// The table of kubeadm's defaults.
 pub(crate) static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("flags.toml")));
-
-/// The fields that kubeadm writes in the `spec` of a pod, and in its container.
-const SPEC: [&str; 6] =
-    ["containers", "hostNetwork", "priority", "priorityClassName", "securityContext", "volumes"];
-const CONTAINER: [&str; 11] = [
-    "command",
-    "env",
-    "image",
-    "imagePullPolicy",
-    "livenessProbe",
-    "name",
-    "ports",
-    "readinessProbe",
-    "resources",
-    "startupProbe",
-    "volumeMounts",
-];
-
-/// Fields that the API fills in. A manifest that was copied from `kubectl get pod -o yaml` contains them, but they have no effect.
-const FILLED_IN: [&str; 8] = [
-    "enableServiceLinks",
-    "nodeName",
-    "preemptionPolicy",
-    "restartPolicy",
-    "schedulerName",
-    "terminationGracePeriodSeconds",
-    "terminationMessagePath",
-    "terminationMessagePolicy",
-];
-
-/// Flags to which kubeadm may add more values.
-const ADDED_TO: [&str; 2] = ["authorization-mode", "enable-admission-plugins"];
 
 /// The name of the setting for the folder on the node in which etcd has its data.
 pub(crate) const DATA_FOLDER: &str = "the data folder";
@@ -80,7 +52,7 @@ pub(crate) fn settings(component: &str, pod: &Json) -> Settings {
     for (key, value) in fields(&pod["metadata"]["labels"]) {
         all.insert(format!("the label {key}"), plain(value));
     }
-    for (key, value) in others(&pod["spec"], &SPEC) {
+    for (key, value) in others(&pod["spec"], &TABLE.spec) {
         all.insert(key.clone(), plain(value));
     }
     for container in items(&pod["spec"]["containers"]) {
@@ -126,7 +98,7 @@ fn of_container(component: &str, container: &Json, volumes: &Json, all: &mut Set
             all.insert(format!("resources.{kind}.{resource}"), plain(amount));
         }
     }
-    for (key, value) in others(container, &CONTAINER).filter(|(key, _)| *key != "args") {
+    for (key, value) in others(container, &TABLE.container).filter(|(key, _)| *key != "args") {
         all.insert(key.clone(), plain(value));
     }
 }
@@ -152,51 +124,51 @@ fn written(component: &str, there: &Json, cluster: &Json) -> Json {
     let mut pod = there.clone();
     let part = part_of(component, cluster);
     keep(pod.pointer_mut("/metadata/annotations"), |key| key.starts_with("kubeadm.kubernetes.io/"));
-    keep(pod.pointer_mut("/metadata/labels"), |key| ["component", "tier"].contains(&key));
-    keep(pod.pointer_mut("/spec"), |key| SPEC.contains(&key));
-    let extra: Vec<Json> = items(&part["extraVolumes"]).cloned().collect();
-    let is_own = |volume: &Json| {
-        let name = volume["name"].as_str().unwrap_or_default();
-        let numbered = name.trim_end_matches(|c: char| c.is_ascii_digit());
-        let known = TABLE.volumes.iter().any(|own| own == name || (own.ends_with('-') && own == numbered));
-        known && extra.iter().all(|one| one["name"] != name)
-    };
+    keep(pod.pointer_mut("/metadata/labels"), |key| key == "component" || key == "tier");
+    keep(pod.pointer_mut("/spec"), |key| TABLE.spec.contains(key));
     if let Some(Json::Array(volumes)) = pod.pointer_mut("/spec/volumes") {
-        volumes.retain(is_own);
-        for volume in volumes.iter_mut() {
-            let place = match volume["name"].as_str() {
-                Some("etcd-data") => "/etcd/local/dataDir",
-                Some("k8s-certs") => "/certificatesDir",
-                _ => continue,
-            };
-            if let Some(path) = cluster.pointer(place) {
+        volumes.retain(|volume| is_default_volume(volume, part));
+        for (name, field) in [("etcd-data", "/etcd/local/dataDir"), ("k8s-certs", "/certificatesDir")] {
+            let Some(path) = cluster.pointer(field) else { continue };
+            for volume in volumes.iter_mut().filter(|volume| volume["name"] == name) {
                 volume["hostPath"]["path"] = path.clone();
             }
         }
-        volumes.extend(
-            extra.iter().map(|one| json!({ "name": one["name"], "hostPath": { "path": one["hostPath"] } })),
-        );
+        let volume =
+            |extra: &Json| json!({ "name": extra["name"], "hostPath": { "path": extra["hostPath"] } });
+        volumes.extend(items(&part["extraVolumes"]).map(volume));
     }
-    let Some(Json::Array(containers)) = pod.pointer_mut("/spec/containers") else { return pod };
-    containers.retain(|container| container["name"] == component);
-    let rootless = cluster["featureGates"]["RootlessControlPlane"] == true;
-    for container in containers {
-        let command = command(component, container, cluster, part);
-        keep(Some(&mut *container), |key| CONTAINER.contains(&key) || (rootless && key == "securityContext"));
-        container["command"] = command;
-        container["env"] = Json::Array(items(&part["extraEnvs"]).cloned().collect());
-        container["resources"] = json!({ "requests": TABLE.requests.get(component) });
-        if let Some(Json::Array(mounts)) = container.get_mut("volumeMounts") {
-            mounts.retain(is_own);
-            for data in mounts.iter_mut().filter(|one| one["name"] == "etcd-data") {
-                data["mountPath"] = part["dataDir"].clone();
-            }
-            mounts.extend(
-                extra.iter().map(|one| json!({ "name": one["name"], "mountPath": one["mountPath"] })),
-            );
-        }
+    if let Some(Json::Array(containers)) = pod.pointer_mut("/spec/containers") {
+        containers.retain(|container| container["name"] == component);
+        containers.iter_mut().for_each(|container| write_container(component, container, cluster));
     }
     pod
+}
+
+/// Changes the container of a component to the one that kubeadm writes.
+fn write_container(component: &str, container: &mut Json, cluster: &Json) {
+    let part = part_of(component, cluster);
+    let rootless = cluster["featureGates"]["RootlessControlPlane"] == true;
+    let command = command(component, container, cluster, part);
+    keep(Some(container), |key| TABLE.container.contains(key) || (rootless && key == "securityContext"));
+    container["command"] = command;
+    container["env"] = items(&part["extraEnvs"]).cloned().collect();
+    container["resources"] = json!({ "requests": TABLE.requests.get(component) });
+    let Some(Json::Array(mounts)) = container.get_mut("volumeMounts") else { return };
+    mounts.retain(|mount| is_default_volume(mount, part));
+    for data in mounts.iter_mut().filter(|mount| mount["name"] == "etcd-data") {
+        data["mountPath"] = part["dataDir"].clone();
+    }
+    let mount = |extra: &Json| json!({ "name": extra["name"], "mountPath": extra["mountPath"] });
+    mounts.extend(items(&part["extraVolumes"]).map(mount));
+}
+
+/// Returns whether kubeadm writes a volume or its mount by itself, and the configuration does not replace it.
+fn is_default_volume(volume: &Json, part: &Json) -> bool {
+    let name = volume["name"].as_str().unwrap_or_default();
+    let numbered = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    let known = TABLE.volumes.iter().any(|own| own == name || (own.ends_with('-') && own == numbered));
+    known && items(&part["extraVolumes"]).all(|extra| extra["name"] != name)
 }
 
 /// Returns the command that kubeadm writes. It keeps the order of the current command, because patches may refer to words by their index.
@@ -219,7 +191,7 @@ fn command(component: &str, container: &Json, cluster: &Json, part: &Json) -> Js
             command.push(format!("--{name}={}", new.unwrap_or_else(|| value.clone())));
         }
         command.extend(given.into_iter().map(|flag| {
-            let added_to = flag.is_merged || ADDED_TO.contains(&name.as_str());
+            let added_to = flag.is_merged || TABLE.added_to.contains(&name);
             let wanted = if added_to && value.contains(&flag.value) { &value } else { &flag.value };
             format!("--{name}={wanted}")
         }));
@@ -293,7 +265,7 @@ fn words(container: &Json) -> Vec<String> {
     of("command").chain(of("args")).collect()
 }
 
-fn keep(object: Option<&mut Json>, wanted: impl Fn(&str) -> bool) {
+fn keep(object: Option<&mut Json>, wanted: impl Fn(&String) -> bool) {
     if let Some(Json::Object(map)) = object {
         map.retain(|key, _| wanted(key));
     }
@@ -308,10 +280,9 @@ fn fields(object: &Json) -> impl Iterator<Item = (&String, &Json)> {
 }
 
 /// Returns the fields that are not in `known` and have an effect.
-fn others<'a>(object: &'a Json, known: &'a [&str]) -> impl Iterator<Item = (&'a String, &'a Json)> {
+fn others<'a>(object: &'a Json, known: &'a [String]) -> impl Iterator<Item = (&'a String, &'a Json)> {
     fields(object).filter(move |(key, value)| {
-        let key = key.as_str();
-        !known.contains(&key) && !FILLED_IN.contains(&key) && !value.is_null() && *value != "ClusterFirst"
+        !known.contains(key) && !TABLE.filled_in.contains(key) && !value.is_null() && *value != "ClusterFirst"
     })
 }
 

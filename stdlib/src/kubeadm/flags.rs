@@ -99,15 +99,11 @@ pub(crate) fn switches<'a>(flags: &'a Flags, name: &str) -> impl Iterator<Item =
 pub(crate) fn pairs(words: impl Iterator<Item = String>) -> impl Iterator<Item = (String, String)> {
     let mut words = words.peekable();
     std::iter::from_fn(move || {
-        loop {
-            let word = words.next()?;
-            let Some(word) = word.strip_prefix("--") else { continue };
-            if let Some((name, value)) = word.split_once('=') {
-                return Some((name.to_string(), value.to_string()));
-            }
-            let value = words.next_if(|next| !next.starts_with('-')).unwrap_or_else(|| "true".to_string());
-            return Some((word.to_string(), value));
+        let flag = words.find_map(|word| word.strip_prefix("--").map(str::to_string))?;
+        if let Some((name, value)) = flag.split_once('=') {
+            return Some((name.to_string(), value.to_string()));
         }
+        Some((flag, words.next_if(|next| !next.starts_with('-')).unwrap_or_else(|| "true".to_string())))
     })
 }
 

@@ -18,12 +18,13 @@ use crate::verb::*;
 
 /// The file with the join configuration. It is in /run, so that a reboot deletes it if kup cannot.
 const CONFIG: &str = "/run/kup/join.yaml";
-const KUBELET: &str = "/etc/kubernetes/kubelet.conf";
+/// The kubeconfig of a kubelet that has joined a cluster.
+pub(super) const KUBELET: &str = "/etc/kubernetes/kubelet.conf";
 const WHAT: &str = "kubeadm join";
 /// The label that `kubeadm join` sets on a control plane node in its last phase (`mark-control-plane`).
 const MARK: &str = "node-role.kubernetes.io/control-plane";
 /// How often kup checks whether the node has registered.
-const AGAIN: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) struct JoinNode;
 
@@ -46,7 +47,7 @@ impl Action for JoinNode {
             .for_certain());
         }
         match found {
-            Some(node) if is_whole(known, &node) && lost_settings(known, &node).is_none() => {
+            Some(node) if has_joined(known, &node) && lost_settings(known, &node).is_none() => {
                 Ok(Check::Done(format!("{} is a node", host.name).into()))
             }
             _ => Ok(needs("", known.role().replace('_', " "))),
@@ -60,13 +61,9 @@ impl Action for JoinNode {
         }
         let node = known(cx, &host)?;
         if host.read(KUBELET).await?.is_some() {
-            return joined(cx, &host, node).await?.map(Progress::Done).ok_or_else(|| {
-                Failure::last(format!(
-                    "{} was set up by kubeadm before, but is not a complete node",
-                    host.name
-                ))
-                .with_hint("run `kubeadm reset` there, and resume")
-            });
+            let text = format!("{} was set up by kubeadm before, but is not a complete node", host.name);
+            let incomplete = Failure::last(text).with_hint("run `kubeadm reset` there, and resume");
+            return joined(cx, &host, node).await?.map(Progress::Done).ok_or(incomplete);
         }
         let config = joining(cx, &host, node).await?;
         host.ask(Command::change(["mkdir", "-p", "-m", "0700", background::FOLDER])).await?;
@@ -88,9 +85,11 @@ impl Action for JoinNode {
         }
         match joined(cx, &host, known(cx, &host)?).await {
             Ok(Some(said)) => Ok(Progress::Done(said)),
-            Ok(None) => Ok(pending(handle, format!("waiting for {} to register", host.name), AGAIN)),
+            Ok(None) => Ok(pending(handle, format!("waiting for {} to register", host.name), POLL_INTERVAL)),
             // The apiserver that has just joined may receive this request and may not be ready yet.
-            Err(failure) if failure.class == Class::Transient => Ok(pending(handle, failure.message, AGAIN)),
+            Err(failure) if failure.class == Class::Transient => {
+                Ok(pending(handle, failure.message, POLL_INTERVAL))
+            }
             Err(failure) => Err(failure),
         }
     }
@@ -104,7 +103,7 @@ impl Action for JoinNode {
 async fn joined(cx: &Context, host: &Host, known: &Node) -> Result<Option<Value>, Failure> {
     let kube = api::client(&cx.ports)?;
     let found = api::find_node(&kube, &host.name).await?;
-    let Some(node) = found.filter(|node| is_whole(known, node)) else { return Ok(None) };
+    let Some(node) = found.filter(|node| has_joined(known, node)) else { return Ok(None) };
     if let Some(patch) = lost_settings(known, &node) {
         let what = format!("give {} its labels and taints", host.name);
         api::call(&what, api::patch_node(&kube, &host.name, &patch)).await?;
@@ -114,10 +113,8 @@ async fn joined(cx: &Context, host: &Host, known: &Node) -> Result<Option<Value>
 
 /// Returns the node as it was when the plan was made.
 fn known<'a>(cx: &'a Context, host: &Host) -> Result<&'a Node, Failure> {
-    cx.inventory
-        .nodes
-        .get(&host.name)
-        .ok_or_else(|| Failure::last(format!("{} is not in the inventory", host.name)))
+    let node = cx.inventory.nodes.get(&host.name);
+    node.ok_or_else(|| Failure::last(format!("{} is not in the inventory", host.name)))
 }
 
 /// Creates the token and the certificate key, and returns the configuration for kubeadm.
@@ -125,39 +122,25 @@ async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String, Failu
     let others =
         cx.inventory.nodes.values().filter(|other| other.apiserver.is_some() && other.name != host.name);
     let Some(other) = others.max_by_key(|other| other.ready) else {
-        return Err(Failure::last(format!("there is no control plane but {}", host.name)).with_hint(
-            "the only control plane cannot be replaced: std/etcd-backup, then set up another cluster",
-        ));
+        let hint = "the only control plane cannot be replaced: std/etcd-backup, then set up another cluster";
+        return Err(Failure::last(format!("there is no control plane but {}", host.name)).with_hint(hint));
     };
     let other = Host::named(cx, other);
     let folder = options::patches(cx)?;
     let patches = patches::present(host, folder).await?;
     if let Some(folder) = folder.filter(|_| node.control_plane && patches.is_none()) {
-        return Err(Failure::last(format!(
-            "{} has no folder {folder}, and kubeadm would stop there",
-            host.name
-        ))
-        .with_hint(format!(
+        let text = format!("{} has no folder {folder}, and kubeadm would stop there", host.name);
+        let hint = format!(
             "copy it there from {}, or create an empty one if the node needs no patches; then resume the run",
             other.name
-        )));
+        );
+        return Err(Failure::last(text).with_hint(hint));
     }
-    let create = ["kubeadm", "token", "create", "--ttl", "30m", "--print-join-command"];
-    let said = other.ask(Command::change(create)).await?;
-    let words: Vec<&str> = said.split_whitespace().collect();
-    let after =
-        |flag: &str| words.iter().position(|word| *word == flag).and_then(|at| words.get(at + 1).copied());
-    let (Some(endpoint), Some(token), Some(hash)) =
-        (after("join"), after("--token"), after("--discovery-token-ca-cert-hash"))
-    else {
-        return Err(Failure::last("`kubeadm token create` names no endpoint, token and hash").with_hint(
-            format!("run it on {} by hand: kubeadm token create --print-join-command", other.name),
-        ));
-    };
+    let token = bootstrap_token(&other).await?;
     let kept = CLUSTER.read(&api::client(&cx.ports)?).await?;
     let mut document = json!({
         "apiVersion": kept.value["apiVersion"], "kind": "JoinConfiguration",
-        "discovery": { "bootstrapToken": { "apiServerEndpoint": endpoint, "token": token, "caCertHashes": [hash] } },
+        "discovery": { "bootstrapToken": token },
         "nodeRegistration": { "name": host.name },
     });
     if let Some(socket) = socket(host, node).await? {
@@ -167,18 +150,32 @@ async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String, Failu
         document["patches"] = json!({ "directory": folder });
     }
     if node.control_plane {
-        let upload = ["kubeadm", "init", "phase", "upload-certs", "--upload-certs"];
-        let said = other.ask(Command::change(upload)).await?;
-        let key = said
-            .lines()
-            .map(str::trim)
-            .rfind(|line| line.len() == 64 && line.bytes().all(|b| b.is_ascii_hexdigit()));
-        let Some(key) = key else {
-            return Err(Failure::last("`kubeadm init phase upload-certs` prints no certificate key"));
-        };
-        document["controlPlane"] = json!({ "certificateKey": key });
+        document["controlPlane"] = json!({ "certificateKey": certificate_key(&other).await? });
     }
     Ok(yaml(&document))
+}
+
+/// Creates a token on a control plane node, and returns the part of the configuration with which a node uses it.
+async fn bootstrap_token(host: &Host) -> Result<Json, Failure> {
+    let create = ["kubeadm", "token", "create", "--ttl", "30m", "--print-join-command"];
+    let said = host.ask(Command::change(create)).await?;
+    let after = |flag: &str| said.split_whitespace().skip_while(|word| *word != flag).nth(1);
+    let [Some(endpoint), Some(token), Some(hash)] =
+        ["join", "--token", "--discovery-token-ca-cert-hash"].map(after)
+    else {
+        let hint = format!("run it on {} by hand: kubeadm token create --print-join-command", host.name);
+        return Err(Failure::last("`kubeadm token create` names no endpoint, token and hash").with_hint(hint));
+    };
+    Ok(json!({ "apiServerEndpoint": endpoint, "token": token, "caCertHashes": [hash] }))
+}
+
+/// Uploads the certificates of a control plane node, and returns the key that decrypts them.
+async fn certificate_key(host: &Host) -> Result<String, Failure> {
+    let upload = ["kubeadm", "init", "phase", "upload-certs", "--upload-certs"];
+    let said = host.ask(Command::change(upload)).await?;
+    let is_key = |line: &&str| line.len() == 64 && line.bytes().all(|b| b.is_ascii_hexdigit());
+    let key = said.lines().map(str::trim).rfind(is_key).map(str::to_string);
+    key.ok_or_else(|| Failure::last("`kubeadm init phase upload-certs` prints no certificate key"))
 }
 
 /// Returns the socket of the old node's container runtime, if the new machine has it too. Without it, kubeadm stops on a
@@ -196,25 +193,18 @@ async fn socket(host: &Host, old: &Node) -> Result<Option<String>, Failure> {
 
 /// Returns whether kubeadm has completed the join. A control plane node registers long before it
 /// runs etcd and an apiserver, but gets its label last.
-fn is_whole(known: &Node, now: &core::Node) -> bool {
-    !known.control_plane || now.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(MARK))
+fn has_joined(known: &Node, now: &core::Node) -> bool {
+    !known.control_plane || api::label(&now.metadata, MARK).is_some()
 }
 
 /// Returns the patch that restores the missing labels and taints of a node, or `None` if there are none.
 fn lost_settings(known: &Node, now: &core::Node) -> Option<Json> {
-    let labels = now.metadata.labels.as_ref();
-    let lost: serde_json::Map<String, Json> = known
-        .labels
-        .iter()
-        .filter(|(key, _)| labels.is_none_or(|labels| !labels.contains_key(*key)))
-        .map(|(key, value)| (key.clone(), json!(value)))
-        .collect();
+    let lost = known.labels.iter().filter(|(key, _)| api::label(&now.metadata, key).is_none());
+    let lost: serde_json::Map<String, Json> = lost.map(|(key, value)| (key.clone(), json!(value))).collect();
     let taints = now.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
-    let mut all: Vec<Json> = taints
-        .iter()
-        .map(|taint| json!({ "key": taint.key, "value": taint.value, "effect": taint.effect }))
-        .collect();
-    let has = all.len();
+    let plain =
+        |taint: &core::Taint| json!({ "key": taint.key, "value": taint.value, "effect": taint.effect });
+    let mut all: Vec<Json> = taints.iter().map(plain).collect();
     for text in &known.taints {
         let Some((pair, effect)) = text.rsplit_once(':') else { continue };
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -224,10 +214,8 @@ fn lost_settings(known: &Node, now: &core::Node) -> Option<Json> {
             all.push(json!({ "key": key, "value": value, "effect": effect }));
         }
     }
-    if lost.is_empty() && all.len() == has {
-        return None;
-    }
-    Some(json!({ "metadata": { "labels": lost }, "spec": { "taints": all } }))
+    let is_complete = lost.is_empty() && all.len() == taints.len();
+    (!is_complete).then(|| json!({ "metadata": { "labels": lost }, "spec": { "taints": all } }))
 }
 
 #[cfg(test)]

@@ -153,7 +153,7 @@ pub(crate) mod tests {
             !kubelet.facts.of("/etc/kubernetes/kubelet.conf").contains("c2VjcmV0"),
             "the key stays on the node"
         );
-        findings.conclude("well".into(), "")
+        findings.conclude("well".into(), "").map(|note| note.to_string())
     }
 
     fn with(pem: &str) -> Bench {

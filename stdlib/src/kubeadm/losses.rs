@@ -4,9 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use serde::Deserialize;
+use serde_json::Value as Json;
 
+use crate::document;
+use crate::host::facts::Facts;
 use crate::kubeadm::expected_pod::{self, Settings};
 use crate::kubeadm::flags;
+use crate::kubeadm::settings::{self, Holds};
 use crate::release::table;
 
 #[derive(Deserialize)]
@@ -47,15 +51,25 @@ pub(crate) fn effect(
 /// A static pod before and after kubeadm writes it.
 pub(crate) struct Change<'a> {
     pub(crate) component: &'a str,
-    pub(crate) now: &'a Settings,
+    pub(crate) now: Settings,
     pub(crate) then: &'a Settings,
     /// The sockets of the KMS plugins that the pod uses.
-    pub(crate) sockets: Vec<&'a str>,
+    sockets: Vec<&'a str>,
     /// The addresses of the etcd member on the same node.
-    pub(crate) own_etcd: Vec<&'a str>,
+    own_etcd: String,
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
+    /// Describes the change of a pod of a node. `facts` has the manifests of the node, and the files that they name.
+    pub(crate) fn new(facts: &'a Facts, component: &'a str, pod: &Json, then: &'a Settings) -> Change<'a> {
+        let keys = settings::of_pod(component, pod, Holds::Keys);
+        let sockets = keys.iter().flat_map(|file| settings::values(facts.of(&file.on_node), "endpoint"));
+        let sockets = sockets.map(|socket| socket.trim_start_matches("unix://")).collect();
+        let etcd = document::object(facts.of("etcd")).unwrap_or_default();
+        let own_etcd = settings::flags_of("etcd", &etcd).remove("advertise-client-urls").unwrap_or_default();
+        Change { component, now: expected_pod::settings(component, pod), then, sockets, own_etcd }
+    }
+
     /// Returns the effect if it is dangerous that a setting changes.
     pub(crate) fn danger(&self, name: &str) -> Option<String> {
         let (now, then) = (self.now.get(name).map(String::as_str), self.then.get(name).map(String::as_str));
@@ -74,14 +88,14 @@ impl Change<'_> {
         let named =
             self.then.iter().filter(|(name, _)| name.starts_with("--")).map(|(_, value)| value.as_str());
         let mut needed = named.chain(self.sockets.iter().copied()).filter(is_below);
-        let path = needed.find(|path| source(self.now, path) != source(self.then, path))?;
+        let path = needed.find(|path| source(&self.now, path) != source(self.then, path))?;
         Some(format!("{} would no longer find its {path}", self.component))
     }
 
     /// Returns whether two lists of servers have a member in common.
     fn is_same_etcd(&self, now: &str, then: &str) -> bool {
         let is_own = |url: &str| {
-            self.own_etcd.contains(&url)
+            flags::listed(&self.own_etcd).any(|own| own == url)
                 || ["//127.0.0.1:", "//localhost:", "//[::1]:"].iter().any(|host| url.contains(host))
         };
         flags::listed(now)

@@ -11,12 +11,20 @@ use crate::verb::*;
 pub(super) const ASIDE: &str = "/etc/kubernetes/kup-manifest.yaml";
 
 /// How often a pod is polled.
-pub(super) const AGAIN: Duration = Duration::from_secs(2);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a static pod may take to become Ready. `kubeadm upgrade` has the same limit (`upgradeManifests`).
-pub(super) const PATIENCE: Duration = Duration::from_secs(300);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(super) fn path(name: &str) -> String {
+/// Returns the path of the manifest of a component.
+pub(crate) fn path(name: &str) -> String {
     format!("{MANIFESTS}/{name}.yaml")
+}
+
+/// Reads the handle of a step that restarts `count` components one after another: the index of the current one, and what
+/// identifies its old pod.
+pub(super) fn position(handle: &Value, count: usize) -> Option<(usize, &str)> {
+    let at = usize::try_from(read_number(handle.get("at"))).ok().filter(|at| *at < count)?;
+    Some((at, handle.get("was")?.as_text()?))
 }
 
 /// Reads the manifest of a component. Fails if there is none.
@@ -64,12 +72,11 @@ pub(super) async fn overdue(cx: &Context, host: &Host, name: &str, failure: Fail
     let Ok(node) = node.await else { return failure };
     let Some(why) = health::node::unfit(&node).filter(|_| !node.is_ready()) else { return failure };
     let since = health::since(node.ready.as_ref().and_then(|ready| ready.last_transition_time.as_ref()));
-    let why = api::chain([format!("{name} of {} is not Ready", host.name), why + &since]);
-    let failure = health::node::kubelet_failure(cx, &host.name, why).await;
+    let cause = health::node::kubelet_failure(cx, &host.name, format!("{why}{since}")).await;
     // The kubelet may use the apiserver of its own node, which then has to run first.
-    let hint = format!("`crictl ps -a --name {name}` on {} shows whether {name} runs", host.name);
-    let hint = format!("{}; {hint}", failure.hint);
-    failure.with_hint(hint)
+    let hint =
+        format!("{}; `crictl ps -a --name {name}` on {} shows whether {name} runs", cause.hint, host.name);
+    Failure::last(format!("{name} of {} is not Ready", host.name)).because(cause.reason()).with_hint(hint)
 }
 
 /// Waits until the API shows the pod as new and Ready. Fails after some time.
@@ -82,12 +89,11 @@ pub(super) async fn wait(
 ) -> Result<(), Failure> {
     let since = cx.ports.clock.now();
     while let Some(reason) = missing(cx, host, name, new, &is_new).await {
-        if cx.ports.clock.now().saturating_sub(since) > PATIENCE {
-            return Err(
-                Failure::transient(reason).with_hint(format!("see `journalctl -u kubelet` on {}", host.name))
-            );
+        if cx.ports.clock.now().saturating_sub(since) > START_TIMEOUT {
+            let hint = format!("see `journalctl -u kubelet` on {}", host.name);
+            return Err(Failure::transient(reason).with_hint(hint));
         }
-        cx.ports.clock.sleep(AGAIN).await;
+        cx.ports.clock.sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ pub(crate) mod flags;
 mod join_node;
 pub(crate) mod kubelet_certificate;
 pub(crate) mod losses;
-mod manifest;
+pub(crate) mod manifest;
 pub(crate) mod options;
 pub(crate) mod patches;
 pub(crate) mod registry;

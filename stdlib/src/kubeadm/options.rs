@@ -4,9 +4,9 @@
 use std::sync::LazyLock;
 
 use dsl::value::Minor;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
-use crate::release::{Dated, minor, table};
+use crate::release::{Dated, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
@@ -20,22 +20,16 @@ struct Table {
 #[derive(Deserialize)]
 struct Phase {
     name: String,
-    #[serde(default, deserialize_with = "since")]
     apply: Option<Minor>,
-    #[serde(default, deserialize_with = "since")]
     node: Option<Minor>,
     #[serde(default)]
     kept: bool,
 }
 
-fn since<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Minor>, D::Error> {
-    minor(from).map(Some)
-}
-
 static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("phases.toml")));
 
 /// The phases that an upgrade with `emulate=true` leaves out: they change what the old version still needs.
-const LATER: [&str; 4] = ["upload-config/kubelet", "kubelet-config", "addon", "post-upgrade"];
+const SKIPPED_BY_EMULATION: [&str; 4] = ["upload-config/kubelet", "kubelet-config", "addon", "post-upgrade"];
 
 /// The two kubeadm commands that upgrade a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,19 +41,11 @@ pub(crate) enum Upgrade {
 }
 
 impl Upgrade {
-    fn words(self) -> &'static str {
+    /// Returns the command line.
+    pub(crate) fn words(self) -> &'static str {
         match self {
             Upgrade::Apply => "kubeadm upgrade apply",
             Upgrade::Node => "kubeadm upgrade node",
-        }
-    }
-}
-
-impl Phase {
-    fn since(&self, command: Upgrade) -> Option<Minor> {
-        match command {
-            Upgrade::Apply => self.apply,
-            Upgrade::Node => self.node,
         }
     }
 }
@@ -88,28 +74,21 @@ impl Options {
             skipped: list("skip_phases")?,
             ignored: list("ignore_preflight_errors")?,
         };
-        let broken = options
-            .skipped
-            .iter()
-            .chain(&options.ignored)
-            .find(|word| word.is_empty() || word.contains(|c: char| c == ',' || c.is_whitespace()));
-        if let Some(word) = broken {
-            return Err(Failure::last(format!("`{word}` is not one name")).with_hint(
-                "write each name as a separate item: skip_phases=[\"addon/coredns\", \"addon/kube-proxy\"]",
-            ));
+        let is_broken =
+            |word: &&String| word.is_empty() || word.contains(|c: char| c == ',' || c.is_whitespace());
+        if let Some(word) = options.skipped.iter().chain(&options.ignored).find(is_broken) {
+            let hint =
+                "write each name as a separate item: skip_phases=[\"addon/coredns\", \"addon/kube-proxy\"]";
+            return Err(Failure::last(format!("`{word}` is not one name")).with_hint(hint));
         }
         if options.emulate {
-            LATER.into_iter().for_each(|phase| options.skip(phase));
+            SKIPPED_BY_EMULATION.into_iter().for_each(|phase| options.skip(phase));
         }
         Ok(options)
     }
 
-    /// Leaves out kube-proxy and CoreDNS.
-    pub(crate) fn keep_addons(&mut self) {
-        self.skip("addon");
-    }
-
-    fn skip(&mut self, phase: &str) {
+    /// Leaves out a phase.
+    pub(crate) fn skip(&mut self, phase: &str) {
         if !self.skips(phase) {
             self.skipped.push(phase.to_string());
         }
@@ -128,7 +107,7 @@ impl Options {
             self.patches.iter().map(|folder| format!("--patches={folder}")).collect();
         let mut phases = Vec::new();
         for name in &self.skipped {
-            if takes(command, release, name)? {
+            if has_phase(command, release, name)? {
                 phases.push(name.as_str());
             }
         }
@@ -170,7 +149,7 @@ pub(crate) fn patches(cx: &Context) -> Result<Option<&str>, Failure> {
 }
 
 /// Returns whether a command has a phase. Fails if the phase does not exist, or if it cannot or must not be skipped.
-fn takes(command: Upgrade, release: Minor, name: &str) -> Result<bool, Failure> {
+fn has_phase(command: Upgrade, release: Minor, name: &str) -> Result<bool, Failure> {
     let Some(phase) = TABLE.phase.iter().find(|phase| phase.name == name) else {
         if release > TABLE.dated.newest {
             return Ok(true);
@@ -181,17 +160,23 @@ fn takes(command: Upgrade, release: Minor, name: &str) -> Result<bool, Failure> 
             .with_hint(format!("skip_phases takes {}", known.join(", "))));
     };
     if phase.kept {
-        return Err(Failure::last(format!(
-            "without the phase {name} kubeadm does not upgrade the control plane"
-        ))
-        .with_hint("take it out of skip_phases"));
+        let text = format!("without the phase {name} kubeadm does not upgrade the control plane");
+        return Err(Failure::last(text).with_hint("take it out of skip_phases"));
     }
-    match phase.since(command) {
-        Some(since) if since > release => Err(Failure::last(format!(
-            "`{}` can skip the phase {name} since {since}, and this is {release}",
-            command.words()
-        ))
-        .with_hint("take it out of skip_phases; before v1.32 kubeadm leaves kube-proxy or CoreDNS alone where its ConfigMap is missing")),
+    let since = match command {
+        Upgrade::Apply => phase.apply,
+        Upgrade::Node => phase.node,
+    };
+    match since {
+        Some(since) if since > release => {
+            let text = format!(
+                "`{}` can skip the phase {name} since {since}, and this is {release}",
+                command.words()
+            );
+            let hint = "take it out of skip_phases; before v1.32 kubeadm leaves kube-proxy or CoreDNS alone where its \
+                        ConfigMap is missing";
+            Err(Failure::last(text).with_hint(hint))
+        }
         since => Ok(since.is_some()),
     }
 }

@@ -34,6 +34,12 @@ pub(crate) fn text<'a>(cluster: &'a Json, place: &str) -> Option<&'a str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
+/// Returns the name of an image without its tag and its digest.
+pub(crate) fn without_tag(image: &str) -> &str {
+    let tagged = image.split('@').next().unwrap_or(image);
+    api::tag(tagged).map_or(tagged, |tag| &tagged[..tagged.len() - tag.len() - 1])
+}
+
 /// Returns an image that has the version of Kubernetes as its tag.
 pub(crate) fn component(cluster: &Json, name: &str, version: &Version) -> Image {
     let name = format!("{}/{name}", text(cluster, "/imageRepository").unwrap_or(DEFAULT));
@@ -56,12 +62,8 @@ fn images(cluster: &Json, to: &Version) -> Vec<Image> {
         // Only the Kubernetes registry has CoreDNS in a subfolder.
         let deeper = if name == "coredns" && from == DEFAULT { "coredns/" } else { "" };
         let pinned = text(cluster, &format!("{place}/imageTag"));
-        let image = |tag: &str| Image {
-            name: format!("{from}/{deeper}{name}"),
-            tag: tag.to_string(),
-            certain: pinned.is_some(),
-        };
-        all.extend(pinned.or(tag).map(image));
+        let (name, certain) = (format!("{from}/{deeper}{name}"), pinned.is_some());
+        all.extend(pinned.or(tag).map(|tag| Image { name, tag: tag.to_string(), certain }));
     };
     if cluster["dns"]["disabled"] != true {
         other("coredns", "/dns", known.map(|release| release.coredns.as_str()));

@@ -5,11 +5,10 @@ use kube::api::{Api, DeleteParams};
 
 use crate::host::background::{self, Unit};
 use crate::host::failure;
+use crate::kubeadm::join_node::KUBELET;
 use crate::node::cordon;
 use crate::verb::*;
 
-/// The kubeconfig of a kubelet that has joined a cluster.
-const KUBELET: &str = "/etc/kubernetes/kubelet.conf";
 const WHAT: &str = "kubeadm reset";
 
 /// Implements `reset node`.
@@ -52,20 +51,17 @@ impl Action for ResetNode {
 impl Action for DeleteNode {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let name = cordon::node_of(cx)?;
-        Ok(match api::find_node(&api::client(&cx.ports)?, name).await? {
-            None => Check::Done(format!("the cluster has no node {name}").into()),
-            Some(_) => {
-                is_not_the_last(cx, name)?;
-                needs("", "deleted")
-            }
-        })
+        if api::find_node(&api::client(&cx.ports)?, name).await?.is_none() {
+            return Ok(Check::Done(format!("the cluster has no node {name}").into()));
+        }
+        is_not_the_last(cx, name)?;
+        Ok(needs("", "deleted"))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let name = cordon::node_of(cx)?;
         let nodes = Api::<Node>::all(api::client(&cx.ports)?);
-        let params = DeleteParams::default();
-        api::find(&format!("delete node {name}"), nodes.delete(name, &params)).await?;
+        api::find(&format!("delete node {name}"), nodes.delete(name, &DeleteParams::default())).await?;
         Ok(Progress::Done(Value::None))
     }
 }

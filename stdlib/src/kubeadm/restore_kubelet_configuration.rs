@@ -2,13 +2,14 @@
 //! older kubelet may not understand the configuration of the newer one.
 
 use crate::host::FOLDER;
+use crate::kubeadm::write_kubelet_configuration::{CONFIG, current};
 use crate::node::restart_kubelet::running_version;
 use crate::verb::*;
 
-const CONFIG: &str = "/var/lib/kubelet/config.yaml";
 /// The folder with kubeadm's backups. Each upgrade creates a subfolder `kubeadm-kubelet-configNUMBER`.
 const BACKUPS: &str = "/etc/kubernetes/tmp";
 const BACKUP: &str = "kubeadm-kubelet-config";
+
 pub(crate) struct RestoreKubeletConfiguration;
 
 #[async_trait]
@@ -59,21 +60,13 @@ fn aside(cx: &Context) -> String {
     format!("{FOLDER}/{}-{node}-kubelet-config.yaml", cx.run_id)
 }
 
-async fn current(host: &Host) -> Result<String, Failure> {
-    let text = host.read(CONFIG).await?;
-    text.ok_or_else(|| {
-        Failure::last(format!("{} has no {CONFIG}", host.name))
-            .with_hint("its kubelet was not set up by kubeadm; keep the node out of this step")
-    })
-}
-
 /// Returns the newest backup that differs from the current configuration. If an upgrade ran twice,
 /// the newest backup may be equal to the current configuration.
 async fn backup(host: &Host, now: &str) -> Result<Option<String>, Failure> {
     for name in host.files("-At", BACKUPS).await?.iter().filter(|name| name.starts_with(BACKUP)) {
-        match host.read(&format!("{BACKUPS}/{name}/config.yaml")).await? {
-            Some(text) if text != now => return Ok(Some(text)),
-            Some(_) | None => {}
+        let text = host.read(&format!("{BACKUPS}/{name}/config.yaml")).await?;
+        if text.as_ref().is_some_and(|text| text != now) {
+            return Ok(text);
         }
     }
     Ok(None)

@@ -9,7 +9,7 @@ use dsl::value::Version;
 
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::emulation::{self, Server};
-use crate::kubeadm::manifest::{self, AGAIN, PATIENCE};
+use crate::kubeadm::manifest::{self, POLL_INTERVAL, START_TIMEOUT};
 use crate::kubeadm::upgrade::{self, Component};
 use crate::verb::*;
 
@@ -102,21 +102,18 @@ async fn next(cx: &Context, since: Duration) -> Result<Progress, Failure> {
     let to = args::version(cx, "to")?.release();
     let host = Host::of(cx)?;
     let now = cx.ports.clock.wall();
-    let pending = |since: Duration, reason: String| {
-        pending(&record([("since", number(since.as_secs()))]), reason, AGAIN)
-    };
+    let handle = |since: Duration| record([("since", number(since.as_secs()))]);
     for (name, text) in manifests(&host).await? {
         if image(&text).as_ref() != Some(&to) {
             let folder = backup(&host, &to).await?;
-            let Some(old) = host.read(&format!("{folder}/{name}.yaml")).await? else {
-                return Err(Failure::last(format!("{folder} on {} has no {name}.yaml", host.name)));
-            };
+            let missing = || Failure::last(format!("{folder} on {} has no {name}.yaml", host.name));
+            let old = host.read(&format!("{folder}/{name}.yaml")).await?.ok_or_else(missing)?;
             manifest::replace(&host, name, &old).await?;
-            return Ok(pending(now, format!("waiting for {name} of {}", host.name)));
+            return Ok(pending(&handle(now), format!("waiting for {name} of {}", host.name), POLL_INTERVAL));
         }
         let wanted = format!("{name} {to}");
         if let Some(reason) = manifest::missing(cx, &host, name, &wanted, |pod| runs(pod, &to)).await {
-            if now.saturating_sub(since) > PATIENCE {
+            if now.saturating_sub(since) > START_TIMEOUT {
                 let hint = format!(
                     "see `crictl ps -a --name {name}` and `crictl logs` there; `kup rollback` puts the newer one back"
                 );
@@ -124,7 +121,7 @@ async fn next(cx: &Context, since: Duration) -> Result<Progress, Failure> {
                 let failure = Failure::last(text).with_hint(hint);
                 return Err(manifest::overdue(cx, &host, name, failure).await);
             }
-            return Ok(pending(since, reason));
+            return Ok(pending(&handle(since), reason, POLL_INTERVAL));
         }
     }
     Ok(Progress::Done(Value::Text(format!("etcd of {} stays as it is", host.name))))
@@ -176,14 +173,10 @@ fn runs(pod: &Component, to: &Version) -> bool {
 }
 
 async fn lacks(cx: &Context, host: &Host, to: &Version) -> Result<Option<String>, Failure> {
-    let kube = api::client(&cx.ports)?;
-    let pods = upgrade::components(&kube, &host.name).await?;
-    Ok(pods
-        .iter()
-        .find(|pod| {
-            COMPONENTS.contains(&pod.name.as_str()) && !(pod.ready && pod.version.as_ref() == Some(to))
-        })
-        .map(|pod| format!("{} is not there yet", pod.name)))
+    let pods = upgrade::components(&api::client(&cx.ports)?, &host.name).await?;
+    let mut pods = pods.iter().filter(|pod| COMPONENTS.contains(&pod.name.as_str()));
+    let late = pods.find(|pod| !pod.ready || pod.version.as_ref() != Some(to));
+    Ok(late.map(|pod| format!("{} is not there yet", pod.name)))
 }
 
 /// Returns the version in the image tag of a manifest.

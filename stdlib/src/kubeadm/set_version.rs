@@ -7,7 +7,7 @@ use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 
 use crate::kubeadm::configuration::CLUSTER;
-use crate::kubeadm::upgrade;
+use crate::kubeadm::{registry, upgrade};
 use crate::verb::*;
 
 const PROXY: &str = "kube-proxy";
@@ -36,21 +36,14 @@ impl Action for SetProxyVersion {
         let to = args::version(cx, "to")?.release();
         let kube = api::client(&cx.ports)?;
         if let Some(image) = api::proxy_image(&kube).await? {
-            let name = image.split('@').next().unwrap_or(&image);
-            let name = match api::tag(name) {
-                Some(tag) => &name[..name.len() - tag.len() - 1],
-                None => name,
-            };
-            write(&kube, &format!("{name}:{to}")).await?;
+            write(&kube, &format!("{}:{to}", registry::without_tag(&image))).await?;
         }
         Ok(Progress::Done(Value::None))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
-        match before.as_text() {
-            Some(image) => write(&api::client(&cx.ports)?, image).await,
-            None => Ok(()),
-        }
+        let Some(image) = before.as_text() else { return Ok(()) };
+        write(&api::client(&cx.ports)?, image).await
     }
 }
 
@@ -66,19 +59,17 @@ impl Action for SetClusterVersion {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        name(cx, &args::version(cx, "to")?.release()).await.map(|()| Progress::Done(Value::None))
+        set_version(cx, &args::version(cx, "to")?.release()).await.map(|()| Progress::Done(Value::None))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
-        match before {
-            Value::Version(version) => name(cx, version).await,
-            _ => Ok(()),
-        }
+        let Value::Version(version) = before else { return Ok(()) };
+        set_version(cx, version).await
     }
 }
 
 /// Sets the version in the ClusterConfiguration without changing anything else.
-async fn name(cx: &Context, version: &Version) -> Result<(), Failure> {
+async fn set_version(cx: &Context, version: &Version) -> Result<(), Failure> {
     let kube = api::client(&cx.ports)?;
     let kept = CLUSTER.read(&kube).await?;
     let line = |line: &str| match line.starts_with("kubernetesVersion:") {

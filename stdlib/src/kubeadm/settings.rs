@@ -192,46 +192,19 @@ fn running(unit: &str) -> Option<String> {
     (!is_direct && pid > 0).then(|| format!("/proc/{pid}/cmdline"))
 }
 
-/// Builds the command line as systemd does. A variable of a file replaces the one of the unit (systemd.exec(5)).
+/// Returns the flags of the kubelet by the places that they come from.
 fn flag_sources(facts: &Facts) -> Vec<FlagSource> {
     let unit = facts.of(UNIT);
     let in_unit = match systemd::property(unit, "DropInPaths") {
         "" => format!("the unit {}", TABLE.kubelet.unit),
         paths => format!("the unit {} or its drop-ins {paths}", TABLE.kubelet.unit),
     };
-    let mut variables: IndexMap<String, (&str, String)> = IndexMap::new();
-    // Only new versions of systemd quote a value with spaces. So each word counts as a line of a file.
-    let words = systemd::property(unit, "Environment").split_whitespace().map(|word| word.trim_matches('"'));
-    let words = words.collect::<Vec<_>>().join("\n");
-    let files = environment_files(unit).into_iter().map(|path| (path, facts.of(path)));
-    for (place, text) in [(in_unit.as_str(), words.as_str())].into_iter().chain(files) {
-        variables.extend(flags::variables(text).into_iter().map(|(name, value)| (name, (place, value))));
-    }
-    let command = command(unit);
-    let mut parts: Vec<(&str, String)> = Vec::new();
-    for word in &command {
-        let name = word.strip_prefix('$').map(|name| name.trim_matches(['{', '}', '"', '\'']));
-        let expand = |word: String, (name, (_, value)): (&String, &(&str, String))| {
-            word.replace(&format!("${{{name}}}"), value)
-        };
-        match (name, parts.last_mut()) {
-            (Some(name), _) => parts.extend(variables.get(name).cloned()),
-            (None, Some((place, text))) if *place == in_unit => {
-                text.push_str(&variables.iter().fold(format!(" {word}"), expand));
-            }
-            (None, _) => parts.push((&in_unit, variables.iter().fold(word.to_string(), expand))),
-        }
-    }
-    // A script can use each variable.
-    if !command.iter().any(|word| word.starts_with(['$', '-'])) {
-        parts.extend(variables.into_values());
-    }
     let source = |(place, text): (&str, String)| FlagSource {
         place: place.to_string(),
         is_kubeadms: place == TABLE.kubelet.kubeadm_flags,
         flags: flags::of_line(&text),
     };
-    let mut sources: Vec<FlagSource> = parts.into_iter().map(source).collect();
+    let mut sources: Vec<FlagSource> = command_line(facts, &in_unit).into_iter().map(source).collect();
     if let Some(path) = running(unit) {
         let place = format!("the program that the unit {} starts", TABLE.kubelet.unit);
         let mut own = source((&place, facts.of(&path).replace('\0', " ")));
@@ -239,6 +212,39 @@ fn flag_sources(facts: &Facts) -> Vec<FlagSource> {
         sources.push(own);
     }
     sources
+}
+
+/// Builds the command line as systemd does. Each part has the place that it comes from; `in_unit` is that of the unit itself.
+/// A variable of a file replaces the one of the unit (systemd.exec(5)).
+fn command_line<'a>(facts: &'a Facts, in_unit: &'a str) -> Vec<(&'a str, String)> {
+    let unit = facts.of(UNIT);
+    let mut variables: IndexMap<String, (&str, String)> = IndexMap::new();
+    // Only new versions of systemd quote a value with spaces. So each word counts as a line of a file.
+    let words = systemd::property(unit, "Environment").split_whitespace().map(|word| word.trim_matches('"'));
+    let words = words.collect::<Vec<_>>().join("\n");
+    let files = environment_files(unit).into_iter().map(|path| (path, facts.of(path)));
+    for (place, text) in [(in_unit, words.as_str())].into_iter().chain(files) {
+        variables.extend(flags::variables(text).into_iter().map(|(name, value)| (name, (place, value))));
+    }
+    let expand = |word: String, (name, (_, value)): (&String, &(&str, String))| {
+        word.replace(&format!("${{{name}}}"), value)
+    };
+    let command = command(unit);
+    let mut parts: Vec<(&str, String)> = Vec::new();
+    for word in &command {
+        let name = word.strip_prefix('$').map(|name| name.trim_matches(['{', '}', '"', '\'']));
+        let expanded = || variables.iter().fold(word.to_string(), expand);
+        match (name, parts.last_mut()) {
+            (Some(name), _) => parts.extend(variables.get(name).cloned()),
+            (None, Some((place, text))) if *place == in_unit => text.extend([" ", &expanded()]),
+            (None, _) => parts.push((in_unit, expanded())),
+        }
+    }
+    // A script can use each variable.
+    if !command.iter().any(|word| word.starts_with(['$', '-'])) {
+        parts.extend(variables.into_values());
+    }
+    parts
 }
 
 /// A file or a folder that a flag of a static pod names.
@@ -253,7 +259,7 @@ pub(crate) struct PodPath {
 
 /// Returns the files or folders that the flags of a static pod name.
 pub(crate) fn of_pod(component: &str, pod: &Json, holds: Holds) -> Vec<PodPath> {
-    let flags = flags::of_container(container(component, pod));
+    let flags = flags_of(component, pod);
     let named = places(component, holds).flat_map(|place| &place.flags).filter_map(|flag| flags.get(flag));
     named.map(|inside| through_mounts(component, pod, inside)).collect()
 }
@@ -265,33 +271,33 @@ pub(crate) fn etcd_data(manifest: &str) -> PodPath {
     named.unwrap_or_else(|| through_mounts("etcd", &pod, usual("etcd", Holds::Data)))
 }
 
+/// Returns the flags of a component in its pod.
+pub(crate) fn flags_of(component: &str, pod: &Json) -> Flags {
+    flags::of_container(container(component, pod))
+}
+
 /// Returns the container of a component in its pod.
-pub(crate) fn container<'a>(component: &str, pod: &'a Json) -> &'a Json {
+fn container<'a>(component: &str, pod: &'a Json) -> &'a Json {
     let mut all = pod["spec"]["containers"].as_array().into_iter().flatten();
     all.find(|container| container["name"] == component).unwrap_or(&pod["spec"]["containers"][0])
 }
 
 /// Follows a path in the container of a component to the node.
-pub(crate) fn through_mounts(component: &str, pod: &Json, inside: &str) -> PodPath {
+fn through_mounts(component: &str, pod: &Json, inside: &str) -> PodPath {
     let inside = inside.trim_end_matches('/');
     let mounts = container(component, pod)["volumeMounts"].as_array().into_iter().flatten();
     let leading = mounts.filter_map(|mount| {
         let at = mount["mountPath"].as_str()?;
-        let rest = inside
-            .strip_prefix(at.trim_end_matches('/'))
-            .filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
-        let volume =
-            pod["spec"]["volumes"].as_array()?.iter().find(|volume| volume["name"] == mount["name"])?;
+        let rest = inside.strip_prefix(at.trim_end_matches('/'))?;
+        let mut volumes = pod["spec"]["volumes"].as_array()?.iter();
+        let volume = volumes.find(|volume| volume["name"] == mount["name"])?;
         let source = volume["hostPath"]["path"].as_str()?.trim_end_matches('/');
         let below = mount["subPath"].as_str().map(|path| format!("/{path}")).unwrap_or_default();
-        Some((at, format!("{source}{below}{rest}")))
+        (rest.is_empty() || rest.starts_with('/')).then(|| (at, format!("{source}{below}{rest}")))
     });
     let (mount, on_node) = leading.max_by_key(|(at, _)| at.len()).unzip();
-    PodPath {
-        inside: inside.to_string(),
-        on_node: on_node.unwrap_or_else(|| inside.to_string()),
-        mount: mount.map(str::to_string),
-    }
+    let on_node = on_node.unwrap_or_else(|| inside.to_string());
+    PodPath { inside: inside.to_string(), on_node, mount: mount.map(str::to_string) }
 }
 
 /// Returns the commands that read the configuration files of a static pod. Of a file with keys, they only read the lines
@@ -309,10 +315,8 @@ pub(crate) fn values<'a>(lines: &'a str, key: &'a str) -> impl Iterator<Item = &
     lines.flat_map(move |line| {
         line.match_indices(key).filter_map(move |(at, _)| {
             let is_whole = !line[..at].ends_with(|c: char| c.is_alphanumeric() || "-/".contains(c));
-            let rest = line[at + key.len()..]
-                .trim_start_matches(['"', '\''])
-                .strip_prefix(':')
-                .filter(|_| is_whole)?;
+            let rest = line[at + key.len()..].trim_start_matches(['"', '\'']);
+            let rest = rest.strip_prefix(':').filter(|_| is_whole)?;
             rest.trim_start_matches([' ', '"', '\'']).split([' ', '"', '\'', ',', '}']).next()
         })
     })
@@ -340,14 +344,9 @@ impl Runtime {
 
     /// Returns the folder of the images. `text` is the configuration file.
     pub(crate) fn images(&self, text: &str) -> String {
-        let file = text.parse::<toml::Table>().map(toml::Value::Table).ok();
-        let value =
-            file.as_ref().and_then(|file| self.key.iter().try_fold(file, |value, key| value.get(key)));
-        value
-            .and_then(toml::Value::as_str)
-            .filter(|path| !path.is_empty())
-            .unwrap_or(&self.default)
-            .to_string()
+        let file: Json = toml::from_str(text).unwrap_or_default();
+        let path = self.key.iter().fold(&file, |value, key| &value[key]).as_str();
+        path.filter(|path| !path.is_empty()).unwrap_or(&self.default).to_string()
     }
 }
 

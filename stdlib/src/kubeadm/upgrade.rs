@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use dsl::value::{Minor, Version};
 use engine::event::Class;
+use k8s_openapi::api::core::v1::Pod;
 use runtime::port::Output;
 
-use crate::etcd::cluster::{Etcd, UnhealthyMember};
+use crate::etcd::cluster::Etcd;
 use crate::host::background::{self, Unit};
 use crate::host::failure;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::emulation;
-use crate::kubeadm::options::{self, Options};
+use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::verb::*;
 
 /// The components whose image tags are the version of Kubernetes. etcd has a different version.
@@ -24,6 +25,8 @@ const MOST_ATTEMPTS: u32 = 16;
 pub(crate) struct Component {
     /// The name of the component, e.g. `kube-apiserver`.
     pub(crate) name: String,
+    /// The node on which it runs.
+    pub(crate) node: Option<String>,
     /// The version in the image tag, if it is a version of Kubernetes.
     pub(crate) version: Option<Version>,
     /// The minor version that it emulates, if it has a flag for this.
@@ -34,25 +37,25 @@ pub(crate) struct Component {
     pub(crate) hash: String,
 }
 
+/// Returns the static pods of all control plane nodes.
+pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<Component>, Failure> {
+    let component = |pod: &Pod| {
+        let name = api::label(&pod.metadata, "component")?;
+        Some(Component {
+            name: name.to_string(),
+            node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+            version: api::image_version(pod, name),
+            emulates: emulation::of_pod(pod, name),
+            ready: api::is_ready(pod),
+            hash: api::annotation(&pod.metadata, "kubernetes.io/config.hash").unwrap_or_default().to_string(),
+        })
+    };
+    Ok(api::static_pods(kube).await?.iter().filter_map(component).collect())
+}
+
 /// Returns the static pods of a node.
 pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<Component>, Failure> {
-    let pods = api::static_pods(kube).await?;
-    let here =
-        pods.iter().filter(|pod| pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) == Some(node));
-    Ok(here
-        .filter_map(|pod| {
-            let name = api::label(&pod.metadata, "component")?;
-            Some(Component {
-                name: name.to_string(),
-                version: api::image_version(pod, name),
-                emulates: emulation::of_pod(pod, name),
-                ready: api::is_ready(pod),
-                hash: api::annotation(&pod.metadata, "kubernetes.io/config.hash")
-                    .unwrap_or_default()
-                    .to_string(),
-            })
-        })
-        .collect())
+    Ok(static_pods(kube).await?.into_iter().filter(|pod| pod.node.as_deref() == Some(node)).collect())
 }
 
 /// Returns why the control plane of a node is not completely at the target version, or `None` if it
@@ -66,19 +69,17 @@ pub(crate) async fn lacks(
 ) -> Result<Option<String>, Failure> {
     let components = components(kube, node).await?;
     for name in VERSIONED {
-        match components.iter().find(|component| component.name == name) {
-            Some(component) if component.version.as_ref() != Some(target) => {
-                let version =
-                    component.version.as_ref().map_or("another image".to_string(), Version::to_string);
-                return Ok(Some(format!("{name} {version}")));
-            }
+        let lacks = match components.iter().find(|component| component.name == name) {
+            None => format!("no {name}"),
+            Some(Component { version: None, .. }) => format!("{name} another image"),
+            Some(Component { version: Some(other), .. }) if other != target => format!("{name} {other}"),
             Some(Component { emulates: Some(old), .. }) if !options.emulate && *old < target.minor() => {
-                return Ok(Some(format!("{name} behaves like {old}")));
+                format!("{name} behaves like {old}")
             }
-            Some(component) if !component.ready => return Ok(Some(format!("{name} is not Ready"))),
-            Some(_) => {}
-            None => return Ok(Some(format!("no {name}"))),
-        }
+            Some(Component { ready: false, .. }) => format!("{name} is not Ready"),
+            Some(_) => continue,
+        };
+        return Ok(Some(lacks));
     }
     if components.iter().any(|component| !component.ready) {
         return Ok(Some("etcd is not Ready".to_string()));
@@ -97,16 +98,12 @@ pub(crate) async fn lacks(
 
 /// Returns whether the apiservers of all other nodes run the target version.
 async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bool, Failure> {
-    let pods = api::static_pods(kube).await?;
-    Ok(pods
-        .iter()
-        .filter(|pod| api::label(&pod.metadata, "component") == Some("kube-apiserver"))
-        .filter(|pod| pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) != Some(node))
-        .all(|pod| {
-            let emulates = emulation::of_pod(pod, "kube-apiserver");
-            api::image_version(pod, "kube-apiserver").as_ref() == Some(target)
-                && emulates.is_none_or(|old| old >= target.minor())
-        }))
+    let is_other_server =
+        |pod: &&Component| pod.name == "kube-apiserver" && pod.node.as_deref() != Some(node);
+    let is_upgraded = |pod: &Component| {
+        pod.version.as_ref() == Some(target) && pod.emulates.is_none_or(|old| old >= target.minor())
+    };
+    Ok(static_pods(kube).await?.iter().filter(is_other_server).all(is_upgraded))
 }
 
 /// Puts the minor version that the new components emulate into the ClusterConfiguration. Without `emulate=true`, it removes
@@ -123,63 +120,65 @@ pub(crate) async fn set_emulation(
     let is_older = |minor: Minor| minor < target.minor();
     let servers = emulation::servers(&kube).await?;
     if servers.iter().any(|server| server.node != host.name && server.emulates.is_some_and(is_older)) {
-        options.keep_addons();
+        options.skip("addon");
     }
     Ok(())
 }
 
 /// Returns the version in the ClusterConfiguration.
 pub(crate) async fn configured(kube: &kube::Client) -> Result<Version, Failure> {
-    let version =
-        CLUSTER.read(kube).await?.value["kubernetesVersion"].as_str().and_then(|text| text.parse().ok());
-    version
-        .ok_or_else(|| Failure::last("ConfigMap kube-system/kubeadm-config names no version of Kubernetes"))
+    let missing = || Failure::last("ConfigMap kube-system/kubeadm-config names no version of Kubernetes");
+    CLUSTER.read(kube).await?.version().ok_or_else(missing)
 }
 
 /// Checks that the installed kubeadm can upgrade to the target.
 pub(crate) async fn fits(host: &Host, target: &Version) -> Result<(), Failure> {
     let said = host.ask(Command::read(["kubeadm", "version", "-o", "short"])).await?;
-    let found: Option<Version> = said.trim().parse().ok();
-    match found {
-        Some(found) if found.minor() == target.minor() && found.release() >= target.release() => Ok(()),
-        _ => Err(Failure::last(format!("kubeadm on {} is {}, not {target}", host.name, failure::printable(said.trim())))
-            .with_hint(format!("put `install kubeadm version={target}` before this step, or look which kubeadm is first on the PATH"))),
+    let fits = |found: Version| found.minor() == target.minor() && found.release() >= target.release();
+    if said.trim().parse().is_ok_and(fits) {
+        return Ok(());
     }
+    let text = format!("kubeadm on {} is {}, not {target}", host.name, failure::printable(said.trim()));
+    let hint = format!(
+        "put `install kubeadm version={target}` before this step, or look which kubeadm is first on the PATH"
+    );
+    Err(Failure::last(text).with_hint(hint))
 }
 
 /// Starts kubeadm as a detached command.
 pub(crate) async fn begin(
     cx: &Context,
     host: &Host,
-    argv: &[&str],
-    options: Vec<String>,
+    upgrade: Upgrade,
+    words: Vec<String>,
 ) -> Result<Progress, Failure> {
-    let command = Command::change(argv.iter().map(|word| word.to_string()).chain(options));
-    background::start(cx, host, &command, what(argv)).await
+    let command = Command::change(upgrade.words().split(' ').map(str::to_string).chain(words));
+    background::start(cx, host, &command, upgrade.words()).await
 }
 
-/// Polls kubeadm. Only the exit code decides whether it failed; its output determines the kind of failure.
+/// Polls kubeadm. Only the exit code decides whether it failed; its output determines the kind of failure. `result` is the
+/// result of the step.
 pub(crate) async fn follow(
     cx: &Context,
-    host: &Host,
     handle: &Value,
-    argv: &[&str],
-    done: impl FnOnce() -> Value + Send,
+    upgrade: Upgrade,
+    result: Value,
 ) -> Result<Progress, Failure> {
-    match background::poll(cx, host, handle, what(argv)).await {
-        Ok(Unit::Ended(output)) if output.ok() => Ok(Progress::Done(done())),
+    let (host, what) = (&Host::of(cx)?, upgrade.words());
+    match background::poll(cx, host, handle, what).await {
+        Ok(Unit::Ended(output)) if output.ok() => Ok(Progress::Done(result)),
         Ok(Unit::Ended(output)) => {
             // The cause is truncated, so it is masked before.
             let masked = cx.secrets.mask_output(output.clone());
-            let failure = with_cause(failure::classify(what(argv), &output), what(argv), &masked);
+            let failure = with_cause(failure::classify(what, &output), what, &masked);
             let said = failure::said(&output);
             let failure = with_lost_member(cx, host, failure, &said).await;
             let failure = with_etcd_log(host, failure, &said).await;
-            let again = is_preflight(&output) || is_repeatable(&output);
-            Err(if again { failure } else { at_most_one_rerun(cx, host, argv, failure) })
+            let again = is_preflight(&said) || is_repeatable(&said);
+            Err(if again { failure } else { at_most_one_rerun(cx, host, upgrade, failure) })
         }
-        Ok(unit) => Ok(background::pending(cx, handle, host, what(argv), &unit)),
-        Err(failure) => Err(at_most_one_rerun(cx, host, argv, failure)),
+        Ok(unit) => Ok(background::pending(cx, handle, host, what, &unit)),
+        Err(failure) => Err(at_most_one_rerun(cx, host, upgrade, failure)),
     }
 }
 
@@ -206,20 +205,17 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
     };
     // If this etcd member does not answer either, nothing is known about the others.
     let Ok(sick) = look.await else { return failure };
-    match sick.iter().find(|sick| cx.inventory.nodes.contains_key(&sick.name) && sick.name != host.name) {
-        None => failure,
-        Some(UnhealthyMember { name, .. }) => {
-            let message = format!("{}; the etcd member of {name} does not answer", failure.message);
-            let patches = options::patches(cx).ok().flatten();
-            let patches = patches.map(|folder| format!(" --set patches={folder}")).unwrap_or_default();
-            let hint = format!(
-                "bring {name} back, then resume the run; if its machine is lost, replace it: \
-                 `kup run std/node-replace --set old={name} --set gone=true{patches}`"
-            );
-            // The member of a lost node does not come back by itself.
-            Failure { message, hint, busy: false, ..failure }
-        }
-    }
+    let is_other_node = |name: &&String| cx.inventory.nodes.contains_key(*name) && **name != host.name;
+    let Some(name) = sick.iter().map(|sick| &sick.name).find(is_other_node) else { return failure };
+    let message = format!("{}; the etcd member of {name} does not answer", failure.message);
+    let patches = options::patches(cx).ok().flatten();
+    let patches = patches.map(|folder| format!(" --set patches={folder}")).unwrap_or_default();
+    let hint = format!(
+        "bring {name} back, then resume the run; if its machine is lost, replace it: \
+         `kup run std/node-replace --set old={name} --set gone=true{patches}`"
+    );
+    // The member of a lost node does not come back by itself.
+    Failure { message, hint, busy: false, ..failure }
 }
 
 /// Adds the cause from the log of the new etcd, if kubeadm has restored the old one. The kubelet deletes this log about a minute
@@ -230,41 +226,33 @@ async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
         return failure;
     }
     let found = host.run(Command::read(["sh", "-c", SEARCH]).as_root()).await;
-    match found.ok().and_then(|output| failure::known(&output.stdout)) {
-        Some(known) => {
-            let message = api::chain([failure.message, known.message.clone()]);
-            Failure { message, hint: known.hint.clone(), ..failure }
-        }
-        None => {
-            let hint = format!(
-                "check all members of etcd; the log of the new etcd is in /var/log/pods on {} for about a minute",
-                host.name
-            );
-            failure.with_hint(hint)
-        }
+    if let Some(known) = found.ok().and_then(|output| failure::known(&output.stdout)) {
+        return failure.because(known.message.as_str()).with_hint(&known.hint);
     }
+    failure.with_hint(format!(
+        "check all members of etcd; the log of the new etcd is in /var/log/pods on {} for about a minute",
+        host.name
+    ))
 }
 
 /// Returns whether kubeadm failed in its preflight, before it changed anything. Only the output shows this, because the exit code is
 /// 1 for every failed phase. kubernetes/kubernetes: cmd/kubeadm/app/cmd/phases/workflow/runner.go, cmd/kubeadm/app/util/error.go.
-fn is_preflight(output: &Output) -> bool {
+fn is_preflight(said: &str) -> bool {
     const WORDS: [&str; 2] = ["error execution phase preflight", "[preflight] Some fatal errors occurred"];
-    let said = failure::said(output);
     WORDS.iter().any(|words| said.contains(words))
 }
 
 /// Returns whether kubeadm can run again as often as necessary: etcd was not ready for its upgrade, or only the kubelet
 /// configuration is missing, after the static pods were upgraded.
-fn is_repeatable(output: &Output) -> bool {
-    let known = failure::known(&failure::said(output));
+fn is_repeatable(said: &str) -> bool {
+    let known = failure::known(said);
     known.is_some_and(|known| ["etcd-unhealthy", "kubelet-config-forbidden"].contains(&known.name.as_str()))
 }
 
 /// Limits the automatic retries of kubeadm on a control plane node to one, not counting failures in
 /// its preflight. After that, the user decides whether to continue.
-fn at_most_one_rerun(cx: &Context, host: &Host, argv: &[&str], failure: Failure) -> Failure {
-    let is_apply = argv.get(2) == Some(&"apply");
-    let is_control_plane = is_apply || host.is_control_plane();
+fn at_most_one_rerun(cx: &Context, host: &Host, upgrade: Upgrade, failure: Failure) -> Failure {
+    let is_control_plane = upgrade == Upgrade::Apply || host.is_control_plane();
     if !is_control_plane || cx.attempt == 1 || failure.class == Class::Final {
         return failure;
     }
@@ -296,13 +284,6 @@ fn cause(said: &str) -> Option<String> {
         })?;
     let line = line.strip_prefix("error:").unwrap_or(line).trim();
     Some(line.strip_prefix("error execution phase ").unwrap_or(line).chars().take(CHARS).collect())
-}
-
-fn what(argv: &[&str]) -> &'static str {
-    match argv.get(2) {
-        Some(&"apply") => "kubeadm upgrade apply",
-        _ => "kubeadm upgrade node",
-    }
 }
 
 #[cfg(test)]

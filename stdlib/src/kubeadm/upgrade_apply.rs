@@ -22,16 +22,14 @@ impl Action for KubeadmApply {
         let options = Options::of(cx)?;
         options.words(Upgrade::Apply, target.minor())?;
         let configured = upgrade::configured(&kube).await?;
-        let mut now = configured.to_string();
-        if configured == target {
-            match upgrade::lacks(&kube, &host.name, &target, &options).await? {
-                Some(lacks) => now = lacks,
-                None => {
-                    let text = format!("{} and the cluster's configuration are at {target}", host.name);
-                    return Ok(Check::Done(text.into()));
-                }
-            }
-        }
+        let now = match configured == target {
+            true => upgrade::lacks(&kube, &host.name, &target, &options).await?,
+            false => Some(configured.to_string()),
+        };
+        let Some(now) = now else {
+            let text = format!("{} and the cluster's configuration are at {target}", host.name);
+            return Ok(Check::Done(text.into()));
+        };
         if !options.emulate {
             return Ok(needs_with(now, target.to_string(), Value::Version(configured)));
         }
@@ -49,15 +47,12 @@ impl Action for KubeadmApply {
         let mut options = Options::of(cx)?;
         upgrade::set_emulation(cx, &host, &target, &mut options).await?;
         let options = options.words(Upgrade::Apply, target.minor())?;
-        let version = target.to_string();
-        let argv = ["kubeadm", "upgrade", "apply", &version, "--yes"];
-        upgrade::begin(cx, &host, &argv, options).await
+        let words = [vec![target.to_string(), "--yes".to_string()], options].concat();
+        upgrade::begin(cx, &host, Upgrade::Apply, words).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
-        let target = args::version(cx, "to")?;
-        let host = Host::of(cx)?;
-        upgrade::follow(cx, &host, handle, &["kubeadm", "upgrade", "apply"], || Value::Version(target)).await
+        upgrade::follow(cx, handle, Upgrade::Apply, Value::Version(args::version(cx, "to")?)).await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {

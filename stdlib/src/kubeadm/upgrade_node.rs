@@ -4,17 +4,13 @@
 
 use crate::host::background;
 use crate::kubeadm::options::{Options, Upgrade};
+use crate::kubeadm::write_kubelet_configuration::CONFIG;
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
 use crate::providers::windows;
 use crate::verb::*;
 
-/// The file that `undo` restores on a worker.
-const CONFIG: &str = "/var/lib/kubelet/config.yaml";
-
-/// The same file on Windows, where kubeadm writes to the system drive.
+/// The configuration of the kubelet on Windows, where kubeadm writes to the system drive.
 const CONFIG_ON_WINDOWS: &str = r"C:\var\lib\kubelet\config.yaml";
-
-const ARGV: [&str; 3] = ["kubeadm", "upgrade", "node"];
 
 pub(crate) struct KubeadmNode;
 
@@ -61,11 +57,11 @@ impl Action for KubeadmNode {
             return windows::kubeadm_upgrade_node(&host, &target, options).await;
         }
         upgrade::fits(&host, &target).await?;
-        upgrade::begin(cx, &host, &ARGV, options).await
+        upgrade::begin(cx, &host, Upgrade::Node, options).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
-        upgrade::follow(cx, &Host::of(cx)?, handle, &ARGV, || Value::None).await
+        upgrade::follow(cx, handle, Upgrade::Node, Value::None).await
     }
 
     async fn clean(&self, cx: &Context) {

@@ -1,6 +1,7 @@
 //! `kubeadm upgrade plan`: reports what kubeadm would upgrade. It also runs kubeadm's health
 //! checks, which create a Job in the cluster. kup therefore never runs it while it makes a plan.
 
+use indexmap::IndexSet;
 use serde::Deserialize;
 
 use crate::host::failure;
@@ -29,51 +30,29 @@ impl Action for KubeadmPlan {
 fn judge(said: &str) -> Result<String, Failure> {
     // Warnings may come before the JSON object.
     let json = said.find('{').map_or("", |start| &said[start..]);
-    let mut objects = serde_json::Deserializer::from_str(json).into_iter::<UpgradePlan>();
-    let plan = match objects.next() {
-        Some(Ok(plan)) => plan,
-        // If there is nothing to upgrade, kubeadm may print nothing.
-        None => UpgradePlan::default(),
-        Some(Err(error)) => {
-            return Err(Failure::last(format!("cannot read the output of `kubeadm upgrade plan`: {error}"))
-                .with_output(failure::tail(said)));
-        }
+    let first = serde_json::Deserializer::from_str(json).into_iter::<UpgradePlan>().next();
+    let unreadable = |error| {
+        let text = format!("cannot read the output of `kubeadm upgrade plan`: {error}");
+        Failure::last(text).with_output(failure::tail(said))
     };
-    let by_hand: Vec<String> = plan
-        .config_versions
-        .iter()
-        .flatten()
-        .filter(|config| config.manual_upgrade_required)
-        .map(|config| {
-            format!("{} from {} to {}", config.group, config.current_version, config.preferred_version)
-        })
+    // If there is nothing to upgrade, kubeadm may print nothing.
+    let plan = first.transpose().map_err(unreadable)?.unwrap_or_default();
+    let by_hand = plan.config_versions.iter().flatten().filter(|config| config.manual_upgrade_required);
+    let by_hand: Vec<String> = by_hand
+        .map(|c| format!("{} from {} to {}", c.group, c.current_version, c.preferred_version))
         .collect();
     if !by_hand.is_empty() {
-        return Err(Failure::last(format!(
-            "a configuration must be upgraded by hand: {}",
-            by_hand.join(", ")
-        ))
-        .with_hint(
-            "see `kubeadm upgrade plan` on the node, then change the component's ConfigMap in kube-system",
-        ));
+        let text = format!("a configuration must be upgraded by hand: {}", by_hand.join(", "));
+        let hint =
+            "see `kubeadm upgrade plan` on the node, then change the component's ConfigMap in kube-system";
+        return Err(Failure::last(text).with_hint(hint));
     }
     let upgrades = plan.available_upgrades.iter().flat_map(|upgrade| &upgrade.components);
-    let components = upgrades.chain(&plan.components);
-    let mut lines: Vec<String> = components
-        .filter(|c| c.current_version != c.new_version)
-        .map(|c| format!("{} {} -> {}", c.name, c.current_version, c.new_version))
-        .collect();
-    let mut seen = Vec::new();
-    lines.retain(|line| {
-        let new = !seen.contains(line);
-        seen.push(line.clone());
-        new
-    });
-    Ok(if lines.is_empty() {
-        "nothing to upgrade".to_string()
-    } else {
-        failure::printable(&lines.join(", "))
-    })
+    let changed = upgrades.chain(&plan.components).filter(|c| c.current_version != c.new_version);
+    let lines: IndexSet<String> =
+        changed.map(|c| format!("{} {} -> {}", c.name, c.current_version, c.new_version)).collect();
+    let text = failure::printable(&Vec::from_iter(lines).join(", "));
+    Ok(if text.is_empty() { "nothing to upgrade".to_string() } else { text })
 }
 
 /// The fields of `output.kubeadm.k8s.io/v1alpha3` that kup reads. v1alpha2, which kubeadm uses up to

@@ -6,7 +6,16 @@ use crate::kubeadm::{options, patches};
 use crate::node::restart_kubelet::RestartKubelet;
 use crate::verb::*;
 
-const CONFIG: &str = "/var/lib/kubelet/config.yaml";
+/// The configuration of the kubelet, as kubeadm writes it.
+pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
+
+/// Reads this file. Fails if the node does not have it.
+pub(super) async fn current(host: &Host) -> Result<String, Failure> {
+    let hint = "its kubelet was not set up by kubeadm; keep the node out of this step";
+    host.read(CONFIG)
+        .await?
+        .ok_or_else(|| Failure::last(format!("{} has no {CONFIG}", host.name)).with_hint(hint))
+}
 
 pub(crate) struct WriteKubeletConfiguration;
 
@@ -20,11 +29,7 @@ impl Action for WriteKubeletConfiguration {
         if kept.reflected_by(mark.as_deref()) == kept.reflection() {
             return Ok(Check::Done("the kubelet matches the configuration".into()));
         }
-        let Some(text) = host.read(CONFIG).await? else {
-            return Err(Failure::last(format!("{} has no {CONFIG}", host.name))
-                .with_hint("its kubelet was not set up by kubeadm; keep the node out of this step"));
-        };
-        let mut before = record([("text", Value::Text(text))]);
+        let mut before = record([("text", Value::Text(current(&host).await?))]);
         if let Some(mark) = mark {
             before = with_fields(&before, [("mark", Value::Text(mark))]);
         }
@@ -43,7 +48,7 @@ impl Action for WriteKubeletConfiguration {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let progress = RestartKubelet.poll(cx, handle).await?;
-        if let Progress::Done(_) = progress {
+        if let Progress::Done(_) | Progress::Noted(_) = progress {
             let kept = KUBELET.read(&api::client(&cx.ports)?).await?;
             KUBELET.set_mark(&Host::of(cx)?, Some(&kept.reflection().to_string())).await?;
         }

@@ -7,7 +7,7 @@ use engine::event::Class;
 use indexmap::IndexMap;
 
 use crate::kubeadm::configuration::{CLUSTER, StoredConfiguration};
-use crate::kubeadm::manifest::{self, AGAIN, PATIENCE};
+use crate::kubeadm::manifest::{self, POLL_INTERVAL, START_TIMEOUT};
 use crate::kubeadm::options;
 use crate::kubeadm::upgrade::{self, Component};
 use crate::verb::*;
@@ -32,7 +32,7 @@ impl Action for WriteStaticPods {
         let host = Host::of(cx)?;
         let kept = CLUSTER.read(&kube).await?;
         let mark = CLUSTER.marked(&host).await?;
-        let named = behind(&host, &kept, mark.as_deref());
+        let named = outdated(&host, &kept, mark.as_deref());
         if named.is_empty() {
             return Ok(Check::Done("the static pods match the configuration".into()));
         }
@@ -56,28 +56,27 @@ impl Action for WriteStaticPods {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
-        let (at, was, since) = read(handle)?;
+        let (at, was) = manifest::position(handle, COMPONENTS.len())
+            .ok_or_else(|| Failure::last("the handle of `write static pods` is not one of kup's"))?;
+        let since = u64::try_from(read_number(handle.get("since"))).unwrap_or_default();
         let (name, _) = COMPONENTS[at];
         let is_new = |pod: &Component| was.is_empty() || pod.hash != was;
         match manifest::missing(cx, &host, name, &format!("{name} again"), is_new).await {
             None => match next(cx, at + 1).await {
                 // The apiserver has just restarted and may not be stable yet.
                 Err(failure) if failure.class == Class::Transient => {
-                    Ok(pending(handle, failure.message, AGAIN))
+                    Ok(pending(handle, failure.message, POLL_INTERVAL))
                 }
                 ended => ended,
             },
-            Some(_) if now(cx).saturating_sub(since) > PATIENCE.as_secs() => {
-                let failure = Failure::last(format!(
-                    "{name} of {} does not start with the new configuration",
-                    host.name
-                ))
-                .with_hint(format!(
+            Some(_) if now(cx).saturating_sub(since) > START_TIMEOUT.as_secs() => {
+                let text = format!("{name} of {} does not start with the new configuration", host.name);
+                let hint = format!(
                     "see `crictl ps -a --name {name}` and `crictl logs` there: a flag that it does not know?"
-                ));
-                Err(manifest::overdue(cx, &host, name, failure).await)
+                );
+                Err(manifest::overdue(cx, &host, name, Failure::last(text).with_hint(hint)).await)
             }
-            Some(reason) => Ok(pending(handle, reason, AGAIN)),
+            Some(reason) => Ok(pending(handle, reason, POLL_INTERVAL)),
         }
     }
 
@@ -98,14 +97,14 @@ impl Action for WriteStaticPods {
 }
 
 /// Returns the static pods whose manifests do not match the configuration.
-fn behind(host: &Host, kept: &StoredConfiguration, mark: Option<&str>) -> Vec<&'static str> {
+fn outdated(host: &Host, kept: &StoredConfiguration, mark: Option<&str>) -> Vec<&'static str> {
     let (now, reflected) = (kept.reflection(), kept.reflected_by(mark));
     let stacked = host.node.as_ref().is_some_and(|node| node.etcd && !node.etcd_service);
-    let is_behind = |name: &str| match name {
+    let is_outdated = |name: &str| match name {
         "etcd" => stacked && now.etcd != reflected.etcd,
         _ => now.most != reflected.most,
     };
-    COMPONENTS.into_iter().map(|(name, _)| name).filter(|name| is_behind(name)).collect()
+    COMPONENTS.into_iter().map(|(name, _)| name).filter(|name| is_outdated(name)).collect()
 }
 
 /// Writes the next outdated manifest, starting with the component at the index `from`. If there is none, marks the node as up to date.
@@ -114,7 +113,7 @@ async fn next(cx: &Context, from: usize) -> Result<Progress, Failure> {
     let host = Host::of(cx)?;
     let kept = CLUSTER.read(&kube).await?;
     let mark = CLUSTER.marked(&host).await?;
-    let named = behind(&host, &kept, mark.as_deref());
+    let named = outdated(&host, &kept, mark.as_deref());
     let found = COMPONENTS.iter().enumerate().skip(from).find(|(_, (name, _))| named.contains(name));
     let Some((at, &(name, [phase, part]))) = found else {
         host.ask(Command::change(["rm", "-f", CONFIG])).await?;
@@ -130,7 +129,7 @@ async fn next(cx: &Context, from: usize) -> Result<Progress, Failure> {
     // applies to a second attempt after a crash.
     let was = if manifest::read(&host, name).await? == old { String::new() } else { hash };
     let handle = record([("at", number(at)), ("was", Value::Text(was)), ("since", number(now(cx)))]);
-    Ok(pending(&handle, format!("waiting for {name} of {}", host.name), AGAIN))
+    Ok(pending(&handle, format!("waiting for {name} of {}", host.name), POLL_INTERVAL))
 }
 
 /// Returns the configuration for kubeadm: the ClusterConfiguration, and the settings of this node. Otherwise
@@ -147,11 +146,9 @@ async fn configuration(
         line.map(|value| value.trim_matches('"').to_string())
     };
     let (Some(address), port) = (flag("--advertise-address="), flag("--secure-port=")) else {
-        return Err(Failure::last(format!(
-            "the apiserver's manifest on {} has no --advertise-address",
-            host.name
-        ))
-        .with_hint("kubeadm did not write it; add the node's address, as kubeadm does"));
+        let text = format!("the apiserver's manifest on {} has no --advertise-address", host.name);
+        let hint = "kubeadm did not write it; add the node's address, as kubeadm does";
+        return Err(Failure::last(text).with_hint(hint));
     };
     let node = api::node(kube, &host.name).await?;
     let mut registration = serde_json::json!({ "name": host.name });
@@ -171,15 +168,6 @@ async fn configuration(
 
 fn now(cx: &Context) -> u64 {
     cx.ports.clock.wall().as_secs()
-}
-
-fn read(handle: &Value) -> Result<(usize, &str, u64), Failure> {
-    let at = usize::try_from(read_number(handle.get("at"))).ok().filter(|at| *at < COMPONENTS.len());
-    let since = u64::try_from(read_number(handle.get("since"))).unwrap_or_default();
-    match (at, handle.get("was").and_then(Value::as_text)) {
-        (Some(at), Some(was)) => Ok((at, was, since)),
-        _ => Err(Failure::last("the handle of `write static pods` is not one of kup's")),
-    }
 }
 
 #[cfg(test)]
