@@ -20,6 +20,10 @@ pub(crate) struct Etcd<'a> {
     pub(crate) member: Member,
 }
 
+/// The hint if no member runs on a host.
+const NO_MEMBER: &str =
+    "see `crictl ps -a --name etcd` there, or `systemctl status etcd` where it is a service";
+
 /// The hint if a backup cannot use a member.
 const OTHER_MEMBER: &str = "choose a healthy member, e.g. `--set from=cp2` for std/etcd-backup";
 
@@ -37,18 +41,18 @@ pub(crate) struct ClusterStatus {
 }
 
 /// An entry of the member list.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub(crate) struct ListedMember {
     /// The member ID.
-    #[serde(rename = "ID", default)]
+    #[serde(rename = "ID")]
     pub(crate) id: u64,
     /// The name; empty until the member was started.
-    #[serde(default)]
     pub(crate) name: String,
-    #[serde(rename = "isLearner", default)]
+    #[serde(rename = "isLearner")]
     pub(crate) is_learner: bool,
     /// The client URLs; empty until the member was started.
-    #[serde(rename = "clientURLs", default)]
+    #[serde(rename = "clientURLs")]
     pub(crate) urls: Vec<String>,
 }
 
@@ -101,18 +105,12 @@ impl<'a> Etcd<'a> {
         let found = find(&*host.shell, host.node.as_deref()).await.map_err(|error| failure::shell(&error))?;
         match found {
             MemberSearch::Member(member) => Ok(Etcd { host, member }),
-            MemberSearch::Nothing => Err(Failure::transient(format!("no etcd runs on {}", host.name))
-                .with_hint(
-                    "see `crictl ps -a --name etcd` there, or `systemctl status etcd` where it is a service",
-                )),
+            MemberSearch::Nothing => {
+                Err(Failure::transient(format!("no etcd runs on {}", host.name)).with_hint(NO_MEMBER))
+            }
             MemberSearch::NoClient => Err(pods::no_client(host)),
             MemberSearch::Failed(output) => Err(failure::classify("crictl ps", &output)),
         }
-    }
-
-    /// Runs a read-only tool and returns its output. Fails if the tool fails.
-    pub(crate) async fn ask(&self, tool: &str, args: &[&str]) -> Result<String, Failure> {
-        Ok(failure::expect(&words(tool, args), self.run(tool, args).await?)?.stdout)
     }
 
     /// Runs a tool that changes something and returns its output. Fails if the tool fails.
@@ -126,20 +124,18 @@ impl<'a> Etcd<'a> {
         self.host.run(Command::read(self.member.tool(tool, args)).as_root()).await
     }
 
+    /// Runs a read-only tool and parses its output. Fails if the tool fails.
     pub(crate) async fn json<T: DeserializeOwned>(&self, tool: &str, args: &[&str]) -> Result<T, Failure> {
-        parse(&words(tool, args), &self.ask(tool, args).await?)
+        let what = words(tool, args);
+        parse(&what, &failure::expect(&what, self.run(tool, args).await?)?.stdout)
     }
 
     /// Returns the tool that reads and restores snapshots. This is etcdutl since 3.5, but packages
     /// of 3.5 may not include it. https://etcd.io/docs/v3.5/op-guide/recovery/
     pub(crate) async fn snapshot_tool(&self, version: &str) -> Result<&'static str, Failure> {
-        let old = match &self.member {
-            _ if version.starts_with("3.4.") => true,
-            Member::Service(_) if version.starts_with("3.5.") => {
-                !self.run("etcdutl", &["version"]).await?.ok()
-            }
-            Member::Service(_) | Member::Pod(_) => false,
-        };
+        let may_lack_it = version.starts_with("3.5.") && matches!(self.member, Member::Service(_));
+        let old =
+            version.starts_with("3.4.") || may_lack_it && !self.run("etcdutl", &["version"]).await?.ok();
         Ok(if old { "etcdctl" } else { "etcdutl" })
     }
 
@@ -159,10 +155,9 @@ impl<'a> Etcd<'a> {
     /// Returns the status of this member.
     pub(crate) async fn status(&self) -> Result<Status, Failure> {
         let own: Vec<Endpoint> = self.json("etcdctl", &["endpoint", "status", "-w", "json"]).await?;
-        let own = own.into_iter().next().map(|endpoint| endpoint.status);
-        own.ok_or_else(|| {
-            Failure::transient(format!("the etcd of {} does not report its status", self.host.name))
-        })
+        let silent =
+            || Failure::transient(format!("the etcd of {} does not report its status", self.host.name));
+        own.into_iter().next().map(|endpoint| endpoint.status).ok_or_else(silent)
     }
 
     /// Checks that this member is healthy, and returns its status. Then it has the newest data, because the health check needs the
@@ -172,9 +167,8 @@ impl<'a> Etcd<'a> {
         let (members, own) = (self.members().await?, self.status().await?);
         let member = members.iter().find(|member| member.id == own.id());
         if let Some(ListedMember { name, is_learner: true, .. }) = member {
-            return Err(
-                Failure::last(format!("etcd member {name} is still a learner")).with_hint(OTHER_MEMBER)
-            );
+            let text = format!("etcd member {name} is still a learner");
+            return Err(Failure::last(text).with_hint(OTHER_MEMBER));
         }
         for sick in self.unhealthy_members(&members).await? {
             let failure = sick.failure();
@@ -187,27 +181,22 @@ impl<'a> Etcd<'a> {
     }
 
     async fn must_have_no_alarm(&self) -> Result<(), Failure> {
+        const NO_SPACE: &str = "compact, defragment one member after the other, then `etcdctl alarm disarm`";
+        const CORRUPT: &str = "stop: replace the member with the data of a healthy one, and do not disarm the alarm before that";
         let alarms: Alarms = self.json("etcdctl", &["alarm", "list", "-w", "json"]).await?;
-        if let Some(alarm) = alarms.alarms.first() {
-            let (name, hint) = match alarm.alarm {
-                1 => {
-                    ("NOSPACE", "compact, defragment one member after the other, then `etcdctl alarm disarm`")
-                }
-                2 => (
-                    "CORRUPT",
-                    "stop: replace the member with the data of a healthy one, and do not disarm the alarm before that",
-                ),
-                _ => ("unknown", "see `etcdctl alarm list`"),
-            };
-            return Err(Failure::last(format!("etcd has the alarm {name}")).with_hint(hint));
-        }
-        Ok(())
+        let (name, hint) = match alarms.alarms.first().map(|alarm| alarm.alarm) {
+            None => return Ok(()),
+            Some(1) => ("NOSPACE", NO_SPACE),
+            Some(2) => ("CORRUPT", CORRUPT),
+            Some(_) => ("unknown", "see `etcdctl alarm list`"),
+        };
+        Err(Failure::last(format!("etcd has the alarm {name}")).with_hint(hint))
     }
 
     /// Checks that the whole cluster is healthy.
     pub(crate) async fn healthy(&self) -> Result<ClusterStatus, Failure> {
         self.must_have_no_alarm().await?;
-        let Members { members } = self.json("etcdctl", &["member", "list", "-w", "json"]).await?;
+        let members = self.members().await?;
         for member in &members {
             if member.is_learner {
                 return Err(Failure::last(format!("etcd member {} is still a learner", member.name))
@@ -242,13 +231,10 @@ impl<'a> Etcd<'a> {
         // If an endpoint is unhealthy, the exit code is 1, but the output still says which one.
         let args = ["endpoint", "health", "--cluster", "-w", "json"];
         let output = self.run("etcdctl", &args).await?;
-        match parse(&words("etcdctl", &args), &output.stdout) {
-            Err(_) if !output.ok() => {
-                Err(Failure::transient("etcd is not healthy")
-                    .with_output(failure::tail(&failure::said(&output))))
-            }
-            answered => answered,
-        }
+        let unhealthy =
+            || Failure::transient("etcd is not healthy").with_output(failure::tail(&failure::said(&output)));
+        let all = parse(&words("etcdctl", &args), &output.stdout);
+        all.map_err(|unreadable| if output.ok() { unreadable } else { unhealthy() })
     }
 
     /// Returns the unhealthy members.
@@ -299,10 +285,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Problem, Failure> {
         // A member that is just starting does not answer yet. The other members report if one is missing.
         match Etcd::on(&host).await {
             Ok(etcd) => {
-                let well = etcd.healthy().await?;
-                let (members, hosts) = (well.members.len(), known.len());
+                let (members, hosts) = (etcd.healthy().await?.members.len(), known.len());
                 // More members than hosts are no problem: a node that the run has removed can join again.
-                return Ok((members < hosts).then(|| format!("etcd has {members} of {hosts} members")));
+                return Ok((members < hosts).then(|| format!("etcd has {members} of {hosts} members").into()));
             }
             Err(failure) => silent = silent.or(Some(failure)),
         }
@@ -353,10 +338,9 @@ struct Endpoint {
     status: Status,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 struct Header {
-    #[serde(default)]
     revision: u64,
-    #[serde(default)]
     member_id: u64,
 }

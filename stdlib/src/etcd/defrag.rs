@@ -5,7 +5,7 @@ use crate::etcd::cluster::Etcd;
 use crate::verb::*;
 
 /// The timeout for one member. The default of etcdctl is five seconds.
-const PATIENCE: &str = "--command-timeout=14m";
+const TIMEOUT: &str = "--command-timeout=14m";
 
 /// The maximum lag of a member in log entries. If a member lags by thousands of entries, the leader sends it
 /// a snapshot, which must not happen during a defragmentation: <https://github.com/etcd-io/etcd/pull/20650>.
@@ -17,9 +17,8 @@ pub(crate) struct EtcdDefrag;
 impl Action for EtcdDefrag {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
-        let waste = match cx.args.get("waste") {
-            Some(Value::Share(waste)) => *waste,
-            _ => return Err(Failure::last("the argument `waste` is not a share")),
+        let Some(&Value::Share(waste)) = cx.args.get("waste") else {
+            return Err(Failure::last("the argument `waste` is not a share"));
         };
         let status = Etcd::on(&host).await?.status().await?;
         let (size, free) = (Value::Size(status.db_size), Value::Share(status.free()));
@@ -32,18 +31,17 @@ impl Action for EtcdDefrag {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let etcd = Etcd::on(&host).await?;
-        let well = etcd.healthy().await?;
-        if well.lag > MOST_LAG {
-            return Err(Failure::transient(format!("a member of etcd is still {} entries behind", well.lag)).with_hint(
+        let cluster = etcd.healthy().await?;
+        if cluster.lag > MOST_LAG {
+            return Err(Failure::transient(format!("a member of etcd is still {} entries behind", cluster.lag)).with_hint(
                 "wait until it has caught up: before 3.5.23 and 3.6.5, a member that receives a snapshot while it is being defragmented may lose data",
             ));
         }
-        if well.members.len() > 1 && etcd.status().await?.leads() {
-            return Err(Failure::last(format!("the member of {} leads", host.name)).with_hint(
-                "move the leadership first, with `etcd move leader`: all of etcd stops while its leader does not answer",
-            ));
+        if cluster.members.len() > 1 && etcd.status().await?.leads() {
+            let hint = "move the leadership first, with `etcd move leader`: all of etcd stops while its leader does not answer";
+            return Err(Failure::last(format!("the member of {} leads", host.name)).with_hint(hint));
         }
-        etcd.change("etcdctl", &[PATIENCE, "defrag"]).await?;
+        etcd.change("etcdctl", &[TIMEOUT, "defrag"]).await?;
         let status = etcd.status().await?;
         Ok(Progress::Done(Value::Size(status.db_size)))
     }

@@ -10,28 +10,17 @@ use runtime::port::{Command, Output, Ports, Shell, ShellError};
 use serde_json::Value as Json;
 
 use crate::document;
-use crate::host::containers::{self, Container};
+use crate::host::FOLDER;
+use crate::host::containers::{self, Container, ContainerSearch};
 use crate::kubeadm::settings;
 
-/// Prints the PID of the service.
-const MAIN_PID: [&str; 5] = ["systemctl", "show", "etcd.service", "-p", "MainPID"];
-
-/// Prints the state and the settings of the service.
-const UNIT: [&str; 5] = [
-    "systemctl",
-    "show",
-    "etcd.service",
-    "-p",
-    "LoadState,ActiveState,ExecStart,Environment,EnvironmentFiles",
-];
+/// The state and the settings of the service.
+const PROPERTIES: &str = "LoadState,ActiveState,ExecStart,Environment,EnvironmentFiles";
 
 /// The folder from which the kubelet starts static pods.
 pub(crate) const MANIFESTS: &str = "/etc/kubernetes/manifests";
 /// The folder for manifests of stopped static pods. It is on the same file system, so that moving a manifest is atomic.
 pub(crate) const STOPPED: &str = "/etc/kubernetes/kup-stopped";
-
-/// The folder for files that the tools write on a host whose etcd is a service.
-const FOLDER: &str = "/var/lib/kup";
 
 /// The options with which `etcdctl` reaches a member that kubeadm set up.
 const STACKED: [&str; 4] = [
@@ -74,25 +63,23 @@ pub(crate) enum MemberSearch {
 
 /// Finds the etcd member that runs on a node.
 pub(crate) async fn find(shell: &dyn Shell, node: Option<&Node>) -> Result<MemberSearch, ShellError> {
-    let beside = node.is_some_and(|node| node.outside_cluster);
-    if beside && let Some(service) = service(shell).await? {
+    let is_external = node.is_some_and(|node| node.outside_cluster);
+    if is_external && let Some(service) = service(shell).await? {
         return Ok(MemberSearch::Member(service));
     }
     let container = containers::find(shell, "etcd").await?;
-    if let containers::ContainerSearch::Running(container) = container {
+    if let ContainerSearch::Running(container) = container {
         return Ok(MemberSearch::Member(Member::Pod(container)));
     }
     // While the container of a static pod restarts, no container is found. A service on the same node then belongs to something else.
-    let is_static = !beside && is_static(shell).await?;
-    if !beside
-        && !is_static
-        && let Some(service) = service(shell).await?
-    {
+    let is_static = !is_external && is_static(shell).await?;
+    let may_be_service = !is_external && !is_static;
+    if may_be_service && let Some(service) = service(shell).await? {
         return Ok(MemberSearch::Member(service));
     }
     Ok(match container {
-        containers::ContainerSearch::NoClient if is_static => MemberSearch::NoClient,
-        containers::ContainerSearch::Failed(output) => MemberSearch::Failed(output),
+        ContainerSearch::NoClient if is_static => MemberSearch::NoClient,
+        ContainerSearch::Failed(output) => MemberSearch::Failed(output),
         // The host of an etcd service needs no container runtime.
         _ => MemberSearch::Nothing,
     })
@@ -116,31 +103,33 @@ pub(crate) async fn unit(shell: &dyn Shell) -> Result<Option<(bool, EtcdFlags)>,
     if is_static(shell).await? {
         return Ok(None);
     }
-    let shown = shell.run(&Command::read(UNIT)).await?;
-    let of = |name: &str| {
-        let lines = shown.stdout.lines().filter_map(|line| line.split_once('='));
-        lines.filter(|(key, _)| *key == name).map(|(_, value)| value.to_string()).collect::<Vec<_>>()
-    };
-    if !of("LoadState").iter().any(|state| state == "loaded") {
+    let shown = shell.run(&show(PROPERTIES)).await?.stdout;
+    let of =
+        |name: &'static str| shown.lines().filter_map(move |line| line.strip_prefix(name)?.strip_prefix('='));
+    if !of("LoadState").any(|state| state == "loaded") {
         return Ok(None);
     }
-    let runs = of("ActiveState").iter().any(|state| matches!(state.as_str(), "active" | "activating"));
-    let start = of("ExecStart").concat();
+    let runs = of("ActiveState").any(|state| matches!(state, "active" | "activating"));
+    let start: String = of("ExecStart").collect();
     let argv = start.split("argv[]=").nth(1).and_then(|rest| rest.split(" ;").next()).unwrap_or_default();
     let mut environment: Vec<String> =
-        of("Environment").iter().flat_map(|line| line.split_whitespace()).map(str::to_string).collect();
-    for file in of("EnvironmentFiles") {
+        of("Environment").flat_map(str::split_whitespace).map(String::from).collect();
+    for file in Vec::from_iter(of("EnvironmentFiles")) {
         // Example: `/etc/etcd.env (ignore_errors=yes)`
-        let path = file.split(" (").next().unwrap_or_default();
-        let text = shell.read(path).await?.unwrap_or_default();
-        let text = String::from_utf8_lossy(&text).into_owned();
-        let lines = text.lines().filter_map(|line| line.trim().split_once('='));
-        environment
-            .extend(lines.map(|(name, value)| format!("{name}={}", value.trim().trim_matches(['"', '\'']))));
+        let text = shell.read(file.split(" (").next().unwrap_or_default()).await?.unwrap_or_default();
+        for (name, value) in
+            String::from_utf8_lossy(&text).lines().filter_map(|line| line.trim().split_once('='))
+        {
+            environment.push(format!("{name}={}", value.trim().trim_matches(['"', '\''])));
+        }
     }
-    let command = argv.split_whitespace().collect::<Vec<_>>().join("\0");
-    let given = EtcdFlags::read(shell, command.as_bytes(), environment.join("\0").as_bytes()).await?;
-    Ok(Some((runs, given)))
+    let command = argv.split_whitespace().map(String::from).collect();
+    Ok(Some((runs, EtcdFlags::read(shell, command, environment).await?)))
+}
+
+/// Returns the command that prints properties of the service.
+fn show(properties: &str) -> Command {
+    Command::read(["systemctl", "show", "etcd.service", "-p", properties])
 }
 
 /// Returns whether a node has an etcd manifest, in use or stopped.
@@ -156,12 +145,16 @@ async fn is_static(shell: &dyn Shell) -> Result<bool, ShellError> {
 /// Finds the service and reads the settings of its process. Flags override the environment. A
 /// configuration file replaces both. https://etcd.io/docs/v3.6/op-guide/configuration/
 async fn service(shell: &dyn Shell) -> Result<Option<Member>, ShellError> {
-    let shown = shell.run(&Command::read(MAIN_PID)).await?;
+    let shown = shell.run(&show("MainPID")).await?;
     let pid = shown.stdout.trim().strip_prefix("MainPID=").and_then(|pid| pid.parse::<u32>().ok());
     let Some(pid) = pid.filter(|pid| shown.ok() && *pid > 0) else { return Ok(None) };
     let Some(command) = shell.read(&format!("/proc/{pid}/cmdline")).await? else { return Ok(None) };
     let environment = shell.read(&format!("/proc/{pid}/environ")).await?.unwrap_or_default();
-    let given = EtcdFlags::read(shell, &command, &environment).await?;
+    let words = |bytes: &[u8]| {
+        let text = String::from_utf8_lossy(bytes);
+        text.split('\0').filter(|word| !word.is_empty()).map(String::from).collect()
+    };
+    let given = EtcdFlags::read(shell, words(&command), words(&environment)).await?;
     Ok(Some(Member::Service(ClientSettings::of(&given))))
 }
 
@@ -170,38 +163,28 @@ pub(crate) struct EtcdFlags(HashMap<String, String>);
 
 impl EtcdFlags {
     /// Reads the settings from the configuration file of a process, or else from its flags and its environment.
-    async fn read(shell: &dyn Shell, command: &[u8], environment: &[u8]) -> Result<EtcdFlags, ShellError> {
+    async fn read(
+        shell: &dyn Shell,
+        command: Vec<String>,
+        environment: Vec<String>,
+    ) -> Result<EtcdFlags, ShellError> {
         let given = EtcdFlags::of_process(command, environment);
-        let file = match given.get("config-file") {
-            Some(path) => shell.read(path).await?,
-            None => None,
-        };
+        let Some(path) = given.get("config-file") else { return Ok(given) };
+        let file = shell.read(path).await?;
         Ok(file.map_or(given, |text| EtcdFlags::of_file(&String::from_utf8_lossy(&text))))
     }
 
-    fn of_process(command: &[u8], environment: &[u8]) -> EtcdFlags {
-        let words = |bytes: &[u8]| -> Vec<String> {
-            let words = bytes.split(|byte| *byte == 0).filter(|word| !word.is_empty());
-            words.map(|word| String::from_utf8_lossy(word).into_owned()).collect()
-        };
+    fn of_process(command: Vec<String>, environment: Vec<String>) -> EtcdFlags {
         let mut given = HashMap::new();
-        for variable in words(environment) {
-            if let Some((name, value)) = variable.split_once('=')
-                && let Some(name) = name.strip_prefix("ETCD_")
-            {
-                given.insert(name.to_ascii_lowercase().replace('_', "-"), value.to_string());
-            }
+        for (name, value) in environment.iter().filter_map(|one| one.strip_prefix("ETCD_")?.split_once('=')) {
+            given.insert(name.to_ascii_lowercase().replace('_', "-"), value.to_string());
         }
-        let mut words = words(command).into_iter().skip(1).peekable();
-        while let Some(word) = words.next() {
-            let Some(flag) = word.strip_prefix('-').map(|flag| flag.trim_start_matches('-')) else {
-                continue;
-            };
-            let (name, value) = match flag.split_once('=') {
-                Some((name, value)) => (name.to_string(), Some(value.to_string())),
-                None => (flag.to_string(), words.next_if(|next| !next.starts_with('-'))),
-            };
-            given.insert(name, value.unwrap_or_default());
+        let mut words = command.iter().skip(1).peekable();
+        while let Some(word) = words.find(|word| word.starts_with('-')) {
+            let flag = word.trim_start_matches('-');
+            let mut next = || words.next_if(|next| !next.starts_with('-')).map_or("", String::as_str);
+            let (name, value) = flag.split_once('=').unwrap_or_else(|| (flag, next()));
+            given.insert(name.to_string(), value.to_string());
         }
         EtcdFlags(given)
     }
@@ -211,9 +194,8 @@ impl EtcdFlags {
         let file = document::object(text).unwrap_or_default();
         let parts = [&file, &file["client-transport-security"]];
         let fields = parts.into_iter().filter_map(Json::as_object).flatten();
-        EtcdFlags(
-            fields.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_string()))).collect(),
-        )
+        let texts = fields.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_string())));
+        EtcdFlags(texts.collect())
     }
 
     /// Returns a setting by the name of its flag, unless it is empty.
@@ -231,32 +213,29 @@ impl ClientSettings {
         let files = Some(files).filter(|[_, cert, key]| !cert.is_empty() && !key.is_empty());
         ClientSettings { endpoint, files }
     }
+
+    /// Returns the options of `etcdctl`.
+    fn options(&self) -> Vec<String> {
+        let files = ["cacert", "cert", "key"].into_iter().zip(self.files.iter().flatten());
+        let all =
+            [("endpoints", &self.endpoint)].into_iter().chain(files).filter(|(_, value)| !value.is_empty());
+        all.map(|(name, value)| format!("--{name}={value}")).collect()
+    }
 }
 
 impl Member {
     /// Returns the command that runs `etcdctl` or another etcd tool for this member.
     pub(crate) fn tool(&self, tool: &str, args: &[&str]) -> Vec<String> {
+        let client = match self {
+            _ if tool != "etcdctl" => Vec::new(),
+            Member::Pod(_) => STACKED.map(String::from).into(),
+            Member::Service(settings) => settings.options(),
+        };
+        let client: Vec<&str> = client.iter().map(String::as_str).collect();
+        let words = [&[tool], &client[..], args].concat();
         match self {
-            Member::Pod(container) => {
-                let client: &[&str] = if tool == "etcdctl" { &STACKED } else { &[] };
-                let words: Vec<&str> = [tool].into_iter().chain(client.iter().chain(args).copied()).collect();
-                container.exec(&words)
-            }
-            Member::Service(settings) => {
-                let mut argv = vec![tool.to_string()];
-                if tool == "etcdctl" {
-                    argv.push(format!("--endpoints={}", settings.endpoint));
-                    for (name, file) in
-                        ["cacert", "cert", "key"].into_iter().zip(settings.files.iter().flatten())
-                    {
-                        if !file.is_empty() {
-                            argv.push(format!("--{name}={file}"));
-                        }
-                    }
-                }
-                argv.extend(args.iter().map(|arg| (*arg).to_string()));
-                argv
-            }
+            Member::Pod(container) => container.exec(&words),
+            Member::Service(_) => words.into_iter().map(String::from).collect(),
         }
     }
 

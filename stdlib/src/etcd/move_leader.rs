@@ -6,7 +6,7 @@ use crate::etcd::cluster::{Etcd, Status};
 use crate::verb::*;
 
 /// How often kup checks whether there is a new leader.
-const AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) struct EtcdMoveLeader;
 
@@ -31,7 +31,7 @@ impl Action for EtcdMoveLeader {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let etcd = Etcd::on(&host).await?;
-        let well = etcd.healthy().await?;
+        let cluster = etcd.healthy().await?;
         let own = etcd.status().await?;
         if !own.leads() {
             return Ok(Progress::Done(Value::None));
@@ -42,8 +42,8 @@ impl Action for EtcdMoveLeader {
         };
         // etcdctl expects the member ID in hexadecimal, and only the leader accepts this command.
         etcd.change("etcdctl", &["move-leader", &format!("{next:x}")]).await?;
-        let name = well.members.iter().find(|member| member.id == next).map(|member| member.name.as_str());
-        Ok(pending(name.unwrap_or_default()))
+        let name = cluster.members.iter().find(|member| member.id == next).map(|member| member.name.as_str());
+        Ok(waiting_for(name.unwrap_or_default()))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
@@ -52,21 +52,19 @@ impl Action for EtcdMoveLeader {
         let name = handle.as_text().unwrap_or_default();
         Ok(match status.leader != 0 && !status.leads() {
             true => Progress::Done(Value::Text(format!("{name} leads"))),
-            false => pending(name),
+            false => waiting_for(name),
         })
     }
 }
 
-fn pending(name: &str) -> Progress {
-    let reason = format!("waiting for {name} to lead");
-    Progress::Pending { handle: Value::Text(name.to_string()), reason: reason.into(), again: AGAIN }
+fn waiting_for(name: &str) -> Progress {
+    pending(&Value::Text(name.to_string()), format!("waiting for {name} to lead"), POLL_INTERVAL)
 }
 
 /// Returns the member ID of the host in the argument `to`.
 async fn wanted(cx: &Context, name: &str) -> Result<u64, Failure> {
-    let Some(node) = cx.inventory.nodes.get(name) else {
-        return Err(Failure::last(format!("there is no node `{name}`")));
-    };
+    let node =
+        cx.inventory.nodes.get(name).ok_or_else(|| Failure::last(format!("there is no node `{name}`")))?;
     let host = Host::named(cx, node);
     Ok(Etcd::on(&host).await?.status().await?.id())
 }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::checks::{Findings, nameless};
 use crate::finding::ETCD_RELEASE;
-use crate::release::{self, Weight, minor, numbers, table};
+use crate::release::{self, Weight, numbers, table};
 
 #[derive(Deserialize)]
 struct Table {
@@ -33,7 +33,6 @@ struct BadRelease {
 /// The oldest etcd release that kubeadm can start, from a certain minor release of kubeadm on.
 #[derive(Deserialize)]
 struct OldestStarted {
-    #[serde(deserialize_with = "minor")]
     by: Minor,
     at_least: String,
     what: String,
@@ -162,14 +161,20 @@ mod tests {
         let mut findings = Findings::default();
         let to: Option<Version> = to.parse().ok();
         judge(&mut findings, oldest, members, Upgrade { to: to.as_ref(), pinned: None });
-        findings.conclude("well".to_string(), HINT).map_err(|failure| failure.message)
+        findings
+            .conclude("well".to_string(), HINT)
+            .map(|note| note.to_string())
+            .map_err(|failure| failure.message)
     }
 
     fn pinned(oldest: &str, tag: &str, to: &str) -> Result<String, String> {
         let mut findings = Findings::default();
         let to: Version = to.parse().unwrap();
         judge(&mut findings, oldest, 3, Upgrade { to: Some(&to), pinned: Some(tag) });
-        findings.conclude("well".to_string(), HINT).map_err(|failure| failure.message)
+        findings
+            .conclude("well".to_string(), HINT)
+            .map(|note| note.to_string())
+            .map_err(|failure| failure.message)
     }
 
     #[test]
@@ -228,7 +233,10 @@ mod tests {
             let version = |text: &str| text.replace('+', mark).parse::<Version>().unwrap();
             let mut findings = Findings::default();
             judge_bundled(&mut findings, &servers.map(version).each_ref(), &version(to), mark);
-            findings.conclude("well".to_string(), "").map_err(|f| format!("{}; {}", f.message, f.hint))
+            findings
+                .conclude("well".to_string(), "")
+                .map(|note| note.to_string())
+                .map_err(|f| format!("{}; {}", f.message, f.hint))
         });
         assert_eq!(format!("{k3s:?}"), format!("{rke2:?}").replace("+rke2r", "+k3s"));
         k3s

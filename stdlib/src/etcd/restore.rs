@@ -63,11 +63,10 @@ impl Action for EtcdRestore {
         }
         let peers = peers(cx).await?;
         let own = Peer::of(&host).await?;
-        let file = copy(&own.data);
-        bring(cx, &host, &file).await?;
+        bring(cx, &host, &copy(&own.data)).await?;
         // Remove the incomplete data of an earlier attempt.
         host.ask(Command::change(["rm", "-rf", &restored(&own.data)])).await?;
-        let argv = own.restore(&host, &peers, &file, cx).await?;
+        let argv = own.restore(cx, &host, &peers).await?;
         background::start(cx, &host, &Command::change(argv), WHAT).await
     }
 
@@ -162,12 +161,9 @@ async fn bring(cx: &Context, host: &Host, file: &str) -> Result<(), Failure> {
     }
     host.shell.write(file, &content, 0o600).await.map_err(|error| failure::shell(&error))?;
     let copied = host.ask(Command::read(["sha256sum", file]).as_root()).await?;
-    match copied.starts_with(&hash) {
-        true => Ok(()),
-        false => {
-            Err(Failure::transient(format!("{file} on {} differs from the file that was sent", host.name)))
-        }
-    }
+    let differs =
+        || Failure::transient(format!("{file} on {} differs from the file that was sent", host.name));
+    copied.starts_with(&hash).then_some(()).ok_or_else(differs)
 }
 
 /// Reads the settings of all members. Fails if a member or an apiserver is running, because it would write to the new cluster.
@@ -226,17 +222,11 @@ impl Peer {
     }
 
     /// Returns the command that restores this member. It uses the tool in the member's image, or else the tool on the host.
-    async fn restore(
-        &self,
-        host: &Host,
-        peers: &[Peer],
-        file: &str,
-        cx: &Context,
-    ) -> Result<Vec<String>, Failure> {
+    async fn restore(&self, cx: &Context, host: &Host, peers: &[Peer]) -> Result<Vec<String>, Failure> {
         let members: Vec<String> = peers.iter().map(|peer| format!("{}={}", peer.name, peer.url)).collect();
         let (mut argv, version) = self.tool(host, cx).await?;
-        let into = restored(&self.data);
-        argv.extend(["etcdutl", "snapshot", "restore", file, "--data-dir", &into].map(str::to_string));
+        let (file, into) = (copy(&self.data), restored(&self.data));
+        argv.extend(["etcdutl", "snapshot", "restore", &file, "--data-dir", &into].map(str::to_string));
         argv.extend(["--name", &self.name, "--initial-advertise-peer-urls", &self.url].map(str::to_string));
         argv.extend(["--initial-cluster", &members.join(",")].map(str::to_string));
         argv.extend(["--initial-cluster-token", &format!("kup-{}", cx.run_id)].map(str::to_string));

@@ -14,13 +14,16 @@ use crate::host::pod_volume::must_outlive_pod;
 use crate::providers::rancher::embedded_etcd;
 use crate::verb::*;
 
+/// The hint for a snapshot that lacks data.
+const BAD_SNAPSHOT: &str = "do not continue without a good snapshot; look at the etcd member of this node";
+
 pub(crate) struct EtcdSnapshot;
 
 #[async_trait]
 impl Action for EtcdSnapshot {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         embedded_etcd::refuse(&Host::of(cx)?)?;
-        let into = place(cx, Recipients::of(cx)?.as_ref())?;
+        let into = local_path(cx, Recipients::of(cx)?.as_ref())?;
         let here = Host::here(cx);
         let path = into.display().to_string();
         if is_copied(&here, &path).await? {
@@ -70,8 +73,9 @@ async fn save(
     cx: &Context,
     etcd: &Etcd<'_>,
     paths: &Paths<'_>,
-    (revision, version): (u64, &str),
+    before: (u64, &str),
 ) -> Result<Value, Failure> {
+    let (revision, version) = before;
     let host = etcd.host;
     if let Member::Service(_) = etcd.member {
         host.ask(Command::change(["mkdir", "-p", "-m", "0700", paths.folder])).await?;
@@ -80,11 +84,9 @@ async fn save(
     let tool = etcd.snapshot_tool(version).await?;
     let status = status(etcd, tool, paths.inside).await?;
     if status.total_key == 0 || status.revision < revision {
-        return Err(Failure::last(format!(
-            "the snapshot has {} keys at revision {}; etcd was at {} before",
-            status.total_key, status.revision, revision
-        ))
-        .with_hint("do not continue without a good snapshot; look at the etcd member of this node"));
+        let (keys, saved) = (status.total_key, status.revision);
+        let text = format!("the snapshot has {keys} keys at revision {saved}; etcd was at {revision} before");
+        return Err(Failure::last(text).with_hint(BAD_SNAPSHOT));
     }
     let tested = cx.args.get("tested") == Some(&Value::Bool(true));
     if tested {
@@ -107,7 +109,7 @@ async fn status(etcd: &Etcd<'_>, tool: &str, file: &str) -> Result<Status, Failu
 
 /// The size of the write-ahead log of a member: one file of 64 MB that is allocated at the start, and
 /// the next one (etcd v3.6, server/storage/wal/wal.go, `SegmentSizeBytes`, and file_pipeline.go).
-const LOG: u64 = 2 * 64_000_000;
+const LOG_SIZE: u64 = 2 * 64_000_000;
 
 /// Returns the folder for the test restore of a snapshot.
 fn scratch(file: &str) -> String {
@@ -118,19 +120,17 @@ fn scratch(file: &str) -> String {
 /// not change the member. It requires enough free space, because a full disk could destroy the only good copy.
 async fn test(etcd: &Etcd<'_>, tool: &str, paths: &Paths<'_>, saved: &Status) -> Result<(), Failure> {
     let (host, folder, inside) = (etcd.host, scratch(paths.file), scratch(paths.inside));
-    let needs = saved.total_size + LOG;
+    let needs = saved.total_size + LOG_SIZE;
     let free = host.ask(Command::read(["df", "--output=avail", "-B1", paths.folder])).await?;
     let free: u64 = free.lines().last().and_then(|line| line.trim().parse().ok()).unwrap_or_default();
     // Keep the same amount of space free, so that the test does not affect the member.
     if free < 2 * needs {
-        return Err(Failure::last(format!(
-            "{} on {} has {} free, and to restore the snapshot there takes {}; twice that must be free",
-            paths.folder,
-            host.name,
-            Value::Size(free),
+        let free = format!("{} on {} has {} free", paths.folder, host.name, Value::Size(free));
+        let text = format!(
+            "{free}, and to restore the snapshot there takes {}; twice that must be free",
             Value::Size(needs)
-        ))
-        .with_hint("free some space there, or skip the test: tested=false"));
+        );
+        return Err(Failure::last(text).with_hint("free some space there, or skip the test: tested=false"));
     }
     // Remove the incomplete data of an earlier attempt, because the tool requires that the folder does not exist.
     host.ask(Command::change(["rm", "-rf", &folder])).await?;
@@ -140,11 +140,10 @@ async fn test(etcd: &Etcd<'_>, tool: &str, paths: &Paths<'_>, saved: &Status) ->
     if restored.revision == saved.revision && restored.total_key > 0 {
         return Ok(());
     }
-    Err(Failure::last(format!(
-        "after a test restore, the snapshot has {} keys at revision {}, not {} at {}",
-        restored.total_key, restored.revision, saved.total_key, saved.revision
-    ))
-    .with_hint("do not continue without a good snapshot; look at the etcd member of this node"))
+    let found = format!("{} keys at revision {}", restored.total_key, restored.revision);
+    let (keys, revision) = (saved.total_key, saved.revision);
+    let text = format!("after a test restore, the snapshot has {found}, not {keys} at {revision}");
+    Err(Failure::last(text).with_hint(BAD_SNAPSHOT))
 }
 
 /// A snapshot on the local machine.
@@ -164,7 +163,7 @@ pub(crate) async fn copy(
 ) -> Result<CopiedSnapshot, Failure> {
     let origin = hash(host, file).await?;
     let here = Host::here(cx);
-    let into = place(cx, seal.as_ref())?;
+    let into = local_path(cx, seal.as_ref())?;
     if let Some(folder) = into.parent() {
         here.ask(unprivileged(["mkdir".to_string(), "-p".to_string(), folder.display().to_string()])).await?;
     }
@@ -173,15 +172,10 @@ pub(crate) async fn copy(
     let size = size.map_err(|error| failure::shell(&error))?;
     let path = into.display().to_string();
     let sha256 = hash(&here, &path).await?;
-    let read = match &seal {
-        None => sha256.clone(),
-        Some(seal) => seal.hash().unwrap_or_default(),
-    };
+    let read = seal.map_or_else(|| sha256.clone(), |seal| seal.hash().unwrap_or_default());
     if read != origin {
-        return Err(Failure::transient(format!(
-            "{path} is not what {} sent: its hash is {read}, not {origin}",
-            host.name
-        )));
+        let text = format!("{path} is not what {} sent: its hash is {read}, not {origin}", host.name);
+        return Err(Failure::transient(text));
     }
     // This file has the format of `sha256sum -c`. It is written last, so a snapshot that has it is verified.
     let name = into.file_name().map_or_else(|| path.clone(), |name| name.to_string_lossy().into_owned());
@@ -190,7 +184,7 @@ pub(crate) async fn copy(
 }
 
 /// Returns the path of this step's snapshot on the local machine, with the ending of an encrypted file if there is a public key.
-fn place(cx: &Context, seal: Option<&Recipients>) -> Result<PathBuf, Failure> {
+fn local_path(cx: &Context, seal: Option<&Recipients>) -> Result<PathBuf, Failure> {
     let mut path = target(cx)?.into_os_string();
     path.push(if seal.is_some() { ENDING } else { "" });
     Ok(path.into())
@@ -231,14 +225,11 @@ pub(crate) fn unprivileged(argv: [String; 3]) -> Command {
     Command { root: false, ..Command::change(argv) }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 struct Status {
-    #[serde(default)]
     revision: u64,
-    #[serde(default)]
     total_key: u64,
-    #[serde(default)]
     total_size: u64,
 }
 

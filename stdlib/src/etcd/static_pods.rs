@@ -16,9 +16,9 @@ use crate::verb::*;
 const ETCD: &str = "etcd";
 
 /// How often the containers are polled.
-const AGAIN: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an undo waits for the containers.
-const PATIENCE: Duration = Duration::from_secs(120);
+const UNDO_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Implements `stop static pods` and `start static pods`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) enum StaticPods {
 impl Action for StaticPods {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
-        let pods = named(cx)?;
+        let pods = args::words(cx, "pods")?;
         let (from, to) = self.folders();
         let (from, to) = (host.files("-A", from).await?, host.files("-A", to).await?);
         let unit = service(&host, &pods).await?;
@@ -54,18 +54,18 @@ impl Action for StaticPods {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
-        self.shift(&host, &named(cx)?).await?;
-        Ok(pending(&Value::None, format!("waiting for the kubelet of {}", host.name), AGAIN))
+        self.shift(&host, &args::words(cx, "pods")?).await?;
+        Ok(pending(&Value::None, format!("waiting for the kubelet of {}", host.name), POLL_INTERVAL))
     }
 
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
-        let pods = named(cx)?;
+        let pods = args::words(cx, "pods")?;
         let Some(pod) = self.late(&host, &pods).await? else {
             return Ok(Progress::Done(Value::Text(self.done(&pods))));
         };
         let reason = format!("waiting for {pod} of {} to {}", host.name, self.choose("end", "start"));
-        Ok(pending(&Value::None, reason, AGAIN))
+        Ok(pending(&Value::None, reason, POLL_INTERVAL))
     }
 
     /// Moves the manifests back, and waits for their containers.
@@ -76,12 +76,12 @@ impl Action for StaticPods {
         back.shift(&host, &pods).await?;
         let since = cx.ports.clock.now();
         while let Some(pod) = back.late(&host, &pods).await? {
-            if cx.ports.clock.now().saturating_sub(since) > PATIENCE {
+            if cx.ports.clock.now().saturating_sub(since) > UNDO_TIMEOUT {
                 let word = back.choose("still runs", "does not start");
                 return Err(Failure::transient(format!("{pod} {word} on {}", host.name))
                     .with_hint(format!("see `journalctl -u kubelet` on {}", host.name)));
             }
-            cx.ports.clock.sleep(AGAIN).await;
+            cx.ports.clock.sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -194,10 +194,6 @@ fn has(files: &[String], pod: &str) -> bool {
 
 fn file(folder: &str, pod: &str) -> String {
     format!("{folder}/{pod}.yaml")
-}
-
-fn named(cx: &Context) -> Result<Vec<String>, Failure> {
-    args::words(cx, "pods")
 }
 
 #[cfg(test)]
