@@ -5,7 +5,7 @@ use engine::finding::Finding;
 use engine::inventory::PackageManager;
 
 use crate::checks::nameless;
-use crate::packages::{KUBERNETES, Packages, is_rancher, numbers};
+use crate::packages::{KUBERNETES, Packages, is_rancher, numbers, words_of};
 use crate::verb::*;
 
 /// The names of kernel packages on distributions with dnf.
@@ -56,22 +56,18 @@ pub(crate) struct Updates {
 impl Updates {
     /// Lists the available updates, according to the node's package index.
     pub(crate) async fn of(host: &Host, packages: &Packages<'_>) -> Result<Updates, Failure> {
-        let said = match packages.manager {
+        let mut names: Vec<String> = match packages.manager {
             // The same options as in `os upgrade`: it may install new packages, such as a kernel, but never removes any.
             PackageManager::Apt => {
                 let argv = ["apt-get", "-s", "-q", "--with-new-pkgs", "upgrade", "-o", "APT::Color=0"];
-                host.ask(Command::read(argv).as_root()).await?
+                host.ask(Command::read(argv).as_root()).await?.lines().filter_map(to_install).collect()
             }
             // `check-update` wraps long lines and prints more than names.
             PackageManager::Dnf => {
                 let argv = ["dnf", "-q", "repoquery", "--upgrades", "--qf", "%{name}\\n"];
                 let argv = argv.into_iter().chain(packages.options.iter().map(String::as_str));
-                host.ask(Command::read(argv).as_root()).await?
+                words_of(&host.ask(Command::read(argv).as_root()).await?)
             }
-        };
-        let mut names: Vec<String> = match packages.manager {
-            PackageManager::Apt => said.lines().filter_map(to_install).collect(),
-            PackageManager::Dnf => said.split_whitespace().map(str::to_string).collect(),
         };
         if packages.manager == PackageManager::Dnf && !names.is_empty() {
             // Versionlock applies to upgrades, but not to queries (dnf-versionlock(8)).

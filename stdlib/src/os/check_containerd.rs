@@ -24,39 +24,32 @@ enum Obstacle {
 }
 
 /// Implements `check containerd`.
-pub(super) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(super) async fn check(cx: &Context) -> Result<Note, Failure> {
     let (release, package) = (args::text(cx, "release")?, args::text(cx, "package")?);
     let wanted = format!("containerd://{release}");
     let mut old: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.runtime != wanted).collect();
     old.retain(|node| !node.windows && !node.outside_cluster && cx.inventory.is_chosen(&node.name));
-    for node in &old {
-        if let Some(distribution) = rancher::distribution(node) {
-            let name = distribution.name;
-            return Err(Failure::last(format!(
-                "{} belongs to {name}, which contains its own containerd",
-                node.name
-            ))
-            .with_hint(format!("upgrade {name}: `kup run std/{name}`"))
-            .for_certain());
-        }
+    if let Some((node, other)) =
+        old.iter().find_map(|node| Some((&node.name, rancher::distribution(node)?.name)))
+    {
+        let text = format!("{node} belongs to {other}, which contains its own containerd");
+        let hint = format!("upgrade {other}: `kup run std/{other}`");
+        return Err(Failure::last(text).with_hint(hint).for_certain());
     }
     let asks: Vec<_> = old.iter().map(|node| obstacle(Host::named(cx, node), package, release)).collect();
     let mut obstacles: IndexMap<Obstacle, Vec<String>> = IndexMap::new();
     for (node, obstacle) in old.iter().zip(try_together(asks).await?) {
-        obstacle
-            .into_iter()
-            .for_each(|obstacle| obstacles.entry(obstacle).or_default().push(node.name.clone()));
+        let Some(obstacle) = obstacle else { continue };
+        obstacles.entry(obstacle).or_default().push(node.name.clone());
     }
     let mut findings = Findings::default();
     for (obstacle, nodes) in obstacles {
         let nodes = first_of(&nodes, 3);
         let (text, hint) = match obstacle {
             Obstacle::NoPackage => {
-                return Err(Failure::last(format!("the package {package} is not installed on {nodes}"))
-                    .with_hint(
-                        "name the package that contains containerd: package=NAME; if there is none, upgrade containerd with the tool that has installed it",
-                    )
-                    .for_certain());
+                let text = format!("the package {package} is not installed on {nodes}");
+                let hint = "name the package that contains containerd: package=NAME; if there is none, upgrade containerd with the tool that has installed it";
+                return Err(Failure::last(text).with_hint(hint).for_certain());
             }
             Obstacle::Held(command) => (
                 format!("the package {package} is held on {nodes}"),
@@ -139,7 +132,10 @@ mod tests {
                 );
             let args =
                 [("release", Value::Text(release.into())), ("package", Value::Text("containerd".into()))];
-            check(&bench.step(&args)).await.unwrap_or_else(|f| format!("{}; {}", f.message, f.hint))
+            check(&bench.step(&args))
+                .await
+                .map(|note| note.to_string())
+                .unwrap_or_else(|f| format!("{}; {}", f.message, f.hint))
         };
         assert_eq!(judge("1.7.24~ds1", "kubelet\n").await, "1 node can be upgraded");
         assert_eq!(

@@ -3,7 +3,6 @@
 
 use dsl::value::{Minor, Version};
 use engine::inventory::PackageManager;
-use indexmap::IndexMap;
 use runtime::port::Output;
 
 use crate::host::{failure, words};
@@ -30,6 +29,20 @@ pub(crate) struct Package {
     pub(crate) version: String,
 }
 
+impl Package {
+    /// Returns a package, unless its version is not valid.
+    fn new((name, version): (&str, &str)) -> Option<Package> {
+        is_version(version).then(|| Package { name: name.to_string(), version: version.to_string() })
+    }
+
+    /// Parses a line of dpkg-query or rpm, if the package is installed. Only dpkg-query prints a status.
+    fn installed(line: &str) -> Option<Package> {
+        let mut fields = line.split_whitespace();
+        let package = Package::new((fields.next()?, fields.next()?));
+        package.filter(|_| matches!(fields.next(), None | Some("installed")))
+    }
+}
+
 /// The package manager of a node.
 pub(crate) struct Packages<'a> {
     host: &'a Host,
@@ -42,6 +55,14 @@ pub(crate) struct Packages<'a> {
 /// The folder for the file of a temporary repository. All users can read it, because apt downloads as the user `_apt`.
 const FOLDER: &str = "/var/cache/kup";
 
+/// The commands that update the indexes. Without `--refresh`, dnf skips metadata that has not expired (dnf(8), makecache).
+const APT_UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
+const DNF_UPDATE: &str = "dnf -q makecache --refresh";
+
+/// The options with which apt waits for its lock, and keeps the configuration files of the user.
+const APT_OPTIONS: &str = "-o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confdef \
+    -o Dpkg::Options::=--force-confold -o APT::Color=0";
+
 impl<'a> Packages<'a> {
     /// Detects the package manager of a node.
     pub(crate) async fn of(host: &'a Host) -> Result<Packages<'a>, Failure> {
@@ -49,11 +70,8 @@ impl<'a> Packages<'a> {
             return Ok(Packages { host, manager, options: Vec::new() });
         }
         let facts = host.ask(Command::read(["cat", "/etc/machine-id", "/etc/os-release"])).await?;
-        let ids = facts
-            .lines()
-            .filter_map(|line| line.split_once('='))
-            .filter(|(k, _)| matches!(*k, "ID" | "ID_LIKE"));
-        for id in ids.flat_map(|(_, value)| value.trim_matches('"').split(' ')) {
+        let ids = facts.lines().filter_map(|line| line.strip_prefix("ID=").or(line.strip_prefix("ID_LIKE=")));
+        for id in ids.flat_map(|value| value.trim_matches('"').split(' ')) {
             let manager = match id {
                 "debian" | "ubuntu" => PackageManager::Apt,
                 "fedora" | "rhel" | "centos" | "rocky" | "almalinux" | "amzn" | "ol" => PackageManager::Dnf,
@@ -80,23 +98,18 @@ impl<'a> Packages<'a> {
                 let path = format!("{FOLDER}/kubernetes.{ending}");
                 Repository { content: other.used().to_string(), path: path.clone() }.write(self.host).await?;
                 // Keep the existing indexes. The package caches are disabled, because they only cover the node's own repositories.
-                let source = format!("Dir::Etc::SourceList={path}");
-                let options = [
-                    "Dir::Etc::SourceParts=/dev/null",
-                    &source,
-                    "APT::Get::List-Cleanup=0",
-                    "Dir::Cache::pkgcache=",
-                    "Dir::Cache::srcpkgcache=",
-                ];
-                options.iter().flat_map(|option| ["-o".to_string(), option.to_string()]).collect()
+                let sources = format!("-o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList={path}");
+                let caches =
+                    "-o APT::Get::List-Cleanup=0 -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=";
+                [words_of(&sources), words_of(caches)].concat()
             }
             PackageManager::Dnf => {
                 let id = id(Some(&other));
                 let fields = other.used().lines().filter_map(|line| line.split_once('='));
                 let fields = fields.filter(|(name, _)| matches!(name.trim(), "baseurl" | "gpgkey"));
-                fields
-                    .map(|(name, value)| format!("--setopt={id}.{}={}", name.trim(), value.trim()))
-                    .collect()
+                let option =
+                    |(name, value): (&str, &str)| format!("--setopt={id}.{}={}", name.trim(), value.trim());
+                fields.map(option).collect()
             }
         };
         self.update().await?;
@@ -109,65 +122,40 @@ impl<'a> Packages<'a> {
             PackageManager::Apt => &["dpkg-query", "-W", r"-f=${Package} ${Version} ${db:Status-Status}\n"],
             PackageManager::Dnf => &["rpm", "-q", "--qf", r"%{NAME} %{VERSION}-%{RELEASE}\n"],
         };
-        let command = Command::read(query.iter().map(|s| s.to_string()).chain(names.iter().cloned()));
+        let command = Command::read(query.iter().copied().chain(names.iter().map(String::as_str)));
         // If a package is missing, both commands exit with an error but still list the others.
-        let output = self.host.run(command.clone()).await?;
-        let mut found = IndexMap::new();
-        for line in output.stdout.lines() {
-            let mut fields = line.split_whitespace();
-            if let (Some(name), Some(version), status) = (fields.next(), fields.next(), fields.next())
-                && matches!(status, None | Some("installed"))
-                && is_version(version)
-            {
-                found.insert(name.to_string(), version.to_string());
-            }
-        }
-        let says = |token: &str| output.stdout.contains(token) || output.stderr.contains(token);
-        if !output.ok() && !says("no packages found matching") && !says("is not installed") {
-            return Err(failure::classify(&words(&command), &output));
-        }
+        let said = self.query(command, ["no packages found matching", "is not installed"]).await?.stdout;
+        let found: Vec<Package> = said.lines().filter_map(Package::installed).collect();
         Ok(names
             .iter()
-            .filter_map(|name| Some(Package { name: name.clone(), version: found.get(name)?.clone() }))
+            .filter_map(|name| found.iter().rfind(|package| package.name == *name).cloned())
             .collect())
+    }
+
+    /// Runs a command that reads. It may fail with one of the `expected` messages.
+    async fn query(&self, command: Command, expected: [&str; 2]) -> Result<Output, Failure> {
+        let output = self.host.run(command.clone()).await?;
+        let is_expected =
+            expected.iter().any(|words| output.stdout.contains(words) || output.stderr.contains(words));
+        if is_expected { Ok(output) } else { failure::expect(&words(&command), output) }
     }
 
     /// Returns all versions of the packages in the repository's index, the newest first.
     pub(crate) async fn available(&self, names: &[String]) -> Result<Vec<Package>, Failure> {
-        let query: &[&str] = match self.manager {
-            PackageManager::Apt => &["apt-cache", "madison"],
-            PackageManager::Dnf => &["dnf", "-q", "list", "--showduplicates"],
-        };
-        let argv = query.iter().map(|s| s.to_string()).chain(names.iter().cloned());
-        let argv = argv.chain(self.options.iter().cloned());
+        let wanted = [names, &self.options].concat();
         let command = match self.manager {
-            PackageManager::Apt => Command::read(argv),
+            PackageManager::Apt => Command::read([words_of("apt-cache madison"), wanted].concat()),
             // Each user has a separate cache, and `update` refreshes that of root.
             PackageManager::Dnf => {
-                Command::read(argv.chain([lifted(self.repository().await?.as_ref())])).as_root()
+                let lifted = vec![lifted(self.repository().await?.as_ref())];
+                Command::read([words_of("dnf -q list --showduplicates"), wanted, lifted].concat()).as_root()
             }
         };
-        let output = self.host.run(command.clone()).await?;
-        let says = |token: &str| output.stdout.contains(token) || output.stderr.contains(token);
-        if !output.ok() && !says("Unable to locate package") && !says("No matching") {
-            return Err(failure::classify(&words(&command), &output));
-        }
-        let listed: Vec<(&str, &str)> = match self.manager {
-            // ` kubeadm | 1.34.4-1.1 | https://pkgs.k8s.io/core:/stable:/v1.34/deb  Packages`
-            PackageManager::Apt => output
-                .stdout
-                .lines()
-                .filter_map(|line| {
-                    let mut columns = line.split('|').map(str::trim);
-                    Some((columns.next()?, columns.next()?))
-                })
-                .collect(),
-            PackageManager::Dnf => offered(&output.stdout).collect(),
+        let said = self.query(command, ["Unable to locate package", "No matching"]).await?.stdout;
+        let mut found: Vec<Package> = match self.manager {
+            PackageManager::Apt => madison(&said).filter_map(Package::new).collect(),
+            PackageManager::Dnf => offered(&said).filter_map(Package::new).collect(),
         };
-        let package =
-            |(name, version): &(&str, &str)| Package { name: name.to_string(), version: version.to_string() };
-        let mut found: Vec<Package> =
-            listed.iter().filter(|(_, version)| is_version(version)).map(package).collect();
         found.sort_by_cached_key(|package| std::cmp::Reverse(numbers(&package.version)));
         Ok(found)
     }
@@ -198,71 +186,40 @@ impl<'a> Packages<'a> {
         let Some((pid, "")) = failure::holder(&said).filter(|_| failure.busy) else { return Err(failure) };
         let named = self.host.run(Command::read(["cat", &format!("/proc/{pid}/comm")])).await;
         let name = named.ok().filter(Output::ok).map(|output| failure::printable(output.stdout.trim()));
-        let message = match name {
-            Some(name) => {
-                failure.message.replace(&format!("process {pid}"), &format!("{name}, process {pid}"))
-            }
-            None => failure.message.clone(),
-        };
-        Err(Failure { message, ..failure })
+        let Some(name) = name else { return Err(failure) };
+        // The message ends with the process.
+        let process = format!("process {pid}");
+        let message = failure.message.strip_suffix(&process).map(|start| format!("{start}{name}, {process}"));
+        Err(Failure { message: message.unwrap_or(failure.message), ..failure })
     }
 
     /// Updates the index of the Kubernetes repository.
     pub(crate) async fn update(&self) -> Result<(), Failure> {
-        let mut command = match self.manager {
-            PackageManager::Apt => Command::change([
-                "apt-get",
-                "update",
-                "-q",
-                "-o",
-                "APT::Update::Error-Mode=any",
-                "-o",
-                "APT::Color=0",
-            ]),
-            // Fedora and Debian set `skip_if_unavailable`, with which dnf succeeds even if the repository does not answer.
-            // `--refresh` is needed because dnf otherwise skips metadata that has not expired (dnf(8), makecache).
-            PackageManager::Dnf => {
-                let repository = self.repository().await?;
-                let id = id(repository.as_ref());
-                Command::change([
-                    "dnf",
-                    "-q",
-                    "makecache",
-                    "--refresh",
-                    "--disablerepo=*",
-                    &format!("--enablerepo={id}"),
-                    &format!("--setopt={id}.skip_if_unavailable=False"),
-                ])
-            }
-        };
-        command.argv.extend(self.options.iter().cloned());
-        self.ask(command).await.map(drop)
+        if self.manager == PackageManager::Apt {
+            return self.update_all().await;
+        }
+        // Fedora and Debian set `skip_if_unavailable`, with which dnf succeeds even if the repository does not answer.
+        let repository = self.repository().await?;
+        let id = id(repository.as_ref());
+        let only = [format!("--enablerepo={id}"), format!("--setopt={id}.skip_if_unavailable=False")];
+        self.change(&format!("{DNF_UPDATE} {NO_REPOSITORY}"), &[&only[..], &self.options].concat()).await
     }
 
     /// Updates the indexes of all repositories.
     pub(crate) async fn update_all(&self) -> Result<(), Failure> {
         match self.manager {
-            PackageManager::Apt => self.update().await,
-            PackageManager::Dnf => {
-                let mut command = Command::change(["dnf", "-q", "makecache", "--refresh"]);
-                command.argv.extend(self.options.iter().cloned());
-                self.ask(command).await.map(drop)
-            }
+            PackageManager::Apt => self.change(APT_UPDATE, &self.options).await,
+            PackageManager::Dnf => self.change(DNF_UPDATE, &self.options).await,
         }
     }
 
     /// Returns the command that upgrades all packages, except for held ones and, with dnf, those in `except`.
     pub(crate) fn upgrade(&self, except: &[String]) -> Command {
+        let except = except.iter().map(|name| format!("--exclude={name}")).collect();
         match self.manager {
-            PackageManager::Apt => quiet(words_of(
-                "apt-get upgrade -y -q --with-new-pkgs -o DPkg::Lock::Timeout=300 \
-                 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold -o APT::Color=0",
-            )),
+            PackageManager::Apt => apt("upgrade -y -q --with-new-pkgs", Vec::new()),
             PackageManager::Dnf => {
-                let except = except.iter().map(|name| format!("--exclude={name}"));
-                Command::change(
-                    words_of("dnf -y upgrade").into_iter().chain(except).chain(self.options.clone()),
-                )
+                Command::change([words_of("dnf -y upgrade"), except, self.options.clone()].concat())
             }
         }
     }
@@ -294,17 +251,16 @@ impl<'a> Packages<'a> {
             return Ok(());
         }
         match (self.manager, verb) {
-            (PackageManager::Apt, Hold::Hold) => self.change(&["apt-mark", "hold"], names, &[]).await,
-            (PackageManager::Apt, Hold::Unhold) => self.change(&["apt-mark", "unhold"], names, &[]).await,
+            (PackageManager::Apt, Hold::Hold) => self.change("apt-mark hold", names).await,
+            (PackageManager::Apt, Hold::Unhold) => self.change("apt-mark unhold", names).await,
             (PackageManager::Dnf, Hold::Unhold) => self.unlock(names).await,
             (PackageManager::Dnf, Hold::Hold) => {
                 // An existing lock is for the previous version, and dnf would not replace it. The lock needs the exact
                 // version: if a single version of a package is excluded, dnf reports a lock by name alone as already excluded.
                 self.unlock(names).await?;
-                let installed = self.installed(names).await?;
-                let exact: Vec<String> =
-                    installed.iter().map(|package| format!("{}-{}", package.name, package.version)).collect();
-                self.change(&["dnf", "-q", "versionlock", "add"], &exact, &[NO_REPOSITORY]).await
+                let exact =
+                    self.installed(names).await?.into_iter().map(|p| format!("{}-{}", p.name, p.version));
+                self.versionlock("add", exact.collect()).await
             }
         }
     }
@@ -313,76 +269,67 @@ impl<'a> Packages<'a> {
     async fn unlock(&self, names: &[String]) -> Result<(), Failure> {
         let locks = self.locks().await?.into_iter().filter(|lock| names.contains(&lock.name));
         let entries: Vec<String> = locks.map(|lock| lock.entry).collect();
-        if entries.is_empty() {
-            return Ok(());
-        }
-        self.change(&["dnf", "-q", "versionlock", "delete"], &entries, &[NO_REPOSITORY]).await
+        if entries.is_empty() { Ok(()) } else { self.versionlock("delete", entries).await }
     }
 
-    async fn change(&self, verb: &[&str], names: &[String], options: &[&str]) -> Result<(), Failure> {
-        let argv = verb.iter().map(|s| s.to_string()).chain(names.iter().cloned());
-        let argv = argv.chain(options.iter().map(|s| s.to_string()));
-        self.ask(Command::change(argv)).await.map(drop)
+    async fn versionlock(&self, verb: &str, mut entries: Vec<String>) -> Result<(), Failure> {
+        entries.push(NO_REPOSITORY.to_string());
+        self.change(&format!("dnf -q versionlock {verb}"), &entries).await
+    }
+
+    /// Runs a command that consists of the words of `line`, and more words.
+    async fn change(&self, line: &str, more: &[String]) -> Result<(), Failure> {
+        self.ask(Command::change([&words_of(line), more].concat())).await.map(drop)
     }
 
     /// Returns the locks in dnf's versionlock; empty if the plugin is not installed.
     pub(crate) async fn locks(&self) -> Result<Vec<Lock>, Failure> {
         let command = Command::read(["dnf", "-q", "versionlock", "list", NO_REPOSITORY]).as_root();
-        let output = self.host.run(command.clone()).await?;
         // The first message is from dnf, the second from dnf5.
-        let unknown = |text: &str| text.contains("No such command") || text.contains("Unknown argument");
-        if !output.ok() && (unknown(&output.stderr) || unknown(&output.stdout)) {
-            return Ok(Vec::new());
-        }
-        let output = failure::expect(&words(&command), output)?;
-        Ok(output.stdout.lines().filter_map(Lock::read).collect())
+        let output = self.query(command, ["No such command", "Unknown argument"]).await?;
+        Ok(output.stdout.lines().filter(|_| output.ok()).filter_map(Lock::read).collect())
     }
 
     /// Returns the command that installs packages.
     pub(crate) async fn install(&self, packages: &[Package], way: InstallMode) -> Result<Command, Failure> {
-        let mut argv: Vec<String> = match (self.manager, way) {
-            (PackageManager::Apt, _) => words_of(
-                "apt-get install -y -q --no-install-recommends -o DPkg::Lock::Timeout=300 \
-                 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold -o APT::Color=0",
-            ),
-            (PackageManager::Dnf, InstallMode::Upgrade | InstallMode::DownloadOnly) => {
-                words_of("dnf -y install")
-            }
-            (PackageManager::Dnf, InstallMode::Downgrade) => words_of("dnf -y downgrade"),
-        };
-        match (self.manager, way) {
-            (PackageManager::Apt, InstallMode::Upgrade)
-            | (PackageManager::Dnf, InstallMode::Upgrade | InstallMode::Downgrade) => {}
-            (PackageManager::Apt, InstallMode::Downgrade) => argv.push("--allow-downgrades".to_string()),
-            (PackageManager::Apt, InstallMode::DownloadOnly) => {
-                argv.extend(words_of("--download-only --allow-change-held-packages"));
-            }
+        let exact = |sign: char| packages.iter().map(|p| format!("{}{sign}{}", p.name, p.version)).collect();
+        if self.manager == PackageManager::Apt {
+            let mode = match way {
+                InstallMode::Upgrade => "",
+                InstallMode::Downgrade => "--allow-downgrades",
+                InstallMode::DownloadOnly => "--download-only --allow-change-held-packages",
+            };
+            let rest = [words_of(mode), self.options.clone(), exact('=')].concat();
+            return Ok(apt("install -y -q --no-install-recommends", rest));
+        }
+        let line = match way {
+            InstallMode::Upgrade => "dnf -y install",
+            InstallMode::Downgrade => "dnf -y downgrade",
             // A lock would hide other versions. Without `keepcache`, dnf would delete the
             // downloaded packages after the next installation.
-            (PackageManager::Dnf, InstallMode::DownloadOnly) => {
-                argv.extend(words_of("--downloadonly --setopt=keepcache=True --disableplugin=versionlock"));
+            InstallMode::DownloadOnly => {
+                "dnf -y install --downloadonly --setopt=keepcache=True --disableplugin=versionlock"
             }
-        }
-        argv.extend(self.options.iter().cloned());
-        Ok(match self.manager {
-            PackageManager::Apt => {
-                argv.extend(packages.iter().map(|p| format!("{}={}", p.name, p.version)));
-                quiet(argv)
-            }
-            PackageManager::Dnf => {
-                argv.extend(packages.iter().map(|p| format!("{}-{}", p.name, p.version)));
-                // In dnf5, versionlock is not a plugin, and only `*` disables it. dnf 4 takes `*` for the ID of a repository.
-                let locks = if way == InstallMode::DownloadOnly { ",*" } else { "" };
-                argv.push(lifted(self.repository().await?.as_ref()) + locks);
-                Command::change(argv)
-            }
-        })
+        };
+        // In dnf5, versionlock is not a plugin, and only `*` disables it. dnf 4 takes `*` for the ID of a repository.
+        let locks = if way == InstallMode::DownloadOnly { ",*" } else { "" };
+        let lifted = lifted(self.repository().await?.as_ref()) + locks;
+        Ok(Command::change([words_of(line), self.options.clone(), exact('-'), vec![lifted]].concat()))
     }
 
     /// Returns the Kubernetes repository, if there is one.
     async fn repository(&self) -> Result<Option<Repository>, Failure> {
         Repository::find(self.host, self.manager).await
     }
+}
+
+/// Returns the packages in the output of `apt-cache madison`, from lines such as
+/// ` kubeadm | 1.34.4-1.1 | https://pkgs.k8s.io/core:/stable:/v1.34/deb  Packages`.
+pub(crate) fn madison(said: &str) -> impl Iterator<Item = (&str, &str)> {
+    said.lines().filter_map(|line| {
+        let mut columns = line.split('|').map(str::trim);
+        Some((columns.next()?, columns.next()?))
+    })
 }
 
 /// Returns the available packages in the output of `dnf list`, from lines such as `kubeadm.x86_64  1.34.4-150500.1.1  kubernetes`.
@@ -491,11 +438,13 @@ pub(crate) fn numbers(version: &str) -> Vec<u64> {
 
 /// Returns an apt command that asks no questions. needrestart only lists services, because by
 /// default it would restart the kubelet and containerd.
-fn quiet(argv: Vec<String>) -> Command {
-    Command::change(argv).with_env("DEBIAN_FRONTEND", "noninteractive").with_env("NEEDRESTART_MODE", "l")
+fn apt(verb: &str, rest: Vec<String>) -> Command {
+    let command = Command::change([words_of(&format!("apt-get {verb} {APT_OPTIONS}")), rest].concat());
+    command.with_env("DEBIAN_FRONTEND", "noninteractive").with_env("NEEDRESTART_MODE", "l")
 }
 
-fn words_of(line: &str) -> Vec<String> {
+/// Splits a text into its words.
+pub(crate) fn words_of(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_string).collect()
 }
 

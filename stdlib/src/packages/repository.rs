@@ -2,6 +2,7 @@
 //! its URL, regardless of the file name. It understands the one-line and the deb822 format of apt (sources.list(5)),
 //! and the repository files of dnf (dnf.conf(5)).
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use dsl::value::Minor;
@@ -24,49 +25,42 @@ impl Repository {
     /// if several are enabled, because the next version could come from any of them.
     pub(crate) async fn find(host: &Host, manager: PackageManager) -> Result<Option<Repository>, Failure> {
         let files = files(host, manager).await?;
-        let places = |wanted: fn(&Entry) -> bool| -> Vec<(usize, String)> {
-            let of = |(at, file): (usize, &Repository)| {
-                let entries = file.entries().into_iter().filter(wanted);
-                entries.map(|entry| (at, format!("{} line {}", file.path, entry.line))).collect::<Vec<_>>()
-            };
-            files.iter().enumerate().flat_map(of).collect()
+        let places = |wanted: fn(&Entry) -> bool| -> Vec<String> {
+            files.iter().flat_map(|file| file.places(wanted)).collect()
         };
-        let names = |places: &[(usize, String)]| {
-            places.iter().map(|(_, place)| place.as_str()).collect::<Vec<_>>().join(" and ")
+        let (used, off) = (places(|entry| entry.is_used && entry.is_binary), places(|entry| !entry.is_used));
+        let (problem, hint) = match used.len() {
+            0 if off.is_empty() => return Ok(None),
+            0 => (
+                format!("has the package repository of Kubernetes switched off, in {}", off.join(" and ")),
+                "switch it on there; an upgrade of the operating system may have switched it off",
+            ),
+            1 => return Ok(files.into_iter().find(|file| !file.used().is_empty())),
+            many => (
+                format!("names {many} package repositories of Kubernetes, in {}", used.join(" and ")),
+                "keep one of them and remove the others: kup points it at each minor in its turn",
+            ),
         };
-        let used = places(|entry| entry.is_used && entry.is_binary);
-        match used.as_slice() {
-            [(at, _)] => Ok(files.into_iter().nth(*at)),
-            [] => match places(|entry| !entry.is_used).as_slice() {
-                [] => Ok(None),
-                off => Err(Failure::last(format!(
-                    "{} has the package repository of Kubernetes switched off, in {}",
-                    host.name,
-                    names(off)
-                ))
-                .with_hint(
-                    "switch it on there; an upgrade of the operating system may have switched it off",
-                )),
-            },
-            several => Err(Failure::last(format!(
-                "{} names {} package repositories of Kubernetes, in {}",
-                host.name,
-                several.len(),
-                names(several)
-            ))
-            .with_hint("keep one of them and remove the others: kup points it at each minor in its turn")),
-        }
+        Err(Failure::last(format!("{} {problem}", host.name)).with_hint(hint))
+    }
+
+    /// Returns the path and the line of some entries, for messages.
+    fn places(&self, wanted: fn(&Entry) -> bool) -> Vec<String> {
+        self.entries()
+            .into_iter()
+            .filter(wanted)
+            .map(|entry| format!("{} line {}", self.path, entry.line))
+            .collect()
     }
 
     /// Finds the repository. Fails if there is none.
     pub(crate) async fn expect(host: &Host, manager: PackageManager) -> Result<Repository, Failure> {
         let Some(found) = Repository::find(host, manager).await? else {
-            let folder = Form::of(manager).folder();
+            let folder = folder(manager);
             let text = format!("{} has no package repository of Kubernetes in {folder}", host.name);
-            return Err(Failure::last(text).with_hint(
-                "kup looks for addresses such as https://pkgs.k8s.io/core:/stable:/v1.34/deb/; set it up: kubernetes.io, \
-                 tasks/administer-cluster/kubeadm/change-package-repository",
-            ));
+            let hint = "kup looks for addresses such as https://pkgs.k8s.io/core:/stable:/v1.34/deb/; set it up: kubernetes.io, \
+                 tasks/administer-cluster/kubeadm/change-package-repository";
+            return Err(Failure::last(text).with_hint(hint));
         };
         if found.address().is_none() {
             let text = format!("{} on {} names no minor release", found.path, host.name);
@@ -89,11 +83,8 @@ impl Repository {
 
     /// Returns the minor releases in the URLs.
     pub(crate) fn minors(&self) -> Vec<Minor> {
-        let mut minors: Vec<Minor> =
-            self.used().lines().filter_map(|line| Some(Address::of(line)?.minor)).collect();
-        minors.sort();
-        minors.dedup();
-        minors
+        let minors = self.used().lines().filter_map(|line| Some(Address::of(line)?.minor));
+        minors.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns dnf's ID of the repository.
@@ -122,14 +113,12 @@ impl Repository {
         let mut at = 0;
         for line in self.content.split_inclusive('\n') {
             let address = Address::of(line).filter(|_| used.iter().any(|range| range.contains(&at)));
-            match address {
-                Some(address) => {
-                    content.push_str(&line[..address.begins]);
-                    content.push_str(&format!("{}/{minor}", base.unwrap_or(address.base)));
-                    content.push_str(&line[address.ends..]);
+            content += &match address {
+                Some(Address { base: old, begins, ends, .. }) => {
+                    format!("{}{}/{minor}{}", &line[..begins], base.unwrap_or(old), &line[ends..])
                 }
-                None => content.push_str(line),
-            }
+                None => line.to_string(),
+            };
             at += line.len();
         }
         Repository { path: self.path.clone(), content }
@@ -208,25 +197,11 @@ enum Form {
 }
 
 impl Form {
-    fn of(manager: PackageManager) -> Form {
-        match manager {
-            PackageManager::Apt => Form::Lines,
-            PackageManager::Dnf => Form::Sections,
-        }
-    }
-
     fn at(path: &str) -> Form {
         match path.rsplit('.').next() {
             Some("sources") => Form::Stanzas,
             Some("repo") => Form::Sections,
             _ => Form::Lines,
-        }
-    }
-
-    fn folder(self) -> &'static str {
-        match self {
-            Form::Lines | Form::Stanzas => "/etc/apt/sources.list.d",
-            Form::Sections => "/etc/yum.repos.d",
         }
     }
 
@@ -241,18 +216,15 @@ impl Form {
 
     /// Returns whether a field of the entry disables it.
     fn is_off(self, text: &str) -> bool {
-        let (key, sign) = match self {
+        let sign = match self {
             Form::Lines => return false,
-            Form::Stanzas => ("enabled", ':'),
-            Form::Sections => ("enabled", '='),
+            Form::Stanzas => ':',
+            Form::Sections => '=',
         };
-        let value = text.lines().find_map(|line| {
-            let (name, value) = line.split_once(sign)?;
-            name.trim().eq_ignore_ascii_case(key).then(|| value.trim().to_ascii_lowercase())
-        });
-        value.is_some_and(|value| {
-            matches!(value.as_str(), "0" | "no" | "false" | "off" | "without" | "disable")
-        })
+        let mut fields = text.lines().filter_map(|line| line.split_once(sign));
+        let field = fields.find(|(name, _)| name.trim().eq_ignore_ascii_case("enabled"));
+        let value = field.map(|(_, value)| value.trim().to_ascii_lowercase());
+        matches!(value.as_deref(), Some("0" | "no" | "false" | "off" | "without" | "disable"))
     }
 
     fn is_binary(self, text: &str) -> bool {
@@ -267,11 +239,20 @@ impl Form {
     }
 }
 
+/// Returns the folder with the repository files of a package manager.
+fn folder(manager: PackageManager) -> &'static str {
+    match manager {
+        PackageManager::Apt => "/etc/apt/sources.list.d",
+        PackageManager::Dnf => "/etc/yum.repos.d",
+    }
+}
+
 /// Reads all repository files of a package manager, in the order in which it reads them.
 async fn files(host: &Host, manager: PackageManager) -> Result<Vec<Repository>, Failure> {
-    let (folder, first, endings): (_, &[&str], &[&str]) = match manager {
-        PackageManager::Apt => (Form::Lines.folder(), &["/etc/apt/sources.list"], &[".list", ".sources"]),
-        PackageManager::Dnf => (Form::Sections.folder(), &[], &[".repo"]),
+    let folder = folder(manager);
+    let (first, endings): (&[&str], &[&str]) = match manager {
+        PackageManager::Apt => (&["/etc/apt/sources.list"], &[".list", ".sources"]),
+        PackageManager::Dnf => (&[], &[".repo"]),
     };
     let command = Command::read(["ls", "-A", folder]);
     let listed = host.run(command.clone()).await?;
