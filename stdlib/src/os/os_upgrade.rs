@@ -20,17 +20,21 @@ impl Action for OsUpgrade {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let updates = Updates::of(&host, &available_updates::packages(cx, &host).await?).await?;
+        let locked = available_updates::newer_release(cx, &host).await?;
         if updates.own.is_empty() {
             let mut findings = Findings::default();
-            findings.warnings.extend(available_updates::newer_release(cx, &host).await?);
+            findings.warnings.extend(locked);
             return findings
                 .conclude(format!("no package of {} waits for an update", host.name), "")
-                .map(|text| Check::Done(text.into()));
+                .map(Check::Done);
         }
         if args::optional_text(cx, "script").is_some() {
             run_script::read(cx, "script").await?;
         }
-        Ok(needs_with(count(updates.own.len(), "old package"), "up to date", updates.record()))
+        // A step with work has no warnings, so the plan shows this one with the change.
+        let but = locked.map(|locked| format!(", but {}. To do: {}", locked.text, locked.hint));
+        let desired = format!("up to date{}", but.unwrap_or_default());
+        Ok(needs_with(count(updates.own.len(), "old package"), desired, updates.record()))
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
@@ -281,5 +285,21 @@ mod tests {
         assert_eq!(upgraded("Rocky Linux 9.5", &latest).await, "no package of n1 waits for an update");
         assert_eq!(upgraded(amazon, &latest).await, "{packages: 1, kernel: true, reboot: true}");
         assert!(bench.sent().contains(upgrade));
+    }
+
+    #[tokio::test]
+    async fn a_locked_release_is_reported_although_other_updates_wait() {
+        let bench = Bench::default()
+            .says("dnf -q repoquery --upgrades --qf %{name}\\n", "openssl\n")
+            .says("dnf -q versionlock list --disablerepo=*", "")
+            .ends("dnf check-release-update", 100, "", "dnf upgrade --releasever=2023.12.20261012\n");
+        let mut cx = bench.step(&[]);
+        let node = bench::node(&mut cx);
+        (node.packages, node.os) = (Some(PackageManager::Dnf), "Amazon Linux 2023.8.20250915".to_string());
+        let Ok(Check::Needs { desired, .. }) = OsUpgrade.check(&cx).await else { panic!("an update waits") };
+        assert!(
+            desired.contains("n1 is locked") && desired.ends_with("release=2023.12.20261012"),
+            "{desired}"
+        );
     }
 }
