@@ -18,22 +18,18 @@ pub(crate) struct Component {
     path: &'static str,
 }
 
-const fn component(
-    name: &'static str,
-    scheme: &'static str,
-    port: (&'static str, u16),
-    path: &'static str,
-) -> Component {
-    Component { name, scheme, port, path }
-}
-
 /// The health endpoints: <https://kubernetes.io/docs/reference/using-api/health-checks/>,
 /// <https://kubernetes.io/docs/reference/networking/ports-and-protocols/>
 const COMPONENTS: [Component; 4] = [
-    component("kube-apiserver", "https", ("--secure-port=", 6443), "/readyz"),
-    component("kube-controller-manager", "https", ("--secure-port=", 10257), "/healthz"),
-    component("kube-scheduler", "https", ("--secure-port=", 10259), "/healthz"),
-    component("kube-proxy", "http", ("--healthz-port=", 10256), "/healthz"),
+    Component { name: "kube-apiserver", scheme: "https", port: ("--secure-port=", 6443), path: "/readyz" },
+    Component {
+        name: "kube-controller-manager",
+        scheme: "https",
+        port: ("--secure-port=", 10257),
+        path: "/healthz",
+    },
+    Component { name: "kube-scheduler", scheme: "https", port: ("--secure-port=", 10259), path: "/healthz" },
+    Component { name: "kube-proxy", scheme: "http", port: ("--healthz-port=", 10256), path: "/healthz" },
 ];
 
 /// The components that only run on control plane nodes.
@@ -47,10 +43,8 @@ pub(crate) const TOOL: &str = "kubectl";
 
 /// Returns the component with a name.
 pub(crate) fn named(name: &str) -> Result<&'static Component, Failure> {
-    COMPONENTS
-        .iter()
-        .find(|component| component.name == name)
-        .ok_or_else(|| Failure::last(format!("`{name}` is no component")))
+    let found = COMPONENTS.iter().find(|component| component.name == name);
+    found.ok_or_else(|| Failure::last(format!("`{name}` is no component")))
 }
 
 /// Returns the systemd units that a host must have.
@@ -124,7 +118,7 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> 
 }
 
 /// Queries the health endpoint of a component on its host. Returns `None` if the component is healthy.
-pub(crate) async fn unwell(host: &Host, component: &Component, state: &State) -> Option<String> {
+pub(crate) async fn health_problem(host: &Host, component: &Component, state: &State) -> Option<Reason> {
     let Component { name, scheme, port: (flag, port), path } = component;
     let given = |flag: &str| {
         let words = state.argv.split("argv[]=").nth(1).unwrap_or_default().split_whitespace();
@@ -139,19 +133,17 @@ pub(crate) async fn unwell(host: &Host, component: &Component, state: &State) ->
     let url = format!("{scheme}://{address}:{port}{path}");
     // The certificate may not be valid for this address. It is not verified, because the connection stays on the host.
     let ask = ["curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "--max-time", "5", &url];
-    match host.shell.run(&Command::read(ask)).await {
-        // A component that refuses the request with 401 or 403 is up.
-        Ok(output) if matches!(output.stdout.trim(), "200" | "401" | "403") => None,
-        Ok(output) if output.stdout.trim() == "000" => {
-            Some(format!("the {name} of {} does not answer at {url}", host.name))
-        }
-        Ok(output) => {
-            let code = failure::printable(output.stdout.trim());
-            Some(format!("the {name} of {} answers {code} at {url}", host.name))
-        }
-        Err(error) if is_away(&error) => Some(host.no_answer()),
-        Err(error) => Some(error.to_string()),
-    }
+    let problem = match host.shell.run(&Command::read(ask)).await {
+        Ok(output) => match output.stdout.trim() {
+            // A component that refuses the request with 401 or 403 is up.
+            "200" | "401" | "403" => return None,
+            "000" => "does not answer".to_string(),
+            code => format!("answers {}", failure::printable(code)),
+        },
+        Err(error) if is_away(&error) => return Some(host.no_answer().into()),
+        Err(error) => return Some(error.to_string().into()),
+    };
+    Some(format!("the {name} of {} {problem} at {url}", host.name).into())
 }
 
 /// Returns the components of a host that do not have the wanted version, or still run an older file.

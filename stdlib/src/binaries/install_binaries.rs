@@ -6,13 +6,14 @@ use std::time::Duration;
 use dsl::value::Version;
 use indexmap::IndexMap;
 
-use crate::binaries::component::{TOOL, named, path_of, release, state, unwell};
+use crate::binaries::component::{TOOL, health_problem, named, path_of, release, state};
 use crate::host::binary::{self, Binary, version_of};
 use crate::host::{background, failure};
 use crate::verb::*;
 
 /// How often and how many times `undo` checks whether a unit is healthy.
-const AGAIN: (Duration, u32) = (Duration::from_secs(2), 90);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const MOST_POLLS: u32 = 90;
 
 pub(crate) struct InstallBinaries;
 
@@ -21,14 +22,13 @@ impl Action for InstallBinaries {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let wanted = args::version(cx, "version")?;
-        let (mut before, mut names, mut now) = (IndexMap::new(), Vec::new(), Vec::new());
-        for name in args::words(cx, "components")? {
-            let version = version_of(&host, &path_of(&host, &name).await?).await?;
+        let (names, mut before, mut now) = (args::words(cx, "components")?, IndexMap::new(), Vec::new());
+        for name in &names {
+            let version = version_of(&host, &path_of(&host, name).await?).await?;
             if version != wanted {
                 now.push(version.to_string());
                 before.insert(name.clone(), Value::Version(version));
             }
-            names.push(name);
         }
         now.dedup();
         if before.is_empty() {
@@ -86,19 +86,19 @@ async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()
         return Ok(());
     }
     host.ask(Command::change(["systemctl", "restart", name])).await?;
-    let mut missing = String::new();
-    for _ in 0..AGAIN.1 {
+    let mut missing = Reason::default();
+    for _ in 0..MOST_POLLS {
         let is = look().await?;
         missing = match (is.is_active() && is.current, named(name)) {
-            (false, _) => format!("the {name} of {} is {}", host.name, is.unit),
-            (true, Ok(component)) => unwell(host, component, &is).await.unwrap_or_default(),
+            (false, _) => format!("the {name} of {} is {}", host.name, is.unit).into(),
+            (true, Ok(component)) => health_problem(host, component, &is).await.unwrap_or_default(),
             // The kubelet has no health check here. The step that uncordons the node waits for it.
-            (true, Err(_)) => String::new(),
+            (true, Err(_)) => Reason::default(),
         };
         if missing.is_empty() {
             return Ok(());
         }
-        cx.ports.clock.sleep(AGAIN.0).await;
+        cx.ports.clock.sleep(POLL_INTERVAL).await;
     }
     Err(Failure::transient(format!("{name} {old} is back, and not well: {missing}")))
 }

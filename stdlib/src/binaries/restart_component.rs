@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use engine::event::Class;
 
-use crate::binaries::component::{named, path_of, state, unwell};
+use crate::binaries::component::{health_problem, named, path_of, state};
 use crate::host::binary::version_of;
 use crate::host::{failure, systemd};
 use crate::verb::*;
 
 /// How often the component is polled.
-const AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of restarts by systemd after which the step fails.
-const LOOPS: i64 = 3;
+const MOST_RESTARTS: i64 = 3;
 
 pub(crate) struct RestartComponent;
 
@@ -38,22 +38,23 @@ impl Action for RestartComponent {
         // Without `--no-block`, the call would wait until the unit reports that it is ready.
         systemd::restart(&host, name, &["--no-block"]).await?;
         let before = state(&host, name).await.map_or(0, |state| state.restarts);
-        Ok(pending(&number(before), format!("waiting for {name} to start"), AGAIN))
+        Ok(pending(&number(before), format!("waiting for {name} to start"), POLL_INTERVAL))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let name = args::text(cx, "component")?;
-        let waits = |reason: String| pending(handle, reason, next_poll(cx, AGAIN));
+        let interval = next_poll(cx, POLL_INTERVAL);
+        let waits = |reason: String| pending(handle, reason, interval);
         let is = match host.answered(state(&host, name).await)? {
             Ok(state) => state,
-            Err(reason) => return Ok(waits(reason)),
+            Err(reason) => return Ok(pending(handle, reason, interval)),
         };
         let loops = i64::try_from(is.restarts).unwrap_or(i64::MAX) - read_number(Some(handle));
         if loops > 0 || is.unit.starts_with("failed") {
             let looping = format!("the {name} of {} does not stay up: {}", host.name, is.unit);
             let failure = systemd::with_journal(&host, Failure::transient(looping.clone()), name).await;
-            if failure.class == Class::Final || loops >= LOOPS || is.unit.starts_with("failed") {
+            if failure.class == Class::Final || loops >= MOST_RESTARTS || is.unit.starts_with("failed") {
                 return Err(failure);
             }
             return Ok(waits(looping));
@@ -64,8 +65,8 @@ impl Action for RestartComponent {
         if !is.current {
             return Ok(waits(format!("the {name} of {} still runs the binary before", host.name)));
         }
-        match unwell(&host, named(name)?, &is).await {
-            Some(reason) => Ok(waits(reason)),
+        match health_problem(&host, named(name)?, &is).await {
+            Some(reason) => Ok(pending(handle, reason, interval)),
             None => Ok(Progress::Done(Value::Text(format!("{name} is well")))),
         }
     }
