@@ -1,25 +1,34 @@
 //! `upload cluster configuration` and `upload kubelet configuration`: change the configuration in
 //! kubeadm's ConfigMap. This has no immediate effect on the nodes. Separate steps apply it to each node.
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
-
 use serde_json::Value as Json;
 
 use crate::document;
 use crate::kubeadm::configuration::{
     CLUSTER, ConfigurationKind, KUBELET, StoredConfiguration, differences, merge, yaml,
 };
-use crate::release::table;
 use crate::verb::*;
 
 /// The fields of a ClusterConfiguration that only affect the manifests of static pods.
 const CLUSTER_MAY: [&str; 6] =
     ["apiServer.", "controllerManager.", "scheduler.", "etcd.local.", "featureGates.", "imageRepository"];
 
-/// The fields that cannot be changed like this, with their hints, by the kind of the document.
-static REFUSED: LazyLock<BTreeMap<String, Vec<(String, String)>>> =
-    LazyLock::new(|| table(include_str!("refused_fields.toml")));
+/// Exceptions from these fields: names in certificates, which need new certificates, and the data folder.
+const CLUSTER_MAY_NOT: [(&str, &str); 4] = [
+    ("apiServer.certSANs", "create the apiserver's certificate again: `kubeadm init phase certs apiserver`"),
+    ("etcd.local.serverCertSANs", "create etcd's certificate again: `kubeadm init phase certs etcd-server`"),
+    ("etcd.local.peerCertSANs", "create etcd's certificate again: `kubeadm init phase certs etcd-peer`"),
+    ("etcd.local.dataDir", "stop the member and move its data first"),
+];
+
+/// The fields of a KubeletConfiguration that need more than a restart of the kubelet.
+const KUBELET_MAY_NOT: [(&str, &str); 2] = [
+    (
+        "cgroupDriver",
+        "change the container runtime as well: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/configure-cgroup-driver/",
+    ),
+    ("staticPodPath", "move the control plane's manifests as well"),
+];
 
 /// Implements both verbs. The field is the configuration to change.
 pub(crate) struct Upload(pub(crate) &'static ConfigurationKind);
@@ -83,26 +92,28 @@ async fn wanted(
     kept: &StoredConfiguration,
 ) -> Result<Option<Json>, Failure> {
     let path = args::path(cx, "from")?.display().to_string();
-    let hint = "name a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both";
-    let documents = document::of_file(cx, &path).await?.ok_or_else(|| document::missing(&path, hint))?;
+    let Some(documents) = document::of_file(cx, &path).await? else {
+        return Err(document::missing(
+            &path,
+            "name a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both",
+        ));
+    };
     let known = [CLUSTER.name, KUBELET.name];
     if !documents.iter().any(|d| d["kind"].as_str().is_some_and(|kind| known.contains(&kind))) {
-        let text = format!("{path} has neither a ClusterConfiguration nor a KubeletConfiguration");
-        let hint = "begin the document with `kind: ClusterConfiguration` or `kind: KubeletConfiguration`";
-        return Err(Failure::last(text).with_hint(hint).for_certain());
+        return Err(Failure::last(format!(
+            "{path} has neither a ClusterConfiguration nor a KubeletConfiguration"
+        ))
+        .with_hint("begin the document with `kind: ClusterConfiguration` or `kind: KubeletConfiguration`")
+        .for_certain());
     }
     let Some(patch) = documents.into_iter().find(|d| d["kind"] == kind.name) else { return Ok(None) };
     let mut wanted = kept.value.clone();
     merge(&mut wanted, &patch);
-    refuse_fields(kind, &differences(&kept.value, &wanted))?;
-    Ok(Some(wanted))
-}
-
-/// Fails if one of the fields cannot be changed like this.
-fn refuse_fields(kind: &ConfigurationKind, paths: &[String]) -> Result<(), Failure> {
-    let refused: Vec<_> = paths.iter().filter_map(|path| Some((path, refusal(kind, path)?))).collect();
+    let paths = differences(&kept.value, &wanted);
+    let refused: Vec<(&String, &str)> =
+        paths.iter().filter_map(|path| Some((path, refusal(kind, path)?))).collect();
     if refused.is_empty() {
-        return Ok(());
+        return Ok(Some(wanted));
     }
     let names: Vec<String> = refused.iter().map(|(path, _)| format!("`{path}`")).collect();
     let mut hints: Vec<String> = Vec::new();
@@ -121,7 +132,8 @@ fn refuse_fields(kind: &ConfigurationKind, paths: &[String]) -> Result<(), Failu
 /// Returns the hint for a field that cannot be changed like this, or `None` if it can.
 fn refusal(kind: &ConfigurationKind, path: &str) -> Option<&'static str> {
     let is_cluster = kind.name == CLUSTER.name;
-    if let Some((_, hint)) = REFUSED[kind.name].iter().find(|(start, _)| path.starts_with(start)) {
+    let more: &[(&str, &'static str)] = if is_cluster { &CLUSTER_MAY_NOT } else { &KUBELET_MAY_NOT };
+    if let Some((_, hint)) = more.iter().find(|(one, _)| path.starts_with(one)) {
         return Some(hint);
     }
     match path {
