@@ -213,3 +213,17 @@ fn tasks_and_scripts_return_values() {
     let resumed = kup.run("resume --yes --json").exits(0).json();
     assert_eq!(noted(&resumed), noted(&events));
 }
+
+#[test]
+fn nodes_can_be_named_and_a_version_can_lose_its_prefix() {
+    let playbook = "playbook \"Named\"\nparam target: version = v1.34.2\nparam one: node = w3\n\
+        param some: nodes = nodes(\"w1\", \"w2\")\nstage say {\n\
+        each node in some { run command \"echo ${node} ${bare(target)} ${one}\" }\n}\n";
+    let kup = Kup::new().with("named.kup", playbook);
+    let plan = kup.run("plan named.kup --sim 1+3@v1.33.4 --json").exits(0);
+    plan.prints("echo w1 1.34.2 w3").prints("echo w2 1.34.2 w3");
+    let kup = kup.with("named.kup", playbook.replace("\"w2\"", "\"w9\""));
+    let refused = kup.run("plan named.kup --sim 1+3@v1.33.4");
+    assert_ne!(refused.code, 0);
+    refused.says("K0603").says("w9");
+}
