@@ -66,6 +66,11 @@ pub(crate) fn is(cx: &Context, name: &str, word: &str) -> bool {
     optional_text(cx, name) == Some(word)
 }
 
+/// Returns whether an argument is `true`.
+pub(crate) fn is_true(cx: &Context, name: &str) -> bool {
+    cx.args.get(name) == Some(&Value::Bool(true))
+}
+
 /// Reads an optional secret. Its content may only be passed to the standard input of a command.
 pub(crate) async fn secret(cx: &Context, name: &str) -> Result<Option<String>, Failure> {
     match cx.args.get(name) {

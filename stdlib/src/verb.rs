@@ -8,12 +8,18 @@ use jiff::Timestamp;
 pub(crate) use async_trait::async_trait;
 pub(crate) use dsl::value::Value;
 pub(crate) use engine::event::Failure;
-pub(crate) use engine::reason::Reason;
+pub(crate) use engine::reason::{Note, Reason};
 pub(crate) use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 pub(crate) use runtime::port::Command;
 
+use crate::health::Problem;
 pub(crate) use crate::host::Host;
 pub(crate) use crate::{api, args};
+
+/// Returns the answer of a check that found no work, with the evidence.
+pub(crate) fn done(note: impl Into<Note>) -> Check {
+    Check::Done(note.into())
+}
 
 /// Returns the answer of a check that found work: the current state, and the state after the step. Both may be empty.
 pub(crate) fn needs(current: impl Into<String>, desired: impl Into<String>) -> Check {
@@ -28,7 +34,7 @@ pub(crate) fn needs_with(current: impl Into<String>, desired: impl Into<String>,
 /// Returns the answer of a check before a restart, if the service runs the installed version already. It must still restart if
 /// its settings may have changed. `note` says which version runs.
 pub(crate) fn runs_installed(cx: &Context, note: String) -> Check {
-    if cx.has_new_settings { needs("", "new settings") } else { Check::Done(note.into()) }
+    if cx.has_new_settings { needs("", "new settings") } else { done(note) }
 }
 
 /// Returns the progress of work that is still running.
@@ -66,6 +72,17 @@ pub(crate) fn read_texts(value: Option<&Value>) -> Vec<String> {
     items.iter().filter_map(Value::as_text).map(str::to_string).collect()
 }
 
+/// Reads the fields of a record that are texts, with their names.
+pub(crate) fn read_fields(value: Option<&Value>) -> impl Iterator<Item = (String, String)> {
+    let fields = if let Some(Value::Record(fields)) = value { Some(fields) } else { None };
+    fields.into_iter().flatten().filter_map(|(name, text)| Some((name.clone(), text.as_text()?.to_string())))
+}
+
+/// Reads a text; empty if the value is something else.
+pub(crate) fn read_text(value: Option<&Value>) -> &str {
+    value.and_then(Value::as_text).unwrap_or_default()
+}
+
 /// Reads a number; 0 if the value is something else.
 pub(crate) fn read_number(value: Option<&Value>) -> i64 {
     if let Some(Value::Number(number)) = value { *number } else { 0 }
@@ -74,6 +91,24 @@ pub(crate) fn read_number(value: Option<&Value>) -> i64 {
 /// Returns a number. Numbers that are too large become the largest one.
 pub(crate) fn number(number: impl TryInto<i64>) -> Value {
     Value::Number(number.try_into().unwrap_or(i64::MAX))
+}
+
+/// Returns a duration, for example to show it in a message.
+pub(crate) fn duration_value(time: Duration) -> Value {
+    Value::Duration(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Adds a text to the end of the last cause of a reason.
+pub(crate) fn ending_with(reason: &Reason, end: &str) -> Reason {
+    let last = reason.parts().len().saturating_sub(1);
+    reason.map(|index, part| if index == last { format!("{part}{end}") } else { part.to_string() })
+}
+
+/// Returns a failure whose message is a reason with its causes. `new` is for example [`Failure::last`].
+pub(crate) fn failure_of(reason: &Reason, new: fn(String) -> Failure) -> Failure {
+    let mut parts = reason.parts().into_iter();
+    let first = new(parts.next().unwrap_or_default().to_string());
+    parts.fold(first, Failure::because)
 }
 
 /// Returns the first names of a list, and how many more there are: `a, b and 3 more`.
@@ -104,12 +139,13 @@ pub(crate) fn count(number: impl TryInto<u64>, thing: &str) -> String {
 /// what this check still waits for, `holds` describes the state, and `result` is the result of the step.
 pub(crate) fn steady(
     passes: &Value,
-    missing: Option<String>,
-    (holds, result): (&str, String),
+    missing: Problem,
+    holds: &str,
+    result: &str,
     again: Duration,
 ) -> Progress {
     match missing {
-        None if *passes == Value::Number(1) => Progress::Done(Value::Text(result)),
+        None if *passes == Value::Number(1) => Progress::Done(Value::Text(result.to_string())),
         None => pending(&Value::Number(1), format!("{holds}; is it stable?"), again),
         Some(missing) => pending(&Value::Number(0), missing, again),
     }

@@ -18,7 +18,8 @@ pub(crate) struct KnownError {
     codes: Vec<u16>,
     #[serde(default)]
     tokens: Vec<String>,
-    class: ErrorClass,
+    /// Whether the error is transient or final.
+    pub(crate) class: Class,
     /// Whether the API or its etcd is temporarily down. kup then retries for as long as the step's timeout allows.
     #[serde(default)]
     pub(crate) busy: bool,
@@ -27,23 +28,6 @@ pub(crate) struct KnownError {
     pub(crate) hint: String,
     #[cfg_attr(not(test), expect(dead_code, reason = "it says why the entry is right"))]
     source: String,
-}
-
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-#[serde(rename_all = "lowercase")]
-enum ErrorClass {
-    Transient,
-    Final,
-}
-
-impl KnownError {
-    /// Returns whether the error is transient or final.
-    pub(crate) fn class(&self) -> Class {
-        match self.class {
-            ErrorClass::Transient => Class::Transient,
-            ErrorClass::Final => Class::Final,
-        }
-    }
 }
 
 #[derive(Deserialize)]
@@ -68,7 +52,7 @@ mod tests {
     #[test]
     fn each_entry_is_unique_and_has_a_source() {
         for answer in &TABLE.answer {
-            assert!(!answer.source.is_empty(), "{}", answer.name);
+            assert!(!answer.source.is_empty() && answer.class != Class::Unknown, "{}", answer.name);
             assert!(!answer.codes.is_empty() || !answer.tokens.is_empty(), "{} fits everything", answer.name);
             let code = answer.codes.first().copied().unwrap_or(500);
             let found = known(code, &answer.tokens.join(" ")).unwrap();
@@ -78,7 +62,7 @@ mod tests {
 
     #[test]
     fn classifies_known_errors() {
-        let class = |code: u16, message: &str| known(code, message).map_or(Class::Final, KnownError::class);
+        let class = |code: u16, message: &str| known(code, message).map_or(Class::Final, |known| known.class);
         for (code, message) in [
             (
                 409,

@@ -1,14 +1,13 @@
 //! Helpers for reading the Kubernetes API. Every call has a timeout. [`failure`] is the only place
 //! that decides which API errors are transient.
 
-use std::future::Future;
 use std::time::Duration;
 
-use engine::event::{Class, Failure};
+use engine::event::Failure;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource;
@@ -31,7 +30,7 @@ pub(crate) use lists::{
 pub(crate) use live_node::{LiveNode, find_live_node, live_node, live_nodes};
 
 /// The timeout of one call. The client itself has no read timeout, so an API server that hangs would block the step forever.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum number of objects in one page of a list.
 pub(crate) const PAGE: u32 = 500;
@@ -57,21 +56,14 @@ pub(crate) fn client(ports: &Ports) -> Result<kube::Client, Failure> {
 }
 
 /// Awaits a call. `what` describes it for error messages that start with "cannot ...".
-pub(crate) async fn call<T>(
-    what: &str,
-    call: impl Future<Output = Result<T, kube::Error>>,
-) -> Result<T, Failure> {
-    match tokio::time::timeout(PATIENCE, call).await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => Err(failure(what, &error)),
-        Err(_) => Err(silent(what)),
-    }
+pub(crate) async fn call<T>(what: &str, call: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
+    raw(call).await.ok_or_else(|| silent(what))?.map_err(|error| failure(what, &error))
 }
 
 /// Awaits a call for an object that may not exist. Returns `None` if it does not.
 pub(crate) async fn find<T>(
     what: &str,
-    call: impl Future<Output = Result<T, kube::Error>>,
+    call: impl Future<Output = kube::Result<T>>,
 ) -> Result<Option<T>, Failure> {
     unless(&[404], what, call).await
 }
@@ -80,62 +72,51 @@ pub(crate) async fn find<T>(
 pub(crate) async fn unless<T>(
     codes: &[u16],
     what: &str,
-    call: impl Future<Output = Result<T, kube::Error>>,
+    call: impl Future<Output = kube::Result<T>>,
 ) -> Result<Option<T>, Failure> {
-    match tokio::time::timeout(PATIENCE, call).await {
-        Ok(Ok(answer)) => Ok(Some(answer)),
-        Ok(Err(kube::Error::Api(status))) if codes.contains(&status.code) => Ok(None),
-        Ok(Err(error)) => Err(failure(what, &error)),
-        Err(_) => Err(silent(what)),
+    match raw(call).await.ok_or_else(|| silent(what))? {
+        Err(kube::Error::Api(status)) if codes.contains(&status.code) => Ok(None),
+        answer => answer.map(Some).map_err(|error| failure(what, &error)),
     }
 }
 
 /// Awaits a call and leaves its errors to the caller. Returns `None` after the timeout.
-pub(crate) async fn raw<T>(
-    call: impl Future<Output = Result<T, kube::Error>>,
-) -> Option<Result<T, kube::Error>> {
-    tokio::time::timeout(PATIENCE, call).await.ok()
+pub(crate) async fn raw<T>(call: impl Future<Output = kube::Result<T>>) -> Option<kube::Result<T>> {
+    tokio::time::timeout(TIMEOUT, call).await.ok()
 }
 
 /// Returns the failure of a call that timed out.
 pub(crate) fn silent(what: &str) -> Failure {
-    Failure::busy(format!("cannot {what}: the API did not answer within {}s", PATIENCE.as_secs()))
+    Failure::busy(format!("cannot {what}: the API did not answer within {}s", TIMEOUT.as_secs()))
 }
 
 /// Converts an API error to a failure, with its class and a hint.
 pub(crate) fn failure(what: &str, error: &kube::Error) -> Failure {
-    let mut busy = false;
-    let (class, text, hint) = match error {
+    let cannot = |text: &str| format!("cannot {what}: {text}");
+    let text = with_sources(error);
+    match error {
         kube::Error::Api(status) => {
             let text = match runtime::port::api_message(status).as_str() {
                 "" => format!("the API answered {}", status.code),
                 message => message.to_string(),
             };
-            match errors::known(status.code, &text) {
-                Some(known) => {
-                    busy = known.busy;
-                    (known.class(), text, known.hint.as_str())
-                }
-                None => (Class::Final, text, ""),
-            }
+            let failure = Failure::last(cannot(&text));
+            let Some(known) = errors::known(status.code, &text) else { return failure };
+            Failure { class: known.class, busy: known.busy, ..failure }.with_hint(&known.hint)
         }
         kube::Error::HyperError(_) | kube::Error::Service(_) | kube::Error::ReadEvents(_) => {
-            let text = with_sources(error);
             if text.contains("certificate") {
-                (Class::Final, text, "check the certificate authority and the dates of your kubeconfig")
-            } else {
-                busy = true;
-                (Class::Transient, format!("the API cannot be reached: {text}"), "")
+                let hint = "check the certificate authority and the dates of your kubeconfig";
+                return Failure::last(cannot(&text)).with_hint(hint);
             }
+            Failure::busy(cannot(&format!("the API cannot be reached: {text}")))
         }
         kube::Error::Auth(_) => {
-            (Class::Final, with_sources(error), "run the login of your kubeconfig by hand")
+            Failure::last(cannot(&text)).with_hint("run the login of your kubeconfig by hand")
         }
         // The other errors are requests that cannot be built and responses that cannot be parsed.
-        _ => (Class::Final, with_sources(error), ""),
-    };
-    let failure = Failure { class, busy, ..Failure::transient(format!("cannot {what}: {text}")) };
-    failure.with_hint(hint)
+        _ => Failure::last(cannot(&text)),
+    }
 }
 
 /// Returns a number of pods. A percentage is rounded up, as the API does it.
@@ -172,29 +153,23 @@ fn with_sources(error: &dyn std::error::Error) -> String {
 }
 
 /// Calls `each` for every object of a list. It reads page by page, so only one page is in memory.
-pub(crate) async fn pages<K>(
+pub(crate) async fn pages<K: Listed>(
     what: &str,
     api: &Api<K>,
     params: ListParams,
     each: impl FnMut(K),
-) -> Result<(), Failure>
-where
-    K: Clone + DeserializeOwned + std::fmt::Debug,
-{
+) -> Result<(), Failure> {
     pages_unless(&[], what, api, params, each).await.map(drop)
 }
 
 /// Calls `each` like [`pages`], but stops at an answer with one of these error codes. Returns whether the list is complete.
-pub(crate) async fn pages_unless<K>(
+pub(crate) async fn pages_unless<K: Listed>(
     codes: &[u16],
     what: &str,
     api: &Api<K>,
     params: ListParams,
     mut each: impl FnMut(K),
-) -> Result<bool, Failure>
-where
-    K: Clone + DeserializeOwned + std::fmt::Debug,
-{
+) -> Result<bool, Failure> {
     let mut params = params.limit(PAGE);
     loop {
         let Some(page) = unless(codes, what, api.list(&params)).await? else { return Ok(false) };
@@ -208,34 +183,39 @@ where
 }
 
 /// Lists all objects that the parameters select.
-pub(crate) async fn list<K>(what: &str, api: &Api<K>, params: ListParams) -> Result<Vec<K>, Failure>
-where
-    K: Clone + DeserializeOwned + std::fmt::Debug,
-{
+pub(crate) async fn list<K: Listed>(what: &str, api: &Api<K>, params: ListParams) -> Result<Vec<K>, Failure> {
     let mut items = Vec::new();
     pages(what, api, params, |item| items.push(item)).await?;
     Ok(items)
 }
 
-/// A kind of object that the client knows.
-pub(crate) trait Kind:
-    Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug
-{
-}
+/// An object that the client can read from a list.
+pub trait Listed: Clone + DeserializeOwned + std::fmt::Debug {}
 
-impl<K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug> Kind for K {}
+impl<K: Clone + DeserializeOwned + std::fmt::Debug> Listed for K {}
+
+/// A kind of object that the client knows.
+pub trait Kind: Resource<DynamicType = ()> + Listed {}
+
+impl<K: Resource<DynamicType = ()> + Listed> Kind for K {}
+
+/// Reads an object in a namespace. Returns `None` if it does not exist.
+pub(crate) async fn find_in<K: Kind>(
+    what: &str,
+    kube: &kube::Client,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<K>, Failure> {
+    find(what, part::<K, K>(kube, Some(namespace), name)).await
+}
 
 /// Lists all objects of a kind.
 pub(crate) async fn all<K: Kind>(what: &str, kube: &kube::Client) -> Result<Vec<K>, Failure> {
     list(what, &Api::all(kube.clone()), ListParams::default()).await
 }
 
-/// Calls `each` for all objects of a kind. Only one page of them is in memory.
-pub(crate) async fn each<K: Kind>(
-    what: &str,
-    kube: &kube::Client,
-    each: impl FnMut(K),
-) -> Result<(), Failure> {
+/// Calls `each` for all objects of a kind. Only one page of them is in memory. `what` is for errors that start with "cannot ...".
+pub async fn each<K: Kind>(what: &str, kube: &kube::Client, each: impl FnMut(K)) -> Result<(), Failure> {
     pages(what, &Api::all(kube.clone()), ListParams::default(), each).await
 }
 
@@ -244,7 +224,7 @@ pub(crate) async fn part<K: Kind, T: DeserializeOwned>(
     kube: &kube::Client,
     namespace: Option<&str>,
     name: &str,
-) -> Result<T, kube::Error> {
+) -> kube::Result<T> {
     let request = Request::new(K::url_path(&(), namespace)).get(name, &GetParams::default());
     kube.request(request.map_err(kube::Error::BuildRequest)?).await
 }
@@ -367,13 +347,43 @@ pub(crate) fn label<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str> {
     meta.labels.as_ref()?.get(key).map(String::as_str)
 }
 
+/// Returns the name of an object.
+pub(crate) fn name(meta: &ObjectMeta) -> &str {
+    meta.name.as_deref().unwrap_or_default()
+}
+
 /// Returns `namespace/name`.
 pub(crate) fn full_name(meta: &ObjectMeta) -> String {
-    let name = meta.name.as_deref().unwrap_or_default();
     match meta.namespace.as_deref() {
-        Some(namespace) if !namespace.is_empty() => format!("{namespace}/{name}"),
-        Some(_) | None => name.to_string(),
+        Some(namespace) if !namespace.is_empty() => format!("{namespace}/{}", name(meta)),
+        Some(_) | None => name(meta).to_string(),
     }
+}
+
+/// Returns the node of a pod, if it has one.
+pub(crate) fn node_name(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.node_name.as_deref()
+}
+
+/// Returns a condition of a pod.
+pub(crate) fn condition<'p>(pod: &'p Pod, kind: &str) -> Option<&'p PodCondition> {
+    pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == kind)
+}
+
+/// Returns the states of a pod's containers, without its init containers.
+pub(crate) fn statuses(pod: &Pod) -> &[ContainerStatus] {
+    pod.status.as_ref().and_then(|status| status.container_statuses.as_deref()).unwrap_or_default()
+}
+
+/// Returns the commands and the arguments of a pod's containers.
+pub(crate) fn command_words(pod: &Pod) -> impl DoubleEndedIterator<Item = &String> {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers.flat_map(|container| container.command.iter().chain(&container.args)).flatten()
+}
+
+/// Returns whether the controller of a pod has this kind.
+pub(crate) fn is_owned_by(pod: &Pod, kind: &str) -> bool {
+    controller(&pod.metadata).is_some_and(|owner| owner.kind == kind)
 }
 
 /// Returns whether the pod is the mirror of a static pod.
@@ -393,9 +403,8 @@ pub(crate) fn has_ended(phase: Option<&str>) -> bool {
 
 /// Returns whether the pod is Ready and is not being deleted.
 pub(crate) fn is_ready(pod: &Pod) -> bool {
-    let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     pod.metadata.deletion_timestamp.is_none()
-        && conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
+        && condition(pod, "Ready").is_some_and(|ready| ready.status == "True")
 }
 
 /// Returns the image tag of one of the pod's containers, as a version.
@@ -414,6 +423,8 @@ pub(crate) fn tag(image: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use engine::event::Class;
+
     use super::*;
 
     fn answer(code: u16, message: &str) -> Failure {
