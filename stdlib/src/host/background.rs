@@ -25,7 +25,7 @@ use crate::verb::*;
 pub(crate) const FOLDER: &str = "/run/kup";
 
 /// How often a unit is polled.
-const AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of a unit.
 #[derive(Debug)]
@@ -43,6 +43,11 @@ pub(crate) fn step_hash(cx: &Context) -> String {
     hex(&Sha256::digest(cx.key.as_bytes())[..5])
 }
 
+/// Returns the name of a file that belongs to the step in this run.
+pub(crate) fn step_file(cx: &Context, ending: &str) -> String {
+    format!("{}-{}.{ending}", cx.run_id, step_hash(cx))
+}
+
 /// Writes bytes as lowercase hexadecimal digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -54,8 +59,7 @@ pub(crate) fn handle(cx: &Context) -> Value {
 }
 
 fn handle_of(cx: &Context, attempt: u32) -> Value {
-    let unit = Value::Text(format!("{}-{attempt}", step_hash(cx)));
-    record([("unit", unit)])
+    record([("unit", Value::Text(format!("{}-{attempt}", step_hash(cx))))])
 }
 
 /// Finds the unit of this step: that of this attempt, or that of an earlier attempt which timed out
@@ -89,10 +93,7 @@ pub(crate) async fn find_any(cx: &Context, host: &Host) -> Result<Option<Value>,
 /// Removes the units of this attempt and of earlier ones, except those that are still running: the step has timed out, and its
 /// next attempt follows the unit. Errors never fail the step, because the files are in /run and disappear at the next boot.
 pub(crate) async fn clean(cx: &Context) {
-    let Ok(host) = Host::of(cx) else { return };
-    if host.is_local() {
-        return;
-    }
+    let Some(host) = Host::of(cx).ok().filter(|host| !host.is_local()) else { return };
     for attempt in (1..=cx.attempt).rev() {
         let Ok(unit) = unit_name(cx, &handle_of(cx, attempt)) else { return };
         match state(&host, &unit).await {
@@ -116,7 +117,7 @@ pub(crate) async fn begin(cx: &Context, host: &Host, command: &Command) -> Resul
     }
     let handle = handle(cx);
     let unit = unit_name(cx, &handle)?;
-    host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
+    host.make_folder(FOLDER).await?;
     for _ in 0..2 {
         match host.shell.run(&systemd_run(&unit, command)).await {
             Ok(output) if output.ok() => return Ok(handle),
@@ -131,15 +132,11 @@ pub(crate) async fn begin(cx: &Context, host: &Host, command: &Command) -> Resul
                 // If the node does not answer, the next poll finds out whether the unit exists.
                 Ok(Some(_)) | Err(_) => return Ok(handle),
             },
-            Err(error @ (ShellError::Unreachable { .. } | ShellError::Refused(_))) => {
-                return Err(failure::shell(&error));
-            }
+            Err(error) => return Err(failure::shell(&error)),
         }
     }
-    Err(Failure::transient(format!(
-        "the connection to {} was lost twice while a command was starting",
-        host.name
-    )))
+    let text = format!("the connection to {} was lost twice while a command was starting", host.name);
+    Err(Failure::transient(text))
 }
 
 /// Returns the state of a unit. If the unit no longer exists, this is a failure with an unknown
@@ -177,11 +174,11 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
 pub(crate) fn pending(cx: &Context, handle: &Value, host: &Host, what: &str, unit: &Unit) -> Progress {
     let reason = match unit {
         Unit::Away => host.no_answer(),
-        Unit::Runs(line) if line.is_empty() => format!("`{what}` runs"),
-        Unit::Runs(line) => line.clone(),
-        Unit::Ended(_) => format!("`{what}` has ended"),
+        Unit::Runs(line) if line.is_empty() => format!("`{what}` runs").into(),
+        Unit::Runs(line) => line.as_str().into(),
+        Unit::Ended(_) => format!("`{what}` has ended").into(),
     };
-    Progress::Pending { handle: handle.clone(), reason: reason.into(), again: next_poll(cx, AGAIN) }
+    Progress::Pending { handle: handle.clone(), reason, again: next_poll(cx, POLL_INTERVAL) }
 }
 
 /// Returns the progress of a command that has just started, or that an earlier process has started.
@@ -259,16 +256,10 @@ async fn remove(host: &Host, unit: &str, properties: &Properties) {
 }
 
 fn systemd_run(unit: &str, command: &Command) -> Command {
-    let mut argv = vec![
-        "systemd-run".to_string(),
-        format!("--unit={unit}"),
-        "-p".to_string(),
-        "RemainAfterExit=yes".to_string(),
-        "-p".to_string(),
-        format!("StandardOutput=file:{}", path(unit, "out")),
-        "-p".to_string(),
-        format!("StandardError=file:{}", path(unit, "err")),
-    ];
+    let mut argv = vec!["systemd-run".to_string(), format!("--unit={unit}")];
+    let out = format!("StandardOutput=file:{}", path(unit, "out"));
+    let err = format!("StandardError=file:{}", path(unit, "err"));
+    argv.extend(["-p", "RemainAfterExit=yes", "-p", &out, "-p", &err].map(String::from));
     argv.extend(command.env.iter().map(|(name, value)| format!("--setenv={name}={value}")));
     // Unlike sudo, systemd does not set HOME for a unit. kup matches English messages, so the locale is C.
     argv.extend(["--setenv=HOME=/root", "--setenv=LC_ALL=C", "-q", "--"].map(String::from));

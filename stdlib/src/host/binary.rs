@@ -16,6 +16,9 @@ use crate::verb::*;
 
 const WHAT: &str = "the download";
 
+/// Finds the version in the output of a program.
+type FindVersion = fn(&str) -> Option<Version>;
+
 /// A binary to install.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Binary {
@@ -33,13 +36,7 @@ pub(crate) struct Binary {
     pub(crate) hasher: &'static str,
 }
 
-impl Binary {
-    /// Returns the path of the download until it is verified. It is on the same file system, so that the rename is atomic.
-    fn part(&self) -> String {
-        part(&self.path)
-    }
-}
-
+/// Returns the path of the download until it is verified. It is on the same file system, so that the rename is atomic.
 fn part(path: &str) -> String {
     format!("{path}.kup")
 }
@@ -54,12 +51,17 @@ pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version, Failu
     let name = path.trim_end_matches(".kup").trim_end_matches(".previous");
     let argv: &[&str] =
         if name.ends_with("/kubectl") { &[path, "version", "--client"] } else { &[path, "--version"] };
+    let find: FindVersion = |said| {
+        said.split_whitespace().filter(|word| word.starts_with('v')).find_map(|word| word.parse().ok())
+    };
+    ask_version(host, argv, find).await
+}
+
+/// Runs a command that prints a version. `find` finds it in the output.
+pub(crate) async fn ask_version(host: &Host, argv: &[&str], find: FindVersion) -> Result<Version, Failure> {
     let said = host.ask(Command::read(argv.iter().copied())).await?;
-    let version =
-        said.split_whitespace().filter(|word| word.starts_with('v')).find_map(|word| word.parse().ok());
-    version.ok_or_else(|| {
-        Failure::last(format!("`{}` names no version", argv.join(" "))).with_output(failure::tail(&said))
-    })
+    let text = format!("`{}` names no version", argv.join(" "));
+    find(&said).ok_or_else(|| Failure::last(text).with_output(failure::tail(&said)))
 }
 
 /// Returns the path of the program from the `ExecStart` property that systemd prints.
@@ -70,14 +72,12 @@ pub(crate) fn exec_path(said: &str) -> Option<&str> {
 /// Returns the path of the binary that a systemd unit runs. `name` is the expected file name.
 pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<String, Failure> {
     let said = host.ask(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?;
-    match exec_path(&said).filter(|path| path.starts_with('/') && path.ends_with(name)) {
-        Some(path) => Ok(path.to_string()),
-        None => Err(Failure::last(format!("{} has no unit {unit} that runs {name}", host.name)).with_hint(
-            format!(
-                "see `systemctl cat {unit}` there; kup cannot upgrade a node that runs it in another way"
-            ),
-        )),
+    if let Some(path) = exec_path(&said).filter(|path| path.starts_with('/') && path.ends_with(name)) {
+        return Ok(path.to_string());
     }
+    let hint =
+        format!("see `systemctl cat {unit}` there; kup cannot upgrade a node that runs it in another way");
+    Err(Failure::last(format!("{} has no unit {unit} that runs {name}", host.name)).with_hint(hint))
 }
 
 /// Checks that no package owns a binary. Otherwise the next update of that package would restore the old version and restart the unit.
@@ -111,14 +111,20 @@ pub(crate) fn arch(host: &Host) -> &str {
 
 /// Checks that a host can reach the URL of a download. `mirror` is the folder name that the hint suggests for a local mirror.
 pub(crate) async fn reaches(host: &Host, address: &str, mirror: &str) -> Result<(), Failure> {
-    let look = Command::read(["curl", "-fsSL", "--retry", "3", "--head", address]);
-    let output = host.run(look).await?;
-    if output.ok() {
-        return Ok(());
-    }
-    let failure = failure::classify("curl", &output);
+    reaches_with(host, "curl", address, &format!("/srv/{mirror}")).await
+}
+
+/// Checks the same with another name of curl. `folder` is the whole path that the hint suggests.
+pub(crate) async fn reaches_with(
+    host: &Host,
+    curl: &str,
+    address: &str,
+    folder: &str,
+) -> Result<(), Failure> {
+    let output = host.run(Command::read([curl, "-fsSL", "--retry", "3", "--head", address])).await?;
+    let Err(failure) = failure::expect(curl, output) else { return Ok(()) };
     let message = format!("{} does not find {address}", host.name);
-    let hint = format!("name a mirror with `from`; it may be a folder on each node: file:///srv/{mirror}");
+    let hint = format!("name a mirror with `from`; it may be a folder on each node: file://{folder}");
     Err(Failure { message, ..failure }.with_hint(hint))
 }
 
@@ -126,15 +132,14 @@ pub(crate) async fn reaches(host: &Host, address: &str, mirror: &str) -> Result<
 pub(crate) async fn fetch(cx: &Context, host: &Host, binaries: &[Binary]) -> Result<Progress, Failure> {
     let mut argv: Vec<String> = ["curl", "-fsSL", "--retry", "3"].map(String::from).to_vec();
     for binary in binaries {
-        argv.extend(["--output".to_string(), binary.part(), binary.address.clone()]);
+        argv.extend(["--output".to_string(), part(&binary.path), binary.address.clone()]);
     }
     let command = Command::change(argv);
     if cx.long {
         return background::start(cx, host, &host.with_proxies(command).await?, WHAT).await;
     }
-    let output = host.run(command).await?;
-    failure::expect("curl", output)?;
-    place_all(host, binaries).await
+    failure::expect("curl", host.run(command).await?)?;
+    replace_all(host, binaries).await
 }
 
 /// Polls the download, and installs the binaries when it has finished.
@@ -147,14 +152,14 @@ pub(crate) async fn follow(
     match background::poll(cx, host, handle, WHAT).await? {
         Unit::Ended(output) => {
             failure::expect("curl", output)?;
-            place_all(host, binaries).await
+            replace_all(host, binaries).await
         }
         unit => Ok(background::pending(cx, handle, host, WHAT, &unit)),
     }
 }
 
 /// Verifies the hashes of all binaries before it replaces the first one.
-async fn place_all(host: &Host, binaries: &[Binary]) -> Result<Progress, Failure> {
+async fn replace_all(host: &Host, binaries: &[Binary]) -> Result<Progress, Failure> {
     let mut ready = Vec::new();
     for binary in binaries {
         // An earlier attempt may have installed this binary already, without a record of it.
@@ -164,12 +169,12 @@ async fn place_all(host: &Host, binaries: &[Binary]) -> Result<Progress, Failure
         }
     }
     for binary in ready {
-        let (path, part) = (binary.path.as_str(), binary.part());
-        host.ask(Command::change(["ln", "-f", path, &previous(path)])).await?;
-        host.ask(Command::change(["mv", "-f", &part, path])).await?;
+        let (path, part) = (binary.path.as_str(), part(&binary.path));
+        host.change(&["ln", "-f", path, &previous(path)]).await?;
+        host.change(&["mv", "-f", &part, path]).await?;
         if host.packages() == Some(PackageManager::Dnf) {
             // With SELinux, systemd can only start a file that has the right label for its path.
-            host.ask(Command::change(["restorecon", "-F", path])).await?;
+            host.change(&["restorecon", "-F", path]).await?;
         }
     }
     let version = binaries.first().map(|binary| Value::Version(binary.version.clone()));
@@ -178,28 +183,43 @@ async fn place_all(host: &Host, binaries: &[Binary]) -> Result<Progress, Failure
 
 /// Checks that a download has the hash and the version of its release, and makes it executable.
 async fn verify(host: &Host, binary: &Binary) -> Result<(), Failure> {
-    let part = binary.part();
+    let part = part(&binary.path);
     let hashes = host.ask(Command::read(["curl", "-fsSL", "--retry", "3", &binary.hashes])).await?;
-    let told = hashes.lines().find_map(|line| match line.split_once(char::is_whitespace) {
-        Some((hash, file)) => (file.trim().trim_start_matches('*') == binary.asset).then_some(hash),
-        // A file with a single hash has no file name.
-        None => Some(line).filter(|line| !line.is_empty() && hashes.lines().count() == 1),
-    });
+    // A file with a single hash has no file name.
+    let is_single =
+        |line: &&str| hashes.lines().count() == 1 && !line.is_empty() && !line.contains(char::is_whitespace);
+    let told = listed_hash(&hashes, &binary.asset).or(hashes.lines().find(is_single));
     let found = host.ask(Command::read([binary.hasher, &part]).as_root()).await?;
     let found = found.split_whitespace().next().unwrap_or_default();
     if told != Some(found) {
-        let told = told.unwrap_or("nothing");
-        return Err(Failure::transient(format!(
-            "{} is not the file of its release: its hash is {found}, but the release lists {told}",
-            binary.address
-        )));
+        return Err(wrong_hash(&binary.address, found, told.unwrap_or("nothing")));
     }
-    host.ask(Command::change(["chmod", "0755", &part])).await?;
-    let says = version_of(host, &part).await?;
-    if says != binary.version {
-        return Err(Failure::last(format!("{} reports {says}", binary.address)));
-    }
-    Ok(())
+    host.change(&["chmod", "0755", &part]).await?;
+    expect_version(&binary.address, &version_of(host, &part).await?, &binary.version)
+}
+
+/// Returns the hash of a file in a list as `sha256sum` writes it.
+pub(crate) fn listed_hash<'l>(list: &'l str, name: &str) -> Option<&'l str> {
+    let mut lines = list.lines().filter_map(|line| line.split_once(char::is_whitespace));
+    lines.find(|(_, file)| file.trim().trim_start_matches('*') == name).map(|(hash, _)| hash)
+}
+
+/// Returns the failure of a download whose hash is not the one that its release lists.
+pub(crate) fn wrong_hash(address: &str, found: &str, listed: &str) -> Failure {
+    Failure::transient(format!(
+        "{address} is not the file of its release: its hash is {found}, but the release lists {listed}"
+    ))
+}
+
+/// Checks that a download reports the version of its release.
+pub(crate) fn expect_version(address: &str, found: &Version, wanted: &Version) -> Result<(), Failure> {
+    if found == wanted { Ok(()) } else { Err(Failure::last(format!("{address} reports {found}"))) }
+}
+
+/// Returns the failure of an undo that does not find the old version of `path` in the file that was kept.
+pub(crate) fn not_kept(host: &Host, path: &str, kept: &str, old: &Version) -> Failure {
+    let hint = format!("put {old} into {path} on {} by hand", host.name);
+    Failure::last(format!("{kept} is not {old}")).with_hint(hint)
 }
 
 /// Restores the binary that was kept, unless it is already in place.
@@ -209,9 +229,8 @@ pub(crate) async fn swap_back(host: &Host, path: &str, old: &Version) -> Result<
     }
     let kept = previous(path);
     if version_of(host, &kept).await? != *old {
-        return Err(Failure::last(format!("{kept} is not {old}"))
-            .with_hint(format!("put {old} into {path} on {} by hand", host.name)));
+        return Err(not_kept(host, path, &kept, old));
     }
-    host.ask(Command::change(["ln", "-f", &kept, &part(path)])).await?;
-    host.ask(Command::change(["mv", "-f", &part(path), path])).await.map(drop)
+    host.change(&["ln", "-f", &kept, &part(path)]).await?;
+    host.change(&["mv", "-f", &part(path), path]).await
 }

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use runtime::port::{Command, Output, Shell, ShellError};
 
+use crate::host::failure::is_missing;
+
 /// The namespace of the components. An application may also have a container named `etcd`.
 const NAMESPACE: &str = "kube-system";
 
@@ -37,7 +39,9 @@ pub(crate) enum ContainerSearch {
 
 /// Finds the running container of a component.
 pub(crate) async fn find(shell: &dyn Shell, component: &str) -> Result<ContainerSearch, ShellError> {
-    let found = shell.run(&Command::read(ps(component)).as_root()).await?;
+    let label = format!("io.kubernetes.pod.namespace={NAMESPACE}");
+    let list = ["crictl", "ps", "--name", &format!("^{component}$"), "--label", &label, "-q"];
+    let found = shell.run(&Command::read(list).as_root()).await?;
     if !is_missing(&found) {
         return Ok(read(found, Client::Crictl, |_| true));
     }
@@ -63,17 +67,6 @@ pub(crate) async fn find(shell: &dyn Shell, component: &str) -> Result<Container
         rows.any(|row| matches!(row.as_slice(), [task, _, "RUNNING"] if *task == id))
     };
     Ok(read(found, Client::Ctr, runs))
-}
-
-/// Returns the command that prints the container ID of a component, if it is running.
-fn ps(component: &str) -> [String; 7] {
-    let label = format!("io.kubernetes.pod.namespace={NAMESPACE}");
-    ["crictl", "ps", "--name", &format!("^{component}$"), "--label", &label, "-q"].map(str::to_string)
-}
-
-/// Returns whether the program is missing, judging by the error of the shell or of sudo.
-fn is_missing(output: &Output) -> bool {
-    output.code == 127 || output.stderr.contains("command not found")
 }
 
 fn read(output: Output, client: Client, runs: impl Fn(&str) -> bool) -> ContainerSearch {

@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use engine::event::Failure;
+use engine::event::{Class, Failure};
 use runtime::port::{Output, ShellError};
 use serde::Deserialize;
 
@@ -23,7 +23,8 @@ pub(crate) struct KnownFailure {
     tokens: Vec<String>,
     #[serde(default)]
     any: Vec<String>,
-    class: KnownClass,
+    /// Whether a retry can help.
+    pub(crate) class: Class,
     #[serde(default)]
     busy: bool,
     /// The original output of a tool.
@@ -34,11 +35,6 @@ pub(crate) struct KnownFailure {
 }
 
 impl KnownFailure {
-    /// Returns whether a retry does not help.
-    pub(crate) fn is_final(&self) -> bool {
-        self.class == KnownClass::Final
-    }
-
     /// Returns the suggestion for a failed systemd unit.
     pub(crate) fn hint_for(&self, unit: &str) -> String {
         let name = ["k3s", "rke2"].into_iter().find(|name| unit.starts_with(name));
@@ -47,14 +43,6 @@ impl KnownFailure {
             _ => self.hint.clone(),
         }
     }
-}
-
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-#[serde(rename_all = "lowercase")]
-enum KnownClass {
-    Transient,
-    Unknown,
-    Final,
 }
 
 #[derive(Deserialize)]
@@ -94,12 +82,8 @@ pub(crate) fn classify(what: &str, output: &Output) -> Failure {
         name => format!(": {name}, process {pid}"),
     });
     let message = format!("`{what}`: {}{}", known.message, holder.unwrap_or_default());
-    let failure = match known.class {
-        KnownClass::Transient => Failure::transient(message),
-        KnownClass::Unknown => Failure::unknown(message),
-        KnownClass::Final => Failure::last(message),
-    };
-    Failure { busy: known.busy, ..failure }.with_output(tail).with_hint(known.hint.as_str())
+    let failure = Failure { class: known.class, busy: known.busy, ..Failure::last(message) };
+    failure.with_output(tail).with_hint(&known.hint)
 }
 
 /// Returns the output of a command that succeeded, or else its failure.
@@ -118,16 +102,25 @@ pub(crate) fn holder(said: &str) -> Option<(&str, &str)> {
 
 /// Returns the failure of a command without an exit code.
 pub(crate) fn shell(error: &ShellError) -> Failure {
+    let text = error.to_string();
     match error {
-        ShellError::Unreachable { by_hand, .. } if by_hand.is_empty() => {
-            Failure::transient(error.to_string())
-        }
+        ShellError::Unreachable { by_hand, .. } if by_hand.is_empty() => Failure::transient(text),
         ShellError::Unreachable { by_hand, .. } => {
-            Failure::transient(error.to_string()).with_hint(format!("try `{by_hand} true` from here"))
+            Failure::transient(text).with_hint(format!("try `{by_hand} true` from here"))
         }
-        ShellError::Lost { .. } => Failure::unknown(error.to_string()),
-        ShellError::Refused(_) => Failure::last(error.to_string()),
+        ShellError::Lost { .. } => Failure::unknown(text),
+        ShellError::Refused(_) => Failure::last(text),
     }
+}
+
+/// Returns the failure of a command of the user. Only the `retry` of the playbook decides whether it runs again.
+pub(crate) fn exit_code(output: &Output) -> Failure {
+    Failure::transient(format!("exit code {}", output.code)).with_output(tail(&said(output)))
+}
+
+/// Returns whether the program is missing, judging by the error of the shell or of sudo.
+pub(crate) fn is_missing(output: &Output) -> bool {
+    output.code == 127 || output.stderr.contains("command not found")
 }
 
 /// Returns the standard output of a command, followed by its standard error.
@@ -202,9 +195,9 @@ mod tests {
             let found = known(&entry.example).unwrap_or_else(|| panic!("nothing knows: {}", entry.example));
             assert!(std::ptr::eq(found, entry), "`{}` is taken for {}", entry.example, found.name);
             let class = match entry.class {
-                KnownClass::Transient => Class::Transient,
-                KnownClass::Unknown => Class::Unknown,
-                KnownClass::Final => Class::Final,
+                Class::Transient => Class::Transient,
+                Class::Unknown => Class::Unknown,
+                Class::Final => Class::Final,
             };
             assert_eq!(class_of(&entry.example), class, "{}", entry.name);
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dsl::value::LOCAL;
 use engine::inventory::{Node, PackageManager};
+use engine::reason::Awaited;
 use futures::StreamExt;
 use runtime::port::{Output, Shell, ShellError};
 
@@ -15,7 +16,9 @@ pub(crate) mod containers;
 pub(crate) mod facts;
 pub(crate) mod failure;
 pub(crate) mod pod_volume;
+pub(crate) mod rancher;
 pub(crate) mod systemd;
+pub(crate) mod windows;
 
 /// The folder for kup's files on a node. It is not in /run, because a reboot empties that folder.
 pub(crate) const FOLDER: &str = "/var/lib/kup";
@@ -39,17 +42,12 @@ impl Host {
     /// Windows node, because most verbs only support Linux. A plan asks this too, so it is blocked before the first change.
     pub(crate) fn of(cx: &Context) -> Result<Host, Failure> {
         let host = Host::of_any(cx)?;
-        match host.is_windows() {
-            true => Err(Failure::last(format!(
-                "{} runs Windows, and this verb works on Linux only",
-                host.name
-            ))
-            .with_hint(
-                "leave it out with `where not windows`, or use `upgrade windows worker` of std/kubeadm",
-            )
-            .for_certain()),
-            false => Ok(host),
+        if !host.is_windows() {
+            return Ok(host);
         }
+        let text = format!("{} runs Windows, and this verb works on Linux only", host.name);
+        let hint = "leave it out with `where not windows`, or use `upgrade windows worker` of std/kubeadm";
+        Err(Failure::last(text).with_hint(hint).for_certain())
     }
 
     /// Returns whether the host runs Windows.
@@ -64,10 +62,7 @@ impl Host {
 
     /// Returns the host of a step, including Windows nodes.
     pub(crate) fn of_any(cx: &Context) -> Result<Host, Failure> {
-        let named = ["on", "node"].into_iter().find_map(|name| match cx.args.get(name) {
-            Some(Value::Node(node)) => Some(node.as_str()),
-            _ => None,
-        });
+        let named = args::node(cx, "on").or(args::node(cx, "node"));
         if named == Some(LOCAL) {
             return Ok(Host::here(cx));
         }
@@ -112,7 +107,7 @@ impl Host {
     }
 
     /// Returns the answer of the host, or why the step waits for it if the host is away.
-    pub(crate) fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, String>, Failure> {
+    pub(crate) fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, Reason>, Failure> {
         match result {
             Ok(answer) => Ok(Ok(answer)),
             Err(error) if is_away(&error) => Ok(Err(self.no_answer())),
@@ -120,9 +115,9 @@ impl Host {
         }
     }
 
-    /// Returns the reason for waiting while the host is away.
-    pub(crate) fn no_answer(&self) -> String {
-        format!("waiting for {} to answer", self.name)
+    /// Returns the reason for waiting while the host is away. With it, the run looks whether the node has left the cluster.
+    pub(crate) fn no_answer(&self) -> Reason {
+        Reason::from(format!("waiting for {} to answer", self.name)).awaiting(Awaited::Host)
     }
 
     /// Runs a command and returns its output, regardless of the exit code.
@@ -134,6 +129,16 @@ impl Host {
     pub(crate) async fn ask(&self, command: Command) -> Result<String, Failure> {
         let output = self.shell.run(&command).await.map_err(|error| failure::shell(&error))?;
         if output.ok() { Ok(output.stdout) } else { Err(failure::classify(&words(&command), &output)) }
+    }
+
+    /// Runs a command that changes something, as root. Fails if the command fails.
+    pub(crate) async fn change(&self, argv: &[&str]) -> Result<(), Failure> {
+        self.ask(Command::change(argv.iter().copied())).await.map(drop)
+    }
+
+    /// Creates a folder that only root can read.
+    pub(crate) async fn make_folder(&self, folder: &str) -> Result<(), Failure> {
+        self.change(&["mkdir", "-p", "-m", "0700", folder]).await
     }
 
     /// Adds the proxy variables of a login shell to a command that will run as a systemd unit, because units have a separate environment.
@@ -149,18 +154,10 @@ impl Host {
         let df = ["df", "--output=avail", "-B1"].into_iter().chain(folders.iter().copied());
         let output = self.run(Command::read(df)).await?;
         let left = output.stdout.lines().filter_map(|line| line.trim().parse::<u64>().ok()).min();
-        match left.filter(|left| *left < needs) {
-            None => Ok(()),
-            Some(left) => {
-                let (left, needs) = (Value::Size(left), Value::Size(needs));
-                let text = format!("{} has {left} left for {what}, which need about {needs}", self.name);
-                Err(Failure::last(text).with_hint(format!(
-                    "free some space on {}: {}",
-                    self.name,
-                    folders.join(", ")
-                )))
-            }
-        }
+        let Some(left) = left.filter(|left| *left < needs) else { return Ok(()) };
+        let (name, left, needs) = (&self.name, Value::Size(left), Value::Size(needs));
+        let text = format!("{name} has {left} left for {what}, which need about {needs}");
+        Err(Failure::last(text).with_hint(format!("free some space on {name}: {}", folders.join(", "))))
     }
 
     /// Lists the files in a folder with `ls` and an option. The list is empty if the folder does not exist.

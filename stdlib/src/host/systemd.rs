@@ -33,7 +33,7 @@ pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> F
     let Ok(output) = host.shell.run(&command).await else { return failure };
     let journal = output.stdout;
     let failure = match failure::known(&journal) {
-        Some(known) if known.is_final() => Failure {
+        Some(known) if known.class == Class::Final => Failure {
             class: Class::Final,
             message: format!("{}: {}", failure.message, known.message),
             hint: known.hint_for(unit),

@@ -10,13 +10,14 @@ use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
 
 use crate::checks::{Findings, nameless};
 use crate::etcd::releases;
+use crate::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
 use crate::host::{binary, everywhere};
 use crate::preflight::scheduling::selects;
-use crate::providers::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd, ingress};
+use crate::providers::rancher::ingress;
 use crate::verb::*;
 
 /// Implements `check k3s` and `check rke2`.
-pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> Result<Note, Failure> {
     let version = distribution.version(cx, "version").map_err(Failure::for_certain)?;
     let from = args::text(cx, "from")?;
     let wanted = &version;
@@ -35,11 +36,10 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
     let unclear: Vec<String> = nodes.iter().filter_map(|(unclear, _)| unclear.clone()).collect();
     nodes.iter().flat_map(|(_, units)| units).for_each(|unit| findings.refuse(unit.clone()));
     if !unclear.is_empty() {
+        let unclear = unclear.join(", ");
         findings.note(format!(
-                "no release has archives of these names, so kup does not know whether they have the images of {version}: {}",
-                unclear.join(", ")
-            ),
-        );
+            "no release has archives of these names, so kup does not know whether they have the images of {version}: {unclear}"
+        ));
     }
     let store = datastore(cx, distribution, wanted, &mut findings).await?;
     if *distribution == RKE2 {
@@ -84,10 +84,8 @@ async fn agent(host: &Host) -> Result<(), Failure> {
 /// Rejects nodes that the system-upgrade-controller also upgrades: <https://docs.k3s.io/upgrades/automated>
 async fn plans(cx: &Context, distribution: &Distribution) -> Result<(), Failure> {
     let kind = GroupVersionKind::gvk("upgrade.cattle.io", "v1", "Plan");
-    let plans = Api::<DynamicObject>::all_with(
-        api::client(&cx.ports)?,
-        &ApiResource::from_gvk_with_plural(&kind, "plans"),
-    );
+    let resource = ApiResource::from_gvk_with_plural(&kind, "plans");
+    let plans = Api::<DynamicObject>::all_with(api::client(&cx.ports)?, &resource);
     let Some(found) = api::find("list the upgrade plans", plans.list(&ListParams::default())).await? else {
         return Ok(());
     };
@@ -123,12 +121,8 @@ async fn images(
     let archives: BTreeSet<&str> = listed.stdout.lines().filter(|name| name.contains(".tar")).collect();
     let Some(first) = archives.first().filter(|_| listed.ok()) else { return Ok(None) };
     let hashes = host.ask(Command::read(["curl", "-fsSL", "--retry", "3", &release.hashes])).await?;
-    let published = |name: &str| {
-        let mut lines = hashes.lines().filter_map(|line| line.split_once(char::is_whitespace));
-        lines.find(|(_, file)| file.trim().trim_start_matches('*') == name).map(|(hash, _)| hash)
-    };
     let known: Vec<(&str, &str)> =
-        archives.iter().filter_map(|name| Some((*name, published(name)?))).collect();
+        archives.iter().filter_map(|name| Some((*name, binary::listed_hash(&hashes, name)?))).collect();
     if known.is_empty() {
         return Ok(Some(format!("{folder}/{first} on {}", host.name)));
     }

@@ -72,7 +72,7 @@ async fn selected(host: &Host) -> Result<(Vec<String>, String), Failure> {
     let mut names = host.files("-A", &format!("{CONFIG}.d")).await?;
     names.retain(|name| name.ends_with(".yaml") || name.ends_with(".yml"));
     names.sort();
-    let (mut selected, mut place) = (Vec::new(), String::new());
+    let (mut selected, mut last_file) = (Vec::new(), String::new());
     for file in [CONFIG.to_string()].into_iter().chain(names.iter().map(|name| format!("{CONFIG}.d/{name}")))
     {
         let text = host.read(&file).await?.unwrap_or_default();
@@ -86,10 +86,10 @@ async fn selected(host: &Host) -> Result<(Vec<String>, String), Failure> {
             let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
             let values = values.iter().filter_map(Json::as_str).flat_map(|value| value.split(','));
             selected.extend(values.map(|name| name.trim().to_string()));
-            place.clone_from(&file);
+            last_file.clone_from(&file);
         }
     }
-    Ok((selected, place))
+    Ok((selected, last_file))
 }
 
 #[cfg(test)]
@@ -116,7 +116,7 @@ mod tests {
         (node.control_plane, node.kubelet) = (true, Some(version(from)));
         let mut findings = Findings::default();
         check(&cx, &version(to), &mut findings).await.unwrap();
-        findings.conclude(String::new(), "").unwrap_or_else(|failure| failure.message)
+        findings.conclude(String::new(), "").map_or_else(|failure| failure.message, |note| note.to_string())
     }
 
     #[tokio::test]
@@ -134,7 +134,7 @@ mod tests {
     #[tokio::test]
     async fn v1_37_does_not_accept_a_configuration_with_only_ingress_nginx() {
         let later = "/etc/rancher/rke2/config.yaml.d/50-ingress.yaml";
-        for (main, drop_in, place) in [
+        for (main, drop_in, last_file) in [
             ("ingress-controller: ingress-nginx", "", Some(CONFIG)),
             ("ingress-controller:\n- ingress-nginx", "debug: true", Some(CONFIG)),
             ("ingress-controller: traefik", "ingress-controller: [ingress-nginx]", Some(later)),
@@ -144,7 +144,7 @@ mod tests {
             ("# ingress-controller: ingress-nginx", "", None),
         ] {
             let text = refusal("v1.36.3", "v1.37.1", &[], &[(CONFIG, main), (later, drop_in)]).await;
-            let cause = place.map(|file| format!("{file} on n1 has `ingress-controller: ingress-nginx`"));
+            let cause = last_file.map(|file| format!("{file} on n1 has `ingress-controller: ingress-nginx`"));
             assert_eq!(text.split_once("Traefik: ").map(|(_, cause)| cause), cause.as_deref(), "{main}");
         }
     }

@@ -3,11 +3,11 @@
 
 use crate::host::background;
 use crate::host::binary::{self, Binary, version_of};
+use crate::host::rancher::{Distribution, Release};
 use crate::node::restart_kubelet::wait_for_version;
-use crate::providers::rancher::Distribution;
 use crate::verb::*;
 
-/// Implements `k3s install` and `rke2 install`. The fields are the distribution and the name of the verb.
+/// Implements `k3s install` and `rke2 install`.
 pub(crate) struct Install(pub(crate) &'static Distribution);
 
 #[async_trait]
@@ -17,10 +17,9 @@ impl Action for Install {
         let host = Host::of(cx)?;
         let now = version_of(&host, &self.0.binary(&host).await?).await?;
         if now == wanted {
-            return Ok(Check::Done(format!("{} at {wanted}", self.0.name).into()));
+            return Ok(done(format!("{} at {wanted}", self.0.name)));
         }
-        let is_server = host.node.as_ref().is_some_and(|node| node.control_plane);
-        if is_server && (wanted.major, wanted.minor) < (now.major, now.minor) {
+        if host.is_control_plane() && wanted.minor() < now.minor() {
             let text = format!("{} has {now}, which cannot go back to {wanted}", host.name);
             let hint = "a server goes back only with its datastore from before the upgrade: restore its snapshot with the old version";
             return Err(Failure::last(text).with_hint(hint).for_certain());
@@ -49,7 +48,7 @@ impl Action for Install {
         let Some(Value::Version(old)) = before.get("version") else { return Ok(()) };
         binary::swap_back(&host, &path, old).await?;
         // The new version may still be running, but the next steps of the rollback expect the old one.
-        host.ask(Command::change(["systemctl", "restart", "--no-block", self.0.unit(&host)])).await?;
+        host.change(&["systemctl", "restart", "--no-block", self.0.unit(&host)]).await?;
         wait_for_version(cx, &host, Some(old.clone())).await;
         Ok(())
     }
@@ -58,15 +57,9 @@ impl Action for Install {
 impl Install {
     async fn wanted(&self, cx: &Context, host: &Host) -> Result<Binary, Failure> {
         let version = self.0.version(cx, "version")?;
-        let release = self.0.release(args::text(cx, "from")?, &version, host);
-        Ok(Binary {
-            path: self.0.binary(host).await?,
-            version,
-            address: release.binary,
-            hashes: release.hashes,
-            asset: release.asset,
-            hasher: "sha256sum",
-        })
+        let Release { binary: address, hashes, asset } =
+            self.0.release(args::text(cx, "from")?, &version, host);
+        Ok(Binary { path: self.0.binary(host).await?, version, address, hashes, asset, hasher: "sha256sum" })
     }
 }
 
@@ -77,7 +70,7 @@ mod tests {
     use engine::event::Class;
 
     use super::*;
-    use crate::providers::rancher::K3S;
+    use crate::host::rancher::K3S;
     use crate::testing::bench::{Bench, perform};
 
     const INSTALL: Install = Install(&K3S);

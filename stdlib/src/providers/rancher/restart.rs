@@ -2,12 +2,12 @@
 //! process works. Its kubelet must report the new version and renew its lease. On a server, its apiserver must also be ready.
 
 use crate::host::binary::version_of;
+use crate::host::rancher::Distribution;
 use crate::host::systemd;
-use crate::node::restart_kubelet::{AGAIN, before_restart, follow, running_version};
-use crate::providers::rancher::Distribution;
+use crate::node::restart_kubelet::{POLL_INTERVAL, before_restart, compare, follow, running_version};
 use crate::verb::*;
 
-/// Implements `k3s restart` and `rke2 restart`. The fields are the distribution and the name of the verb.
+/// Implements `k3s restart` and `rke2 restart`.
 pub(crate) struct Restart(pub(crate) &'static Distribution);
 
 #[async_trait]
@@ -16,12 +16,7 @@ impl Action for Restart {
         let host = Host::of(cx)?;
         let installed = version_of(&host, &self.0.binary(&host).await?).await?;
         let node = api::live_node(&api::client(&cx.ports)?, &host.name).await?;
-        let running = running_version(&node);
-        if running.as_ref() == Some(&installed) {
-            return Ok(runs_installed(cx, format!("{} {installed} runs", self.0.name)));
-        }
-        let now = running.map_or_else(String::new, |version| version.to_string());
-        Ok(needs(now, installed.to_string()))
+        Ok(compare(cx, running_version(&node), &installed, format!("{} {installed} runs", self.0.name)))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
@@ -41,7 +36,7 @@ impl Action for Restart {
             && host.is_control_plane()
             && let Some(reason) = self.0.unready(&host, &self.0.binary(&host).await?).await
         {
-            return Ok(pending(handle, reason, AGAIN));
+            return Ok(pending(handle, reason, POLL_INTERVAL));
         }
         Ok(progress)
     }

@@ -3,10 +3,10 @@
 
 use crate::etcd::snapshot::{copy, is_copied, target};
 use crate::host::failure;
-use crate::providers::rancher::Distribution;
+use crate::host::rancher::Distribution;
 use crate::verb::*;
 
-/// Implements `k3s snapshot` and `rke2 snapshot`. The fields are the distribution and the name of the verb.
+/// Implements `k3s snapshot` and `rke2 snapshot`.
 pub(crate) struct Snapshot(pub(crate) &'static Distribution);
 
 #[async_trait]
@@ -14,7 +14,7 @@ impl Action for Snapshot {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let path = target(cx)?.display().to_string();
         if is_copied(&Host::here(cx), &path).await? {
-            return Ok(Check::Done(format!("{path} is verified").into()));
+            return Ok(done(format!("{path} is verified")));
         }
         Ok(needs("", path))
     }
@@ -23,14 +23,7 @@ impl Action for Snapshot {
         let host = Host::of(cx)?;
         let folder = format!("/var/lib/rancher/{}/server", self.0.name);
         let base = format!("kup-{}", cx.run_id);
-        host.ask(Command::change([
-            self.0.binary(&host).await?.as_str(),
-            "etcd-snapshot",
-            "save",
-            "--name",
-            &base,
-        ]))
-        .await?;
+        host.change(&[&self.0.binary(&host).await?, "etcd-snapshot", "save", "--name", &base]).await?;
         let file = self.newest(&host, &format!("{folder}/db/snapshots"), &base).await?;
         let copied = copy(cx, &host, &file, None).await;
         // Delete the snapshot on the server, because only the local copy is needed.
@@ -39,10 +32,8 @@ impl Action for Snapshot {
         }
         let copied = copied?;
         let token = target(cx)?.with_extension("token");
-        host.shell
-            .fetch(&format!("{folder}/token"), &token, None)
-            .await
-            .map_err(|error| failure::shell(&error))?;
+        let fetched = host.shell.fetch(&format!("{folder}/token"), &token, None).await;
+        fetched.map_err(|error| failure::shell(&error))?;
         Ok(Progress::Done(record([
             ("path", Value::Text(copied.path)),
             ("sha256", Value::Text(copied.sha256)),
@@ -55,23 +46,19 @@ impl Snapshot {
     /// Finds the saved file. The server adds the node's name and the time to the file name, and `.zip` if it is compressed.
     async fn newest(&self, host: &Host, folder: &str, base: &str) -> Result<String, Failure> {
         let listed = host.ask(Command::read(["ls", "-A", folder]).as_root()).await?;
-        let mut names: Vec<&str> = listed.lines().filter(|name| name.starts_with(base)).collect();
-        // All times in the names have the same number of digits, so sorting by name is sorting by time.
-        names.sort_unstable();
-        match names.last() {
-            Some(name) => Ok(format!("{folder}/{name}")),
-            None => Err(Failure::last(format!("no snapshot {base} is in {folder} of {}", host.name))
-                .with_hint(
-                    "if `etcd-snapshot-dir` or `data-dir` names another folder, save and copy the snapshot yourself",
-                )),
-        }
+        // All times in the names have the same number of digits, so the last name is the newest one.
+        let newest = listed.lines().filter(|name| name.starts_with(base)).max();
+        let text = format!("no snapshot {base} is in {folder} of {}", host.name);
+        let hint =
+            "if `etcd-snapshot-dir` or `data-dir` names another folder, save and copy the snapshot yourself";
+        newest.map(|name| format!("{folder}/{name}")).ok_or_else(|| Failure::last(text).with_hint(hint))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::providers::rancher::RKE2;
+    use crate::host::rancher::RKE2;
     use crate::testing::bench::{Bench, perform};
 
     const HASH: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";

@@ -3,7 +3,7 @@
 
 use dsl::value::Minor;
 
-use crate::host::together;
+use crate::host::{binary, try_together};
 use crate::kubeadm::flags;
 use crate::preflight::check_flags::of_component;
 use crate::providers::windows::{self, Program};
@@ -20,13 +20,12 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         let kubelet = Program::of(cx, host, "kubelet").await?;
         for program in [&kubeadm, &kubelet] {
             program.installed(host).await?;
-            windows::reaches(host, program).await?;
+            binary::reaches_with(host, "curl.exe", &program.address, "/C:/kubernetes").await?;
         }
         windows::status(host).await?;
-        gone(host, &kubelet, version.minor()).await
+        removed_flags(host, &kubelet, version.minor()).await
     });
-    let answers = together(asked.collect()).await;
-    let gone = answers.into_iter().collect::<Result<Vec<_>, Failure>>()?.concat();
+    let gone = try_together(asked.collect()).await?.concat();
     if !gone.is_empty() {
         return Err(Failure::last(gone.join("; ")).with_hint(
             "take it out of that script, which kubeadm does not write, and restart the kubelet once",
@@ -40,18 +39,18 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
 
 /// The script that starts the kubelet's service, created by PrepareNode.ps1 of sig-windows-tools.
 /// It is in the kubelet's folder. It sets some flags itself and adds those of kubeadm.
-const STARTS: &str = "StartKubelet.ps1";
+const START_SCRIPT: &str = "StartKubelet.ps1";
 
 /// The file in which kubeadm writes flags for the kubelet.
-const KUBEADMS: &str = r"C:\var\lib\kubelet\kubeadm-flags.env";
+const KUBEADM_FLAGS: &str = r"C:\var\lib\kubelet\kubeadm-flags.env";
 
 /// Returns the flags of a node's kubelet that the target has removed. The kubelet would exit immediately with them.
-async fn gone(host: &Host, kubelet: &Program, to: Minor) -> Result<Vec<String>, Failure> {
-    let script = kubelet.beside(STARTS);
+async fn removed_flags(host: &Host, kubelet: &Program, to: Minor) -> Result<Vec<String>, Failure> {
+    let script = kubelet.beside(START_SCRIPT);
     let own = flags::of_script(&host.read(&script).await?.unwrap_or_default());
-    let kubeadms = flags::of_environment(&host.read(KUBEADMS).await?.unwrap_or_default());
+    let kubeadms = flags::of_environment(&host.read(KUBEADM_FLAGS).await?.unwrap_or_default());
     let own = of_component("kubelet", &own, false, to).into_iter().map(|text| (text, script.as_str()));
-    let kubeadms = of_component("kubelet", &kubeadms, true, to).into_iter().map(|text| (text, KUBEADMS));
+    let kubeadms = of_component("kubelet", &kubeadms, true, to).into_iter().map(|text| (text, KUBEADM_FLAGS));
     Ok(own.chain(kubeadms).map(|(text, path)| format!("{}: {text}: {path}", host.name)).collect())
 }
 
@@ -92,7 +91,7 @@ mod tests {
             .says(&format!("{look}kubelet.exe"), "")
             .says("Get-Service -Name kubelet", "\nStatus : Running\n")
             .file(
-                KUBEADMS,
+                KUBEADM_FLAGS,
                 "KUBELET_KUBEADM_ARGS=\"--pod-infra-container-image=a --keep-terminated-pod-volumes\"",
             )
             .file(

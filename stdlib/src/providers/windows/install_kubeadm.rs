@@ -12,7 +12,7 @@ impl Action for InstallKubeadm {
         let program = Program::of(cx, &host, "kubeadm").await?;
         let now = program.installed(&host).await?;
         if now == program.version {
-            return Ok(Check::Done(format!("kubeadm.exe at {now}").into()));
+            return Ok(done(format!("kubeadm.exe at {now}")));
         }
         let (text, then) = (now.to_string(), program.version.to_string());
         Ok(needs_with(text, then, Value::Version(now)))

@@ -3,8 +3,10 @@
 
 use dsl::value::Version;
 
+use crate::health::Problem;
+use crate::host::windows::restart;
 use crate::node::restart_kubelet::{
-    AGAIN, SETTLE, before_restart, reports, running_version, wait_for_version,
+    SETTLE, before_restart, reports, running_version, settle, wait_for_version,
 };
 use crate::providers::windows::{self, Program};
 use crate::verb::*;
@@ -20,7 +22,7 @@ impl Action for UpgradeKubelet {
         let kube = api::client(&cx.ports)?;
         let running = running_version(&api::live_node(&kube, &host.name).await?);
         if installed == program.version && running.as_ref() == Some(&installed) {
-            return Ok(Check::Done(format!("kubelet is {installed}").into()));
+            return Ok(done(format!("kubelet is {installed}")));
         }
         let now = running.map_or(String::new(), |version| version.to_string());
         Ok(needs_with(now, program.version.to_string(), Value::Version(installed)))
@@ -35,24 +37,17 @@ impl Action for UpgradeKubelet {
             windows::stop(&host).await?;
             if let Err(failure) = program.swap(&host).await {
                 // Start the old kubelet again, so that the node is not left without one.
-                let _ = windows::restart(&host).await;
+                let _ = restart(&host).await;
                 return Err(failure);
             }
         }
-        windows::restart(&host).await?;
+        restart(&host).await?;
         Ok(before.follows(cx, &host, 0).await)
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let host = Host::of_any(cx)?;
-        for look in ["first", "second"] {
-            match waits_for(cx, &host, handle).await? {
-                Some(reason) => return Ok(pending(handle, reason, next_poll(cx, AGAIN))),
-                None if look == "first" => cx.ports.clock.sleep(SETTLE).await,
-                None => {}
-            }
-        }
-        Ok(Progress::Done(handle.get("version").cloned().unwrap_or(Value::None)))
+        settle(cx, handle, SETTLE, || waits_for(cx, &host, handle)).await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
@@ -64,31 +59,31 @@ impl Action for UpgradeKubelet {
             windows::stop(&host).await?;
             program.swap_back(&host).await?;
         }
-        back(cx, &host, old).await?;
+        restart_old(cx, &host, old).await?;
         wait_for_version(cx, &host, Some(old.clone())).await;
         Ok(())
     }
 }
 
 /// Restarts the service, unless it already runs the restored version.
-async fn back(cx: &Context, host: &Host, old: &Version) -> Result<(), Failure> {
+async fn restart_old(cx: &Context, host: &Host, old: &Version) -> Result<(), Failure> {
     let running = running_version(&api::live_node(&api::client(&cx.ports)?, &host.name).await?);
     match windows::status(host).await?.as_str() {
         "Running" if running.as_ref() == Some(old) => Ok(()),
-        _ => windows::restart(host).await,
+        _ => restart(host).await,
     }
 }
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
-async fn waits_for(cx: &Context, host: &Host, handle: &Value) -> Result<Option<String>, Failure> {
+async fn waits_for(cx: &Context, host: &Host, handle: &Value) -> Result<Problem, Failure> {
     let status = match host.answered(host.shell.run(&windows::ask_status()).await)? {
-        Ok(output) => windows::said_status(&output),
+        Ok(output) => windows::read_status(&output.stdout),
         Err(reason) => return Ok(Some(reason)),
     };
     match status.as_str() {
-        "Running" => reports(cx, host, handle).await,
+        "Running" => Ok(reports(cx, host, handle).await),
         "StartPending" | "StopPending" | "ContinuePending" => {
-            Ok(Some(format!("waiting for the kubelet of {} to start", host.name)))
+            Ok(Some(format!("waiting for the kubelet of {} to start", host.name).into()))
         }
         other => Err(Failure::transient(format!("the kubelet of {} does not stay up: {other}", host.name))
             // If the kubelet exits immediately, a service wrapper may set the state to `Paused`: nssm: service.cpp, throttle_restart

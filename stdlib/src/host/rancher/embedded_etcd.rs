@@ -3,7 +3,7 @@
 use engine::inventory::{Inventory, Node};
 use engine::law::is_combined;
 
-use crate::providers::rancher::{distribution, kubelet_unit};
+use crate::host::rancher::{distribution, kubelet_unit};
 use crate::verb::*;
 
 /// The condition of a node that shows whether its member votes.

@@ -1,0 +1,160 @@
+//! Hosts with k3s or RKE2. On both, a single binary contains all components of a node and runs as a systemd unit.
+
+use dsl::value::Version;
+use engine::inventory::Node;
+
+use crate::host::binary;
+use crate::verb::*;
+
+pub(crate) mod embedded_etcd;
+
+/// One of the two distributions.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Distribution {
+    /// The name of the distribution and its binary.
+    pub(crate) name: &'static str,
+    /// The ending of its versions, without the number.
+    pub(crate) mark: &'static str,
+    /// The systemd unit of a server.
+    pub(crate) server: &'static str,
+    /// The systemd unit of an agent.
+    pub(crate) agent: &'static str,
+    /// The command that reaches the apiserver on the same server. If it is empty, the binary itself has `kubectl`.
+    kubectl: &'static [&'static str],
+}
+
+/// k3s: <https://docs.k3s.io/upgrades/manual>
+pub(crate) const K3S: Distribution =
+    Distribution { name: "k3s", mark: "+k3s", server: "k3s", agent: "k3s-agent", kubectl: &[] };
+
+/// RKE2: <https://docs.rke2.io/upgrades/manual_upgrade>
+pub(crate) const RKE2: Distribution = Distribution {
+    name: "rke2",
+    mark: "+rke2r",
+    server: "rke2-server",
+    agent: "rke2-agent",
+    kubectl: &["/var/lib/rancher/rke2/bin/kubectl", "--kubeconfig", "/etc/rancher/rke2/rke2.yaml"],
+};
+
+/// Returns the distribution of a node, if it is one of the two. The version of its kubelet shows it.
+pub(crate) fn distribution(node: &Node) -> Option<&'static Distribution> {
+    let version = node.kubelet.as_ref()?;
+    [&K3S, &RKE2].into_iter().find(|distribution| version.vendor.starts_with(distribution.mark))
+}
+
+/// Returns the systemd unit that runs the kubelet of a node.
+pub(crate) fn kubelet_unit(host: &Host) -> &'static str {
+    host.node.as_deref().and_then(distribution).map_or("kubelet", |distribution| distribution.unit(host))
+}
+
+/// The files of a release for one CPU architecture.
+pub(crate) struct Release {
+    /// The URL of the binary.
+    pub(crate) binary: String,
+    /// The URL of the list of hashes.
+    pub(crate) hashes: String,
+    /// The name of the binary in this list.
+    pub(crate) asset: String,
+}
+
+impl Distribution {
+    /// Returns the version in an argument. Fails if it is not a version of this distribution, such as `v1.34.2+k3s1`.
+    pub(crate) fn version(&self, cx: &Context, name: &str) -> Result<Version, Failure> {
+        let version = args::version(cx, name)?;
+        let number = version.vendor.strip_prefix(self.mark);
+        if number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit())) {
+            return Ok(version);
+        }
+        let like = format!("{}{}1", version.release(), self.mark);
+        Err(Failure::last(format!("{version} is not a release of {}", self.name))
+            .with_hint(format!("its versions look like {like}; see its releases for the number")))
+    }
+
+    /// Returns the systemd unit of a node. A server may also run only an etcd member, without the rest of the
+    /// control plane. <https://docs.k3s.io/installation/server-roles>, <https://docs.rke2.io/install/server_roles>
+    pub(crate) fn unit(&self, host: &Host) -> &'static str {
+        match &host.node {
+            Some(node) if node.control_plane || node.etcd => self.server,
+            _ => self.agent,
+        }
+    }
+
+    /// Returns the path of the binary on a node. Installers use /usr/local/bin, and packages use /usr/bin.
+    pub(crate) async fn binary(&self, host: &Host) -> Result<String, Failure> {
+        binary::of_unit(host, self.unit(host), self.name).await
+    }
+
+    /// Returns the files of a release for a node. `from` is the URL of the folder with all releases.
+    pub(crate) fn release(&self, from: &str, version: &Version, host: &Host) -> Release {
+        let arch = binary::arch(host);
+        let asset = match (self.name, arch) {
+            ("k3s", "amd64") => "k3s".to_string(),
+            ("k3s", "arm") => "k3s-armhf".to_string(),
+            ("k3s", arch) => format!("k3s-{arch}"),
+            (name, arch) => format!("{name}.linux-{arch}"),
+        };
+        let base = format!("{}/{}", from.trim_end_matches('/'), version.to_string().replace('+', "%2B"));
+        Release { binary: format!("{base}/{asset}"), hashes: format!("{base}/sha256sum-{arch}.txt"), asset }
+    }
+
+    /// Queries the apiserver on a server. Returns `None` if it is ready.
+    pub(crate) async fn unready(&self, host: &Host, binary: &str) -> Option<Reason> {
+        let kubectl = if self.kubectl.is_empty() { &[binary, "kubectl"] } else { self.kubectl };
+        let argv = kubectl.iter().copied().chain(["get", "--raw", "/readyz"]);
+        match host.shell.run(&Command::read(argv).as_root()).await {
+            Ok(output) if output.ok() => None,
+            Ok(_) => Some(format!("the apiserver of {} is not ready", host.name).into()),
+            Err(_) => Some(host.no_answer()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::bench::Bench;
+    use dsl::value::Value;
+
+    fn version(distribution: &Distribution, text: &str) -> Result<Version, String> {
+        let cx = Bench::default().step(&[("version", Value::Version(text.parse().unwrap()))]);
+        distribution
+            .version(&cx, "version")
+            .map_err(|failure| format!("{}; {}", failure.message, failure.hint))
+    }
+
+    #[tokio::test]
+    async fn rejects_versions_of_other_distributions() {
+        assert!(version(&K3S, "v1.34.2+k3s1").is_ok() && version(&RKE2, "v1.34.2+rke2r10").is_ok());
+        assert_eq!(
+            version(&K3S, "v1.34.2").unwrap_err(),
+            "v1.34.2 is not a release of k3s; its versions look like v1.34.2+k3s1; see its releases for the number"
+        );
+        assert!(version(&RKE2, "v1.34.2+k3s1").unwrap_err().contains("v1.34.2+rke2r1"));
+    }
+
+    #[tokio::test]
+    async fn a_server_runs_the_control_plane_or_etcd_or_both() {
+        let unit = |control_plane, etcd| {
+            let node = Node { control_plane, etcd, ..Node::default() };
+            let mut host = Host::of(&Bench::default().step(&[])).unwrap();
+            host.node = Some(node.into());
+            RKE2.unit(&host)
+        };
+        assert_eq!([unit(true, true), unit(true, false), unit(false, true)], ["rke2-server"; 3]);
+        assert_eq!(unit(false, false), "rke2-agent");
+    }
+
+    #[tokio::test]
+    async fn finds_the_files_for_each_architecture() {
+        let bench = Bench::default();
+        let mut arm = Host::of(&bench.step(&[])).unwrap();
+        let amd = arm.clone();
+        arm.node = Some(Node { arch: "arm64".into(), ..Node::default() }.into());
+        let version = "v1.34.2+k3s1".parse().unwrap();
+        let release = K3S.release("https://x/d/", &version, &arm);
+        assert_eq!(release.binary, "https://x/d/v1.34.2%2Bk3s1/k3s-arm64");
+        assert_eq!(release.hashes, "https://x/d/v1.34.2%2Bk3s1/sha256sum-arm64.txt");
+        assert_eq!(K3S.release("https://x", &version, &amd).asset, "k3s");
+        assert_eq!(RKE2.release("https://x", &version, &arm).asset, "rke2.linux-arm64");
+    }
+}

@@ -1,0 +1,54 @@
+//! Hosts with Windows. kubeadm and the kubelet are files in a folder on the PATH, and the kubelet runs as a service.
+
+use dsl::value::Version;
+
+use crate::host::{binary, failure};
+use crate::verb::*;
+
+/// The name of the kubelet's service.
+pub(crate) const KUBELET: &str = "kubelet";
+
+/// Returns the path of a program on the PATH. The prefix `$PATH:` is needed because `where` otherwise searches the current folder first.
+pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String, Failure> {
+    let file = format!("{name}.exe");
+    let output = host.run(Command::read(["where.exe", &format!("$PATH:{file}")])).await?;
+    let path = output.stdout.lines().map(str::trim).find(|path| path.to_ascii_lowercase().ends_with(&file));
+    match path.filter(|_| output.ok()) {
+        Some(path) => Ok(path.to_string()),
+        None => Err(Failure::last(format!("{} has no {file} on its PATH", host.name)).with_hint(
+            "add its folder, often C:\\k, to the PATH of the machine, and restart sshd there, which hands on its own",
+        )),
+    }
+}
+
+/// Returns the version that kubeadm or the kubelet prints.
+pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version, Failure> {
+    let file = path.rsplit(['\\', '/']).next().unwrap_or_default().to_ascii_lowercase();
+    let argv: &[&str] = match file.starts_with("kubeadm") {
+        true => &[path, "version", "-o", "short"],
+        false => &[path, "--version"],
+    };
+    binary::ask_version(host, argv, |said| said.split_whitespace().last()?.parse().ok()).await
+}
+
+/// Restarts the kubelet's service, or starts it if it is stopped.
+pub(crate) async fn restart(host: &Host) -> Result<(), Failure> {
+    host.change(&["Restart-Service", "-Name", KUBELET]).await
+}
+
+/// Runs `kubeadm upgrade node`. On a worker, this only writes the kubelet's configuration, so it can safely be repeated.
+pub(crate) async fn kubeadm_upgrade_node(
+    host: &Host,
+    target: &Version,
+    options: Vec<String>,
+) -> Result<Progress, Failure> {
+    let kubeadm = path_of(host, "kubeadm").await?;
+    let found = version_of(host, &kubeadm).await?;
+    if found.minor() != target.minor() || found.release() < target.release() {
+        return Err(Failure::last(format!("kubeadm on {} is {found}, not {target}", host.name))
+            .with_hint(format!("put `windows install kubeadm version={target}` before this step")));
+    }
+    let words = [kubeadm, "upgrade".to_string(), "node".to_string()];
+    let output = host.run(Command::change(words.into_iter().chain(options))).await?;
+    failure::expect("kubeadm upgrade node", output).map(|_| Progress::Done(Value::None))
+}
