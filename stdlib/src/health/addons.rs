@@ -2,10 +2,10 @@
 //! worker must be drained.
 
 use k8s_openapi::api::apps::v1::Deployment;
-use kube::api::Api;
+use k8s_openapi::api::core::v1::Pod;
 
 use super::pod::{find_not_ready, not_ready_anywhere};
-use super::{Problem, cluster, rollout};
+use super::{Problem, cluster, is_left_out, rollout};
 use crate::verb::*;
 
 /// The names of the Deployment of CoreDNS: in kubeadm and k3s, and in RKE2.
@@ -31,7 +31,7 @@ async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool, Failure>
     for node in cx.inventory.nodes.values().filter(|node| node.control_plane) {
         let is_new = match &node.apiserver {
             Some(old) => pods.iter().any(|pod| {
-                pod.spec.as_ref().is_some_and(|spec| spec.node_name.as_ref() == Some(&node.name))
+                api::node_name(pod) == Some(&node.name)
                     && api::image_version(pod, "kube-apiserver").is_some_and(|now| now != *old)
             }),
             None => api::find_live_node(kube, &node.name)
@@ -46,17 +46,14 @@ async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool, Failure>
 }
 
 async fn dns(kube: &kube::Client) -> Result<Problem, Failure> {
-    let deployments = Api::<Deployment>::namespaced(kube.clone(), api::SYSTEM);
     for name in DNS {
-        let Some(dns) = api::find(&format!("read the Deployment {name}"), deployments.get(name)).await?
-        else {
-            continue;
-        };
+        let what = format!("read the Deployment {name}");
+        let Some(dns) = api::find_in::<Deployment>(&what, kube, api::SYSTEM, name).await? else { continue };
         let Some(found) = rollout::deployment(&dns).unwrap_or_else(|failure| Some(failure.message)) else {
             return Ok(None);
         };
         let cause = find_not_ready(kube, api::SYSTEM, &dns.spec.selector, not_ready_anywhere).await;
-        return Ok(Some(api::chain([found].into_iter().chain(cause))));
+        return Ok(Some(Reason::from(found).because(cause.unwrap_or_default())));
     }
     Ok(None)
 }
@@ -67,13 +64,8 @@ async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem, Failure> {
         return Ok(None);
     };
     let pods = api::other_system_pods(kube).await?;
-    let is_own = |owner: &str| owner == "kube-proxy";
-    let own =
-        pods.iter().filter(|pod| api::controller(&pod.metadata).is_some_and(|owner| is_own(&owner.name)));
-    let mut included = own.filter(|pod| {
-        let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
-        !node.is_some_and(|node| cx.inventory.excluded.contains(node))
-    });
+    let is_own = |pod: &Pod| api::controller(&pod.metadata).is_some_and(|owner| owner.name == "kube-proxy");
+    let mut included = pods.iter().filter(|pod| is_own(pod) && !is_left_out(cx, pod));
     if let Some(found) = included.find_map(|pod| cluster::stuck(cx, pod)) {
         return Ok(Some(found));
     }
@@ -84,5 +76,5 @@ async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem, Failure> {
     let Some(found) = rollout::daemon_set(set, 0) else { return Ok(None) };
     // The pod of a node that is down or left out can hold up the rollout. That says nothing about the new version.
     let are_ready = api::live_nodes(kube).await?.iter().all(|node| node.is_ready());
-    Ok((are_ready && cx.inventory.excluded.is_empty()).then_some(found))
+    Ok((are_ready && cx.inventory.excluded.is_empty()).then(|| found.into()))
 }

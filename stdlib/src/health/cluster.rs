@@ -13,7 +13,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::{Api, ListParams};
 
 use super::pod::{causes, not_ready, not_ready_anywhere, waiting};
-use super::{PodStarts, Problem, control_plane, node, probe, ready, rollout};
+use super::{PodStarts, Problem, control_plane, is_left_out, node, probe, ready, rollout};
 use crate::api::LiveNode;
 use crate::verb::*;
 
@@ -27,10 +27,10 @@ const STUCK: [&str; 5] = [
 ];
 
 /// How long the rollouts may make no progress before kup checks every node and pod for the reason.
-const STILL: Duration = Duration::from_secs(30);
+const IDLE_BEFORE_SEARCH: Duration = Duration::from_secs(30);
 
 /// The longest time between two checks that counts as waiting. kup may not have been running in between.
-const BETWEEN: Duration = Duration::from_secs(60);
+const LONGEST_GAP: Duration = Duration::from_secs(60);
 
 /// A rollout with more old pods than this takes many more minutes. So the next check can wait for this time.
 const LONG_ROLLOUT: (i64, Duration) = (500, Duration::from_secs(30));
@@ -53,7 +53,7 @@ pub(crate) struct Rollouts {
 impl Rollouts {
     fn wait(&mut self, now: Duration) {
         if !self.at.is_zero() {
-            self.idle += now.saturating_sub(self.at).min(BETWEEN);
+            self.idle += now.saturating_sub(self.at).min(LONGEST_GAP);
         }
         self.at = now;
     }
@@ -89,17 +89,17 @@ pub(crate) async fn check(
     rollouts: &mut Rollouts,
 ) -> Result<Problem, Failure> {
     rollouts.wait(cx.ports.clock.wall());
-    let (found, pods, now) = carriers(cx, kube, starts, rollouts).await?;
-    if found.is_some() && rollouts.idle < STILL {
+    let (found, pods, now) = check_system(cx, kube, starts, rollouts).await?;
+    if found.is_some() && rollouts.idle < IDLE_BEFORE_SEARCH {
         return Ok(found);
     }
-    let (sick, late) = everywhere(cx, kube, &pods, now).await?;
-    Ok(sick.or_else(|| Some(api::chain([found?].into_iter().chain(late)))))
+    let (sick, late) = check_nodes_and_pods(cx, kube, &pods, now).await?;
+    Ok(sick.or_else(|| Some(found?.because(late.unwrap_or_default()))))
 }
 
 /// Checks the system components. Also returns the static pods of the control plane, and the time. It reads CoreDNS and the
 /// API services only if everything before them is healthy.
-async fn carriers(
+async fn check_system(
     cx: &Context,
     kube: &kube::Client,
     starts: &mut PodStarts,
@@ -122,21 +122,21 @@ async fn carriers(
 
 /// Checks CoreDNS and the API services.
 async fn services(kube: &kube::Client, static_pods: &[Pod]) -> Result<Problem, Failure> {
-    let deployments = Api::<Deployment>::namespaced(kube.clone(), api::SYSTEM);
     let services = Api::<APIService>::all(kube.clone());
     let unpaged = ListParams::default();
     let (dns, services) = futures::try_join!(
-        api::find("read the Deployment coredns", deployments.get("coredns")),
+        api::find_in::<Deployment>("read the Deployment coredns", kube, api::SYSTEM, "coredns"),
         api::find("list the API services", services.list(&unpaged)),
     )?;
     let services = services.map(|list| list.items).unwrap_or_default();
-    let began = began(static_pods);
-    Ok(dns.as_ref().and_then(resolves).or_else(|| services.iter().find_map(|service| served(service, began))))
+    let began = upgrade_start(static_pods);
+    let service = || services.iter().find_map(|service| check_service(service, began));
+    Ok(dns.as_ref().and_then(check_dns).or_else(service))
 }
 
 /// Checks every node and every pod in `kube-system`. Also returns the first pod that is not Ready, which can be the cause of
 /// another problem. This needs one list of each kind, regardless of the number of nodes.
-async fn everywhere(
+async fn check_nodes_and_pods(
     cx: &Context,
     kube: &kube::Client,
     static_pods: &[Pod],
@@ -149,11 +149,7 @@ async fn everywhere(
         api::other_system_pods(kube),
     )?;
     let sick = check_nodes(cx, &nodes, &beats, now);
-    let is_left_out = |pod: &Pod| {
-        let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
-        node.is_some_and(|node| cx.inventory.excluded.contains(node))
-    };
-    let pods: Vec<&Pod> = static_pods.iter().chain(pods.iter()).filter(|pod| !is_left_out(pod)).collect();
+    let pods: Vec<&Pod> = static_pods.iter().chain(pods.iter()).filter(|pod| !is_left_out(cx, pod)).collect();
     let sick = sick.or_else(|| pods.iter().find_map(|pod| stuck(cx, pod)));
     let mut others = pods.iter().filter(|pod| !cx.inventory.unhealthy.contains(&owner(pod)));
     Ok((sick, others.find_map(|pod| not_ready_anywhere(pod))))
@@ -170,50 +166,45 @@ fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Timestamp
 }
 
 /// Returns the approximate start of the upgrade: the time at which the oldest running apiserver started.
-fn began(pods: &[Pod]) -> Option<Timestamp> {
+fn upgrade_start(pods: &[Pod]) -> Option<Timestamp> {
     let apiservers =
         pods.iter().filter(|pod| api::label(&pod.metadata, "component") == Some("kube-apiserver"));
-    let started = apiservers.filter_map(|pod| {
-        let status = pod.status.as_ref()?.container_statuses.as_deref()?.first()?;
-        status.state.as_ref()?.running.as_ref()?.started_at.as_ref().map(|time| time.0)
-    });
-    started.min()
+    let state = |pod| api::statuses(pod).first()?.state.as_ref();
+    apiservers.filter_map(|pod| Some(state(pod)?.running.as_ref()?.started_at.as_ref()?.0)).min()
 }
 
 /// Returns whether a DaemonSet is critical for the system.
 fn is_system(set: &DaemonSet) -> bool {
-    let template = set.spec.template.spec.as_ref();
-    let class = template.and_then(|spec| spec.priority_class_name.as_deref());
-    node::is_critical(set.metadata.namespace.as_deref(), class)
+    node::is_critical(&set.metadata, set.spec.template.spec.as_ref())
 }
 
 /// Checks the rollout of a DaemonSet, if it is critical for the system. The run cannot wait for a rollout that nodes
 /// hold up which it leaves out: [`held_up`] reports it at the end.
 fn rolled_out(set: &DaemonSet, left_out: &[String]) -> Problem {
     let is_expected = is_system(set) && rollout::held_up(set, left_out).is_none();
-    if is_expected { rollout::daemon_set(set, left_out.len()) } else { None }
+    if is_expected { rollout::daemon_set(set, left_out.len()).map(Reason::from) } else { None }
 }
 
 /// Returns the rollouts that nodes hold up which the run leaves out.
-pub(crate) async fn held_up(cx: &Context, kube: &kube::Client) -> Result<Vec<String>, Failure> {
+pub(crate) async fn held_up(cx: &Context) -> Result<Vec<String>, Failure> {
     if cx.inventory.excluded.is_empty() {
         return Ok(Vec::new());
     }
-    let sets = api::daemon_sets(kube).await?;
+    let sets = api::daemon_sets(&api::client(&cx.ports)?).await?;
     let system = sets.iter().filter(|set| is_system(set));
     Ok(system.filter_map(|set| rollout::held_up(set, &cx.inventory.excluded)).collect())
 }
 
 /// Checks the Deployment of CoreDNS.
-fn resolves(dns: &Deployment) -> Problem {
+fn check_dns(dns: &Deployment) -> Problem {
     let status = dns.status.as_ref()?;
     let wanted = dns.spec.replicas.unwrap_or(1);
     let updated = status.updated_replicas.unwrap_or_default();
     if status.observed_generation < dns.metadata.generation || updated < wanted {
-        return Some(format!("CoreDNS: {updated} of {wanted} pods are updated"));
+        return Some(format!("CoreDNS: {updated} of {wanted} pods are updated").into());
     }
     let available = status.available_replicas.unwrap_or_default();
-    (available < wanted).then(|| format!("CoreDNS: {available} of {wanted} pods are available"))
+    (available < wanted).then(|| format!("CoreDNS: {available} of {wanted} pods are available").into())
 }
 
 /// Lists the pods in `kube-system` that cannot run, by the names that [`stuck`] compares.
@@ -230,10 +221,9 @@ pub(crate) async fn stuck_pods(kube: &kube::Client) -> Result<Vec<String>, Failu
 /// Checks whether a pod is stuck. Ignores it if the pod, or the one that it replaces, was stuck before the run.
 pub(super) fn stuck(cx: &Context, pod: &Pod) -> Problem {
     let reason = is_stuck(pod).filter(|_| must_run(cx, pod))?;
-    let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
-    let on = node.map_or(String::new(), |node| format!(" on {node}"));
-    let found = format!("{}{on} is in {reason}", pod.metadata.name.as_deref().unwrap_or_default());
-    Some(api::chain([found].into_iter().chain(causes(pod))))
+    let on = api::node_name(pod).map_or(String::new(), |node| format!(" on {node}"));
+    let found = format!("{}{on} is in {reason}", api::name(&pod.metadata));
+    Some(Reason::from(found).because(causes(pod)))
 }
 
 /// Returns whether a pod belongs to the system, and was not stuck before the run.
@@ -250,18 +240,15 @@ fn is_stuck(pod: &Pod) -> Option<&str> {
 /// Returns a name that stays the same when a drain replaces the pod: the name of its owner. A
 /// DaemonSet has one pod per node, so its name includes the node.
 fn owner(pod: &Pod) -> String {
-    let Some(owner) = api::controller(&pod.metadata) else {
-        return pod.metadata.name.clone().unwrap_or_default();
-    };
-    let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
+    let Some(owner) = api::controller(&pod.metadata) else { return api::name(&pod.metadata).to_string() };
     match owner.kind.as_str() {
-        "DaemonSet" => format!("DaemonSet {} on {node}", owner.name),
+        "DaemonSet" => format!("DaemonSet {} on {}", owner.name, api::node_name(pod).unwrap_or_default()),
         kind => format!("{kind} {}", owner.name),
     }
 }
 
 /// Checks an API service. Ignores it if it was unavailable before the upgrade started.
-fn served(service: &APIService, began: Option<Timestamp>) -> Problem {
+fn check_service(service: &APIService, began: Option<Timestamp>) -> Problem {
     let conditions = service.status.as_ref()?.conditions.as_deref()?;
     let down = conditions.iter().find(|c| c.type_ == "Available" && c.status != "True")?;
     let since = down.last_transition_time.as_ref().map(|time| time.0);
@@ -269,5 +256,5 @@ fn served(service: &APIService, began: Option<Timestamp>) -> Problem {
         return None;
     }
     let reason = down.reason.as_deref().unwrap_or("no reason given");
-    Some(format!("API {} is not available ({reason})", service.metadata.name.as_deref().unwrap_or_default()))
+    Some(format!("API {} is not available ({reason})", api::name(&service.metadata)).into())
 }

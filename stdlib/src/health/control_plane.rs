@@ -5,10 +5,9 @@ use engine::inventory::Node;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::Api;
 
 use super::pod::{not_ready, runs};
-use super::{PodStarts, Problem, node, probe, ready, renewed, restarted};
+use super::{PodStarts, Problem, is_left_out, node, probe, ready, renewed, restarted};
 use crate::verb::*;
 
 /// The static pods of a control plane node. etcd is only one of them if it is stacked.
@@ -19,7 +18,7 @@ const LEADERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 
 /// The default duration of a leader's lease in seconds (`--leader-elect-lease-duration`). After
 /// that, another instance can become the leader.
-const FRESH: i64 = 15;
+const LEASE_SECONDS: i64 = 15;
 
 /// Checks the control plane.
 pub(crate) async fn check(
@@ -28,10 +27,9 @@ pub(crate) async fn check(
     starts: &mut PodStarts,
 ) -> Result<Problem, Failure> {
     let ((api, now), pods) = futures::try_join!(ready(cx, kube), api::static_pods(kube))?;
-    let (well, etcd) =
+    let (healthy, etcd) =
         futures::join!(probe::healthy_pods(&cx.inventory, &cx.ports, kube, &pods), probe::other_members(cx));
-    let judge =
-        |pod: &Pod| unfit(pod).filter(|_| !pod.metadata.name.as_ref().is_some_and(|pod| well.contains(pod)));
+    let judge = |pod: &Pod| unfit(pod).filter(|_| !healthy.contains(api::name(&pod.metadata)));
     match api.or_else(|| of_all(cx, &pods, starts, judge)).or(etcd) {
         None => leaders(cx, kube, &pods, now).await,
         found => Ok(found),
@@ -48,16 +46,14 @@ pub(crate) fn of_all(
     // This checks all pods, even after the first finding, so that it notices every restart.
     let mut findings = Vec::new();
     for node in node::control_planes(&cx.inventory) {
-        let there =
-            |pod: &&Pod| pod.spec.as_ref().is_some_and(|s| s.node_name.as_deref() == Some(&node.name));
-        let pods: Vec<&Pod> = pods.iter().filter(there).collect();
+        let pods: Vec<&Pod> = pods.iter().filter(|pod| api::node_name(pod) == Some(&node.name)).collect();
         findings.extend(of_node(node, &pods, starts, &judge));
     }
     // A node can join during the run, for example with the name of one that the run has removed.
-    let is_new =
-        |node: &String| !cx.inventory.nodes.contains_key(node) && !cx.inventory.excluded.contains(node);
-    let is_on_new =
-        |pod: &&Pod| pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()).is_some_and(is_new);
+    let is_on_new = |pod: &&Pod| {
+        api::node_name(pod).is_some_and(|node| !cx.inventory.nodes.contains_key(node))
+            && !is_left_out(cx, pod)
+    };
     findings.into_iter().next().or_else(|| pods.iter().filter(is_on_new).find_map(judge))
 }
 
@@ -77,9 +73,8 @@ pub(crate) fn of_node(
     node.apiserver.as_ref()?;
     let mut findings = Vec::new();
     for component in components(node) {
-        let pod = pods.iter().find(|pod| api::is_static(pod) && is(pod, component));
-        match pod {
-            None => findings.push(format!("{component}-{} is missing", node.name)),
+        match pods.iter().find(|pod| api::is_static(pod) && is_component(pod, component)) {
+            None => findings.push(format!("{component}-{} is missing", node.name).into()),
             Some(pod) => findings.extend(restarted(pod, starts).into_iter().chain(judge(pod))),
         }
     }
@@ -90,17 +85,16 @@ pub(crate) fn of_node(
 /// lead, and the others are on standby. One that has just started is therefore not a problem, even though its kubelet
 /// probes it only after 10 seconds. The leases show whether there is a leader.
 fn unfit(pod: &Pod) -> Problem {
-    let stands_by = LEADERS.into_iter().any(|component| is(pod, component));
-    not_ready(pod).filter(|_| !(stands_by && starting(pod)))
+    let stands_by = LEADERS.into_iter().any(|component| is_component(pod, component));
+    not_ready(pod).filter(|_| !(stands_by && is_starting(pod)))
 }
 
 /// Returns whether all containers of the pod are running but have not passed their first probe.
-fn starting(pod: &Pod) -> bool {
-    let statuses = pod.status.as_ref().and_then(|status| status.container_statuses.as_deref());
-    runs(pod) && statuses.into_iter().flatten().all(|status| status.started == Some(false))
+fn is_starting(pod: &Pod) -> bool {
+    runs(pod) && api::statuses(pod).iter().all(|status| status.started == Some(false))
 }
 
-fn is(pod: &Pod, component: &str) -> bool {
+fn is_component(pod: &Pod, component: &str) -> bool {
     pod.metadata.namespace.as_deref() == Some(api::SYSTEM)
         && api::label(&pod.metadata, "component") == Some(component)
 }
@@ -117,17 +111,16 @@ pub(super) async fn leaders(
     if node::control_planes(&cx.inventory).next().is_none() {
         return Ok(None);
     }
-    let leases = Api::<Lease>::namespaced(kube.clone(), api::SYSTEM);
     let (controller, scheduler) = futures::try_join!(
-        api::find("read the lease kube-controller-manager", leases.get(LEADERS[0])),
-        api::find("read the lease kube-scheduler", leases.get(LEADERS[1])),
+        api::find_in::<Lease>("read the lease kube-controller-manager", kube, api::SYSTEM, LEADERS[0]),
+        api::find_in::<Lease>("read the lease kube-scheduler", kube, api::SYSTEM, LEADERS[1]),
     )?;
     Ok(LEADERS.into_iter().zip([controller.as_ref(), scheduler.as_ref()]).find_map(|(name, lease)| {
         let lasts = lease.and_then(|lease| lease.spec.as_ref()?.lease_duration_seconds);
-        let lasts = lasts.map_or(FRESH, |seconds| i64::from(seconds).max(FRESH));
-        let mut own = pods.iter().filter(|pod| is(pod, name));
+        let lasts = lasts.map_or(LEASE_SECONDS, |seconds| i64::from(seconds).max(LEASE_SECONDS));
+        let mut own = pods.iter().filter(|pod| is_component(pod, name));
         let late = !renewed(lease, now, lasts) && own.any(|pod| elects(pod, lease.is_some()));
-        late.then(|| format!("no {name} has renewed its lease for {lasts}s"))
+        late.then(|| format!("no {name} has renewed its lease for {lasts}s").into())
     }))
 }
 
@@ -135,9 +128,6 @@ pub(super) async fn leaders(
 /// a configuration file. If there is one and the lease never existed, the component does not elect a leader.
 /// <https://kubernetes.io/docs/reference/command-line-tools-reference/kube-scheduler/>
 fn elects(pod: &Pod, has_lease: bool) -> bool {
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let words: Vec<&String> =
-        containers.flat_map(|container| container.command.iter().chain(&container.args)).flatten().collect();
-    let has = |flag: &str| words.iter().any(|word| word.starts_with(flag));
+    let has = |flag: &str| api::command_words(pod).any(|word| word.starts_with(flag));
     !has("--leader-elect=false") && (has_lease || !has("--config="))
 }

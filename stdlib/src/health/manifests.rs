@@ -9,14 +9,14 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value as Json;
 
 use super::pod::not_ready;
-use super::{PodStarts, Problem, cluster, control_plane, node, probe};
+use super::{PodStarts, Problem, cluster, control_plane, node, note_start, probe};
 use crate::api::Source;
 use crate::document;
 use crate::etcd::member::MANIFESTS;
 use crate::host::containers::{self, ContainerSearch};
 use crate::host::failure::{self, printable};
+use crate::host::rancher;
 use crate::node::restart_kubelet::Service;
-use crate::providers::rancher;
 use crate::verb::*;
 
 /// How long the node must stay healthy.
@@ -59,35 +59,34 @@ pub(crate) async fn check(
             }
         }
     }
-    let (found, _) = node::check_state(cx, kube, &node.name).await?;
-    if found.is_some() {
-        return Ok(found);
+    if let (Some(problem), _) = node::check_state(cx, kube, &node.name).await? {
+        return Ok(Some(problem));
     }
     let pods = api::pods_of(kube, &node.name, Source::Etcd).await?;
     for pod in pods.iter().filter(|pod| api::is_static(pod)) {
-        let name = pod.metadata.name.as_deref().unwrap_or_default();
-        let name = name.strip_suffix(&format!("-{}", node.name)).unwrap_or(name);
-        let found = manifest_of(&manifests, name).and_then(|manifest| {
-            let setting = difference(manifest.pod.as_ref()?, pod)?;
-            Some(format!(
-                "{} on {} has {}, but the running pod does not",
-                printable(&manifest.path),
-                node.name,
-                printable(&setting)
-            ))
-        });
-        let found = match name {
-            _ if found.is_some() => found,
-            "kube-apiserver" => probe::refusal(kube, pod).await,
-            // The other checks know when a component may still be starting.
-            _ if control_plane::components(node).any(|component| component == name) => None,
-            _ => not_ready(pod).filter(|_| cluster::must_run(cx, pod)),
-        };
-        if found.is_some() {
-            return Ok(found);
+        if let Some(problem) = check_pod(cx, kube, node, &manifests, pod).await {
+            return Ok(Some(problem));
         }
     }
     Ok(None)
+}
+
+/// Checks that a static pod has the settings of its manifest, and that it works.
+async fn check_pod(cx: &Context, kube: &kube::Client, node: &Node, all: &[Manifest], pod: &Pod) -> Problem {
+    let name = api::name(&pod.metadata);
+    let name = name.strip_suffix(&format!("-{}", node.name)).unwrap_or(name);
+    if let Some(Manifest { path, pod: Some(wanted) }) = manifest_of(all, name)
+        && let Some(setting) = difference(wanted, pod)
+    {
+        let (path, setting) = (printable(path), printable(&setting));
+        return Some(format!("{path} on {} has {setting}, but the running pod does not", node.name).into());
+    }
+    match name {
+        "kube-apiserver" => probe::refusal(kube, pod).await,
+        // The other checks know when a component may still be starting.
+        _ if control_plane::components(node).any(|component| component == name) => None,
+        _ => not_ready(pod).filter(|_| cluster::must_run(cx, pod)),
+    }
 }
 
 /// Returns the folder of the manifests, and the files that the kubelet reads there. Returns `None` if the folder is unknown.
@@ -122,34 +121,29 @@ fn manifest_of<'m>(manifests: &'m [Manifest], name: &str) -> Option<&'m Manifest
 /// Returns the problem of a component without a manifest.
 fn missing(node: &Node, folder: &str, manifests: &[Manifest]) -> Problem {
     let lost = control_plane::components(node).find(|name| manifest_of(manifests, name).is_none())?;
-    Some(format!("{} has no valid manifest of {lost} in {}", node.name, printable(folder)))
+    Some(format!("{} has no valid manifest of {lost} in {}", node.name, printable(folder)).into())
 }
 
 /// Returns the problem of a component whose container does not run, or is another one than at the last check.
 async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Problem, Failure> {
-    let (mut found, mut has_any) = (None, false);
+    let (mut found, mut has_any, on) = (None, false, &node.name);
     for name in control_plane::components(node) {
-        let problem = match containers::find(&*host.shell, name)
-            .await
-            .map_err(|error| failure::shell(&error))?
-        {
+        let search = containers::find(&*host.shell, name).await.map_err(|error| failure::shell(&error))?;
+        let problem = match search {
             ContainerSearch::Running(container) => {
                 has_any = true;
-                let last =
-                    starts.insert(format!("the container of {name}-{}", node.name), container.id.clone());
-                last.is_some_and(|last| last != container.id)
-                    .then(|| format!("{name}-{} has just restarted", node.name))
+                let is_new = note_start(starts, format!("the container of {name}-{on}"), container.id);
+                is_new.then(|| format!("{name}-{on} has just restarted"))
             }
             ContainerSearch::Nothing => Some(format!(
-                "{name} does not run on {}; `crictl ps -a --name {name}` and `crictl logs` there show why",
-                node.name
+                "{name} does not run on {on}; `crictl ps -a --name {name}` and `crictl logs` there show why"
             )),
             ContainerSearch::NoClient | ContainerSearch::Failed(_) => None,
         };
         found = found.or(problem);
     }
     // A client that finds no component at all may be connected to another runtime than the kubelet.
-    Ok(found.filter(|_| has_any))
+    Ok(found.filter(|_| has_any).map(Reason::from))
 }
 
 /// Returns a setting of a manifest that a pod does not have: an image, a flag or a mount. The API fills in and reformats other

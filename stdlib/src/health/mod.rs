@@ -19,8 +19,8 @@ pub(crate) mod pod;
 pub(crate) mod probe;
 pub(crate) mod rollout;
 
-/// A problem that a check found, as text for the user; `None` if everything is healthy.
-pub(crate) type Problem = Option<String>;
+/// A problem that a check found, with its causes; `None` if everything is healthy.
+pub(crate) type Problem = Option<Reason>;
 
 /// An identifier for the current start of each static pod, by pod name. If it changes between two
 /// checks, the pod has restarted, even if it is Ready again.
@@ -30,7 +30,7 @@ pub(crate) type PodStarts = BTreeMap<String, String>;
 /// time if it is known, because the local clock may be wrong.
 async fn ready(cx: &Context, kube: &kube::Client) -> Result<(Problem, Timestamp), Failure> {
     let readiness = api::readyz(kube).await?;
-    let finding = (!readiness.ok).then(|| format!("the API is not ready: {}", readiness.text));
+    let finding = (!readiness.ok).then(|| format!("the API is not ready: {}", readiness.text).into());
     Ok((finding, readiness.date.unwrap_or_else(|| timestamp(cx.ports.clock.wall()))))
 }
 
@@ -47,12 +47,18 @@ fn renewed(lease: Option<&Lease>, now: Timestamp, within: i64) -> bool {
 
 /// Returns a finding if a static pod has restarted since the last check, and stores its current start.
 fn restarted(pod: &Pod, starts: &mut PodStarts) -> Problem {
-    let name = pod.metadata.name.clone().unwrap_or_default();
-    let statuses = pod.status.as_ref().and_then(|status| status.container_statuses.as_deref());
-    let restarts: i32 = statuses.unwrap_or_default().iter().map(|status| status.restart_count).sum();
+    let name = api::name(&pod.metadata);
+    let restarts: i32 = api::statuses(pod).iter().map(|status| status.restart_count).sum();
     let mark = format!("{}/{restarts}", pod.metadata.uid.as_deref().unwrap_or_default());
-    match starts.insert(name.clone(), mark.clone()) {
-        Some(last) if last != mark => Some(format!("{name} has just restarted")),
-        _ => None,
-    }
+    note_start(starts, name.to_string(), mark).then(|| format!("{name} has just restarted").into())
+}
+
+/// Stores the current start of a pod or a container. Returns whether it is another one than at the last check.
+fn note_start(starts: &mut PodStarts, name: String, start: String) -> bool {
+    starts.insert(name, start.clone()).is_some_and(|last| last != start)
+}
+
+/// Returns whether a pod is on a node that the run leaves out.
+pub(crate) fn is_left_out(cx: &Context, pod: &Pod) -> bool {
+    api::node_name(pod).is_some_and(|node| cx.inventory.excluded.iter().any(|left_out| left_out == node))
 }

@@ -3,21 +3,21 @@
 use engine::inventory;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{NodeCondition, Pod};
-use kube::api::Api;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use kube::api::ObjectMeta;
 
 use super::pod::not_ready;
 use super::{PodStarts, Problem, control_plane, ready, renewed};
 use crate::api::{LiveNode, Source};
 use crate::host::failure;
-use crate::providers::rancher;
+use crate::host::rancher;
 use crate::verb::*;
 
 /// The namespace of the node leases. Each kubelet renews its lease every 10 seconds.
 pub(crate) const LEASES: &str = "kube-node-lease";
 
 /// The maximum age of a node's last heartbeat in seconds. After 40 seconds, the control plane marks the node as unreachable.
-const FRESH: i64 = 40;
+const HEARTBEAT_SECONDS: i64 = 40;
 
 /// The conditions with which a kubelet reports a shortage of resources.
 const PRESSURES: [&str; 3] = ["MemoryPressure", "DiskPressure", "PIDPressure"];
@@ -47,10 +47,9 @@ pub(super) async fn check_state(
     kube: &kube::Client,
     name: &str,
 ) -> Result<(Problem, LiveNode), Failure> {
-    let leases = Api::<Lease>::namespaced(kube.clone(), LEASES);
     let what = format!("read the lease of {name}");
-    let ((api, now), node, lease) =
-        futures::try_join!(ready(cx, kube), api::live_node(kube, name), api::find(&what, leases.get(name)))?;
+    let lease = api::find_in::<Lease>(&what, kube, LEASES, name);
+    let ((api, now), node, lease) = futures::try_join!(ready(cx, kube), api::live_node(kube, name), lease)?;
     Ok((api.or_else(|| check_conditions(&node, lease.as_ref(), now)), node))
 }
 
@@ -58,28 +57,26 @@ pub(super) async fn check_state(
 pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Timestamp) -> Problem {
     let name = &node.name;
     let beat = node.ready.as_ref().and_then(|ready| ready.last_heartbeat_time.as_ref());
-    let beat = beat.is_some_and(|time| time.0 + SignedDuration::from_secs(FRESH) >= now);
+    let beat = beat.is_some_and(|time| time.0 + SignedDuration::from_secs(HEARTBEAT_SECONDS) >= now);
     // A node still looks Ready for up to 40 seconds after its kubelet stops.
-    let silent = || format!("the kubelet of {name} has not been heard of for {FRESH}s");
+    let silent = || format!("the kubelet of {name} has not been heard of for {HEARTBEAT_SECONDS}s");
     let unnamed = || format!("the kubelet of {name} has not reported its version");
     unfit(node)
-        .or_else(|| (!beat && !renewed(lease, now, FRESH)).then(silent))
+        .or_else(|| (!beat && !renewed(lease, now, HEARTBEAT_SECONDS)).then(silent))
         .or_else(|| node.kubelet_version.is_empty().then(unnamed))
+        .map(Reason::from)
 }
 
 /// Checks the system DaemonSet pods on the node. DaemonSets of applications are ignored: they may have been unhealthy for weeks.
 fn own_pods(pods: &[&Pod]) -> Problem {
-    let own = |pod: &&&Pod| {
-        let daemon = api::controller(&pod.metadata).is_some_and(|owner| owner.kind == "DaemonSet");
-        let class = pod.spec.as_ref().and_then(|spec| spec.priority_class_name.as_deref());
-        daemon && !api::is_finished(pod) && is_critical(pod.metadata.namespace.as_deref(), class)
-    };
-    pods.iter().filter(own).find_map(|pod| not_ready(pod))
+    let running = pods.iter().filter(|pod| api::is_owned_by(pod, "DaemonSet") && !api::is_finished(pod));
+    running.filter(|pod| is_critical(&pod.metadata, pod.spec.as_ref())).find_map(|pod| not_ready(pod))
 }
 
-/// Returns whether a workload with this namespace and priority class is critical for the system.
-pub(crate) fn is_critical(namespace: Option<&str>, priority: Option<&str>) -> bool {
-    namespace == Some(api::SYSTEM) || priority.is_some_and(|class| class.starts_with("system-"))
+/// Returns whether a workload is critical for the system, judging by its namespace and its priority class.
+pub(super) fn is_critical(metadata: &ObjectMeta, pod: Option<&PodSpec>) -> bool {
+    let class = pod.and_then(|pod| pod.priority_class_name.as_deref()).unwrap_or_default();
+    metadata.namespace.as_deref() == Some(api::SYSTEM) || class.starts_with("system-")
 }
 
 /// Returns the nodes that run an apiserver as a static pod.
@@ -88,20 +85,14 @@ pub(crate) fn control_planes(inventory: &inventory::Inventory) -> impl Iterator<
 }
 
 /// Returns why a node is unhealthy, judging by its conditions.
-pub(crate) fn unfit(node: &LiveNode) -> Problem {
+pub(crate) fn unfit(node: &LiveNode) -> Option<String> {
     let name = &node.name;
-    let why = |condition: &NodeCondition| match condition.reason.as_deref() {
-        None | Some("" | "KubeletNotReady") => condition.message.clone(),
-        Some(reason) => Some(reason.to_string()),
-    };
-    match &node.ready {
-        Some(ready) if ready.status == "True" => {}
-        Some(ready) => {
-            let why = why(ready).filter(|why| !why.is_empty());
-            let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
-            return Some(format!("node {name} is not Ready{why}"));
-        }
-        None => return Some(format!("node {name} has never been Ready")),
+    let Some(ready) = &node.ready else { return Some(format!("node {name} has never been Ready")) };
+    if !node.is_ready() {
+        let reason = ready.reason.as_deref().filter(|reason| !matches!(*reason, "" | "KubeletNotReady"));
+        let why = reason.or(ready.message.as_deref()).filter(|why| !why.is_empty());
+        let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
+        return Some(format!("node {name} is not Ready{why}"));
     }
     let pressure = PRESSURES.into_iter().find(|kind| node.problems.iter().any(|problem| problem == kind));
     pressure.map(|kind| format!("node {name} has {kind}"))
@@ -124,5 +115,5 @@ pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Fa
         ),
         Err(failure) => (failure.message, failure.hint),
     };
-    Failure::last(api::chain([why, cause])).with_hint(hint)
+    Failure::last(why).because(cause).with_hint(hint)
 }

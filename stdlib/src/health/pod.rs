@@ -1,19 +1,21 @@
 //! Explains why a pod is not Ready: its image cannot be pulled, its container crashed, it gets no network, or no node can run it.
 
+use std::cmp::Reverse;
+
+use engine::reason::Reason;
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
-use runtime::action::BECAUSE;
 
-use super::Problem;
+use super::{Problem, since};
 use crate::api;
 
 /// The maximum length of a quoted kubelet message.
-const CHARS: usize = 200;
+const LONGEST_MESSAGE: usize = 200;
 
 /// The reasons that a kubelet reports while it creates a container. They are normal, unless they last long.
-const BEGINS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// The reasons of events about a pod that gets no sandbox. The network of a pod belongs to its sandbox.
 /// kubernetes:pkg/kubelet/events/event.go
@@ -21,24 +23,24 @@ const NO_SANDBOX: [&str; 2] = ["FailedCreatePodSandBox", "NetworkNotReady"];
 
 /// Returns why a pod is not Ready.
 pub(crate) fn not_ready(pod: &Pod) -> Problem {
-    unfit(pod, pod.metadata.name.as_deref().unwrap_or_default(), "")
+    unfit(pod, api::name(&pod.metadata), "")
 }
 
 /// Returns whether all containers of the pod are running.
 pub(super) fn runs(pod: &Pod) -> bool {
-    let statuses = pod.status.as_ref().and_then(|status| status.container_statuses.as_deref());
-    let runs = |status: &ContainerStatus| status.state.as_ref().is_some_and(|state| state.running.is_some());
-    statuses.is_some_and(|statuses| !statuses.is_empty() && statuses.iter().all(runs))
+    !api::statuses(pod).is_empty() && api::statuses(pod).iter().all(is_running)
+}
+
+/// Returns whether a container is running.
+pub(crate) fn is_running(status: &ContainerStatus) -> bool {
+    status.state.as_ref().is_some_and(|state| state.running.is_some())
 }
 
 /// Returns why a pod is not Ready, and since when. The text includes the namespace and the node.
 pub(crate) fn not_ready_anywhere(pod: &Pod) -> Problem {
-    let name = api::full_name(&pod.metadata);
-    let name = match pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) {
-        Some(node) => format!("pod {name} on {node}"),
-        None => format!("pod {name}"),
-    };
-    unfit(pod, &name, &since(pod))
+    let on = api::node_name(pod).map(|node| format!(" on {node}")).unwrap_or_default();
+    let since = since(api::condition(pod, "Ready").and_then(|ready| ready.last_transition_time.as_ref()));
+    unfit(pod, &format!("pod {}{on}", api::full_name(&pod.metadata)), &since)
 }
 
 /// Finds a pod of a workload that is not Ready, and returns the text of `explain` for it. Prefers a pod that is stuck to one that
@@ -53,24 +55,23 @@ pub(crate) async fn find_not_ready(
     let pods = Api::<Pod>::namespaced(kube.clone(), namespace);
     let pods = api::list("list the pods", &pods, ListParams::default().labels_from(&selector)).await.ok()?;
     let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
-    let mut found: Vec<(String, &Pod)> = unfinished.filter_map(|pod| Some((explain(pod)?, pod))).collect();
+    let found = unfinished.filter_map(|pod| Some((explain(pod)?, pod)));
     // The longest chain has the most specific cause.
-    found.sort_by_key(|(text, _)| std::cmp::Reverse(text.matches(BECAUSE).count()));
-    let (text, pod) = found.into_iter().next()?;
-    Some(api::chain([text].into_iter().chain(start_causes(kube, pod).await)))
+    let (reason, pod) = found.min_by_key(|(reason, _)| Reverse(reason.parts().len()))?;
+    Some(reason.because(start_causes(kube, pod).await))
 }
 
 /// Returns why the kubelet cannot create the containers of a pod, for example because of the network plugin or a volume. The status of
 /// the pod does not contain this, but its events do. The causes are only shown to the user, so errors are ignored.
-pub(crate) async fn start_causes(kube: &kube::Client, pod: &Pod) -> Vec<String> {
-    let is_starting = waiting(pod).is_some_and(|reason| BEGINS.contains(&reason));
+pub(crate) async fn start_causes(kube: &kube::Client, pod: &Pod) -> Reason {
+    let is_starting = waiting(pod).is_some_and(|reason| STARTING.contains(&reason));
     let (true, Some(namespace), Some(uid)) = (is_starting, &pod.metadata.namespace, &pod.metadata.uid) else {
-        return Vec::new();
+        return Reason::default();
     };
     let events = Api::<Event>::namespaced(kube.clone(), namespace);
     let of_pod = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
     let events = api::list("list the events of a pod", &events, of_pod).await.unwrap_or_default();
-    last_warning(&events)
+    last_warning(&events).into_iter().collect()
 }
 
 /// Returns the causes in the last event of a pod, if it is a warning. The problem of an earlier warning may be gone.
@@ -97,10 +98,10 @@ fn unfit(pod: &Pod, name: &str, since: &str) -> Problem {
         return None;
     }
     if pod.metadata.deletion_timestamp.is_some() {
-        return Some(format!("{name} is being replaced"));
+        return Some(format!("{name} is being replaced").into());
     }
     let reason = waiting(pod).map(|reason| format!(" ({reason})")).unwrap_or_default();
-    Some(api::chain([format!("{name} is not Ready{since}{reason}")].into_iter().chain(causes(pod))))
+    Some(Reason::from(format!("{name} is not Ready{since}{reason}")).because(causes(pod)))
 }
 
 /// Returns why a container of the pod is waiting, e.g. `CrashLoopBackOff`. The pod's phase does not
@@ -110,16 +111,16 @@ pub(crate) fn waiting(pod: &Pod) -> Option<&str> {
 }
 
 /// Returns the causes for a pod that is not Ready, the most direct one first.
-pub(crate) fn causes(pod: &Pod) -> Vec<String> {
+pub(crate) fn causes(pod: &Pod) -> Reason {
     if let Some(why) = unschedulable(pod) {
-        return vec![why];
+        return why.into();
     }
     let told = containers(pod).find_map(|container| {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
         let reason = waiting.reason.as_deref()?;
         let message = waiting.message.as_deref().map(short).filter(|message| !message.is_empty());
         Some(match reason {
-            _ if BEGINS.contains(&reason) => Vec::new(),
+            _ if STARTING.contains(&reason) => Reason::default(),
             "ImagePullBackOff" | "ErrImagePull" | "InvalidImageName" | "ErrImageNeverPull" => {
                 let image = format!("image {} cannot be pulled", container.image);
                 [Some(image), message].into_iter().flatten().collect()
@@ -132,9 +133,8 @@ pub(crate) fn causes(pod: &Pod) -> Vec<String> {
 }
 
 /// Returns why the scheduler finds no node for a pod.
-pub(crate) fn unschedulable(pod: &Pod) -> Problem {
-    let conditions = pod.status.as_ref()?.conditions.as_deref()?;
-    let placed = conditions.iter().find(|c| c.type_ == "PodScheduled" && c.status == "False")?;
+pub(crate) fn unschedulable(pod: &Pod) -> Option<String> {
+    let placed = api::condition(pod, "PodScheduled").filter(|placed| placed.status == "False")?;
     let why = placed.message.as_deref().map(short).unwrap_or_default();
     Some(if why.is_empty() { "no node takes it".to_string() } else { format!("no node takes it: {why}") })
 }
@@ -147,23 +147,14 @@ fn crashed(container: &ContainerStatus) -> Option<String> {
     Some(format!("container {} ended with exit code {}{reason}", container.name, ended.exit_code))
 }
 
-/// Returns the time since when a pod is not Ready; empty if it is unknown.
-fn since(pod: &Pod) -> String {
-    let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let ready = conditions.iter().find(|condition| condition.type_ == "Ready");
-    super::since(ready.and_then(|ready| ready.last_transition_time.as_ref()))
-}
-
 fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    let status = pod.status.iter();
-    status
-        .flat_map(|status| status.init_container_statuses.iter().chain(&status.container_statuses))
-        .flatten()
+    let init = pod.status.iter().flat_map(|status| &status.init_container_statuses).flatten();
+    init.chain(api::statuses(pod))
 }
 
 /// Returns the first line of a message, shortened to the maximum length.
 fn short(message: &str) -> String {
-    message.lines().next().unwrap_or_default().chars().take(CHARS).collect()
+    message.lines().next().unwrap_or_default().chars().take(LONGEST_MESSAGE).collect()
 }
 
 #[cfg(test)]
@@ -188,7 +179,7 @@ mod tests {
 
     fn waits(reason: &str, message: &str) -> String {
         let state = json!({ "waiting": { "reason": reason, "message": message } });
-        not_ready(&pod(json!({ "containerStatuses": container(state) }))).unwrap()
+        not_ready(&pod(json!({ "containerStatuses": container(state) }))).unwrap().to_string()
     }
 
     #[test]
@@ -224,7 +215,7 @@ mod tests {
         let causes = |events: &[Json]| {
             let events: Vec<Event> =
                 events.iter().map(|event| serde_json::from_value(event.clone()).unwrap()).collect();
-            last_warning(&events).join(BECAUSE)
+            last_warning(&events).into_iter().collect::<Reason>().to_string()
         };
         let network = "the network plugin of its node does not work";
         let id = "3a59c4c17814dcbc0064b39d39c8c893bf4e5b5d423b44ef74d6742021c90f75";

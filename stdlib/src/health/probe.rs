@@ -18,7 +18,7 @@ use crate::etcd::member::{MemberSearch, find};
 use crate::verb::*;
 
 /// The timeout for an answer. A component that takes longer is not healthy. etcdctl has the same timeout.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks every etcd and apiserver whose pod is running but not Ready. Returns the names of the pods
 /// that are healthy. A component that kup cannot ask is not included.
@@ -28,26 +28,18 @@ pub(crate) async fn healthy_pods(
     kube: &kube::Client,
     pods: &[Pod],
 ) -> BTreeSet<String> {
-    let nodes = || node::control_planes(inventory);
     let asked = pods.iter().filter(|pod| {
         api::is_static(pod) && pod.metadata.deletion_timestamp.is_none() && runs(pod) && !api::is_ready(pod)
     });
-    let answers = asked.filter_map(|pod| {
-        let name = pod.metadata.name.clone()?;
-        let on = pod.spec.as_ref()?.node_name.as_ref()?;
-        let host = nodes().find(|node| node.name == *on)?;
-        let component = api::label(&pod.metadata, "component")?.to_string();
-        Some(async move {
-            let answer = async {
-                match component.as_str() {
-                    "etcd" => member_answers(ports, host).await,
-                    "kube-apiserver" => readiness(kube, pod).await.filter(StatusCode::is_success).map(drop),
-                    _ => None,
-                }
-            };
-            let answer = tokio::time::timeout(PATIENCE, answer).await.ok().flatten();
-            answer.map(|()| name)
-        })
+    let answers = asked.map(|pod| async move {
+        let on = api::node_name(pod)?;
+        let host = node::control_planes(inventory).find(|node| node.name == on)?;
+        let is_healthy = match api::label(&pod.metadata, "component")? {
+            "etcd" => member_answers(ports, host).await,
+            "kube-apiserver" => readiness(kube, pod).await?.is_success(),
+            _ => false,
+        };
+        pod.metadata.name.clone().filter(|_| is_healthy)
     });
     future::join_all(answers).await.into_iter().flatten().collect()
 }
@@ -58,7 +50,7 @@ async fn readiness(kube: &kube::Client, pod: &Pod) -> Option<StatusCode> {
     let (name, port) = (pod.metadata.name.as_ref()?, flag(pod, "--secure-port=").unwrap_or("6443"));
     let path = format!("/api/v1/namespaces/{}/pods/https:{name}:{port}/proxy/readyz", api::SYSTEM);
     let request = http::Request::get(path).body(Body::empty()).ok()?;
-    Some(kube.send(request).await.ok()?.status())
+    Some(tokio::time::timeout(TIMEOUT, kube.send(request)).await.ok()?.ok()?.status())
 }
 
 /// Returns the problem of an apiserver that refuses connections or is not ready. It does this as soon as it begins to end, while
@@ -66,38 +58,36 @@ async fn readiness(kube: &kube::Client, pod: &Pod) -> Option<StatusCode> {
 pub(super) async fn refusal(kube: &kube::Client, pod: &Pod) -> Problem {
     // The proxy connects to the address of the pod.
     let address = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
-    if flag(pod, "--bind-address=")
-        .is_some_and(|own| !["0.0.0.0", "::"].contains(&own) && Some(own) != address)
-    {
+    let is_elsewhere = |own: &str| !["0.0.0.0", "::"].contains(&own) && Some(own) != address;
+    if flag(pod, "--bind-address=").is_some_and(is_elsewhere) {
         return None;
     }
-    let status = tokio::time::timeout(PATIENCE, readiness(kube, pod)).await.ok()??;
-    let name = pod.metadata.name.as_ref()?;
-    status.is_server_error().then(|| format!("{name} is not ready: its /readyz gives {}", status.as_u16()))
+    let status = readiness(kube, pod).await.filter(StatusCode::is_server_error)?.as_u16();
+    Some(format!("{} is not ready: its /readyz gives {status}", api::name(&pod.metadata)).into())
 }
 
 /// Returns the value of a flag of a pod. `name` ends with `=`.
 fn flag<'p>(pod: &'p Pod, name: &str) -> Option<&'p str> {
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let words = containers.flat_map(|container| container.command.iter().chain(&container.args)).flatten();
-    words.filter_map(|word| word.strip_prefix(name)).next_back()
+    api::command_words(pod).filter_map(|word| word.strip_prefix(name)).next_back()
 }
 
-/// Asks a member for its health. The member reads a key, which needs a quorum.
-pub(crate) async fn member_answers(ports: &Ports, node: &Node) -> Option<()> {
+/// Asks a member whether it is healthy. The member reads a key, which needs a quorum.
+pub(crate) async fn member_answers(ports: &Ports, node: &Node) -> bool {
     let shell = ports.shells.on(&node.ssh);
-    let MemberSearch::Member(member) = find(&*shell, Some(node)).await.ok()? else { return None };
-    let health = member.tool("etcdctl", &["endpoint", "health", "-w", "json"]);
-    let said = shell.run(&Command::read(health).as_root()).await.ok()?;
-    said.ok().then_some(())
+    let ask = async {
+        let Ok(MemberSearch::Member(member)) = find(&*shell, Some(node)).await else { return false };
+        let health = member.tool("etcdctl", &["endpoint", "health", "-w", "json"]);
+        shell.run(&Command::read(health).as_root()).await.is_ok_and(|said| said.ok())
+    };
+    tokio::time::timeout(TIMEOUT, ask).await.unwrap_or(false)
 }
 
 /// Asks every member that runs as a service or on an external host, because the API shows no pod for it.
 pub(super) async fn other_members(cx: &Context) -> Problem {
     let hosts = cx.inventory.nodes.values().filter(|node| node.outside_cluster || node.etcd_service);
     let asked = hosts.map(|host| async move {
-        let answer = tokio::time::timeout(PATIENCE, member_answers(&cx.ports, host)).await.ok().flatten();
-        answer.is_none().then(|| format!("the etcd of {} does not answer well", host.name))
+        let answers = member_answers(&cx.ports, host).await;
+        (!answers).then(|| format!("the etcd of {} does not answer well", host.name).into())
     });
     future::join_all(asked).await.into_iter().flatten().next()
 }

@@ -3,22 +3,19 @@
 
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 
-use super::Problem;
 use crate::verb::*;
 
 /// Returns the finding for a workload whose controller has not yet processed its latest change.
-fn unseen(name: &str, kind: &str) -> Problem {
+fn unseen(name: &str, kind: &str) -> Option<String> {
     Some(format!("{kind} {name} has changed, and its controller has not reacted yet"))
 }
 
 /// Returns what is missing in the rollout of a DaemonSet. With `OnDelete`, the user updates the
 /// pods, so kup only waits until they are available. The pods of left-out nodes may be missing.
-pub(crate) fn daemon_set(set: &DaemonSet, left_out: usize) -> Problem {
+pub(crate) fn daemon_set(set: &DaemonSet, left_out: usize) -> Option<String> {
     let name = api::full_name(&set.metadata);
-    let Some(status) = &set.status else { return unseen(&name, "DaemonSet") };
-    if status.observed_generation < set.metadata.generation {
-        return unseen(&name, "DaemonSet");
-    }
+    let status = set.status.as_ref().filter(|s| s.observed_generation >= set.metadata.generation);
+    let Some(status) = status else { return unseen(&name, "DaemonSet") };
     let wanted = status.desired_number_scheduled;
     let by_hand = set.spec.update_strategy.as_ref().is_some_and(|s| s.type_.as_deref() == Some("OnDelete"));
     let updated = status.updated_number_scheduled.unwrap_or_default();
@@ -33,7 +30,7 @@ pub(crate) fn daemon_set(set: &DaemonSet, left_out: usize) -> Problem {
 /// Returns why a DaemonSet updates no more pods, if nodes that the run leaves out are the reason. The controller
 /// replaces no available pod while `maxUnavailable` pods are unavailable, and the pod of a dead node stays unavailable
 /// until the node is back or its Node object is deleted (kubernetes/kubernetes: pkg/controller/daemon/update.go).
-pub(crate) fn held_up(set: &DaemonSet, left_out: &[String]) -> Problem {
+pub(crate) fn held_up(set: &DaemonSet, left_out: &[String]) -> Option<String> {
     let status = set.status.as_ref().filter(|s| s.observed_generation >= set.metadata.generation)?;
     let (wanted, updated) = (status.desired_number_scheduled, status.updated_number_scheduled.unwrap_or(0));
     let unavailable = wanted - status.number_available.unwrap_or_default();
@@ -51,12 +48,11 @@ pub(crate) fn held_up(set: &DaemonSet, left_out: &[String]) -> Problem {
 }
 
 /// Returns what is missing in the rollout of a Deployment. If the Deployment exceeded its progress deadline, this is a failure.
-pub(crate) fn deployment(deployment: &Deployment) -> Result<Problem, Failure> {
+pub(crate) fn deployment(deployment: &Deployment) -> Result<Option<String>, Failure> {
     let name = api::full_name(&deployment.metadata);
-    let Some(status) = &deployment.status else { return Ok(unseen(&name, "Deployment")) };
-    if status.observed_generation < deployment.metadata.generation {
-        return Ok(unseen(&name, "Deployment"));
-    }
+    let status =
+        deployment.status.as_ref().filter(|s| s.observed_generation >= deployment.metadata.generation);
+    let Some(status) = status else { return Ok(unseen(&name, "Deployment")) };
     let conditions = status.conditions.as_deref().unwrap_or_default();
     if let Some(gave_up) = conditions.iter().find(|c| {
         c.type_.as_deref() == Some("Progressing") && c.reason.as_deref() == Some("ProgressDeadlineExceeded")
@@ -85,7 +81,7 @@ pub(crate) fn deployment(deployment: &Deployment) -> Result<Problem, Failure> {
 }
 
 /// Returns what is missing in the rollout of a StatefulSet. Pods below the partition keep their old version.
-pub(crate) fn stateful_set(set: &StatefulSet) -> Problem {
+pub(crate) fn stateful_set(set: &StatefulSet) -> Option<String> {
     let name = api::full_name(&set.metadata);
     let Some(status) = &set.status else { return unseen(&name, "StatefulSet") };
     if status.observed_generation.is_none() || status.observed_generation < set.metadata.generation {

@@ -28,34 +28,27 @@ const DOMAIN: &str = "cluster.local";
 const LABEL: &str = "k8s-app=kube-dns";
 
 /// Implements `check dns`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let kube = api::client(&cx.ports)?;
     let Some(server) = server(&kube).await? else {
-        return Ok(format!(
-            "kube-system has no Service with the label {LABEL}, so there is no DNS server to ask"
-        ));
+        let text =
+            format!("kube-system has no Service with the label {LABEL}, so there is no DNS server to ask");
+        return Ok(text.into());
     };
     let name = format!("{NAME}.{}", domain(&kube).await?);
-    let query = Query { name: &name, v6: server.is_ipv6() };
-    let answers = everywhere(cx, |host| {
-        let query = &query;
-        async move {
-            match host.is_windows() {
-                true => Ok(None), // Windows has no bash.
-                false => Ok(Some((host.name.clone(), ask(&host, server, query).await?))),
-            }
+    let query = &Query { name: &name, v6: server.is_ipv6() };
+    let answers = everywhere(cx, |host| async move {
+        match host.is_windows() {
+            true => Ok(None), // Windows has no bash.
+            false => Ok(Some((host.name.clone(), ask(&host, server, query).await?))),
         }
     });
     let (mut findings, mut asked) = (Findings::default(), 0);
     for (node, answer) in answers.await?.into_iter().flatten() {
         match answer {
-            Ok(_) => asked += 1,
-            Err(DnsFailure::NoBash) => {
-                findings.note(format!("{node} has no bash, which this test needs"));
-            }
-            Err(DnsFailure::NoAddress(why)) => {
-                findings.refuse_text(format!("on {node}, {server} {why} for {name}"));
-            }
+            Answer::Address => asked += 1,
+            Answer::NoBash => findings.note(format!("{node} has no bash, which this test needs")),
+            Answer::NoAddress(why) => findings.refuse_text(format!("on {node}, {server} {why} for {name}")),
         }
     }
     let hint = "look at the pods of CoreDNS, and at kube-proxy and the network plugin of the node";
@@ -69,9 +62,7 @@ async fn server(kube: &kube::Client) -> Result<Option<IpAddr>, Failure> {
     let services = Api::<Service>::namespaced(kube.clone(), api::SYSTEM);
     let of_dns = ListParams::default().labels(LABEL);
     let services = api::list("list the Services of the cluster's DNS", &services, of_dns).await?;
-    let addresses =
-        services.iter().filter_map(|service| service.spec.as_ref()?.cluster_ip.as_deref()?.parse().ok());
-    Ok(addresses.into_iter().next())
+    Ok(services.iter().find_map(|service| service.spec.as_ref()?.cluster_ip.as_deref()?.parse().ok()))
 }
 
 /// Returns the cluster's domain from the kubelet configuration that kubeadm stores.
@@ -84,28 +75,29 @@ async fn domain(kube: &kube::Client) -> Result<String, Failure> {
     Ok(domain.filter(|domain| !domain.is_empty()).unwrap_or(DOMAIN).to_string())
 }
 
-/// Why a node could not resolve the name.
-#[derive(Debug, PartialEq)]
-enum DnsFailure {
+/// The result of the query on a node.
+enum Answer {
+    /// The response had an address.
+    Address,
     /// The node has no bash.
     NoBash,
     /// The response had no address, or there was no response.
     NoAddress(String),
 }
 
-async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Result<IpAddr, DnsFailure>, Failure> {
+async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer, Failure> {
     let words = ["bash", "-c", ASK, "kup-dns", &server.to_string(), &query.escaped()];
     let output = host.run(Command::read(words)).await?;
     if output.code == 127 {
-        return Ok(Err(DnsFailure::NoBash));
+        return Ok(Answer::NoBash);
     }
     if !output.ok() {
         let said = failure::printable(output.stderr.lines().last().unwrap_or_default());
-        return Ok(Err(DnsFailure::NoAddress(format!("cannot be asked ({said})"))));
+        return Ok(Answer::NoAddress(format!("cannot be asked ({said})")));
     }
     let bytes = output.stdout.split_whitespace().map(|byte| u8::from_str_radix(byte, 16));
     let bytes = bytes.collect::<Result<Vec<u8>, _>>().unwrap_or_default();
-    Ok(query.read(&bytes).map_err(|why| DnsFailure::NoAddress(why.to_string())))
+    Ok(query.read(&bytes).map_or_else(|why| Answer::NoAddress(why.to_string()), |_| Answer::Address))
 }
 
 /// A DNS query for the address of a name. https://www.rfc-editor.org/rfc/rfc1035#section-4
@@ -158,7 +150,7 @@ impl Query<'_> {
         let count = u16::from_be_bytes([answer[6], answer[7]]);
         let mut at = self.bytes().len();
         for _ in 0..count {
-            at = behind_name(answer, at).ok_or(SHORT)?;
+            at = after_name(answer, at).ok_or(SHORT)?;
             let record = answer.get(at..at + 10).ok_or(SHORT)?;
             let length = usize::from(u16::from_be_bytes([record[8], record[9]]));
             let data = answer.get(at + 10..at + 10 + length).ok_or(SHORT)?;
@@ -174,7 +166,7 @@ impl Query<'_> {
 }
 
 /// Returns the position after a name. A name ends with an empty label or with a pointer to the rest of the name.
-fn behind_name(bytes: &[u8], mut at: usize) -> Option<usize> {
+fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
     loop {
         match bytes.get(at)? {
             0 => return Some(at + 1),
@@ -231,7 +223,7 @@ mod tests {
         ));
         let map = json!({ "metadata": named("kube-system", "kubelet-config"), "data": { "kubelet": format!("cgroupDriver: systemd\nclusterDomain: {domain}\n") } });
         bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubelet-config", map);
-        super::check(&bench.step(&[])).await.map_err(|failure| failure.message)
+        super::check(&bench.step(&[])).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

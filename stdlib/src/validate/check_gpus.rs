@@ -5,6 +5,7 @@ use engine::event::Class;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::checks::Findings;
+use crate::health::is_left_out;
 use crate::health::pod::not_ready_anywhere;
 use crate::inventory;
 use crate::node::wait_gpus::{driver, is_vendors};
@@ -14,14 +15,13 @@ use crate::verb::*;
 const PRESENT: &str = "nvidia.com/gpu.present";
 
 /// Implements `check gpus`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let kube = api::client(&cx.ports)?;
     let nodes = api::nodes(&kube).await?;
     let (mut findings, mut offered) = (Findings::default(), 0);
-    let is_left_out = |name: &str| cx.inventory.excluded.iter().any(|left_out| left_out == name);
     for node in &nodes {
-        let name = node.metadata.name.as_deref().unwrap_or_default();
-        if is_left_out(name) {
+        let name = api::name(&node.metadata);
+        if cx.inventory.excluded.iter().any(|left_out| left_out == name) {
             continue;
         }
         let now = node.status.as_ref().map_or(0, inventory::gpus);
@@ -30,26 +30,19 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         let wanted = all.max(before);
         let present = api::label(&node.metadata, PRESENT) == Some("true");
         offered += now;
-        match driver(node) {
-            Ok(Some(why)) => findings.refuse_text(why),
-            Err(failure) => findings.refuse_text(failure.message),
-            Ok(None) if now < wanted => {
-                findings.refuse_text(format!("{name} offers {now} of {}", count(wanted, "GPU")))
-            }
-            Ok(None) if present && now == 0 => {
-                findings.refuse_text(format!("{name} has GPUs in it and offers none"))
-            }
-            Ok(None) => {}
-        }
+        findings.against.extend(match driver(node) {
+            Ok(Some(why)) => Some(why),
+            Err(failure) => Some(failure.message),
+            Ok(None) if now < wanted => Some(format!("{name} offers {now} of {}", count(wanted, "GPU"))),
+            Ok(None) => (present && now == 0).then(|| format!("{name} has GPUs in it and offers none")),
+        });
     }
     if offered == 0 && findings.against.is_empty() {
-        return Ok("no node has a GPU".to_string());
+        return Ok("no node has a GPU".into());
     }
     let pods = api::all::<Pod>("list the pods", &kube).await?;
-    let node = |pod: &Pod| pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default();
-    let sick =
-        pods.iter().filter(|pod| is_vendors(pod) && !api::is_finished(pod) && !is_left_out(&node(pod)));
-    sick.filter_map(not_ready_anywhere).for_each(|why| findings.refuse_text(why));
+    let sick = pods.iter().filter(|pod| is_vendors(pod) && !api::is_finished(pod) && !is_left_out(cx, pod));
+    sick.filter_map(not_ready_anywhere).for_each(|why| findings.refuse_text(why.to_string()));
     let hint = "look at the device plugin or the GPU operator on that node, and at `nvidia-smi` there";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
     let concluded = findings.conclude(format!("nodes offer {}", count(offered, "GPU")), hint);
@@ -83,7 +76,9 @@ mod tests {
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].gpu = before;
         cx.inventory = Arc::new(inventory);
-        super::check(&cx).await.unwrap_or_else(|failure| format!("no: {}", failure.message))
+        super::check(&cx)
+            .await
+            .map_or_else(|failure| format!("no: {}", failure.message), |note| note.to_string())
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     match health::cluster::check(cx, &kube, &mut starts, &mut rollouts).await? {
         None => Ok("the cluster is healthy".to_string()),
         // A pod may just be starting.
-        Some(finding) => Err(Failure::transient(finding)
+        Some(finding) => Err(failure_of(&finding, Failure::transient)
             .with_hint("repair it first: after the upgrade you could not tell old problems from new ones")),
     }
 }

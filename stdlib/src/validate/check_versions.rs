@@ -22,14 +22,11 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     }
     let is_included = |node: &&LiveNode| !left_out.contains(&node.name) && cx.inventory.is_chosen(&node.name);
     let nodes: Vec<&LiveNode> = nodes.iter().filter(is_included).collect();
-    let mut others = Vec::new();
-    for node in &nodes {
-        others.extend(other(&format!("kubelet of {}", node.name), &node.kubelet_version, &target));
-    }
+    let kubelet =
+        |node: &&LiveNode| other(&format!("kubelet of {}", node.name), &node.kubelet_version, &target);
+    let mut others: Vec<String> = nodes.iter().filter_map(kubelet).collect();
     others.extend(pods.iter().filter_map(|pod| component(pod, &target)));
-    if let Some(image) = proxy {
-        others.extend(other("kube-proxy", api::tag(&image).unwrap_or_default(), &target));
-    }
+    others.extend(proxy.and_then(|image| other("kube-proxy", api::tag(&image).unwrap_or_default(), &target)));
     if !others.is_empty() {
         return Err(Failure::last(format!("not {target}: {}", others.join(", ")))
             .with_hint("`kup plan` shows what is left to do"));

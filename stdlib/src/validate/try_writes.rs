@@ -23,7 +23,7 @@ impl Action for TryWrites {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        let (maps, name) = place(cx)?;
+        let (maps, name) = config_map(cx)?;
         let written = write(&maps, &name, &cx.run_id).await;
         // Always delete the ConfigMap. If both operations fail, the error of the write is more important.
         let removed = remove(&maps, &name).await;
@@ -34,12 +34,12 @@ impl Action for TryWrites {
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<(), Failure> {
-        let (maps, name) = place(cx)?;
+        let (maps, name) = config_map(cx)?;
         remove(&maps, &name).await
     }
 }
 
-fn place(cx: &Context) -> Result<(Api<ConfigMap>, String), Failure> {
+fn config_map(cx: &Context) -> Result<(Api<ConfigMap>, String), Failure> {
     let kube = api::client(&cx.ports)?;
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let run: String = cx.run_id.chars().map(plain).collect();
@@ -88,7 +88,7 @@ mod tests {
 
     fn step(bench: &Bench) -> (Context, String) {
         let cx = bench.step(&[("namespace", Value::Text("default".into()))]);
-        let path = format!("{MAPS}/{}", place(&cx).unwrap().1);
+        let path = format!("{MAPS}/{}", config_map(&cx).unwrap().1);
         (cx, path)
     }
 

@@ -33,13 +33,13 @@ pub(crate) struct SaveWorkloads;
 pub(crate) struct WaitWorkloads;
 
 /// How often the workloads are polled. Each time, all of them are listed.
-const AGAIN: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state that `wait workloads` waits for.
 const AS_BEFORE: &str = "as many pods are ready as before";
 
 /// The maximum number of workloads that a message names.
-const TOLD: usize = 5;
+const MOST_NAMED: usize = 5;
 
 /// The content of the file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,19 +83,19 @@ impl Workload {
 impl Action for SaveWorkloads {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         if matches!(cx.args.get("into"), None | Some(Value::None)) {
-            return Ok(Check::Done("no folder is named for it".into()));
+            return Ok(done("no folder is named for it"));
         }
-        let into = place(cx, "into")?;
+        let into = file_of_run(cx, "into")?;
         let path = into.display().to_string();
         if Host::here(cx).read(&path).await?.is_some() {
-            return Ok(Check::Done(format!("{path} is written").into()));
+            return Ok(done(format!("{path} is written")));
         }
         must_outlive_pod(cx, &into).await?;
         Ok(needs("", path))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        let path = place(cx, "into")?;
+        let path = file_of_run(cx, "into")?;
         let here = Host::here(cx);
         if let Some(folder) = path.parent() {
             here.ask(unprivileged(["mkdir".to_string(), "-p".to_string(), folder.display().to_string()]))
@@ -124,32 +124,30 @@ impl Action for WaitWorkloads {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        read(cx, &place(cx, "noted")?).await?;
-        let reason = "checking the workloads".to_string();
-        Ok(pending(&Value::Number(0), reason, Duration::ZERO))
+        read(cx, &file_of_run(cx, "noted")?).await?;
+        Ok(pending(&Value::Number(0), "checking the workloads", Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress, Failure> {
-        let before = read(cx, &place(cx, "noted")?).await?;
+        let before = read(cx, &file_of_run(cx, "noted")?).await?;
         let kube = api::client(&cx.ports)?;
         let now = match list(&kube).await {
             Ok(now) => now,
             // If the API does not answer for a moment, this is not a failure.
             Err(failure) if failure.class == Class::Transient => {
-                return Ok(pending(&Value::Number(0), failure.message, AGAIN));
+                return Ok(pending(&Value::Number(0), failure.message, POLL_INTERVAL));
             }
             Err(failure) => return Err(failure),
         };
         let (found, first) = compare(&before, &now, cx.inventory.excluded.len());
         // A pod that was just evicted is still counted for a moment, so one check is not enough.
-        let worse = match first {
-            Some(first) => {
-                let pod = first.pod_not_ready(&kube).await;
-                Some(api::chain([few(&found.against)].into_iter().chain(pod)) + &cordoned(&cx.inventory))
-            }
-            None => None,
-        };
-        Ok(steady(passes, worse, (AS_BEFORE, well(&before, found.notes)), AGAIN))
+        let mut worse = None;
+        if let Some(first) = first {
+            let pod = first.pod_not_ready(&kube).await.unwrap_or_default();
+            let reason = Reason::from(join_first(&found.against)).because(pod);
+            worse = Some(ending_with(&reason, &cordoned(&cx.inventory)));
+        }
+        Ok(steady(passes, worse, AS_BEFORE, &summary(&before, found.notes), POLL_INTERVAL))
     }
 }
 
@@ -165,22 +163,22 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
             now.iter().filter(|row| row.ready < row.wanted).map(Workload::text).collect();
         return Ok(match unready.as_slice() {
             [] => format!("all pods of {} are ready", count(now.len(), "workload")),
-            some => format!("{}; it is unknown whether this was so before", few(some)),
+            some => format!("{}; it is unknown whether this was so before", join_first(some)),
         });
     };
     let (Findings { against, notes, .. }, _) = compare(&before, &now, cx.inventory.excluded.len());
     if against.is_empty() {
-        return Ok(well(&before, notes));
+        return Ok(summary(&before, notes));
     }
-    let failure = Failure::last(few(&against)).with_output(against.join("\n"));
     // The pods may just be starting.
-    Err(Failure { class: Class::Transient, ..failure.with_hint("look at their pods: kubectl describe") })
+    let failure = Failure::transient(join_first(&against)).with_output(against.join("\n"));
+    Err(failure.with_hint("look at their pods: kubectl describe"))
 }
 
 /// Joins the first texts, and adds how many more there are.
-fn few(all: &[String]) -> String {
-    let told = all[..all.len().min(TOLD)].join("; ");
-    if all.len() > TOLD { format!("{told}; and {} more", all.len() - TOLD) } else { told }
+fn join_first(all: &[String]) -> String {
+    let told = all[..all.len().min(MOST_NAMED)].join("; ");
+    if all.len() > MOST_NAMED { format!("{told}; and {} more", all.len() - MOST_NAMED) } else { told }
 }
 
 /// Names the nodes that were cordoned before the run. If kup leaves them cordoned, pods may find no node.
@@ -193,13 +191,13 @@ fn cordoned(inventory: &Inventory) -> String {
     format!("; cordoned before the run: {}", plan::names(&nodes))
 }
 
-fn well(before: &Baseline, notes: Vec<String>) -> String {
+fn summary(before: &Baseline, notes: Vec<String>) -> String {
     let text = format!("as many pods of {} are ready as before", count(before.workloads.len(), "workload"));
-    if notes.is_empty() { text } else { format!("{text}; note: {}", few(&notes)) }
+    if notes.is_empty() { text } else { format!("{text}; note: {}", join_first(&notes)) }
 }
 
 /// Returns the path of this run's file.
-fn place(cx: &Context, folder: &str) -> Result<PathBuf, Failure> {
+fn file_of_run(cx: &Context, folder: &str) -> Result<PathBuf, Failure> {
     let file = format!("{}-{}-workloads.json", cx.inventory.cluster, cx.run_id);
     Ok(args::path(cx, folder)?.join(file))
 }
@@ -225,16 +223,9 @@ async fn list(kube: &kube::Client) -> Result<Vec<Workload>, Failure> {
         api::all::<DaemonSet>("list the DaemonSets", kube),
         api::all::<StatefulSet>("list the StatefulSets", kube),
     )?;
-    let ready = |ready: Option<i32>| ready.unwrap_or_default();
     let deployments = deployments.iter().map(|d| {
-        let wanted = d.spec.replicas.unwrap_or(1);
-        Workload::new(
-            "Deployment",
-            &d.metadata,
-            &d.spec.selector,
-            wanted,
-            ready(d.status.as_ref().and_then(|s| s.ready_replicas)),
-        )
+        let ready = d.status.as_ref().and_then(|s| s.ready_replicas).unwrap_or_default();
+        Workload::new("Deployment", &d.metadata, &d.spec.selector, d.spec.replicas.unwrap_or(1), ready)
     });
     let daemons = daemons.iter().map(|d| {
         let status = d.status.as_ref();
@@ -242,14 +233,8 @@ async fn list(kube: &kube::Client) -> Result<Vec<Workload>, Failure> {
         Workload::new("DaemonSet", &d.metadata, &d.spec.selector, wanted, ready)
     });
     let sets = sets.iter().map(|s| {
-        let wanted = s.spec.replicas.unwrap_or(1);
-        Workload::new(
-            "StatefulSet",
-            &s.metadata,
-            &s.spec.selector,
-            wanted,
-            ready(s.status.as_ref().and_then(|s| s.ready_replicas)),
-        )
+        let ready = s.status.as_ref().and_then(|s| s.ready_replicas).unwrap_or_default();
+        Workload::new("StatefulSet", &s.metadata, &s.spec.selector, s.spec.replicas.unwrap_or(1), ready)
     });
     Ok(deployments.chain(daemons).chain(sets).collect())
 }
@@ -269,9 +254,8 @@ fn compare<'w>(before: &Baseline, now: &'w [Workload], left_out: usize) -> (Find
                 first = first.or(Some(row));
             }
             Some(_) if row.ready < row.wanted => findings.note(row.text()),
-            Some(_) => {}
             None if row.ready < row.wanted => findings.note(format!("{}, and it is new", row.text())),
-            None => {}
+            Some(_) | None => {}
         }
     }
     gone.values().for_each(|row| findings.note(format!("{} {} is gone", row.kind, row.name)));
