@@ -14,7 +14,7 @@ pub(crate) const CORDONED: &str = "kup.dev/cordoned";
 pub(crate) const LEFT: &str = "cordoned by another client, so kup leaves it cordoned";
 
 /// How often kup retries a patch when the node changes between the read and the patch.
-const RACES: u32 = 5;
+const TRIES: u32 = 5;
 
 pub(crate) struct Cordon;
 
@@ -47,10 +47,7 @@ pub(crate) fn cordon_owner(node: &LiveNode) -> CordonOwner {
 
 /// Returns the node of a step: its argument `node`, or the node of its lane.
 pub(crate) fn node_of(cx: &Context) -> Result<&str, Failure> {
-    let named = match cx.args.get("node") {
-        Some(Value::Node(name)) => Some(name.as_str()),
-        _ => cx.node.as_ref().map(|node| node.name.as_str()),
-    };
+    let named = args::node(cx, "node").or(cx.node.as_ref().map(|node| node.name.as_str()));
     named.ok_or_else(|| Failure::last("the step has no node").with_hint("give it `node=NAME`"))
 }
 
@@ -73,15 +70,14 @@ pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result
 /// Uncordons a node if kup cordoned it. Returns whether it changed the node. If a user has already uncordoned
 /// the node, this still removes the annotation. Otherwise a later cordon by someone else would look like kup's.
 pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool, Failure> {
-    change(kube, name, |node| {
-        node.cordoned_by.as_ref().map(|_| {
-            json!({
-                "metadata": { "annotations": { CORDONED: null } },
-                "spec": { "unschedulable": null },
-            })
-        })
-    })
-    .await
+    let patch =
+        json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
+    change(kube, name, |node| node.cordoned_by.is_some().then(|| patch.clone())).await
+}
+
+/// Uncordons the node of a step if kup cordoned it.
+pub(crate) async fn uncordon_step(cx: &Context) -> Result<(), Failure> {
+    uncordon(&api::client(&cx.ports)?, node_of(cx)?).await.map(drop)
 }
 
 /// Reads a node and applies the patch that `wanted` returns. The patch has the resource version that
@@ -92,7 +88,7 @@ pub(crate) async fn change(
     wanted: impl Fn(&LiveNode) -> Option<serde_json::Value>,
 ) -> Result<bool, Failure> {
     let what = format!("patch node {name}");
-    for _ in 0..RACES {
+    for _ in 0..TRIES {
         let node = api::live_node(kube, name).await?;
         let Some(mut patch) = wanted(&node) else { return Ok(false) };
         patch["metadata"]["resourceVersion"] = json!(node.resource_version);
@@ -109,8 +105,8 @@ impl Action for Cordon {
         let node = api::live_node(&api::client(&cx.ports)?, node_of(cx)?).await?;
         Ok(match cordon_owner(&node) {
             CordonOwner::None => needs("schedulable", "cordoned"),
-            CordonOwner::Kup => Check::Done("cordoned".into()),
-            CordonOwner::Other => Check::Done(LEFT.into()),
+            CordonOwner::Kup => done("cordoned"),
+            CordonOwner::Other => done(LEFT),
         })
     }
 
@@ -120,8 +116,7 @@ impl Action for Cordon {
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<(), Failure> {
-        uncordon(&api::client(&cx.ports)?, node_of(cx)?).await?;
-        Ok(())
+        uncordon_step(cx).await
     }
 }
 

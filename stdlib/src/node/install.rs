@@ -3,6 +3,7 @@
 //! apt removes the hold of a package when it is installed. kup therefore writes the names of the
 //! held packages to a file on the node first, and deletes the file after it has restored the holds.
 
+use dsl::value::Version;
 use runtime::port::Output;
 
 use crate::host::FOLDER;
@@ -26,7 +27,7 @@ impl Action for Install {
         let let_go = host.read(&held_file(cx)).await?;
         let fits = |package: &Package| kubernetes(&package.version).as_ref() == Some(&version);
         if installed.len() == names.len() && installed.iter().all(fits) && let_go.is_none() {
-            return Ok(Check::Done(format!("{} at {version}", names.join(", ")).into()));
+            return Ok(done(format!("{} at {version}", names.join(", "))));
         }
         let mut held = packages.held(&names).await?;
         for name in let_go.iter().flat_map(|text| text.lines()) {
@@ -40,15 +41,12 @@ impl Action for Install {
             .collect();
         now.dedup();
         let lower = installed.iter().any(|p| kubernetes(&p.version).is_some_and(|now| now > version));
-        if lower && args::optional_text(cx, "down") != Some("allow") {
+        if lower && !args::is(cx, "down", "allow") {
             return Err(Failure::last(format!("{} has newer packages than {version}", host.name))
                 .with_hint("name a version that is not older; to go back on purpose, see `kup doc std/rollback-worker.kup`, which uses `down=allow`"));
         }
-        let before = record([
-            ("lower", Value::Bool(lower)),
-            ("packages", to_value(&installed)),
-            ("held", texts(&held)),
-        ]);
+        let (lower, packages) = (Value::Bool(lower), to_value(&installed));
+        let before = record([("lower", lower), ("packages", packages), ("held", texts(&held))]);
         Ok(needs_with(now.join(", "), version.to_string(), before))
     }
 
@@ -58,34 +56,21 @@ impl Action for Install {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         let held = read_texts(before.get("held"));
-        let mut exact = packages.resolve(&names, &version).await?;
-        if exact.is_none() {
-            // The package index may be outdated if the new version is a patch release of the same minor release.
-            packages.update().await?;
-            exact = packages.resolve(&names, &version).await?;
-        }
-        let Some(exact) = exact else {
-            return Err(Failure::last(format!(
-                "the repository of {} does not have {} {version}",
-                host.name,
-                names.join(", ")
-            ))
-            .with_hint(format!("put `package repository minor={}` before this step", version.minor())));
+        let exact = resolve(&host, &packages, &names, &version).await?;
+        let started = |unit: Value| {
+            let handle = with_fields(&unit, [("packages", to_value(&exact)), ("held", texts(&held))]);
+            Ok(background::started(cx, &handle, &host, WHAT))
         };
         if cx.long
             && let Some(unit) = background::find(cx, &host).await?
         {
-            let handle = with(unit, &exact, &held);
-            return Ok(background::started(cx, &handle, &host, WHAT));
+            return started(unit);
         }
         if !held.is_empty() {
-            host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
+            host.make_folder(FOLDER).await?;
             host.write(&held_file(cx), &(held.join("\n") + "\n"), 0o600).await?;
         }
-        let lower = before.get("lower") == Some(&Value::Bool(true));
-        let command = packages
-            .install(&exact, if lower { InstallMode::Downgrade } else { InstallMode::Upgrade })
-            .await?;
+        let command = packages.install(&exact, modes(before).0).await?;
         let command = if cx.long { host.with_proxies(command).await? } else { command };
         let begun = async {
             packages.hold(Hold::Unhold, &held).await?;
@@ -96,10 +81,7 @@ impl Action for Install {
             }
         };
         match begun.await {
-            Ok(Ok(unit)) => {
-                let handle = with(unit, &exact, &held);
-                Ok(background::started(cx, &handle, &host, WHAT))
-            }
+            Ok(Ok(unit)) => started(unit),
             Ok(Err(output)) => ended(cx, &host, &exact, &held, &output).await,
             Err(failure) => {
                 // If this also fails, the file on the node still has the names of the packages to hold.
@@ -114,8 +96,7 @@ impl Action for Install {
         let held = read_texts(handle.get("held"));
         match background::poll(cx, &host, handle, WHAT).await {
             Ok(Unit::Ended(output)) => {
-                let exact = from_value(handle.get("packages"));
-                ended(cx, &host, &exact, &held, &output).await
+                ended(cx, &host, &from_value(handle.get("packages")), &held, &output).await
             }
             Ok(unit) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
             Err(failure) => {
@@ -151,12 +132,7 @@ impl Action for Install {
                 // Each minor release has a separate repository, and the step that changed the repository is undone after this one.
                 package_repository::point(&host, &packages, version.minor()).await?;
             }
-            let way = if before.get("lower") == Some(&Value::Bool(true)) {
-                InstallMode::Upgrade
-            } else {
-                InstallMode::Downgrade
-            };
-            let command = packages.install(&old, way).await?;
+            let command = packages.install(&old, modes(before).1).await?;
             packages.hold(Hold::Unhold, &held).await?;
             let installed = host.ask(command).await;
             hold_again(cx, &host, &packages, &held).await?;
@@ -171,10 +147,35 @@ impl Action for Install {
             return Ok(());
         }
         // The next steps of the rollback expect the old kubelet.
-        host.ask(Command::change(["systemctl", "daemon-reload"])).await?;
-        host.ask(Command::change(["systemctl", "restart", "kubelet"])).await?;
+        host.change(&["systemctl", "daemon-reload"]).await?;
+        host.change(&["systemctl", "restart", "kubelet"]).await?;
         restart_kubelet::wait_for_version(cx, &host, back_to).await;
         Ok(())
+    }
+}
+
+/// Finds the packages of a version in the repository of a host.
+async fn resolve(
+    host: &Host,
+    packages: &Packages<'_>,
+    names: &[String],
+    version: &Version,
+) -> Result<Vec<Package>, Failure> {
+    if let Some(exact) = packages.resolve(names, version).await? {
+        return Ok(exact);
+    }
+    // The package index may be outdated if the new version is a patch release of the same minor release.
+    packages.update().await?;
+    let text = format!("the repository of {} does not have {} {version}", host.name, names.join(", "));
+    let hint = format!("put `package repository minor={}` before this step", version.minor());
+    packages.resolve(names, version).await?.ok_or_else(|| Failure::last(text).with_hint(hint))
+}
+
+/// Returns the direction of the installation, and that of its undo.
+fn modes(before: &Value) -> (InstallMode, InstallMode) {
+    match before.get("lower") {
+        Some(Value::Bool(true)) => (InstallMode::Downgrade, InstallMode::Upgrade),
+        _ => (InstallMode::Upgrade, InstallMode::Downgrade),
     }
 }
 
@@ -213,20 +214,16 @@ async fn hold_again(
         return Ok(());
     }
     packages.hold(Hold::Hold, held).await?;
-    host.ask(Command::change(["rm", "-f", &held_file(cx)])).await.map(drop)
+    host.change(&["rm", "-f", &held_file(cx)]).await
 }
 
 /// Returns the path of the file on the node with the packages to hold. It is not in /run, so that it survives a reboot.
 fn held_file(cx: &Context) -> String {
-    format!("{FOLDER}/{}-{}.held", cx.run_id, background::step_hash(cx))
+    format!("{FOLDER}/{}", background::step_file(cx, "held"))
 }
 
 fn names(cx: &Context) -> Result<Vec<String>, Failure> {
     args::words(cx, "packages")?.iter().map(|name| checked_name(name)).collect()
-}
-
-fn with(unit: Value, exact: &[Package], held: &[String]) -> Value {
-    with_fields(&unit, [("packages", to_value(exact)), ("held", texts(held))])
 }
 
 fn to_value(packages: &[Package]) -> Value {
@@ -234,11 +231,7 @@ fn to_value(packages: &[Package]) -> Value {
 }
 
 fn from_value(value: Option<&Value>) -> Vec<Package> {
-    let Some(Value::Record(fields)) = value else { return Vec::new() };
-    let package = |(name, version): (&String, &Value)| {
-        Some(Package { name: name.clone(), version: version.as_text()?.to_string() })
-    };
-    fields.iter().filter_map(package).collect()
+    read_fields(value).map(|(name, version)| Package { name, version }).collect()
 }
 
 #[cfg(test)]

@@ -19,6 +19,9 @@ const OLD: &str = "kup.dev/old";
 /// How many nodes are patched at the same time.
 const AT_ONCE: usize = 8;
 
+/// Returns the patch that a node needs, if any.
+type PatchOf = fn(&LiveNode) -> Option<Json>;
+
 pub(crate) struct MarkOldWorkers;
 
 pub(crate) struct UnmarkWorkers;
@@ -44,26 +47,16 @@ fn unmark(node: &LiveNode) -> Option<Json> {
 }
 
 /// Returns the nodes for which a patch is needed.
-fn wanting(nodes: &[LiveNode], patch: fn(&LiveNode) -> Option<Json>) -> Vec<String> {
+fn wanting(nodes: &[LiveNode], patch: PatchOf) -> Vec<String> {
     nodes.iter().filter(|node| patch(node).is_some()).map(|node| node.name.clone()).collect()
 }
 
 /// Patches nodes. A node that has left the cluster needs no patch.
-async fn change(
-    kube: &kube::Client,
-    names: Vec<String>,
-    patch: fn(&LiveNode) -> Option<Json>,
-) -> Result<(), Failure> {
-    let changes = names.into_iter().map(|name| {
-        let kube = kube.clone();
-        async move {
-            match cordon::change(&kube, &name, patch).await {
-                Ok(_) => Ok(()),
-                Err(failure) => match api::find_live_node(&kube, &name).await? {
-                    Some(_) => Err(failure),
-                    None => Ok(()),
-                },
-            }
+async fn change(kube: &kube::Client, names: Vec<String>, patch: PatchOf) -> Result<(), Failure> {
+    let changes = names.into_iter().map(|name| async move {
+        match cordon::change(kube, &name, patch).await {
+            Err(failure) if api::find_live_node(kube, &name).await?.is_some() => Err(failure),
+            Ok(_) | Err(_) => Ok(()),
         }
     });
     let mut changes = futures::stream::iter(changes).buffer_unordered(AT_ONCE);
@@ -103,13 +96,11 @@ fn open_control_plane(cx: &Context) -> Option<&str> {
 impl Action for MarkOldWorkers {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         if let Some(node) = open_control_plane(cx) {
-            return Ok(Check::Done(
-                format!("no marks, because {node} would take most of the evicted pods").into(),
-            ));
+            return Ok(done(format!("no marks, because {node} would take most of the evicted pods")));
         }
         let old = old_workers(cx, &api::client(&cx.ports)?).await?;
         Ok(match wanting(&old, mark).len() {
-            0 => Check::Done("no old workers to mark".into()),
+            0 => done("no old workers to mark"),
             unmarked => needs(count(unmarked, "old worker"), "marked"),
         })
     }
@@ -132,7 +123,7 @@ impl Action for UnmarkWorkers {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let nodes = api::live_nodes(&api::client(&cx.ports)?).await?;
         Ok(match wanting(&nodes, unmark).len() {
-            0 => Check::Done("no worker is marked".into()),
+            0 => done("no worker is marked"),
             marked => needs(count(marked, "marked worker"), "unmarked"),
         })
     }

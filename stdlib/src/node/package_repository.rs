@@ -28,7 +28,7 @@ impl Action for PackageRepository {
         let file = Repository::expect(&host, packages.manager).await?;
         let stale = fetches(cx) && file.has_old_key(cx, &host).await?;
         if file.pointed_at(minor, base) == file && !stale && has(&packages, minor).await? {
-            return Ok(Check::Done(format!("{} names {minor}", file.path).into()));
+            return Ok(done(format!("{} names {minor}", file.path)));
         }
         let now = file.minors().iter().map(Minor::to_string).collect::<Vec<_>>().join(", ");
         Ok(needs_with(now, minor.to_string(), file.into_value()))
@@ -39,36 +39,12 @@ impl Action for PackageRepository {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         let old = Repository::from_value(before)?;
-        let done = async {
-            let new = old.pointed_at(minor, base(cx)?);
-            if fetches(cx) {
-                new.fetch_key(cx, &host).await?;
-            }
-            new.write(&host).await?;
-            // `download packages` may have already read the index.
-            if !fetches(cx) && has(&packages, minor).await? {
-                return Ok(());
-            }
-            packages.update().await?;
-            if has(&packages, minor).await? {
-                return Ok(());
-            }
-            Err(Failure::last(format!("the repository has no packages of {minor}"))
-                .with_hint("check whether this minor has been released, and whether your mirror has it"))
+        let Err(failure) = switch(cx, &host, &packages, &old, minor).await else {
+            return Ok(Progress::Done(Value::Text(old.path)));
         };
-        match done.await {
-            Ok(()) => Ok(Progress::Done(Value::Text(old.path))),
-            Err(failure) => {
-                // Restore the old file, so that the node does not keep a repository that it cannot read.
-                if let Err(also) = old.write(&host).await {
-                    return Err(Failure {
-                        hint: format!("write {} back on {}: {}", old.path, host.name, also.message),
-                        ..failure
-                    });
-                }
-                Err(failure)
-            }
-        }
+        // Restore the old file, so that the node does not keep a repository that it cannot read.
+        let Err(also) = old.write(&host).await else { return Err(failure) };
+        Err(failure.with_hint(format!("write {} back on {}: {}", old.path, host.name, also.message)))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
@@ -76,6 +52,31 @@ impl Action for PackageRepository {
         Repository::from_value(before)?.write(&host).await?;
         Packages::of(&host).await?.update().await
     }
+}
+
+/// Writes the repository that the step wants instead of the old one, and checks that it has packages.
+async fn switch(
+    cx: &Context,
+    host: &Host,
+    packages: &Packages<'_>,
+    old: &Repository,
+    minor: Minor,
+) -> Result<(), Failure> {
+    let new = old.pointed_at(minor, base(cx)?);
+    if fetches(cx) {
+        new.fetch_key(cx, host).await?;
+    }
+    new.write(host).await?;
+    // `download packages` may have already read the index.
+    if !fetches(cx) && has(packages, minor).await? {
+        return Ok(());
+    }
+    packages.update().await?;
+    if has(packages, minor).await? {
+        return Ok(());
+    }
+    Err(Failure::last(format!("the repository has no packages of {minor}"))
+        .with_hint("check whether this minor has been released, and whether your mirror has it"))
 }
 
 /// Changes the repository to a minor release and reads its index. An undo needs this if only an older repository has the old packages.
@@ -103,7 +104,7 @@ pub(crate) fn base(cx: &Context) -> Result<Option<&str>, Failure> {
 
 /// Returns whether the step downloads the signing key.
 pub(crate) fn fetches(cx: &Context) -> bool {
-    args::optional_text(cx, "key") == Some("fetch")
+    args::is(cx, "key", "fetch")
 }
 
 /// Reads a keyring. Returns `None` if the file does not exist or cannot be parsed.
@@ -131,22 +132,17 @@ impl Repository {
     /// not use TLS, the node must already have the same key, for example with an earlier expiry date.
     pub(crate) async fn fetch_key(&self, cx: &Context, host: &Host) -> Result<(), Failure> {
         // dnf itself downloads the key that its repository file names.
-        let Some(path) = self.keyring() else { return Ok(()) };
-        let Some((base, minor)) = self.address() else { return Ok(()) };
+        let Some((path, (base, minor))) = self.keyring().zip(self.address()) else { return Ok(()) };
         let url = format!("{base}/{minor}/deb/Release.key");
         let file = format!("/tmp/kup-key-{minor}");
         let helper = ["/usr/lib/apt/apt-helper", "download-file", &url, &file];
         let output = host.run(Command::read(helper)).await?;
         let new = if output.ok() { keyring(host, &file).await } else { Ok(None) };
         host.run(Command::read(["rm", "-f", &file])).await?;
-        if !output.ok() {
-            let said = failure::classify("apt-helper download-file", &output);
-            return Err(Failure { message: format!("cannot read {url}"), ..said });
-        }
-        let mend = "look at that address, or copy the key to the node yourself";
-        let Some(new) = new? else {
-            return Err(Failure::last(format!("there is no key at {url}")).with_hint(mend));
-        };
+        failure::expect("apt-helper download-file", output)
+            .map_err(|said| Failure { message: format!("cannot read {url}"), ..said })?;
+        let hint = "look at that address, or copy the key to the node yourself";
+        let new = new?.ok_or_else(|| Failure::last(format!("there is no key at {url}")).with_hint(hint))?;
         if new.ends().is_some_and(|ends| ends <= cx.ports.clock.wall()) {
             let text = format!("the key at {url} has expired, too");
             return Err(Failure::last(text)

@@ -21,10 +21,10 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 const RELEASE: &str = "/proc/sys/kernel/osrelease";
 
 /// The file that Debian packages create when they need a reboot.
-const WANTED: &str = "/var/run/reboot-required";
+const REBOOT_REQUIRED: &str = "/var/run/reboot-required";
 
 /// How often the node is polled.
-const AGAIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct Reboot;
 
@@ -35,12 +35,11 @@ impl Action for Reboot {
         let boot = boot_id(&host).await?;
         let asked = host.read(&marker(cx)).await?;
         if asked.as_deref().is_some_and(|before| before.trim() != boot) {
-            return Ok(Check::Done(format!("{} was rebooted", host.name).into()));
+            return Ok(done(format!("{} was rebooted", host.name)));
         }
-        let always = cx.args.get("always") == Some(&Value::Bool(true));
-        if asked.is_none() && !always && !is_wanted(&host).await? {
-            let note = format!("nothing on {} asks for a reboot; `always=true` reboots it anyway", host.name);
-            return Ok(Check::Done(note.into()));
+        if asked.is_none() && !args::is_true(cx, "always") && !is_wanted(&host).await? {
+            let name = &host.name;
+            return Ok(done(format!("nothing on {name} asks for a reboot; `always=true` reboots it anyway")));
         }
         let now = format!("boot {}", boot.split('-').next().unwrap_or_default());
         Ok(needs_with(now, "a new boot", Value::Text(boot)))
@@ -49,30 +48,27 @@ impl Action for Reboot {
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let boot = before.as_text().unwrap_or_default();
-        host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
+        host.make_folder(FOLDER).await?;
         host.write(&marker(cx), &format!("{boot}\n"), 0o600).await?;
         match host.shell.run(&Command::change(["systemctl", "reboot"])).await {
             Ok(output) if !output.ok() => return Err(failure::classify("systemctl reboot", &output)),
             // The reboot may close the connection. The boot ID shows later whether it has happened.
             Ok(_) | Err(ShellError::Lost { .. }) => {}
-            Err(error @ (ShellError::Unreachable { .. } | ShellError::Refused(_))) => {
-                return Err(failure::shell(&error));
-            }
+            Err(error) => return Err(failure::shell(&error)),
         }
         let handle = record([("boot", Value::Text(boot.to_string()))]);
-        Ok(pending(&handle, format!("{} goes down", host.name), AGAIN))
+        Ok(pending(&handle, format!("{} goes down", host.name), POLL_INTERVAL))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
-        let before = handle.get("boot").and_then(Value::as_text).unwrap_or_default();
         let boot = match host.answered(host.shell.read(BOOT_ID).await)? {
             Ok(Some(bytes)) => String::from_utf8_lossy(&bytes).trim().to_string(),
             Ok(None) => return Err(Failure::last(format!("{} has no {BOOT_ID}", host.name))),
-            Err(reason) => return Ok(pending(handle, reason, AGAIN)),
+            Err(reason) => return Ok(pending(handle, reason, POLL_INTERVAL)),
         };
-        if boot == before {
-            return Ok(pending(handle, format!("{} has not gone down yet", host.name), AGAIN));
+        if boot == read_text(handle.get("boot")) {
+            return Ok(pending(handle, format!("{} has not gone down yet", host.name), POLL_INTERVAL));
         }
         let is_node = host.node.as_ref().is_none_or(|node| !node.outside_cluster);
         if let Some(kube) = cx.ports.kube.as_ref().filter(|_| is_node) {
@@ -83,7 +79,7 @@ impl Action for Reboot {
                 Err(failure) => Some(failure.message),
             };
             if let Some(reason) = reason {
-                return Ok(pending(handle, reason, AGAIN));
+                return Ok(pending(handle, reason, POLL_INTERVAL));
             }
         }
         Ok(Progress::Done(Value::Text(format!("boot {}", boot.split('-').next().unwrap_or_default()))))
@@ -93,11 +89,11 @@ impl Action for Reboot {
 /// Returns whether the installed packages need a reboot.
 pub(crate) async fn is_wanted(host: &Host) -> Result<bool, Failure> {
     if host.packages() != Some(PackageManager::Dnf) {
-        let asks = host.run(Command::read(["test", "-e", WANTED])).await?.ok();
+        let asks = host.run(Command::read(["test", "-e", REBOOT_REQUIRED])).await?.ok();
         return Ok(asks || has_newer_kernel(host, |_, _| true).await?);
     }
     let mut output = host.run(Command::read(["needs-restarting", "-r"]).as_root()).await?;
-    if output.code == 127 || output.stderr.contains("command not found") {
+    if failure::is_missing(&output) {
         // dnf5 has only the command, and accepts `-r` too.
         output = host.run(Command::read(["dnf", "needs-restarting", "-r"]).as_root()).await?;
     }
@@ -132,9 +128,8 @@ async fn has_newer_kernel(host: &Host, replaces: fn(&str, &str) -> bool) -> Resu
     let mut kernels = boot.lines().filter_map(|file| file.strip_prefix("vmlinuz-"));
     // A container runs the kernel of its host, regardless of the kernels that are installed in it.
     let is_its_own = kernels.clone().any(|kernel| kernel == running.trim());
-    Ok(is_its_own
-        && kernels
-            .any(|kernel| replaces(kernel, running.trim()) && numbers(kernel) > numbers(running.trim())))
+    let is_newer = |kernel| replaces(kernel, running.trim()) && numbers(kernel) > numbers(running.trim());
+    Ok(is_its_own && kernels.any(is_newer))
 }
 
 async fn boot_id(host: &Host) -> Result<String, Failure> {
@@ -144,7 +139,7 @@ async fn boot_id(host: &Host) -> Result<String, Failure> {
 }
 
 fn marker(cx: &Context) -> String {
-    format!("{FOLDER}/{}-{}.boot", cx.run_id, background::step_hash(cx))
+    format!("{FOLDER}/{}", background::step_file(cx, "boot"))
 }
 
 #[cfg(test)]

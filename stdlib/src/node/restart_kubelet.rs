@@ -11,9 +11,10 @@ use dsl::value::Version;
 use engine::event::Class;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
-use kube::api::Api;
 
 use crate::api::LiveNode;
+use crate::health::Problem;
+use crate::health::node::LEASES;
 use crate::host::binary::{of_unit, version_of};
 use crate::host::{failure, systemd};
 use crate::verb::*;
@@ -21,16 +22,16 @@ use crate::verb::*;
 /// The systemd unit.
 const KUBELET: &str = "kubelet";
 /// How often the kubelet is polled.
-pub(crate) const AGAIN: Duration = Duration::from_secs(1);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the kubelet must stay healthy. A kubelet that cannot start exits within a second, and systemd restarts it after ten seconds.
 pub(crate) const SETTLE: Duration = Duration::from_secs(1);
 /// The same for a control plane node. After this time, the API shows which static pods the new kubelet
 /// restarts. Otherwise the last status from the old kubelet could be mistaken for their health.
 const SETTLE_STATIC_PODS: Duration = Duration::from_secs(3);
 /// How long a rollback waits for a kubelet.
-const ROLLBACK_PATIENCE: Duration = Duration::from_secs(30);
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of restarts by systemd after which the step fails.
-const LOOPS: u64 = 5;
+const MOST_RESTARTS: u64 = 5;
 /// How many seconds a kubelet must run after systemd has restarted it. With some errors, it first reports that its node is Ready.
 const STABLE: i64 = 10;
 
@@ -41,24 +42,19 @@ impl Action for RestartKubelet {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let installed = installed(&host).await?;
-        let needs = |now: String| needs(now, installed.to_string());
-        let Some(kube) = &cx.ports.kube else {
-            // Without an API, the version of the running process is unknown.
-            return Ok(needs(String::new()));
+        // Without an API, the version of the running process is unknown.
+        let running = match &cx.ports.kube {
+            Some(kube) => running_version(&api::live_node(kube, &host.name).await?),
+            None => None,
         };
-        let running = api::live_node(kube, &host.name).await?;
-        match running_version(&running) {
-            Some(version) if version == installed => Ok(runs_installed(cx, format!("kubelet is {version}"))),
-            Some(version) => Ok(needs(version.to_string())),
-            None => Ok(needs(String::new())),
-        }
+        Ok(compare(cx, running, &installed, format!("kubelet is {installed}")))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let installed = installed(&host).await?;
         let before = before_restart(cx, &host, installed).await?;
-        host.ask(Command::change(["systemctl", "daemon-reload"])).await?;
+        host.change(&["systemctl", "daemon-reload"]).await?;
         systemd::restart(&host, KUBELET, &[]).await?;
         before.after(cx, &host, KUBELET).await
     }
@@ -68,18 +64,28 @@ impl Action for RestartKubelet {
     }
 }
 
+/// Returns the answer of a check before a restart. `note` is the evidence if the installed version runs already.
+pub(crate) fn compare(cx: &Context, running: Option<Version>, installed: &Version, note: String) -> Check {
+    match running {
+        Some(running) if running == *installed => runs_installed(cx, note),
+        running => {
+            needs(running.map(|version| version.to_string()).unwrap_or_default(), installed.to_string())
+        }
+    }
+}
+
 /// Waits until a kubelet that is restarted by a rollback reports its old version. Then the next step can return the node to
 /// service. After half a minute the rollback continues, because a later step may repair what stops the kubelet.
 pub(crate) async fn wait_for_version(cx: &Context, host: &Host, version: Option<Version>) {
     let Some(version) = version.filter(|_| cx.ports.kube.is_some()) else { return };
     let since = cx.ports.clock.now();
     while !reports_version(cx, host, &version).await
-        && cx.ports.clock.now().saturating_sub(since) < ROLLBACK_PATIENCE
+        && cx.ports.clock.now().saturating_sub(since) < ROLLBACK_TIMEOUT
     {
-        cx.ports.clock.sleep(AGAIN).await;
+        cx.ports.clock.sleep(POLL_INTERVAL).await;
     }
     // The kubelet can restart the static pods. The rollback must see this before it changes the next control plane node.
-    if host.node.as_ref().is_some_and(|node| node.control_plane) {
+    if host.is_control_plane() {
         cx.ports.clock.sleep(2 * SETTLE_STATIC_PODS).await;
     }
 }
@@ -103,11 +109,7 @@ pub(crate) async fn before_restart(
     host: &Host,
     installed: Version,
 ) -> Result<KubeletState, Failure> {
-    let lease = match &cx.ports.kube {
-        Some(kube) => renewed(kube, &host.name).await?,
-        None => None,
-    };
-    Ok(KubeletState { installed, lease })
+    Ok(KubeletState { installed, lease: renewed(cx, &host.name).await? })
 }
 
 impl KubeletState {
@@ -120,16 +122,13 @@ impl KubeletState {
     /// Starts to follow the new process. `restarts` is how often systemd has restarted the unit so far.
     pub(crate) async fn follows(self, cx: &Context, host: &Host, restarts: u64) -> Progress {
         // The old process has ended by now, so any later renewal of the lease comes from the new one.
-        let after = match &cx.ports.kube {
-            Some(kube) => renewed(kube, &host.name).await.unwrap_or(None),
-            None => None,
-        };
+        let after = renewed(cx, &host.name).await.unwrap_or(None);
         let mut handle =
             record([("version", Value::Version(self.installed)), ("restarts", number(restarts))]);
         if let Some(lease) = after.or(self.lease) {
             handle = with_fields(&handle, [("lease", Value::Text(lease.to_string()))]);
         }
-        pending(&handle, "waiting for the kubelet to start", next_poll(cx, AGAIN))
+        pending(&handle, "waiting for the kubelet to start", next_poll(cx, POLL_INTERVAL))
     }
 }
 
@@ -140,22 +139,30 @@ pub(crate) async fn follow(
     handle: &Value,
     unit: &str,
 ) -> Result<Progress, Failure> {
-    let settle = match &host.node {
-        Some(node) if node.control_plane => SETTLE_STATIC_PODS,
-        _ => SETTLE,
-    };
-    for look in ["first", "second"] {
-        match waits_for(cx, host, handle, unit).await? {
-            Some(reason) => return Ok(pending(handle, reason, next_poll(cx, AGAIN))),
-            None if look == "first" => cx.ports.clock.sleep(settle).await,
-            None => {}
-        }
+    let pause = if host.is_control_plane() { SETTLE_STATIC_PODS } else { SETTLE };
+    settle(cx, handle, pause, || waits_for(cx, host, handle, unit)).await
+}
+
+/// Ends the step if a check of the new kubelet finds no problem before a pause and after it.
+pub(crate) async fn settle<F: Future<Output = Result<Problem, Failure>>>(
+    cx: &Context,
+    handle: &Value,
+    pause: Duration,
+    check: impl Fn() -> F,
+) -> Result<Progress, Failure> {
+    let mut problem = check().await?;
+    if problem.is_none() {
+        cx.ports.clock.sleep(pause).await;
+        problem = check().await?;
     }
-    Ok(Progress::Done(handle.get("version").cloned().unwrap_or(Value::None)))
+    Ok(match problem {
+        Some(reason) => pending(handle, reason, next_poll(cx, POLL_INTERVAL)),
+        None => Progress::Done(handle.get("version").cloned().unwrap_or(Value::None)),
+    })
 }
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
-async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Option<String>, Failure> {
+async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Problem, Failure> {
     let base = u64::try_from(read_number(handle.get("restarts"))).unwrap_or(0);
     let is_active = Command::read(["systemctl", "is-active", name]);
     let active = match host.answered(host.shell.run(&is_active).await)? {
@@ -164,57 +171,54 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
     };
     let unit = Unit::of(host, name).await?;
     if unit.state == "activating (start)" {
-        return Ok(Some(format!("waiting for {name} of {} to start", host.name)));
+        return Ok(Some(format!("waiting for {name} of {} to start", host.name).into()));
     }
     // The counter of systemd starts at 0 again if a user restarts the unit.
     let loops = unit.restarts.saturating_sub(base);
     if !active || loops > 0 {
         let looping = format!("the {name} of {} does not stay up: {}", host.name, unit.state);
         let failure = systemd::with_journal(host, Failure::transient(looping.clone()), name).await;
-        if (!active && failure.class == Class::Final) || loops >= LOOPS || unit.state.starts_with("failed") {
+        if (!active && failure.class == Class::Final)
+            || loops >= MOST_RESTARTS
+            || unit.state.starts_with("failed")
+        {
             return Err(failure);
         }
         if !active {
-            return Ok(Some(looping));
+            return Ok(Some(looping.into()));
         }
     }
-    reports(cx, host, handle).await
+    Ok(reports(cx, host, handle).await)
 }
 
 /// Returns what the API does not show yet for the new kubelet: its version, a renewed lease, or the condition Ready.
-pub(crate) async fn reports(cx: &Context, host: &Host, handle: &Value) -> Result<Option<String>, Failure> {
-    let Some(kube) = &cx.ports.kube else { return Ok(None) };
+pub(crate) async fn reports(cx: &Context, host: &Host, handle: &Value) -> Problem {
+    let report = unreported(cx, &host.name, handle).await;
     // While apiservers restart, they may return any error, including 401 and 403. None of them is a failure.
-    let node = match api::live_node(kube, &host.name).await {
-        Ok(node) => node,
-        Err(failure) => return Ok(Some(failure.message)),
-    };
-    let wanted = handle.get("version");
-    match running_version(&node) {
-        Some(version) if Some(&Value::Version(version.clone())) == wanted => {}
-        version => {
-            let version = version.map_or("no version".to_string(), |v| v.to_string());
-            return Ok(Some(format!("the kubelet still reports {version}")));
-        }
+    report.unwrap_or_else(|failure| Some(failure.reason()))
+}
+
+async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Problem, Failure> {
+    let Some(kube) = &cx.ports.kube else { return Ok(None) };
+    let node = api::live_node(kube, name).await?;
+    let running = running_version(&node).map(Value::Version);
+    if running.is_none() || running.as_ref() != handle.get("version") {
+        let version = running.map_or("no version".to_string(), |version| version.to_string());
+        return Ok(Some(format!("the kubelet still reports {version}").into()));
     }
-    let known = handle.get("lease").and_then(Value::as_text).and_then(|text| text.parse::<Timestamp>().ok());
-    match renewed(kube, &host.name).await {
-        Ok(Some(renewed)) if known.is_none_or(|known| renewed > known) => {}
-        // A node without a lease is judged by the other signs.
-        Ok(None) if known.is_none() => {}
-        Ok(_) => return Ok(Some("the kubelet has not renewed its lease yet".to_string())),
-        Err(failure) => return Ok(Some(failure.message)),
+    // A node that had no lease is judged by the other signs.
+    if let (renewed, Ok(known)) = (renewed(cx, name).await?, read_text(handle.get("lease")).parse())
+        && renewed <= Some(known)
+    {
+        return Ok(Some("the kubelet has not renewed its lease yet".into()));
     }
-    if !node.is_ready() {
-        return Ok(Some("the node is not Ready".to_string()));
-    }
-    Ok(None)
+    Ok((!node.is_ready()).then(|| "the node is not Ready".into()))
 }
 
 /// The service of a kubelet, as its node reports it.
 pub(crate) struct Service {
     /// Why the kubelet does not work, if the service shows it.
-    pub(crate) problem: Option<String>,
+    pub(crate) problem: Problem,
     /// When the process started, in seconds. The time comes from the node's clock.
     started: Option<i64>,
 }
@@ -247,7 +251,7 @@ impl Service {
             ("active", _) => (is_restarted && is_new).then(loops),
             _ => Some(format!("the service {unit} of {host} is {}", systemd::state(said))),
         };
-        Service { problem, started: times.map(|(_, started)| started) }
+        Service { problem: problem.map(Reason::from), started: times.map(|(_, started)| started) }
     }
 
     /// Returns whether the state of a node in the API is older than the kubelet process, and therefore comes from the
@@ -308,9 +312,10 @@ async fn installed(host: &Host) -> Result<Version, Failure> {
     }
 }
 
-async fn renewed(kube: &kube::Client, node: &str) -> Result<Option<Timestamp>, Failure> {
-    let leases = Api::<Lease>::namespaced(kube.clone(), "kube-node-lease");
-    let lease = api::find(&format!("read the lease of {node}"), leases.get(node)).await?;
+/// Returns when the kubelet of a node has renewed its lease last. Returns `None` if there is no lease, or no API.
+async fn renewed(cx: &Context, node: &str) -> Result<Option<Timestamp>, Failure> {
+    let Some(kube) = &cx.ports.kube else { return Ok(None) };
+    let lease = api::find_in::<Lease>(&format!("read the lease of {node}"), kube, LEASES, node).await?;
     Ok(lease.and_then(|lease| lease.spec?.renew_time).map(|time| time.0))
 }
 
@@ -457,7 +462,7 @@ mod tests {
         let bench = node();
         let cx = bench.step(&[]);
         let host = Host::of(&cx).unwrap();
-        for (version, lasts) in [("v1.33.4", Duration::ZERO), ("v1.32.8", ROLLBACK_PATIENCE)] {
+        for (version, lasts) in [("v1.33.4", Duration::ZERO), ("v1.32.8", ROLLBACK_TIMEOUT)] {
             let before = cx.ports.clock.now();
             wait_for_version(&cx, &host, version.parse().ok()).await;
             assert_eq!(cx.ports.clock.now() - before, lasts);

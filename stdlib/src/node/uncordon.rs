@@ -1,7 +1,5 @@
 //! `uncordon`: makes a node schedulable again if kup cordoned it.
 
-use engine::finding::WARNING;
-
 use crate::node::cordon::{self, CordonOwner, LEFT};
 use crate::verb::*;
 
@@ -14,21 +12,22 @@ impl Action for Uncordon {
         let claimed = node.cordoned_by.is_some();
         Ok(match cordon::cordon_owner(&node) {
             CordonOwner::None if claimed => needs("uncordoned by hand, still marked by kup", "schedulable"),
-            CordonOwner::None => Check::Done("schedulable".into()),
+            CordonOwner::None => done("schedulable"),
             CordonOwner::Kup => needs("cordoned", "schedulable"),
-            CordonOwner::Other => Check::Done(left_cordoned(cordon::node_of(cx)?).into()),
+            CordonOwner::Other => done(left_cordoned(cordon::node_of(cx)?)),
         })
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        cordon::uncordon(&api::client(&cx.ports)?, cordon::node_of(cx)?).await?;
+        cordon::uncordon_step(cx).await?;
         Ok(Progress::Done(Value::None))
     }
 }
 
 /// Returns the result for a node that kup leaves cordoned. Pods that find no other node do not start again.
-fn left_cordoned(node: &str) -> String {
-    format!("{LEFT}{WARNING}{node} takes no new pods until you uncordon it: kubectl uncordon {node}")
+fn left_cordoned(node: &str) -> Note {
+    let warning = format!("{node} takes no new pods until you uncordon it: kubectl uncordon {node}");
+    Note::from(LEFT).with_warnings([warning])
 }
 
 #[cfg(test)]

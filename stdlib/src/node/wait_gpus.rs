@@ -6,13 +6,14 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{Node, Pod};
 
 use crate::api::Source;
+use crate::health::Problem;
 use crate::health::pod::not_ready;
 use crate::inventory;
 use crate::node::cordon;
 use crate::verb::*;
 
 /// How often the node is polled.
-const AGAIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The label in which NVIDIA's operator reports the state of a driver upgrade (NVIDIA/k8s-operator-libs: pkg/upgrade/consts.go).
 const UPGRADE: &str = "nvidia.com/gpu-driver-upgrade-state";
@@ -29,10 +30,7 @@ pub(crate) struct WaitGpus;
 impl Action for WaitGpus {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let wanted = wanted(cx)?;
-        if wanted == 0 {
-            return Ok(Check::Done("it had no GPU".into()));
-        }
-        Ok(needs("", count(wanted, "GPU")))
+        Ok(if wanted == 0 { done("it had no GPU") } else { needs("", count(wanted, "GPU")) })
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
@@ -43,7 +41,7 @@ impl Action for WaitGpus {
     async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress, Failure> {
         let wanted = wanted(cx)?;
         let gpus = count(wanted, "GPU");
-        Ok(steady(passes, look(cx, wanted).await?, (&format!("{gpus} are there"), gpus), AGAIN))
+        Ok(steady(passes, missing(cx, wanted).await?, &format!("{gpus} are there"), &gpus, POLL_INTERVAL))
     }
 }
 
@@ -53,30 +51,30 @@ fn wanted(cx: &Context) -> Result<u64, Failure> {
 }
 
 /// Returns what the step still waits for, or `None` if all GPUs are available.
-async fn look(cx: &Context, wanted: u64) -> Result<Option<String>, Failure> {
+async fn missing(cx: &Context, wanted: u64) -> Result<Problem, Failure> {
     let kube = api::client(&cx.ports)?;
     let name = cordon::node_of(cx)?;
     let pods = api::pods_of(&kube, name, Source::Cache);
     let (node, pods) = match futures::try_join!(api::node(&kube, name), pods) {
         Ok(seen) => seen,
         // If the API does not answer for a moment, this is not a failure.
-        Err(failure) => return Ok(Some(failure.message)),
+        Err(failure) => return Ok(Some(failure.reason())),
     };
     if let Some(why) = driver(&node)? {
-        return Ok(Some(why));
+        return Ok(Some(why.into()));
     }
     let sick = pods.iter().filter(|pod| is_vendors(pod) && !api::is_finished(pod)).find_map(not_ready);
     let offered = node.status.as_ref().map_or(0, inventory::gpus);
-    let missing = (offered < wanted).then(|| format!("{name} offers {offered} of {}", count(wanted, "GPU")));
-    Ok(match (missing, sick) {
-        (Some(missing), Some(sick)) => Some(api::chain([missing, sick])),
-        (missing, sick) => missing.or(sick),
-    })
+    if offered >= wanted {
+        return Ok(sick);
+    }
+    let missing = Reason::from(format!("{name} offers {offered} of {}", count(wanted, "GPU")));
+    Ok(Some(missing.because(sick.unwrap_or_default())))
 }
 
 /// Returns the state of a driver upgrade by the operator, or `None` if there is none. Fails if the upgrade has failed.
 pub(crate) fn driver(node: &Node) -> Result<Option<String>, Failure> {
-    let name = node.metadata.name.as_deref().unwrap_or_default();
+    let name = api::name(&node.metadata);
     match api::label(&node.metadata, UPGRADE) {
         None | Some("" | "upgrade-done") => Ok(None),
         Some("upgrade-failed") => {
@@ -92,8 +90,7 @@ pub(crate) fn is_vendors(pod: &Pod) -> bool {
     let selector = pod.spec.as_ref().and_then(|spec| spec.node_selector.as_ref());
     let chosen =
         selector.is_some_and(|s| s.keys().any(|key| VENDORS.iter().any(|vendor| key.starts_with(vendor))));
-    let daemon = api::controller(&pod.metadata).is_some_and(|owner| owner.kind == "DaemonSet");
-    daemon && (chosen || pod.metadata.namespace.as_deref() == Some(OPERATOR))
+    api::is_owned_by(pod, "DaemonSet") && (chosen || pod.metadata.namespace.as_deref() == Some(OPERATOR))
 }
 
 #[cfg(test)]

@@ -6,16 +6,15 @@
 
 use std::time::Duration;
 
-use engine::finding::WARNING;
 use engine::inventory::Node;
 
 use crate::api::Source;
 use crate::etcd::cluster;
 use crate::health::cluster::Rollouts;
 use crate::health::{self, PodStarts, Problem, manifests};
+use crate::host::rancher;
 use crate::node::cordon;
 use crate::node::restart_kubelet::Service;
-use crate::providers::rancher;
 use crate::verb::*;
 
 /// How long the rollouts of a cluster may make no progress before the step fails. There is no limit
@@ -25,8 +24,8 @@ const STANDSTILL: Duration = Duration::from_secs(15 * 60);
 /// The time between two checks after a change by the user.
 const AFTER_CHANGE: Duration = Duration::from_secs(3);
 
-/// The field of the handle that exists if the last check has found a problem with the service of the kubelet.
-const DOWN: &str = "down";
+/// The fields of the handle for the progress of the rollouts.
+const ROLLOUT_FIELDS: [&str; 4] = ["changes", "updated", "idle", "at"];
 
 pub(crate) struct WaitHealthy;
 
@@ -97,68 +96,73 @@ impl Action for WaitHealthy {
         if !matches!(scope, Scope::Etcd | Scope::Host) {
             api::client(&cx.ports)?;
         }
-        let name = scope.name(cx)?;
-        Ok(needs("", format!("{name} healthy")))
+        Ok(needs("", format!("{} healthy", scope.name(cx)?)))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let reason = format!("checking the {}", Scope::of(cx)?.name(cx)?);
-        Ok(pending(&handle(0, &PodStarts::new(), &Rollouts::default()), reason, Duration::ZERO))
+        Ok(pending(&History::default().to_value(), reason, Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, last: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let scope = Scope::of(cx)?;
         let name = scope.name(cx)?;
-        let (passes, mut starts, mut rollouts) = read(last);
-        let mut is_down = last.get(DOWN).is_some();
+        let mut history = History::from_value(handle);
         let (wanted, again) = scope.window(cx);
-        let is_last = passes + 1 >= wanted;
-        let changed = check_changed(cx, scope, &mut starts).await;
-        let look = match scope {
-            _ if changed != Ok(None) => changed,
-            Scope::Host => check_host(cx).await,
-            Scope::Node => {
-                let (kube, node) = (api::client(&cx.ports)?, cordon::node_of(cx)?);
-                check_node(cx, &kube, node, is_last, &mut starts, &mut is_down).await
-            }
-            Scope::ControlPlane => {
-                let kube = api::client(&cx.ports)?;
-                match health::control_plane::check(cx, &kube, &mut starts).await {
-                    // In the lane of a node, the upgrade is not complete, and the node may be drained.
-                    Ok(None) if cx.node.is_none() => health::addons::check(cx, &kube).await,
-                    found => found,
-                }
-            }
-            Scope::Etcd => cluster::check(cx).await,
-            Scope::Cluster => {
-                health::cluster::check(cx, &api::client(&cx.ports)?, &mut starts, &mut rollouts).await
-            }
-        };
-        let (passes, reason) = match look {
-            Ok(None) if is_last => {
-                let mut text = format!("{name} healthy");
-                if scope == Scope::Cluster {
-                    let held_up = health::cluster::held_up(cx, &api::client(&cx.ports)?).await?;
-                    held_up.iter().for_each(|rollout| text.push_str(&format!("{WARNING}{rollout}")));
-                }
-                return Ok(Progress::Done(Value::Text(text)));
-            }
-            Ok(None) => (passes + 1, format!("{name} looks healthy; is it stable?")),
-            Ok(Some(finding)) => (0, finding),
+        let is_last = history.passes + 1 >= wanted;
+        let (passes, reason) = match check_once(cx, scope, is_last, &mut history).await {
+            Ok(None) if is_last => return conclude(cx, scope, format!("{name} healthy")).await,
+            Ok(None) => (history.passes + 1, format!("{name} looks healthy; is it stable?").into()),
+            Ok(Some(problem)) => (0, problem),
             // Right after its start, an apiserver may reject requests that it accepts a second later.
-            Err(failure) => (0, failure.message),
+            Err(failure) => (0, failure.reason()),
         };
-        if scope == Scope::Cluster && rollouts.idle >= STANDSTILL {
-            let waited = Value::Duration(STANDSTILL.as_secs() * 1000);
-            return Err(Failure::last(format!("no progress for {waited}, waiting for {reason}")));
+        if scope == Scope::Cluster && history.rollouts.idle >= STANDSTILL {
+            return Err(
+                Failure::last(format!("no progress for {}", duration_value(STANDSTILL))).waiting_for(&reason)
+            );
         }
-        let pause = if passes == 0 { rollouts.pause() } else { Duration::ZERO };
-        let mut handle = handle(passes, &starts, &rollouts);
-        if is_down {
-            handle = with_fields(&handle, [(DOWN, Value::Bool(true))]);
-        }
-        Ok(pending(&handle, reason, next_poll(cx, again).max(pause)))
+        let pause = if passes == 0 { history.rollouts.pause() } else { Duration::ZERO };
+        Ok(pending(&History { passes, ..history }.to_value(), reason, next_poll(cx, again).max(pause)))
     }
+}
+
+/// Checks a scope once. `is_last` says whether the step ends if this check finds no problem.
+async fn check_once(
+    cx: &Context,
+    scope: Scope,
+    is_last: bool,
+    history: &mut History,
+) -> Result<Problem, Failure> {
+    if let Some(problem) = check_changed(cx, scope, &mut history.starts).await? {
+        return Ok(Some(problem));
+    }
+    let kube = api::client(&cx.ports);
+    match scope {
+        Scope::Host => check_host(cx).await,
+        Scope::Node => check_node(cx, &kube?, is_last, history).await,
+        Scope::ControlPlane => {
+            let kube = kube?;
+            match health::control_plane::check(cx, &kube, &mut history.starts).await? {
+                // In the lane of a node, the upgrade is not complete, and the node may be drained.
+                None if cx.node.is_none() => health::addons::check(cx, &kube).await,
+                found => Ok(found),
+            }
+        }
+        Scope::Etcd => cluster::check(cx).await,
+        Scope::Cluster => {
+            health::cluster::check(cx, &kube?, &mut history.starts, &mut history.rollouts).await
+        }
+    }
+}
+
+/// Returns the result of the step. For the cluster, it warns about the rollouts that left-out nodes hold up.
+async fn conclude(cx: &Context, scope: Scope, text: String) -> Result<Progress, Failure> {
+    let held_up = if scope == Scope::Cluster { health::cluster::held_up(cx).await? } else { Vec::new() };
+    if held_up.is_empty() {
+        return Ok(Progress::Done(Value::Text(text)));
+    }
+    Ok(Progress::Noted(Note::from(text).with_warnings(held_up)))
 }
 
 /// Checks the control plane nodes that a step of the user may have changed. etcd is asked without the API.
@@ -188,62 +192,69 @@ async fn check_host(cx: &Context) -> Result<Problem, Failure> {
 async fn check_node(
     cx: &Context,
     kube: &kube::Client,
-    name: &str,
     is_last: bool,
-    starts: &mut PodStarts,
-    is_down: &mut bool,
+    history: &mut History,
 ) -> Result<Problem, Failure> {
-    let host = Host::of_any(cx)?;
+    let (name, host) = (cordon::node_of(cx)?, Host::of_any(cx)?);
     let unit = rancher::kubelet_unit(&host);
-    if *is_down && let Some(problem) = Service::of(&host, unit).await?.problem {
+    if history.is_down
+        && let Some(problem) = Service::of(&host, unit).await?.problem
+    {
         return Ok(Some(problem));
     }
-    *is_down = false;
+    history.is_down = false;
     let pods = if is_last { Source::Etcd } else { Source::Cache };
-    let (found, node) = health::node::check(cx, kube, name, pods, starts).await?;
+    let (found, node) = health::node::check(cx, kube, name, pods, &mut history.starts).await?;
     if found.is_some() || !is_last || !host.has_systemd() {
         return Ok(found);
     }
     let service = Service::of(&host, unit).await?;
-    *is_down = service.problem.is_some();
-    let is_outdated = service.is_newer_than(&node);
-    Ok(service.problem.or_else(|| {
-        is_outdated
-            .then(|| format!("the kubelet of {} has started, and has not reported its state", host.name))
-    }))
+    history.is_down = service.problem.is_some();
+    let outdated =
+        || format!("the kubelet of {} has started, and has not reported its state", host.name).into();
+    let outdated = service.is_newer_than(&node).then(outdated);
+    Ok(service.problem.or(outdated))
 }
 
-/// Creates the handle: the number of successful checks in a row, the starts of each static pod, and the progress of the rollouts.
-fn handle(passes: i64, starts: &PodStarts, rollouts: &Rollouts) -> Value {
-    let starts = starts.iter().map(|(pod, mark)| (pod.clone(), Value::Text(mark.clone())));
-    let handle = record([("passes", number(passes)), ("starts", Value::Record(starts.collect()))]);
-    if *rollouts == Rollouts::default() {
-        return handle;
-    }
-    // Each check counts the old pods again.
-    let Rollouts { changes, updated, idle, at, old: _ } = *rollouts;
-    let rollouts = record([
-        ("changes", number(changes)),
-        ("updated", number(updated)),
-        ("idle", number(idle.as_millis())),
-        ("at", number(at.as_millis())),
-    ]);
-    with_fields(&handle, [("rollouts", rollouts)])
+/// The results of the earlier checks of a step. They are its handle.
+#[derive(Default)]
+struct History {
+    /// The number of successful checks in a row.
+    passes: i64,
+    starts: PodStarts,
+    rollouts: Rollouts,
+    /// Whether the last check has found a problem with the service of the kubelet.
+    is_down: bool,
 }
 
-/// Reads the handle. Missing values start from the beginning.
-fn read(handle: &Value) -> (i64, PodStarts, Rollouts) {
-    let rollouts = handle.get("rollouts");
-    let [changes, updated, idle, at] = ["changes", "updated", "idle", "at"]
-        .map(|field| read_number(rollouts.and_then(|rollouts| rollouts.get(field))));
-    let [idle, at] = [idle, at].map(|ms| Duration::from_millis(ms.unsigned_abs()));
-    let starts = match handle.get("starts") {
-        Some(Value::Record(starts)) => {
-            starts.iter().filter_map(|(pod, mark)| Some((pod.clone(), mark.as_text()?.to_string()))).collect()
+impl History {
+    fn to_value(&self) -> Value {
+        let starts = self.starts.iter().map(|(pod, mark)| (pod.clone(), Value::Text(mark.clone())));
+        let mut handle =
+            record([("passes", number(self.passes)), ("starts", Value::Record(starts.collect()))]);
+        if self.rollouts != Rollouts::default() {
+            // Each check counts the old pods again.
+            let Rollouts { changes, updated, idle, at, old: _ } = self.rollouts;
+            let numbers =
+                [number(changes), number(updated), number(idle.as_millis()), number(at.as_millis())];
+            let rollouts = ROLLOUT_FIELDS.map(String::from).into_iter().zip(numbers).collect();
+            handle = with_fields(&handle, [("rollouts", Value::Record(rollouts))]);
         }
-        _ => PodStarts::new(),
-    };
-    (read_number(handle.get("passes")), starts, Rollouts { changes, updated, idle, at, old: 0 })
+        if self.is_down { with_fields(&handle, [("down", Value::Bool(true))]) } else { handle }
+    }
+
+    /// Reads a handle. Missing values start from the beginning.
+    fn from_value(handle: &Value) -> History {
+        let rollouts = handle.get("rollouts").unwrap_or(&Value::None);
+        let [changes, updated, idle, at] = ROLLOUT_FIELDS.map(|field| read_number(rollouts.get(field)));
+        let [idle, at] = [idle, at].map(|ms| Duration::from_millis(ms.unsigned_abs()));
+        History {
+            passes: read_number(handle.get("passes")),
+            starts: read_fields(handle.get("starts")).collect(),
+            rollouts: Rollouts { changes, updated, idle, at, old: 0 },
+            is_down: handle.get("down").is_some(),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -9,12 +9,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 
 use crate::api::Source;
-use crate::health::pod::{not_ready_anywhere, start_causes};
+use crate::health::Problem;
+use crate::health::pod::{is_running, not_ready_anywhere, start_causes};
 use crate::node::cordon;
 use crate::verb::*;
 
 /// How often the pods are polled.
-const AGAIN: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Implements `note pods`.
 pub(crate) struct NotePods;
@@ -24,6 +25,8 @@ pub(crate) struct WaitPods;
 
 /// A controller: its namespace, kind and name.
 type Owner = (String, String, String);
+
+type PodsByNamespace = BTreeMap<String, Vec<Pod>>;
 
 #[async_trait]
 impl Action for NotePods {
@@ -37,10 +40,11 @@ impl Action for NotePods {
         let there: BTreeSet<Owner> = here.iter().filter_map(comes_back).collect();
         let all = of_namespaces(&kube, &there).await?;
         // Controllers with pods that are not Ready now are ignored, because these pods may never become Ready.
-        let well = |owner: &&Owner| unready(&all, owner).next().is_none();
-        let owners: Vec<Value> = there.iter().filter(well).map(|owner| Value::Text(written(owner))).collect();
+        let healthy = there.iter().filter(|owner| unready(&all, owner).next().is_none());
+        let owners: Vec<_> =
+            healthy.map(|(namespace, kind, name)| format!("{namespace}/{kind}/{name}")).collect();
         let pods = here.iter().filter_map(comes_back).count();
-        Ok(Progress::Done(record([("owners", Value::List(owners)), ("pods", number(pods))])))
+        Ok(Progress::Done(record([("owners", texts(&owners)), ("pods", number(pods))])))
     }
 }
 
@@ -49,7 +53,7 @@ impl Action for WaitPods {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let owners = owners(cx)?;
         if owners.is_empty() {
-            return Ok(Check::Done("there was no pod that would be recreated".into()));
+            return Ok(done("there was no pod that would be recreated"));
         }
         Ok(needs("", ready(owners.len())))
     }
@@ -65,11 +69,11 @@ impl Action for WaitPods {
         let missing = match of_namespaces(&kube, &owners).await {
             Ok(all) => reason(&kube, &all, &owners).await,
             // If the API does not answer for a moment, this is not a failure.
-            Err(failure) => Some(failure.message),
+            Err(failure) => Some(failure.reason()),
         };
         // When a controller replaces a pod, there is a moment without either, so one check is not enough.
         let ready = ready(owners.len());
-        Ok(steady(passes, missing, (&ready, ready.clone()), AGAIN))
+        Ok(steady(passes, missing, &ready, &ready, POLL_INTERVAL))
     }
 }
 
@@ -90,10 +94,6 @@ fn owner(pod: &Pod) -> Option<Owner> {
     Some((namespace, owner.kind.clone(), owner.name.clone()))
 }
 
-fn written((namespace, kind, name): &Owner) -> String {
-    format!("{namespace}/{kind}/{name}")
-}
-
 fn owners(cx: &Context) -> Result<BTreeSet<Owner>, Failure> {
     let read = |text: &String| {
         let mut parts = text.splitn(3, '/').map(str::to_string);
@@ -107,10 +107,7 @@ fn owners(cx: &Context) -> Result<BTreeSet<Owner>, Failure> {
 }
 
 /// Lists the pods in the namespaces of the controllers.
-async fn of_namespaces(
-    kube: &kube::Client,
-    owners: &BTreeSet<Owner>,
-) -> Result<BTreeMap<String, Vec<Pod>>, Failure> {
+async fn of_namespaces(kube: &kube::Client, owners: &BTreeSet<Owner>) -> Result<PodsByNamespace, Failure> {
     let namespaces: BTreeSet<&String> = owners.iter().map(|(namespace, ..)| namespace).collect();
     let mut all = BTreeMap::new();
     for namespace in namespaces {
@@ -122,34 +119,20 @@ async fn of_namespaces(
 }
 
 /// Returns the pods of a controller that are not Ready.
-fn unready<'a>(all: &'a BTreeMap<String, Vec<Pod>>, of: &Owner) -> impl Iterator<Item = &'a Pod> {
-    let of = of.clone();
-    let pods = all.get(&of.0).map(Vec::as_slice).unwrap_or_default().iter();
-    pods.filter(move |pod| owner(pod).as_ref() == Some(&of) && !api::is_finished(pod) && !api::is_ready(pod))
+fn unready<'a>(all: &'a PodsByNamespace, of: &'a Owner) -> impl Iterator<Item = &'a Pod> {
+    let pods = all.get(&of.0).into_iter().flatten();
+    pods.filter(move |pod| owner(pod).as_ref() == Some(of) && !api::is_finished(pod) && !api::is_ready(pod))
 }
 
 /// Returns the pods that the step waits for. Only names the first one.
-async fn reason(
-    kube: &kube::Client,
-    all: &BTreeMap<String, Vec<Pod>>,
-    owners: &BTreeSet<Owner>,
-) -> Option<String> {
+async fn reason(kube: &kube::Client, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -> Problem {
     let pods: Vec<&Pod> = owners.iter().flat_map(|owner| unready(all, owner)).collect();
     let first = pods.first()?;
-    let why = not_ready_anywhere(first)?;
-    let more = and_more(pods.len());
-    let loads = loads(first).then(|| "its startup probe has not passed yet".to_string());
-    let causes = [Some(format!("{why}{more}")), loads].into_iter().flatten();
-    Some(api::chain(causes.chain(start_causes(kube, first).await)))
-}
-
-/// Returns whether a container is running, but has not passed its startup probe.
-fn loads(pod: &Pod) -> bool {
-    let statuses = pod.status.as_ref().and_then(|status| status.container_statuses.as_deref());
-    statuses.unwrap_or_default().iter().any(|container| {
-        let runs = container.state.as_ref().is_some_and(|state| state.running.is_some());
-        runs && container.started == Some(false)
-    })
+    let mut reason = ending_with(&not_ready_anywhere(first)?, &and_more(pods.len()));
+    if api::statuses(first).iter().any(|status| is_running(status) && status.started == Some(false)) {
+        reason = reason.because("its startup probe has not passed yet");
+    }
+    Some(reason.because(start_causes(kube, first).await))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use kube::core::Status;
 use crate::verb::*;
 
 /// How long to wait after a response without `retryAfterSeconds`. kubectl waits for the same time.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The identity of a pod at the start of the drain. A pod with the same name but another UID is a different pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,9 +45,7 @@ pub(crate) async fn evict(kube: &kube::Client, target: &Target, grace: Option<u6
         .body(body(target, grace).into_bytes());
     let request = match request {
         Ok(request) => request,
-        Err(error) => {
-            return EvictionResult::Refused(Failure::last(format!("cannot evict {target}: {error}")));
-        }
+        Err(error) => return by_class(Failure::last(format!("cannot evict {target}: {error}"))),
     };
     match api::raw(kube.request_text(request)).await {
         Some(Ok(_)) => EvictionResult::Accepted,
@@ -73,24 +71,21 @@ fn judge(target: &Target, status: &Status) -> EvictionResult {
     let causes = details.map(|details| details.causes.as_slice()).unwrap_or_default();
     let cause = |reason: &str| causes.iter().find(|cause| cause.reason == reason);
     let wait = details.map(|details| details.retry_after_seconds).filter(|seconds| *seconds > 0);
-    let wait = wait.map_or(AGAIN, |seconds| Duration::from_secs(u64::from(seconds)));
+    let wait = wait.map_or(RETRY_AFTER, |seconds| Duration::from_secs(u64::from(seconds)));
+    let later = |why: &str| EvictionResult::Later(why.to_string(), wait);
     match status.code {
         // A webhook may refuse an eviction while its operator moves the pod, as in Strimzi and KubeVirt. It can choose any code.
-        _ if status.message.starts_with("admission webhook ") => {
-            EvictionResult::Later(status.message.clone(), wait)
-        }
+        _ if status.message.starts_with("admission webhook ") => later(&status.message),
         404 => EvictionResult::Gone,
         409 if status.message.contains("UID in precondition") => EvictionResult::Gone,
         // Disruption budgets and the API's rate limit both return 429, but only a budget is named as the cause.
         429 => match cause("DisruptionBudget") {
             Some(cause) => budget(target, &cause.message, wait),
-            None if is_throttled(&status.message) => {
-                EvictionResult::Later("the API is busy".to_string(), wait)
-            }
-            None => EvictionResult::Later(status.message.clone(), wait),
+            None if is_throttled(&status.message) => later("the API is busy"),
+            None => later(&status.message),
         },
         403 if cause("NamespaceTerminating").is_some() => {
-            EvictionResult::Later("its namespace is being deleted".to_string(), AGAIN)
+            EvictionResult::Later("its namespace is being deleted".to_string(), RETRY_AFTER)
         }
         // Waiting does not help here: the API never evicts a pod that two budgets select.
         500 if status.message.contains("more than one PodDisruptionBudget") => {
@@ -106,7 +101,7 @@ fn judge(target: &Target, status: &Status) -> EvictionResult {
             // kup lacks a login or a right. Other refusals can depend on the state of the pod or of its budget.
             match code == 401 || (code == 403 && status.message.contains("is forbidden: User ")) {
                 true => by_class(failure),
-                false => EvictionResult::Later(failure.message, wait),
+                false => later(&failure.message),
             }
         }
     }
@@ -120,7 +115,7 @@ fn is_throttled(message: &str) -> bool {
 /// Retries temporary errors, for example while an apiserver restarts. A final error stops the drain.
 fn by_class(failure: Failure) -> EvictionResult {
     match failure.class {
-        Class::Transient | Class::Unknown => EvictionResult::Later(failure.message, AGAIN),
+        Class::Transient | Class::Unknown => EvictionResult::Later(failure.message, RETRY_AFTER),
         Class::Final => EvictionResult::Refused(failure),
     }
 }
@@ -179,7 +174,7 @@ mod tests {
             "details": { "causes": [{ "reason": "DisruptionBudget", "message": why }] },
         });
         let text = "PDB shop/db needs 2 healthy, has 1".to_string();
-        assert_eq!(answer(status), EvictionResult::Held("db".to_string(), text, AGAIN));
+        assert_eq!(answer(status), EvictionResult::Held("db".to_string(), text, RETRY_AFTER));
     }
 
     #[test]
@@ -191,11 +186,11 @@ mod tests {
         });
         assert_eq!(answer(status), EvictionResult::Later(why.to_string(), Duration::from_secs(10)));
         let throttled = json!({ "code": 429, "message": "Too many requests" });
-        assert_eq!(answer(throttled), EvictionResult::Later("the API is busy".into(), AGAIN));
+        assert_eq!(answer(throttled), EvictionResult::Later("the API is busy".into(), RETRY_AFTER));
         let webhook = "admission webhook \"virt-launcher-eviction-interceptor.kubevirt.io\" denied the request: \
                        Eviction triggered evacuation of VMI \"shop/db\"";
         let moved = json!({ "code": 429, "message": webhook });
-        assert_eq!(answer(moved), EvictionResult::Later(webhook.into(), AGAIN));
+        assert_eq!(answer(moved), EvictionResult::Later(webhook.into(), RETRY_AFTER));
     }
 
     #[test]
@@ -215,7 +210,7 @@ mod tests {
         let webhook = "admission webhook \"x\" denied the request: the operator moves the pod";
         for code in [400, 401, 403, 404, 409, 422, 500] {
             let status = json!({ "code": code, "message": webhook });
-            assert_eq!(answer(status), EvictionResult::Later(webhook.into(), AGAIN), "{code}");
+            assert_eq!(answer(status), EvictionResult::Later(webhook.into(), RETRY_AFTER), "{code}");
         }
         let policy = "pods \"db-1\" is forbidden: ValidatingAdmissionPolicy 'x' with binding 'x' denied request: it leads";
         for (code, message) in [(422, policy), (403, policy), (403, "pdb disruptions allowed is negative")] {

@@ -15,6 +15,11 @@ pub(crate) struct AllowedEvictions {
     pub(crate) unmanaged: bool,
 }
 
+impl AllowedEvictions {
+    /// Allows all evictions.
+    pub(crate) const ALL: AllowedEvictions = AllowedEvictions { emptydir: true, unmanaged: true };
+}
+
 /// The pods of a node, sorted by what a drain does with them.
 #[derive(Debug, Default)]
 pub(crate) struct SortedPods {
@@ -29,13 +34,13 @@ pub(crate) struct SortedPods {
 const LOCAL_STORAGE: &str = "cannot delete Pods with local storage (use --delete-emptydir-data to override)";
 const UNMANAGED: &str = "cannot delete Pods that declare no controller (use --force to override)";
 
-/// What allows the eviction of pods with an emptyDir.
+/// The argument that allows the eviction of pods with an emptyDir.
 pub(crate) const ALLOW_EMPTYDIR: &str = "`emptydir=delete` deletes their data";
 
-/// What allows the eviction of pods without a controller.
+/// The argument that allows the eviction of pods without a controller.
 pub(crate) const ALLOW_UNMANAGED: &str = "`unmanaged=delete` deletes pods that nothing will recreate";
 
-/// What a drain does with a pod.
+/// The decision of a drain about a pod.
 pub(crate) enum PodAction {
     /// It evicts the pod.
     Evict,
@@ -43,6 +48,13 @@ pub(crate) enum PodAction {
     Stay,
     /// It fails for this reason, and evicts no pod at all.
     Refuse(String),
+}
+
+impl PodAction {
+    /// Returns why the drain fails, if it does.
+    pub(crate) fn refusal(self) -> Option<String> {
+        if let PodAction::Refuse(why) = self { Some(why) } else { None }
+    }
 }
 
 impl SortedPods {
@@ -99,10 +111,9 @@ pub(crate) fn verdict(
 ) -> PodAction {
     let (owner, finished) = (pod.owner.as_ref(), pod.is_finished);
     // This only applies to DaemonSets in the API group `apps`, because other operators have kinds with the same name.
-    if let Some(owner) =
-        owner.filter(|owner| owner.kind == "DaemonSet" && owner.api_version.starts_with("apps/"))
-        && !finished
-    {
+    let daemon_set =
+        owner.filter(|owner| owner.kind == "DaemonSet" && owner.api_version.starts_with("apps/"));
+    if !finished && let Some(owner) = daemon_set {
         if daemon_sets.contains(&format!("{}/{}", pod.target.namespace, owner.name)) {
             return PodAction::Stay;
         }

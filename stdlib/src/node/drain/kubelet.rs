@@ -10,7 +10,7 @@ use crate::health::{self, Problem};
 use crate::verb::*;
 
 /// How long a drain waits for the kubelet. If it only restarts, it is back by then.
-const PATIENCE: Duration = Duration::from_secs(2 * 60);
+const TIMEOUT: Duration = Duration::from_secs(2 * 60);
 
 /// Returns why the kubelet of a node cannot stop pods now, or `None` if it can. Fails if this lasts too long. Ignores a node
 /// that was not Ready when the plan was made, because the user has accepted this.
@@ -27,16 +27,14 @@ pub(super) async fn problem(
         work.away = None;
         return Ok(None);
     };
-    let since = *work.away.get_or_insert(now);
-    if now.saturating_sub(since) < PATIENCE {
-        Ok(Some(why))
-    } else {
-        Err(health::node::kubelet_failure(cx, name, why).await)
+    if now.saturating_sub(*work.away.get_or_insert(now)) >= TIMEOUT {
+        return Err(health::node::kubelet_failure(cx, name, why).await);
     }
+    Ok(Some(why.into()))
 }
 
 /// A kubelet that reports a problem can often still stop pods. So only a pod that does not end proves that it cannot.
-fn judge(node: &LiveNode, pods: &[DrainedPod], now: Duration) -> Problem {
+fn judge(node: &LiveNode, pods: &[DrainedPod], now: Duration) -> Option<String> {
     let ready = node.ready.as_ref()?;
     let is_stuck = |pod: &DrainedPod| overdue(pod, now) && pod.finalizers.is_empty();
     let is_away = match ready.status.as_str() {

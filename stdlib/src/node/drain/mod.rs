@@ -12,10 +12,10 @@ use engine::event::Class;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Volume};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
-use kube::api::Api;
 use runtime::pod;
 
 use crate::api::Source;
+use crate::health::Problem;
 use crate::node::cordon::{self, CordonOwner};
 use crate::preflight::scheduling::may_take;
 use crate::verb::*;
@@ -33,17 +33,17 @@ pub(crate) mod remaining;
 mod work;
 
 /// How often the node is polled.
-const AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
 /// forces this after six minutes, so a longer wait would not help.
-const DETACH: Duration = Duration::from_secs(7 * 60);
+const DETACH_TIMEOUT: Duration = Duration::from_secs(7 * 60);
 
 /// How long after its grace period a pod counts as stuck.
 const SLACK: Duration = Duration::from_secs(10);
 
 /// How many volume claims are read at the same time.
-const CLAIMS: usize = 8;
+const CLAIMS_AT_ONCE: usize = 8;
 
 pub(crate) struct Drain;
 
@@ -57,15 +57,15 @@ impl Action for Drain {
             return Ok(needs("schedulable", "empty"));
         }
         let own = pod::uid();
-        let look = |source| look(&kube, name, source, allow(cx), own.as_deref());
+        let list = |source| sort_pods(&kube, name, source, allow(cx), own.as_deref());
         // A plan checks all nodes, so the list comes from the cache.
-        let (node, sorted) = futures::try_join!(api::live_node(&kube, name), look(Source::Cache))?;
+        let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(Source::Cache))?;
         let mut pods = sorted.whole()?.evict;
         if pods.is_empty() && cordon::cordon_owner(&node) != CordonOwner::None {
             // The cached list may be outdated.
-            pods = look(Source::Etcd).await?.whole()?.evict;
+            pods = list(Source::Etcd).await?.whole()?.evict;
             if pods.is_empty() {
-                return Ok(Check::Done("cordoned, nothing left to evict".into()));
+                return Ok(done("cordoned, nothing left to evict"));
             }
         }
         let now = match slow(cx, &pods) {
@@ -79,44 +79,32 @@ impl Action for Drain {
         let kube = api::client(&cx.ports)?;
         let name = cordon::node_of(cx)?;
         let ours = cordon::cordon(&kube, name, &cx.run_id).await?;
-        let sorted = look(&kube, name, Source::Etcd, allow(cx), pod::uid().as_deref()).await?;
-        let sorted = match sorted.whole() {
-            Ok(sorted) => sorted,
-            Err(refused) => {
-                // Nothing was evicted, so restore the previous state of the node.
-                if ours {
-                    cordon::uncordon(&kube, name).await?;
-                }
-                return Err(refused);
-            }
-        };
+        let sorted = sort_pods(&kube, name, Source::Etcd, allow(cx), pod::uid().as_deref()).await?.whole();
+        if sorted.is_err() && ours {
+            // Nothing was evicted, so restore the previous state of the node.
+            cordon::uncordon(&kube, name).await?;
+        }
+        let sorted = sorted?;
         if sorted.evict.is_empty() {
             return Ok(Progress::Done(Value::Text("nothing to evict".into())));
         }
         let volumes = volumes(&kube, &sorted).await?;
         let work = DrainState::new(sorted.evict, volumes);
-        let reason = evictions(work.total);
-        Ok(Progress::Pending { handle: work.to_value(), reason: reason.into(), again: Duration::ZERO })
+        Ok(pending(&work.to_value(), evictions(work.total), Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let kube = api::client(&cx.ports)?;
         let name = cordon::node_of(cx)?;
         let mut work = DrainState::from_value(handle)?;
-        match step(cx, &kube, name, &mut work, pod::uid().as_deref()).await {
-            Ok(None) => Ok(Progress::Done(Value::Text(work.summary()))),
-            Ok(Some(reason)) => Ok(Progress::Pending {
-                handle: work.to_value(),
-                reason: reason.into(),
-                again: next_poll(cx, AGAIN),
-            }),
+        let (reason, again) = match step(cx, &kube, name, &mut work, pod::uid().as_deref()).await {
+            Ok(None) => return Ok(Progress::Done(Value::Text(work.summary()))),
+            Ok(Some(reason)) => (reason, POLL_INTERVAL),
             // The apiserver may be running on this node, or may be restarting.
-            Err(failure) if failure.class == Class::Transient => {
-                let (handle, reason) = (work.to_value(), failure.message);
-                Ok(Progress::Pending { handle, reason: reason.into(), again: next_poll(cx, 2 * AGAIN) })
-            }
-            Err(failure) => Err(failure),
-        }
+            Err(failure) if failure.class == Class::Transient => (failure.reason(), 2 * POLL_INTERVAL),
+            Err(failure) => return Err(failure),
+        };
+        Ok(Progress::Pending { handle: work.to_value(), reason, again: next_poll(cx, again) })
     }
 
     fn blocked_by(&self, handle: &Value) -> Vec<String> {
@@ -124,8 +112,7 @@ impl Action for Drain {
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<(), Failure> {
-        cordon::uncordon(&api::client(&cx.ports)?, cordon::node_of(cx)?).await?;
-        Ok(())
+        cordon::uncordon_step(cx).await
     }
 }
 
@@ -137,7 +124,7 @@ async fn step(
     node: &str,
     work: &mut DrainState,
     own: Option<&str>,
-) -> Result<Option<String>, Failure> {
+) -> Result<Problem, Failure> {
     let now = cx.ports.clock.wall();
     let listed = async {
         match cx.is_large_run() && work.is_new() {
@@ -147,13 +134,13 @@ async fn step(
         }
     };
     let (mut pods, object) = futures::try_join!(listed, api::find_live_node(kube, node))?;
-    if !work.pods.iter().any(|victim| find(&pods, victim).is_some()) {
+    if !work.pods.iter().any(|victim| victim.find(&pods).is_some()) {
         // The cached list may be outdated, so kup confirms with a current list that all pods are gone.
         pods = pods_on(kube, node, Source::Etcd).await?;
-        work.pods.retain(|victim| find(&pods, victim).is_some());
+        work.pods.retain(|victim| victim.find(&pods).is_some());
     }
     for victim in &mut work.pods {
-        victim.evicted |= find(&pods, victim).is_some_and(|pod| pod.end.is_some());
+        victim.evicted |= victim.find(&pods).is_some_and(|pod| pod.end.is_some());
     }
     if !work.pods.is_empty()
         && let Some(why) = kubelet::problem(cx, object.as_ref(), &pods, work, now).await?
@@ -161,67 +148,58 @@ async fn step(
         return Ok(Some(why));
     }
     if let Some(pod) = pods.iter().find(|pod| own == Some(pod.target.uid.as_str())) {
-        needs_a_node(kube, node, work, &pods, pod, now).await?;
+        delay_own_pod(kube, node, work, &pods, pod, now).await?;
     }
-    let grace = grace(cx);
-    let waits = waits_for_others(work, &pods, own);
-    let due = work.pods.iter().enumerate().filter(|(_, victim)| {
-        !victim.evicted && victim.retry <= now && find(&pods, victim).is_some() && !waits(victim)
-    });
+    let (grace, waits) = (grace(cx), waits_for_others(work, &pods, own));
+    let is_due = |victim: &PodToEvict| victim.is_kept(&pods) && victim.retry <= now && !waits(victim);
+    let due = work.pods.iter().enumerate().filter(|(_, victim)| is_due(victim));
     let answers =
-        due.map(|(i, victim)| async move { (i, eviction::evict(kube, &victim.target, grace).await) });
+        due.map(|(at, victim)| async move { (at, eviction::evict(kube, &victim.target, grace).await) });
     let answers = futures::future::join_all(answers).await;
-    // kup looks up the cause for the first blocked pod only, because only this one is shown.
-    let first = work.pods.iter().position(|victim| !victim.evicted && find(&pods, victim).is_some());
-    if first.is_none_or(|first| answers.iter().any(|(i, _)| *i == first)) {
-        work.blocked_by.clear();
-    }
-    let mut gone = BTreeSet::new();
-    let mut refused = None;
-    let mut held = None;
-    for (i, answer) in answers {
-        match answer {
-            EvictionResult::Accepted => work.pods[i].evicted = true,
-            EvictionResult::Gone => drop(gone.insert(i)),
-            EvictionResult::Later(why, wait) => {
-                work.pods[i].why = why;
-                work.pods[i].retry = now + wait;
-            }
-            EvictionResult::Held(budget, why, wait) => {
-                work.pods[i].why = why;
-                work.pods[i].retry = now + wait;
-                held = held.or(Some((i, budget)));
-            }
-            EvictionResult::Refused(failure) => refused = refused.or(Some(failure)),
-        }
-    }
-    if let Some(failure) = refused {
-        return Err(failure);
-    }
-    let first = work
-        .pods
-        .iter()
-        .enumerate()
-        .position(|(i, victim)| !victim.evicted && !gone.contains(&i) && find(&pods, victim).is_some());
-    if let Some((i, budget)) = held.filter(|(i, _)| first == Some(*i)) {
-        let pod = &mut work.pods[i];
-        let (causes, nodes) = budget::causes(kube, node, &pod.target.namespace, &budget).await;
-        work.blocked_by = nodes;
-        pod.why = api::chain([std::mem::take(&mut pod.why)].into_iter().chain(causes));
-    }
-    let mut i = 0;
-    work.pods.retain(|_| {
-        i += 1;
-        !gone.contains(&(i - 1))
-    });
+    note_answers(kube, node, work, &pods, answers, now).await?;
     if !work.pods.is_empty() {
         return Ok(Some(reason(work, &pods, now, own)));
     }
-    attached(kube, node, work, now).await
+    wait_for_volumes(kube, node, work, now).await
 }
 
-fn find<'a>(pods: &'a [DrainedPod], victim: &PodToEvict) -> Option<&'a DrainedPod> {
-    pods.iter().find(|pod| pod.target == victim.target)
+/// Adds the answers to evictions to the state. Each answer has the index of its pod.
+async fn note_answers(
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+    pods: &[DrainedPod],
+    answers: Vec<(usize, EvictionResult)>,
+    now: Duration,
+) -> Result<(), Failure> {
+    // kup looks up the cause for the first blocked pod only, because only this one is shown.
+    let first = work.pods.iter().position(|victim| victim.is_kept(pods));
+    if first.is_none_or(|first| answers.iter().any(|(at, _)| *at == first)) {
+        work.blocked_by.clear();
+    }
+    let (mut gone, mut held) = (Vec::new(), None);
+    for (at, answer) in answers {
+        let victim = &mut work.pods[at];
+        match answer {
+            EvictionResult::Accepted => victim.evicted = true,
+            EvictionResult::Gone => gone.push(victim.target.clone()),
+            EvictionResult::Later(why, wait) => (victim.why, victim.retry) = (why.into(), now + wait),
+            EvictionResult::Held(budget, why, wait) => {
+                (victim.why, victim.retry) = (why.into(), now + wait);
+                held = held.or(Some((victim.target.clone(), budget)));
+            }
+            EvictionResult::Refused(failure) => return Err(failure),
+        }
+    }
+    work.pods.retain(|victim| !gone.contains(&victim.target));
+    if let Some(first) = work.pods.iter_mut().find(|victim| victim.is_kept(pods))
+        && let Some((target, budget)) = held.filter(|(target, _)| *target == first.target)
+    {
+        let (causes, nodes) =
+            budget::causes(kube, node, &target.namespace, &budget).await.unwrap_or_default();
+        (first.why, work.blocked_by) = (first.why.clone().because(causes), nodes);
+    }
+    Ok(())
 }
 
 /// Returns a check whether a pod is the one of kup, and must wait because others are still there.
@@ -231,13 +209,13 @@ fn waits_for_others<'p>(
     own: Option<&'p str>,
 ) -> impl Fn(&PodToEvict) -> bool + use<'p> {
     let is_own = move |victim: &PodToEvict| own == Some(victim.target.uid.as_str());
-    let has_others = work.pods.iter().any(|victim| !is_own(victim) && find(pods, victim).is_some());
+    let has_others = work.pods.iter().any(|victim| !is_own(victim) && victim.find(pods).is_some());
     move |victim| has_others && is_own(victim)
 }
 
 /// Delays the eviction of `own`, the pod of kup, while no other node can run it. Only kup uncordons the nodes, so the run could
 /// not continue.
-async fn needs_a_node(
+async fn delay_own_pod(
     kube: &kube::Client,
     node: &str,
     work: &mut DrainState,
@@ -246,7 +224,7 @@ async fn needs_a_node(
     now: Duration,
 ) -> Result<(), Failure> {
     let has_others =
-        work.pods.iter().any(|victim| victim.target != own.target && find(pods, victim).is_some());
+        work.pods.iter().any(|victim| victim.target != own.target && victim.find(pods).is_some());
     let Some(victim) = work.pods.iter_mut().find(|victim| victim.target == own.target) else { return Ok(()) };
     if has_others || victim.evicted || victim.retry > now {
         return Ok(());
@@ -256,41 +234,34 @@ async fn needs_a_node(
     let Some(own) = pods.iter().find(is_own) else { return Ok(()) };
     let mut others = nodes.iter().filter(|other| other.metadata.name.as_deref() != Some(node));
     if !others.any(|other| api::has_condition(other, "Ready") && may_take(other, own)) {
-        victim.why = "no other node can run this pod, in which kup runs".to_string();
-        victim.retry = now + 10 * AGAIN;
+        victim.why = "no other node can run this pod, in which kup runs".into();
+        victim.retry = now + 10 * POLL_INTERVAL;
     }
     Ok(())
 }
 
 /// Returns which pods block the drain: first those that cannot be evicted yet, then those that do not end.
-fn reason(work: &DrainState, pods: &[DrainedPod], now: Duration, own: Option<&str>) -> String {
+fn reason(work: &DrainState, pods: &[DrainedPod], now: Duration, own: Option<&str>) -> Reason {
     let waits = waits_for_others(work, pods, own);
-    let there = work.pods.iter().filter(|victim| find(pods, victim).is_some() && !waits(victim));
+    let there = work.pods.iter().filter(|victim| victim.find(pods).is_some() && !waits(victim));
     let there: Vec<&PodToEvict> = there.collect();
     let held: Vec<&&PodToEvict> = there.iter().filter(|victim| !victim.evicted).collect();
     if let Some(first) = held.first() {
         let pod = format!("pod {}{}", first.target, and_more(held.len()));
-        let why = Some(first.why.clone()).filter(|why| !why.is_empty());
-        return api::chain([Some(pod), why].into_iter().flatten());
+        return Reason::from(pod).because(first.why.clone());
     }
-    let stuck: Vec<&DrainedPod> = pods
-        .iter()
-        .filter(|pod| overdue(pod, now))
-        .filter(|pod| work.pods.iter().any(|victim| victim.target == pod.target))
-        .collect();
-    if let Some(first) = stuck.first() {
-        let name = &first.target;
-        let (what, why) = match first.finalizers.as_slice() {
-            [] => {
-                ("did not end within its grace period", "does its node's runtime still answer?".to_string())
-            }
-            finalizers => ("does not end", format!("it waits for its finalizers {}", finalizers.join(", "))),
+    let is_victim = |pod: &DrainedPod| work.pods.iter().any(|victim| victim.target == pod.target);
+    let stuck: Vec<&DrainedPod> = pods.iter().filter(|pod| overdue(pod, now) && is_victim(pod)).collect();
+    if let Some(DrainedPod { target, finalizers, .. }) = stuck.first() {
+        let pod = |what: &str| Reason::from(format!("pod {target} {what}{}", and_more(stuck.len())));
+        return match finalizers.join(", ").as_str() {
+            "" => pod("did not end within its grace period").because("does its node's runtime still answer?"),
+            finalizers => pod("does not end").because(format!("it waits for its finalizers {finalizers}")),
         };
-        return api::chain([format!("pod {name} {what}{}", and_more(stuck.len())), why]);
     }
     match there.as_slice() {
-        [one] => format!("pod {} is ending", one.target),
-        many => format!("{} pods are ending", many.len()),
+        [one] => format!("pod {} is ending", one.target).into(),
+        many => format!("{} pods are ending", many.len()).into(),
     }
 }
 
@@ -302,17 +273,13 @@ fn overdue(pod: &DrainedPod, now: Duration) -> bool {
 
 /// Waits until the volumes of the evicted pods are detached, but not forever. Until then, no other
 /// node can start a pod that needs one of them.
-async fn attached(
+async fn wait_for_volumes(
     kube: &kube::Client,
     node: &str,
     work: &mut DrainState,
     now: Duration,
-) -> Result<Option<String>, Failure> {
-    if work.volumes.is_empty() {
-        return Ok(None);
-    }
-    let since = *work.gone.get_or_insert(now);
-    if now.saturating_sub(since) > DETACH {
+) -> Result<Problem, Failure> {
+    if work.volumes.is_empty() || now.saturating_sub(*work.gone.get_or_insert(now)) > DETACH_TIMEOUT {
         return Ok(None);
     }
     let mut held = Vec::new();
@@ -330,21 +297,20 @@ async fn attached(
             work.volumes.clear();
             None
         }
-        [one] => Some(format!("volume {one} is still attached")),
-        many => Some(format!("{} volumes are still attached", many.len())),
+        [one] => Some(format!("volume {one} is still attached").into()),
+        many => Some(format!("{} volumes are still attached", many.len()).into()),
     })
 }
 
 /// Lists the pods of a node and sorts them.
-async fn look(
+async fn sort_pods(
     kube: &kube::Client,
     node: &str,
     source: Source,
     allow: AllowedEvictions,
     own: Option<&str>,
 ) -> Result<SortedPods, Failure> {
-    let pods = pods_on(kube, node, source);
-    let (pods, daemon_sets) = futures::try_join!(pods, daemon_sets(kube))?;
+    let (pods, daemon_sets) = futures::try_join!(pods_on(kube, node, source), daemon_sets(kube))?;
     let mut pods = Arc::unwrap_or_clone(pods);
     // kup itself loses nothing with an emptyDir, because the pod that replaces it restores the run.
     for pod in pods.iter_mut().filter(|pod| own == Some(pod.target.uid.as_str())) {
@@ -359,19 +325,15 @@ async fn volumes(kube: &kube::Client, sorted: &SortedPods) -> Result<Vec<String>
     let stay: BTreeSet<_> = sorted.stay.iter().flat_map(claims).collect();
     let leave: BTreeSet<_> =
         sorted.evict.iter().flat_map(claims).filter(|claim| !stay.contains(claim)).collect();
-    let reads = leave.into_iter().map(|(namespace, name)| {
-        let api = Api::<PersistentVolumeClaim>::namespaced(kube.clone(), &namespace);
-        async move {
-            let what = format!("read claim {namespace}/{name}");
-            let claim = api::find(&what, api.get(&name)).await?;
-            Ok::<_, Failure>(claim.and_then(|claim| claim.spec?.volume_name))
-        }
+    let reads = leave.into_iter().map(|(namespace, name)| async move {
+        let what = format!("read claim {namespace}/{name}");
+        api::find_in::<PersistentVolumeClaim>(&what, kube, &namespace, &name).await
     });
-    let mut answers = futures::stream::iter(reads).buffered(CLAIMS);
+    let mut answers = futures::stream::iter(reads).buffered(CLAIMS_AT_ONCE);
     let mut volumes = Vec::new();
     while let Some(answer) = answers.next().await {
         match answer {
-            Ok(volume) => volumes.extend(volume),
+            Ok(claim) => volumes.extend(claim.and_then(|claim| claim.spec?.volume_name)),
             Err(failure) if failure.class == Class::Final => {
                 tracing::warn!("{}", failure.message);
                 return Ok(Vec::new());
@@ -413,12 +375,9 @@ fn slow(cx: &Context, pods: &[DrainedPod]) -> Option<String> {
         Duration::from_secs(grace(cx).or(own).unwrap_or(30))
     };
     let pod = pods.iter().max_by_key(|pod| ends(pod)).filter(|pod| ends(pod) > cx.timeout)?;
-    let shown = |time: Duration| Value::Duration(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+    let (name, needs, waits) = (&pod.target, duration_value(ends(pod)), duration_value(cx.timeout));
     Some(format!(
-        "pod {} may take {} to end, and the drain waits {}: a shorter `grace` ends it earlier",
-        pod.target,
-        shown(ends(pod)),
-        shown(cx.timeout)
+        "pod {name} may take {needs} to end, and the drain waits {waits}: a shorter `grace` ends it earlier"
     ))
 }
 

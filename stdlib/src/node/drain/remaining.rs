@@ -20,8 +20,8 @@ pub(crate) struct RemainingPods;
 impl DrainCheck for RemainingPods {
     async fn expect_drained(&self, node: &str, ports: &Ports) -> Result<(), Failure> {
         let Some(kube) = &ports.kube else { return Ok(()) };
-        let (pods, sets) = match futures::try_join!(api::pods_of(kube, node, Source::Etcd), daemon_sets(kube))
-        {
+        let pods = api::pods_of(kube, node, Source::Etcd);
+        let (pods, sets) = match futures::try_join!(pods, daemon_sets(kube)) {
             Ok(found) => found,
             // The step may repair the API, so it cannot wait for it.
             Err(failure) => {
@@ -30,8 +30,7 @@ impl DrainCheck for RemainingPods {
             }
         };
         let pods = pods.iter().filter(|pod| !api::is_finished(pod) && !returns(pod));
-        let all = AllowedEvictions { emptydir: true, unmanaged: true };
-        let left = SortedPods::new(pods.map(DrainedPod::from).collect(), &sets, all).evict;
+        let left = SortedPods::new(pods.map(DrainedPod::from).collect(), &sets, AllowedEvictions::ALL).evict;
         let names: Vec<String> = left.iter().map(|pod| pod.target.to_string()).collect();
         let (number, names) = (count(left.len(), "pod"), first_of(&names, 3));
         if left.is_empty() {

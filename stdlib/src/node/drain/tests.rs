@@ -399,9 +399,9 @@ async fn the_pod_of_kup_is_evicted_last() {
     });
     let (cx, own) = (context(&cluster, "w1", &[]).await, Some("uid-kup"));
     let kube = api::client(&cx.ports).unwrap();
-    let refused = look(&kube, "w1", Source::Etcd, allow(&cx), None).await.unwrap().whole();
+    let refused = sort_pods(&kube, "w1", Source::Etcd, allow(&cx), None).await.unwrap().whole();
     assert!(refused.is_err_and(|failure| failure.message.contains("local storage")));
-    let sorted = look(&kube, "w1", Source::Etcd, allow(&cx), own).await.unwrap().whole().unwrap();
+    let sorted = sort_pods(&kube, "w1", Source::Etcd, allow(&cx), own).await.unwrap().whole().unwrap();
     let mut work = DrainState::new(sorted.evict, Vec::new());
     cluster.answer(EVICT_DB, 429, held());
     let reason = step(&cx, &kube, "w1", &mut work, own).await.unwrap().unwrap();

@@ -12,7 +12,7 @@ use crate::verb::*;
 pub(super) const BLOCKED_BY: &str = "blocked_by";
 
 /// The state of a drain.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DrainState {
     /// The number of pods at the start.
     pub(crate) total: usize,
@@ -37,7 +37,19 @@ pub(crate) struct PodToEvict {
     /// The time of the next request, since the Unix epoch.
     pub(crate) retry: Duration,
     /// Why the last request was not accepted.
-    pub(crate) why: String,
+    pub(crate) why: Reason,
+}
+
+impl PodToEvict {
+    /// Finds the pod in a list of the API.
+    pub(super) fn find<'p>(&self, pods: &'p [DrainedPod]) -> Option<&'p DrainedPod> {
+        pods.iter().find(|pod| pod.target == self.target)
+    }
+
+    /// Returns whether the pod is in a list of the API, and still needs its eviction.
+    pub(super) fn is_kept(&self, pods: &[DrainedPod]) -> bool {
+        !self.evicted && self.find(pods).is_some()
+    }
 }
 
 impl DrainState {
@@ -45,16 +57,10 @@ impl DrainState {
     pub(crate) fn new(pods: Vec<DrainedPod>, volumes: Vec<String>) -> DrainState {
         let victim = |DrainedPod { target, end, .. }| {
             // A pod that is already ending needs no eviction.
-            PodToEvict { target, evicted: end.is_some(), retry: Duration::ZERO, why: String::new() }
+            PodToEvict { target, evicted: end.is_some(), retry: Duration::ZERO, why: Reason::default() }
         };
-        DrainState {
-            total: pods.len(),
-            pods: pods.into_iter().map(victim).collect(),
-            volumes,
-            gone: None,
-            away: None,
-            blocked_by: Vec::new(),
-        }
+        let total = pods.len();
+        DrainState { total, pods: pods.into_iter().map(victim).collect(), volumes, ..DrainState::default() }
     }
 
     /// Returns whether no pod has been evicted yet, or could not be evicted.
@@ -82,7 +88,12 @@ impl DrainState {
         // A record for each pod would need several times the memory, and a large cluster has very many pods.
         let pod = |PodToEvict { target, evicted, retry, why }: &PodToEvict| {
             let Target { uid, namespace, name } = target;
-            Value::Text(format!("{namespace}/{name}/{uid}/{evicted}/{}/{why}", retry.as_millis()))
+            let text = |why: &str| format!("{namespace}/{name}/{uid}/{evicted}/{}/{why}", retry.as_millis());
+            let parts: Vec<String> = why.parts().into_iter().map(str::to_string).collect();
+            match parts.len() {
+                0 | 1 => Value::Text(text(why)),
+                _ => Value::List(vec![Value::Text(text("")), texts(&parts)]),
+            }
         };
         let time = |at: Option<Duration>| at.map_or(Value::None, |at| number(at.as_millis()));
         record([
@@ -104,16 +115,20 @@ impl DrainState {
 fn read(value: &Value) -> Option<DrainState> {
     let pod = |value: &Value| match value {
         Value::Text(text) => pod_of_text(text),
+        // The pod has a reason with causes.
+        Value::List(both) => {
+            let why = read_texts(both.get(1)).into_iter().collect();
+            Some(PodToEvict { why, ..pod_of_text(both.first()?.as_text()?)? })
+        }
         record => pod_of_record(record),
     };
-    let (Value::List(pods), Value::List(volumes)) = (value.get("pods")?, value.get("volumes")?) else {
+    let (Value::List(pods), Value::Number(total)) = (value.get("pods")?, value.get("total")?) else {
         return None;
     };
-    let Value::Number(total) = value.get("total")? else { return None };
     Some(DrainState {
         total: usize::try_from(*total).ok()?,
         pods: pods.iter().map(pod).collect::<Option<_>>()?,
-        volumes: volumes.iter().map(|v| v.as_text().map(str::to_string)).collect::<Option<_>>()?,
+        volumes: read_texts(Some(value.get("volumes")?)),
         gone: read_time(value.get("gone")?),
         // Older journals do not have these fields.
         away: value.get("away").and_then(read_time),
@@ -145,7 +160,7 @@ fn pod_of_record(pod: &Value) -> Option<PodToEvict> {
         target: Target { uid: text("uid")?, namespace: text("ns")?, name: text("name")? },
         evicted: pod.get("evicted")? == &Value::Bool(true),
         retry: read_time(pod.get("retry")?)?,
-        why: text("why")?,
+        why: text("why")?.into(),
     })
 }
 
@@ -192,5 +207,13 @@ mod tests {
             ("gone", Value::None),
         ]);
         assert_eq!(DrainState::from_value(&handle), Ok(state()));
+    }
+
+    #[test]
+    fn the_handle_keeps_the_causes_of_a_blocked_pod() {
+        let mut state = DrainState::new(vec![DrainedPod::default()], Vec::new());
+        state.pods[0].why = Reason::from("PDB shop/db").because("a <- b").because("c");
+        let read = DrainState::from_value(&state.to_value()).unwrap();
+        assert_eq!(read.pods[0].why.parts(), ["PDB shop/db", "a <- b", "c"]);
     }
 }
