@@ -19,13 +19,13 @@ use crate::addons::ownership::{self, LAST_APPLIED, MANAGER, Takeover, UNDO};
 use crate::verb::*;
 
 /// How often kup checks whether definitions are established.
-const AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often kup tries to take over the fields of an object that keeps changing.
 const TRIES: u32 = 5;
 
 /// The kinds that `undo` never deletes, because that would also delete what others have stored in them since.
-const STAY: [&str; 4] = [DEFINITION, "Namespace", "PersistentVolumeClaim", "PersistentVolume"];
+const KEPT_KINDS: [&str; 4] = [DEFINITION, "Namespace", "PersistentVolumeClaim", "PersistentVolume"];
 
 pub(crate) struct ApplyManifest;
 
@@ -49,7 +49,7 @@ impl Action for ApplyManifest {
         let (mut made, mut changed, mut secrets, mut titles) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for object in &mut objects {
-            let seen = look(cx, &mut lookup, object, &all).await?;
+            let seen = compare(cx, &mut lookup, object, &all).await?;
             let key = Value::Text(object.name.key());
             let change = match seen {
                 Comparison::Same => continue,
@@ -70,16 +70,13 @@ impl Action for ApplyManifest {
             titles.push(format!("{} ({change})", object.name.title()));
         }
         if titles.is_empty() {
-            return Ok(Check::Done(match all.len() {
-                1 => format!("{} is as the file says", all[0].name.title()).into(),
-                many => format!("{many} objects are as the file says").into(),
+            return Ok(done(match all.len() {
+                1 => format!("{} is as the file says", all[0].name.title()),
+                many => format!("{many} objects are as the file says"),
             }));
         }
-        let before = record([
-            ("made", Value::List(made)),
-            ("changed", Value::List(changed)),
-            ("secrets", Value::List(secrets)),
-        ]);
+        let [made, changed, secrets] = [made, changed, secrets].map(Value::List);
+        let before = record([("made", made), ("changed", changed), ("secrets", secrets)]);
         Ok(needs_with("", first_of(&titles, 3), before))
     }
 
@@ -98,40 +95,34 @@ impl Action for ApplyManifest {
         let (definitions, rest) = definitions_and_rest(cx).await?;
         for definition in &definitions {
             if let Some(reason) = unestablished(&mut lookup, definition).await? {
-                return Ok(pending(handle, reason, AGAIN));
+                return Ok(pending(handle, reason, POLL_INTERVAL));
             }
         }
         send(cx, &mut lookup, &rest, &definitions).await.map(|()| Progress::Done(Value::None))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
-        let list = |field: &str| match before.get(field) {
-            Some(Value::List(items)) => items.clone(),
-            _ => Vec::new(),
+        let names = |field| {
+            read_texts(before.get(field)).iter().filter_map(|key| ObjectName::read(key)).collect::<Vec<_>>()
         };
+        let changed = if let Some(Value::List(changed)) = before.get("changed") { &changed[..] } else { &[] };
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);
-        for one in list("changed").iter().rev() {
-            let name = one.get("object").and_then(Value::as_text).and_then(ObjectName::read);
-            let patch = one
-                .get("patch")
-                .and_then(Value::as_text)
-                .and_then(|text| serde_json::from_str::<Json>(text).ok());
-            let (Some(mut name), Some(patch)) = (name, patch) else { continue };
+        for one in changed.iter().rev() {
+            let Some(mut name) = ObjectName::read(read_text(one.get("object"))) else { continue };
+            let Ok(patch) = serde_json::from_str::<Json>(read_text(one.get("patch"))) else { continue };
             let Some(client) = lookup.api_of(&mut name).await? else { continue };
-            let params = PatchParams { field_manager: Some(UNDO.to_string()), ..PatchParams::default() };
             let what = format!("put {} back", name.title());
-            api::find(&what, client.patch(&name.name, &params, &Patch::Merge(&patch))).await?;
+            api::find(&what, client.patch(&name.name, &PatchParams::apply(UNDO), &Patch::Merge(&patch)))
+                .await?;
         }
-        for one in list("made").iter().rev() {
-            let Some(mut name) = one.as_text().and_then(ObjectName::read) else { continue };
-            if STAY.contains(&name.kind.as_str()) {
-                continue;
+        for mut name in names("made").into_iter().rev() {
+            if !KEPT_KINDS.contains(&name.kind.as_str())
+                && let Some(client) = lookup.api_of(&mut name).await?
+            {
+                remove(&client, &name).await?;
             }
-            let Some(client) = lookup.api_of(&mut name).await? else { continue };
-            remove(&client, &name).await?;
         }
-        let kept: Vec<String> =
-            list("secrets").iter().filter_map(|s| Some(ObjectName::read(s.as_text()?)?.title())).collect();
+        let kept: Vec<String> = names("secrets").iter().map(ObjectName::title).collect();
         if kept.is_empty() {
             return Ok(());
         }
@@ -146,7 +137,7 @@ async fn definitions_and_rest(cx: &Context) -> Result<(Vec<Object>, Vec<Object>)
 }
 
 /// Compares one object with the cluster. `all` are the objects of the file.
-async fn look(
+async fn compare(
     cx: &Context,
     lookup: &mut ApiLookup,
     object: &mut Object,
@@ -157,100 +148,22 @@ async fn look(
         let defined = all.iter().any(|other| other.defines(&object.name));
         return if defined { Ok(Comparison::Missing) } else { Err(unknown(&object.name)) };
     };
-    let Some(live) = read(&client, &object.name).await? else {
-        let in_new_namespace =
-            all.iter().any(|o| o.name.kind == "Namespace" && o.name.name == object.name.namespace);
-        if !in_new_namespace {
-            apply(&client, &object.name, &object.json, ApplyOptions { dry_run: true, force: is_forced(cx) })
-                .await?;
+    let applier = Applier::new(cx, client, object);
+    let Some(live) = read(&applier.client, &object.name).await? else {
+        let is_namespace =
+            |other: &Object| other.name.kind == "Namespace" && other.name.name == object.name.namespace;
+        if !all.iter().any(is_namespace) {
+            applier.apply(&object.json, applier.params().dry_run()).await?;
         }
         return Ok(Comparison::Missing);
     };
-    let would = foresee(cx, &client, object, &live).await?;
-    let live = plain(&live);
+    let (would, live) = (applier.preview(&live).await?, plain(&live));
     let changes = changes(&live, &would);
-    Ok(match back(&would, &live) {
+    Ok(match merge_patch(&would, &live) {
         // Without changes, only the annotation of `kubectl apply` differs.
         Some(patch) if !changes.is_empty() => Comparison::Differs { changes, patch },
         _ => Comparison::Same,
     })
-}
-
-/// Returns the object as it will be after the apply. A dry run cannot take over fields first. kup
-/// therefore removes the fields that the file has dropped itself, and lets the API add the defaults.
-async fn foresee(
-    cx: &Context,
-    client: &Api<DynamicObject>,
-    object: &Object,
-    live: &DynamicObject,
-) -> Result<Json, Failure> {
-    let (name, body) = (&object.name, ownership::annotated(object, Some(live)));
-    let Some(takeover) = takeover(cx, client, object, live).await? else {
-        let would = apply(client, name, &body, ApplyOptions { dry_run: true, force: is_forced(cx) }).await?;
-        return Ok(plain(&would));
-    };
-    let forced = apply(client, name, &body, ApplyOptions { dry_run: true, force: true }).await?;
-    let after = ownership::managers(&forced);
-    if !is_forced(cx) && takeover.takes_from_others(after) {
-        // A dry run without `force` fails, and its error names the fields in conflict.
-        let refused =
-            patch(client, name, &Patch::Apply(&body), ApplyOptions { dry_run: true, force: false }).await;
-        if let Some(Err(error)) = refused
-            && let Some(failure) = conflict(name, &error, Some(&takeover))
-        {
-            return Err(failure);
-        }
-    }
-    let mut would = plain(&forced);
-    takeover.drop_fields(&mut would, after);
-    let Some(way) = back(&plain(live), &would) else { return Ok(would) };
-    let params =
-        PatchParams { dry_run: true, field_manager: Some(MANAGER.to_string()), ..PatchParams::default() };
-    let what = format!("preview the changes of {}", name.title());
-    api::call(&what, client.patch(&name.name, &params, &Patch::Merge(&way))).await.map(|would| plain(&would))
-}
-
-/// Returns which fields kup takes over before it applies a file.
-async fn takeover(
-    cx: &Context,
-    client: &Api<DynamicObject>,
-    object: &Object,
-    live: &DynamicObject,
-) -> Result<Option<Takeover>, Failure> {
-    let known = ownership::managers(live);
-    if !known.is_empty() || api::annotation(&live.metadata, LAST_APPLIED).is_none() {
-        return Ok(ownership::takeover(known, is_forced(cx)));
-    }
-    // The object has no field managers. At the next apply, the API creates one that owns every field.
-    let shown =
-        apply(client, &object.name, &object.json, ApplyOptions { dry_run: true, force: true }).await?;
-    let others: Vec<_> =
-        ownership::managers(&shown).iter().filter(|m| !ownership::is_own(m)).cloned().collect();
-    Ok(ownership::takeover(&others, is_forced(cx)))
-}
-
-/// Takes over the fields that `kubectl` wrote from a file, and returns the object.
-async fn take_over(
-    cx: &Context,
-    client: &Api<DynamicObject>,
-    object: &Object,
-) -> Result<Option<DynamicObject>, Failure> {
-    let name = &object.name;
-    let what = format!("take over the fields of {}", name.title());
-    for _ in 0..TRIES {
-        let Some(live) = read(client, name).await? else { return Ok(None) };
-        let Some(takeover) = takeover(cx, client, object, &live).await? else { return Ok(Some(live)) };
-        let owners = json!({ "metadata": {
-            "resourceVersion": live.metadata.resource_version, "managedFields": takeover.managers } });
-        let params = PatchParams { field_manager: Some(MANAGER.to_string()), ..PatchParams::default() };
-        // 409: the object has changed since kup read it, and may have other managers now.
-        let patch = Patch::Merge(&owners);
-        let taken = client.patch(&name.name, &params, &patch);
-        if let Some(live) = api::unless(&[409], &what, taken).await? {
-            return Ok(Some(live));
-        }
-    }
-    Err(Failure::transient(format!("cannot {what}: it changes all the time")))
 }
 
 /// Applies the objects one after another.
@@ -269,54 +182,101 @@ async fn send(
                 false => unknown(name),
             });
         };
-        let live = take_over(cx, &client, &object).await?;
-        let body = ownership::annotated(&object, live.as_ref());
-        apply(&client, &object.name, &body, ApplyOptions { dry_run: false, force: is_forced(cx) }).await?;
+        let applier = Applier::new(cx, client, &object);
+        let live = applier.take_over().await?;
+        applier.apply(&ownership::annotated(&object, live.as_ref()), applier.params()).await?;
     }
     Ok(())
 }
 
-#[derive(Clone, Copy)]
-struct ApplyOptions {
-    /// Only returns the result, without changing anything.
-    dry_run: bool,
-    /// Takes over fields from other managers.
-    force: bool,
+/// Sends one object of the file to its API.
+struct Applier<'o> {
+    client: Api<DynamicObject>,
+    object: &'o Object,
+    /// Whether the step may overwrite fields that other managers own.
+    is_forced: bool,
 }
 
-/// Returns whether the step may overwrite fields that other managers own.
-fn is_forced(cx: &Context) -> bool {
-    args::is(cx, "conflicts", "take")
+impl<'o> Applier<'o> {
+    fn new(cx: &Context, client: Api<DynamicObject>, object: &'o Object) -> Applier<'o> {
+        Applier { client, object, is_forced: args::is(cx, "conflicts", "take") }
+    }
+
+    /// Returns the parameters with which the step applies objects.
+    fn params(&self) -> PatchParams {
+        PatchParams { force: self.is_forced, ..PatchParams::apply(MANAGER) }
+    }
+
+    /// Returns the object as it will be after the apply. A dry run cannot take over fields first. kup
+    /// therefore removes the fields that the file has dropped itself, and lets the API add the defaults.
+    async fn preview(&self, live: &DynamicObject) -> Result<Json, Failure> {
+        let (name, body) = (&self.object.name, ownership::annotated(self.object, Some(live)));
+        let dry_run = self.params().dry_run();
+        let Some(takeover) = self.plan_takeover(live).await? else {
+            return Ok(plain(&self.apply(&body, dry_run).await?));
+        };
+        let forced = self.apply(&body, dry_run.clone().force()).await?;
+        let after = ownership::managers(&forced);
+        // A dry run without `force` fails, and its error names the fields in conflict.
+        if !self.is_forced
+            && takeover.takes_from_others(after)
+            && let Some(Err(error)) =
+                api::raw(self.client.patch(&name.name, &dry_run, &Patch::Apply(&body))).await
+            && let Some(failure) = conflict(name, &error, Some(&takeover))
+        {
+            return Err(failure);
+        }
+        let mut would = plain(&forced);
+        takeover.drop_fields(&mut would, after);
+        let Some(patch) = merge_patch(&plain(live), &would) else { return Ok(would) };
+        let what = format!("preview the changes of {}", name.title());
+        let params = PatchParams::apply(MANAGER).dry_run();
+        Ok(plain(&api::call(&what, self.client.patch(&name.name, &params, &Patch::Merge(&patch))).await?))
+    }
+
+    /// Returns which fields kup takes over before it applies a file.
+    async fn plan_takeover(&self, live: &DynamicObject) -> Result<Option<Takeover>, Failure> {
+        let mut managers = ownership::managers(live).to_vec();
+        if managers.is_empty() && api::annotation(&live.metadata, LAST_APPLIED).is_some() {
+            // The object has no field managers. At the next apply, the API creates one that owns every field.
+            let shown = self.apply(&self.object.json, self.params().dry_run().force()).await?;
+            managers = ownership::managers(&shown).to_vec();
+            managers.retain(|one| !ownership::is_own(one));
+        }
+        Ok(ownership::takeover(&managers, self.is_forced))
+    }
+
+    /// Takes over the fields that `kubectl` wrote from a file, and returns the object.
+    async fn take_over(&self) -> Result<Option<DynamicObject>, Failure> {
+        let name = &self.object.name;
+        let what = format!("take over the fields of {}", name.title());
+        let params = PatchParams::apply(MANAGER);
+        for _ in 0..TRIES {
+            let Some(live) = read(&self.client, name).await? else { return Ok(None) };
+            let Some(takeover) = self.plan_takeover(&live).await? else { return Ok(Some(live)) };
+            let patch = Patch::Merge(json!({ "metadata": {
+                "resourceVersion": live.metadata.resource_version, "managedFields": takeover.managers } }));
+            // 409: the object has changed since kup read it, and may have other managers now.
+            if let Some(live) =
+                api::unless(&[409], &what, self.client.patch(&name.name, &params, &patch)).await?
+            {
+                return Ok(Some(live));
+            }
+        }
+        Err(Failure::transient(format!("cannot {what}: it changes all the time")))
+    }
+
+    async fn apply(&self, body: &Json, params: PatchParams) -> Result<DynamicObject, Failure> {
+        let name = &self.object.name;
+        let what = format!("apply {}", name.title());
+        let answer = api::raw(self.client.patch(&name.name, &params, &Patch::Apply(body))).await;
+        let failure = |error| conflict(name, &error, None).unwrap_or_else(|| api::failure(&what, &error));
+        answer.ok_or_else(|| api::silent(&what))?.map_err(failure)
+    }
 }
 
 async fn read(client: &Api<DynamicObject>, name: &ObjectName) -> Result<Option<DynamicObject>, Failure> {
     api::find(&format!("read {}", name.title()), client.get(&name.name)).await
-}
-
-async fn apply(
-    client: &Api<DynamicObject>,
-    name: &ObjectName,
-    wanted: &Json,
-    how: ApplyOptions,
-) -> Result<DynamicObject, Failure> {
-    let what = format!("apply {}", name.title());
-    match patch(client, name, &Patch::Apply(wanted), how).await {
-        Some(Ok(applied)) => Ok(applied),
-        Some(Err(error)) => Err(conflict(name, &error, None).unwrap_or_else(|| api::failure(&what, &error))),
-        None => Err(api::silent(&what)),
-    }
-}
-
-async fn patch(
-    client: &Api<DynamicObject>,
-    name: &ObjectName,
-    patch: &Patch<&Json>,
-    how: ApplyOptions,
-) -> Option<Result<DynamicObject, kube::Error>> {
-    let ApplyOptions { dry_run, force } = how;
-    let params =
-        PatchParams { dry_run, force, field_manager: Some(MANAGER.to_string()), ..PatchParams::default() };
-    api::raw(client.patch(&name.name, &params, patch)).await
 }
 
 /// Returns a failure that lists the fields in conflict and their managers. It leaves out the managers whose fields kup takes over.
@@ -335,11 +295,8 @@ fn conflict(name: &ObjectName, error: &kube::Error, takeover: Option<&Takeover>)
     if fields.is_empty() {
         return None;
     }
-    let message = format!(
-        "other managers own fields of {} and set them to other values: {}",
-        name.title(),
-        fields.join(", ")
-    );
+    let (title, fields) = (name.title(), fields.join(", "));
+    let message = format!("other managers own fields of {title} and set them to other values: {fields}");
     Some(Failure::last(message).with_hint(
         "remove these fields from the file to leave them to the other manager, or give the step `conflicts=take` to set them from the file",
     ))
@@ -350,12 +307,11 @@ async fn unestablished(lookup: &mut ApiLookup, definition: &Object) -> Result<Op
     let mut name = definition.name.clone();
     let Some(client) = lookup.api_of(&mut name).await? else { return Err(unknown(&name)) };
     let title = name.title();
-    let live = match api::find(&format!("read {title}"), client.get(&name.name)).await {
-        Ok(live) => live,
+    let live = match read(&client, &name).await {
+        Ok(live) => live.ok_or_else(|| Failure::transient(format!("{title} is gone")))?,
         // The API may be unavailable for a moment, so this is not a failure.
         Err(failure) => return Ok(Some(failure.message)),
     };
-    let Some(live) = live else { return Err(Failure::transient(format!("{title} is gone"))) };
     let conditions = live.data["status"]["conditions"].as_array().cloned().unwrap_or_default();
     let is =
         |kind: &str, status: &str| conditions.iter().find(|c| c["type"] == kind && c["status"] == status);
@@ -369,11 +325,8 @@ async fn unestablished(lookup: &mut ApiLookup, definition: &Object) -> Result<Op
 /// Deletes an object that kup created.
 async fn remove(client: &Api<DynamicObject>, name: &ObjectName) -> Result<(), Failure> {
     let title = name.title();
-    let Some(live) = api::find(&format!("read {title}"), client.get(&name.name)).await? else {
-        return Ok(());
-    };
-    let managers = live.metadata.managed_fields.as_deref().unwrap_or_default();
-    if !managers.iter().any(|m| m.manager.as_deref() == Some(MANAGER)) {
+    let Some(live) = read(client, name).await? else { return Ok(()) };
+    if !ownership::managers(&live).iter().any(|m| m.manager.as_deref() == Some(MANAGER)) {
         return Err(Failure::last(format!("{title} was created by another client in the meantime: left")));
     }
     let preconditions = Preconditions { uid: live.metadata.uid.clone(), resource_version: None };
@@ -400,20 +353,14 @@ fn plain(object: &DynamicObject) -> Json {
 }
 
 /// Returns the merge patch (RFC 7386) that changes one document into another, or `None` if they are equal.
-fn back(from: &Json, to: &Json) -> Option<Json> {
+fn merge_patch(from: &Json, to: &Json) -> Option<Json> {
     let (Json::Object(one), Json::Object(other)) = (from, to) else {
         return (from != to).then(|| to.clone());
     };
     let mut patch = Map::new();
     for (key, value) in other {
-        match one.get(key) {
-            Some(old) => {
-                if let Some(inner) = back(old, value) {
-                    patch.insert(key.clone(), inner);
-                }
-            }
-            None => drop(patch.insert(key.clone(), value.clone())),
-        }
+        let change = one.get(key).map_or_else(|| Some(value.clone()), |old| merge_patch(old, value));
+        patch.extend(change.map(|change| (key.clone(), change)));
     }
     for key in one.keys().filter(|key| !other.contains_key(*key)) {
         patch.insert(key.clone(), Json::Null);
@@ -525,11 +472,11 @@ mod tests {
     fn the_stored_patch_restores_the_object() {
         let from = json!({ "a": { "b": 1, "c": [1] }, "d": 1, "e": { "f": 1 } });
         let to = json!({ "a": { "b": 2, "c": [1] }, "e": { "f": 1 }, "g": { "h": 1 } });
-        let patch = back(&from, &to).unwrap();
+        let patch = merge_patch(&from, &to).unwrap();
         assert_eq!(patch, json!({ "a": { "b": 2 }, "d": null, "g": { "h": 1 } }));
         let mut there = from;
         merge(&mut there, &patch);
         assert_eq!(there, to);
-        assert_eq!(back(&to, &to), None);
+        assert_eq!(merge_patch(&to, &to), None);
     }
 }

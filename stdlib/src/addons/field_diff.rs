@@ -24,59 +24,40 @@ pub(crate) fn changes(from: &Json, to: &Json) -> String {
     let mut found = Changes::default();
     found.compare("", from, to);
     let parts = [("removes", found.removed), ("adds", found.added), ("changes", found.changed)];
-    let parts: Vec<String> = parts
-        .into_iter()
-        .filter(|(_, fields)| !fields.is_empty())
-        .map(|(verb, fields)| format!("{verb} {}", first_of(&fields, NAMED)))
-        .collect();
-    parts.join("; ")
+    let parts = parts.iter().filter(|(_, fields)| !fields.is_empty());
+    parts.map(|(verb, fields)| format!("{verb} {}", first_of(fields, NAMED))).collect::<Vec<_>>().join("; ")
 }
 
 impl Changes {
     fn compare(&mut self, path: &str, from: &Json, to: &Json) {
-        match (from, to) {
-            (Json::Object(old), Json::Object(new)) => {
-                let inner = |key: &str| match path {
-                    "" => key.to_string(),
-                    path => format!("{path}.{key}"),
-                };
-                for (key, value) in old.iter().filter(|(key, _)| *key != LAST_APPLIED) {
-                    match new.get(key) {
-                        Some(other) => self.compare(&inner(key), value, other),
-                        None => self.removed.push(shown(&inner(key))),
-                    }
-                }
-                let added = new.keys().filter(|key| !old.contains_key(*key) && *key != LAST_APPLIED);
-                self.added.extend(added.map(|key| shown(&inner(key))));
+        let children = children(path, from).zip(children(path, to));
+        let Some((old, new)) = children.filter(|_| from.is_object() == to.is_object()) else {
+            return self.changed.extend((from != to).then(|| shown(path)));
+        };
+        for (path, value) in &old {
+            match new.iter().find(|(other, _)| other == path) {
+                Some((_, other)) => self.compare(path, value, other),
+                None => self.removed.push(shown(path)),
             }
-            (Json::Array(old), Json::Array(new))
-                if old.iter().chain(new).all(|item| name(item).is_some()) =>
-            {
-                let find =
-                    |items: &[Json], item: &Json| items.iter().find(|i| name(i) == name(item)).cloned();
-                let inner = |item: &Json| format!("{path}[{}]", name(item).unwrap_or_default());
-                for item in old {
-                    match find(new, item) {
-                        Some(other) => self.compare(&inner(item), item, &other),
-                        None => self.removed.push(shown(&inner(item))),
-                    }
-                }
-                let added = new.iter().filter(|item| find(old, item).is_none());
-                self.added.extend(added.map(|item| shown(&inner(item))));
-            }
-            (old, new) if old != new => self.changed.push(shown(path)),
-            _ => {}
         }
+        let added = new.iter().filter(|(path, _)| old.iter().all(|(other, _)| other != path));
+        self.added.extend(added.map(|(path, _)| shown(path)));
     }
+}
+
+/// Returns the fields of a map, or the items of a list if all of them have a name. Each one comes with its path.
+fn children<'j>(path: &str, value: &'j Json) -> Option<Vec<(String, &'j Json)>> {
+    let dot = if path.is_empty() { "" } else { "." };
+    if let Json::Object(fields) = value {
+        let fields = fields.iter().filter(|(key, _)| *key != LAST_APPLIED);
+        return Some(fields.map(|(key, value)| (format!("{path}{dot}{key}"), value)).collect());
+    }
+    let item = |item: &'j Json| Some((format!("{path}[{}]", item.get("name")?.as_str()?), item));
+    value.as_array()?.iter().map(item).collect()
 }
 
 fn shown(path: &str) -> String {
     path.strip_prefix(POD).unwrap_or(path).to_string()
-}
-
-/// Returns the name of a list item.
-fn name(item: &Json) -> Option<&str> {
-    item.get("name").and_then(Json::as_str)
 }
 
 #[cfg(test)]

@@ -33,11 +33,9 @@ impl Revision {
 }
 
 /// Runs a Helm command in the namespace of the step.
-pub(crate) async fn run(cx: &Context, words: &[&str], changes: bool) -> Result<Output, Failure> {
+async fn run(cx: &Context, words: &[&str], changes: bool) -> Result<Output, Failure> {
     let namespace = args::text(cx, "namespace")?;
-    let mut argv = vec!["helm"];
-    argv.extend(words);
-    argv.extend(["--namespace", namespace]);
+    let argv = [&["helm"][..], words, &["--namespace", namespace][..]].concat();
     let output = Host::here(cx).run(Command { changes, ..Command::read(argv) }).await?;
     if output.code == 127 {
         return Err(Failure::last("helm is not installed on this machine")
@@ -46,11 +44,9 @@ pub(crate) async fn run(cx: &Context, words: &[&str], changes: bool) -> Result<O
     Ok(output)
 }
 
-/// Runs a read-only Helm command and returns its output. Fails if the command fails.
-async fn ask(cx: &Context, words: &[&str]) -> Result<String, Failure> {
-    let output = run(cx, words, false).await?;
-    let what = format!("helm {}", words[0]);
-    Ok(failure::expect(&what, output)?.stdout)
+/// Runs a Helm command and returns its output. Fails if the command fails.
+pub(crate) async fn ask(cx: &Context, words: &[&str], changes: bool) -> Result<String, Failure> {
+    Ok(failure::expect(&format!("helm {}", words[0]), run(cx, words, changes).await?)?.stdout)
 }
 
 /// Returns the revisions of the release, the oldest first; empty if the release does not exist.
@@ -72,13 +68,12 @@ pub(crate) async fn history(cx: &Context) -> Result<Vec<Revision>, Failure> {
 /// Returns the values that users set for the release.
 pub(crate) async fn values(cx: &Context) -> Result<Json, Failure> {
     let release = args::text(cx, "release")?;
-    let text = ask(cx, &["get", "values", release, "--output", "json"]).await?;
-    serde_json::from_str(&text)
-        // The output is not shown, because it may contain passwords.
-        .map_err(|_| Failure::last("cannot read the output of `helm get values`"))
+    let text = ask(cx, &["get", "values", release, "--output", "json"], false).await?;
+    // The output is not shown, because it may contain passwords.
+    serde_json::from_str(&text).map_err(|_| Failure::last("cannot read the output of `helm get values`"))
 }
 
 /// Returns the rendered manifest of the release.
 pub(crate) async fn manifest(cx: &Context) -> Result<String, Failure> {
-    ask(cx, &["get", "manifest", args::text(cx, "release")?]).await
+    ask(cx, &["get", "manifest", args::text(cx, "release")?], false).await
 }

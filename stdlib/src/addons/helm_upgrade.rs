@@ -6,7 +6,6 @@ use serde_json::Value as Json;
 
 use crate::addons::helm::{self, Revision};
 use crate::document;
-use crate::host::failure;
 use crate::verb::*;
 
 pub(crate) struct HelmUpgrade;
@@ -30,12 +29,12 @@ impl Action for HelmUpgrade {
         }
         let deployed = history.iter().rfind(|revision| revision.status == "deployed");
         let right = last.status == "deployed" && of_chart(&last.chart).is_some_and(|found| wanted.is(found));
-        let kept = match (&values, right) {
-            (Some(values), true) => same(&helm::values(cx).await?, values),
-            (_, right) => right,
+        let kept = match &values {
+            Some(values) => right && same(&helm::values(cx).await?, values),
+            None => right,
         };
         if kept {
-            return Ok(Check::Done(format!("{release} is at {}", last.chart).into()));
+            return Ok(done(format!("{release} is at {}", last.chart)));
         }
         let before =
             deployed.map_or(record([]), |deployed| record([("revision", number(deployed.revision))]));
@@ -53,8 +52,7 @@ impl Action for HelmUpgrade {
         let files = files(cx)?;
         let mut words = vec!["upgrade", release, &chart, "--install", "--version", version];
         words.extend(files.iter().flat_map(|file| ["--values", file]));
-        let output = helm::run(cx, &words, true).await?;
-        failure::expect("helm upgrade", output)?;
+        helm::ask(cx, &words, true).await?;
         match helm::history(cx).await?.last() {
             // Accept a release that Helm reports as deployed, regardless of the name of its chart.
             Some(last) if last.status == "deployed" => Ok(Progress::Done(Value::Text(last.chart.clone()))),
@@ -72,8 +70,7 @@ impl Action for HelmUpgrade {
             return Err(interrupted(cx, last, &history)?);
         }
         let Some(Value::Number(revision)) = before.get("revision") else {
-            let output = helm::run(cx, &["uninstall", release], true).await?;
-            return failure::expect("helm uninstall", output).map(drop);
+            return helm::ask(cx, &["uninstall", release], true).await.map(drop);
         };
         // Nothing was changed, or an earlier undo has already restored the revision.
         let there = last.status == "deployed"
@@ -81,8 +78,7 @@ impl Action for HelmUpgrade {
         if there {
             return Ok(());
         }
-        let output = helm::run(cx, &["rollback", release, &revision.to_string()], true).await?;
-        failure::expect("helm rollback", output).map(drop)
+        helm::ask(cx, &["rollback", release, &revision.to_string()], true).await.map(drop)
     }
 }
 
@@ -93,11 +89,10 @@ fn interrupted(cx: &Context, last: &Revision, history: &[Revision]) -> Result<Fa
         Some(good) => format!("helm rollback {release} {} --namespace {namespace}", good.revision),
         None => format!("helm uninstall {release} --namespace {namespace}"),
     };
-    Ok(Failure::transient(format!(
-        "revision {} of {release} is at `{}` since {}",
-        last.revision, last.status, last.updated
-    ))
-    .with_hint(format!("if helm no longer runs, it was interrupted: run `{back}`, then `kup resume`")))
+    let text =
+        format!("revision {} of {release} is at `{}` since {}", last.revision, last.status, last.updated);
+    let hint = format!("if helm no longer runs, it was interrupted: run `{back}`, then `kup resume`");
+    Ok(Failure::transient(text).with_hint(hint))
 }
 
 /// The exact version of a chart: `1.19.1`, `v1.19.1`, `4.0.0-rc.1+up2.1.0`.
@@ -181,9 +176,7 @@ async fn values(cx: &Context) -> Result<Option<Json>, Failure> {
             return Err(document::missing(&file, "name a YAML file in the playbook's folder"));
         };
         let into = all.get_or_insert_with(|| Json::Object(serde_json::Map::new()));
-        for document in read {
-            overlay(into, document);
-        }
+        read.into_iter().for_each(|document| overlay(into, document));
     }
     Ok(all)
 }
@@ -205,10 +198,7 @@ fn overlay(into: &mut Json, more: Json) {
 fn same(one: &Json, other: &Json) -> bool {
     match (one, other) {
         (Json::Object(a), Json::Object(b)) => {
-            let mut keys = a.keys().chain(b.keys());
-            let of =
-                |map: &serde_json::Map<String, Json>, key: &String| map.get(key).cloned().unwrap_or_default();
-            keys.all(|key| same(&of(a, key), &of(b, key)))
+            a.keys().chain(b.keys()).all(|key| same(&one[key], &other[key]))
         }
         (Json::Null, Json::Object(map)) | (Json::Object(map), Json::Null) => map.values().all(Json::is_null),
         (Json::Array(a), Json::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b)),

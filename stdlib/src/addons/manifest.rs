@@ -48,15 +48,9 @@ impl ObjectName {
 
     /// Parses the identity from the journal.
     pub(crate) fn read(key: &str) -> Option<ObjectName> {
-        let words: Vec<&str> = key.split(' ').collect();
-        let [version, kind, namespace, name] = words.as_slice() else { return None };
-        let own = |text: &&str| text.to_string();
-        Some(ObjectName {
-            version: own(version),
-            kind: own(kind),
-            namespace: own(namespace),
-            name: own(name),
-        })
+        let words: Vec<String> = key.split(' ').map(str::to_string).collect();
+        let [version, kind, namespace, name] = words.try_into().ok()?;
+        Some(ObjectName { version, kind, namespace, name })
     }
 
     /// Formats the identity for messages.
@@ -101,12 +95,7 @@ pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>, Failure> {
     if objects.is_empty() {
         return Err(Failure::last(format!("{path} has no object")).for_certain());
     }
-    let place = |object: &Object| match object.name.kind.as_str() {
-        DEFINITION => 0,
-        "Namespace" => 1,
-        _ => 2,
-    };
-    objects.sort_by_key(place);
+    objects.sort_by_key(|object| (!object.is_definition(), object.name.kind != "Namespace"));
     Ok(objects)
 }
 
@@ -114,20 +103,14 @@ pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>, Failure> {
 pub(crate) fn objects(documents: Vec<Json>, namespace: &str) -> Result<Vec<Object>, Failure> {
     let mut found = Vec::new();
     for document in documents {
-        match document {
-            Json::Null => {}
-            Json::Object(map) if map.is_empty() => {}
-            list if list["kind"].as_str().is_some_and(|kind| kind.ends_with("List"))
-                && list["items"].is_array() =>
-            {
-                for item in list["items"].as_array().into_iter().flatten() {
-                    found.push(object(item.clone(), namespace)?);
-                }
-            }
-            one => found.push(object(one, namespace)?),
+        let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
+        match document["items"].as_array().filter(|_| is_list) {
+            Some(items) => found.extend(items.iter().cloned()),
+            None if document.is_null() || document.as_object().is_some_and(Map::is_empty) => {}
+            None => found.push(document),
         }
     }
-    Ok(found)
+    found.into_iter().map(|json| object(json, namespace)).collect()
 }
 
 /// Moves `stringData` of a Secret to `data`, as the API does. The API does not track the owner of
@@ -135,19 +118,15 @@ pub(crate) fn objects(documents: Vec<Json>, namespace: &str) -> Result<Vec<Objec
 fn encode_text(secret: &mut Json, name: &ObjectName) -> Result<(), Failure> {
     // The error of the API for another type would quote the value.
     for field in ["stringData", "data"] {
-        let wrong = match &secret[field] {
-            Json::Null => None,
-            Json::Object(values) => {
-                let key = values.iter().find(|(_, value)| !value.is_string() && !value.is_null());
-                key.map(|(key, _)| (format!("`{field}.{key}` is not a text"), "write its value in quotes"))
-            }
-            _ => Some((
-                format!("`{field}` is not a map"),
-                "write each entry as `key: value`, with a space after the `:`",
-            )),
-        };
-        if let Some((why, hint)) = wrong {
-            return Err(Failure::last(format!("{}: {why}", name.title())).with_hint(hint));
+        let wrong =
+            |why: String, hint: &str| Err(Failure::last(format!("{}: {why}", name.title())).with_hint(hint));
+        if !secret[field].is_null() && !secret[field].is_object() {
+            let hint = "write each entry as `key: value`, with a space after the `:`";
+            return wrong(format!("`{field}` is not a map"), hint);
+        }
+        let mut values = secret[field].as_object().into_iter().flatten();
+        if let Some((key, _)) = values.find(|(_, value)| !value.is_string() && !value.is_null()) {
+            return wrong(format!("`{field}.{key}` is not a text"), "write its value in quotes");
         }
     }
     if !secret["stringData"].as_object().is_some_and(|texts| texts.values().all(Json::is_string)) {
@@ -157,7 +136,7 @@ fn encode_text(secret: &mut Json, name: &ObjectName) -> Result<(), Failure> {
     else {
         return Ok(());
     };
-    if !secret["data"].is_object() {
+    if secret["data"].is_null() {
         secret["data"] = Json::Object(Map::new());
     }
     for (key, text) in texts {
@@ -167,18 +146,15 @@ fn encode_text(secret: &mut Json, name: &ObjectName) -> Result<(), Failure> {
 }
 
 fn object(mut json: Json, namespace: &str) -> Result<Object, Failure> {
-    let text = |value: &Json, what: &str| match value
-        .as_str()
-        .filter(|text| !text.is_empty() && !text.contains(' '))
-    {
-        Some(text) => Ok(text.to_string()),
-        None if !value.is_null() && value != "" => {
-            Err(Failure::last(format!("{what} of an object is not one word"))
-                .with_hint("write a text without spaces; a number needs quotes"))
-        }
-        None => Err(Failure::last(format!("an object has no {what}")).with_hint(
+    let text = |value: &Json, what: &str| {
+        match value.as_str() {
+        _ if value.is_null() || value == "" => Err(Failure::last(format!("an object has no {what}")).with_hint(
             "each document needs `apiVersion`, `kind` and `metadata.name`; `generateName` cannot be applied",
         )),
+        Some(text) if !text.contains(' ') => Ok(text.to_string()),
+        _ => Err(Failure::last(format!("{what} of an object is not one word"))
+            .with_hint("write a text without spaces; a number needs quotes")),
+    }
     };
     let kind = text(&json["kind"], "`kind`")?;
     let about = |failure: Failure| Failure { message: format!("{} ({kind})", failure.message), ..failure };

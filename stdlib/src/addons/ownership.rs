@@ -25,7 +25,7 @@ pub(crate) const UNDO: &str = "kup-undo";
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The maximum size of all annotations of an object (apimachinery: pkg/api/validation/objectmeta.go).
-const ANNOTATIONS: usize = 256 * 1024;
+const ANNOTATIONS_SIZE: usize = 256 * 1024;
 
 /// Managers that write objects from files, each with its operation: `kubectl apply`, `create` and `replace`, `kubectl apply
 /// --server-side`, and the undo of kup.
@@ -67,14 +67,13 @@ pub(crate) fn takeover(managers: &[ManagedFieldsEntry], force: bool) -> Option<T
     let own = rest.iter().position(is_own).map(|at| rest.remove(at));
     // Use the API version of the newest file, because field sets of different versions cannot be compared.
     let newest = taken.iter().max_by_key(|entry| (owns_annotation(entry), entry.time.clone()))?;
-    let version = own.as_ref().unwrap_or(newest).api_version.clone();
+    let ManagedFieldsEntry { api_version, time, .. } = own.as_ref().unwrap_or(newest).clone();
     let mut fields = json!({});
-    for entry in own.iter().chain(&taken).filter(|entry| entry.api_version == version) {
+    for entry in own.iter().chain(&taken).filter(|entry| entry.api_version == api_version) {
         merge(&mut fields, owned(entry));
     }
-    let time = own.as_ref().unwrap_or(newest).time.clone();
     rest.push(ManagedFieldsEntry {
-        api_version: version,
+        api_version,
         fields_type: Some("FieldsV1".to_string()),
         fields_v1: Some(FieldsV1(fields)),
         manager: Some(MANAGER.to_string()),
@@ -89,11 +88,9 @@ impl Takeover {
     /// Removes the fields from an object that an apply will remove after the takeover. These are the fields that kup took over, that
     /// are no longer in the file, and that no other manager owns. `after` has the managers that the dry run of the apply returned.
     pub(crate) fn drop_fields(&self, object: &mut Json, after: &[ManagedFieldsEntry]) {
-        let kept: Vec<&Json> = after
-            .iter()
-            .filter(|entry| is_own(entry) || !self.taken.iter().any(|taken| is_same(taken, entry)))
-            .map(owned)
-            .collect();
+        let is_taken = |entry| self.taken.iter().any(|taken| is_same(taken, entry));
+        let kept: Vec<&Json> =
+            after.iter().filter(|entry| is_own(entry) || !is_taken(*entry)).map(owned).collect();
         for last in self.managers.iter().filter(|entry| is_own(entry)) {
             prune(object, owned(last), &kept);
         }
@@ -101,10 +98,8 @@ impl Takeover {
 
     /// Returns whether a forced apply would take fields from a manager that is not taken over.
     pub(crate) fn takes_from_others(&self, after: &[ManagedFieldsEntry]) -> bool {
-        self.managers
-            .iter()
-            .filter(|entry| !is_own(entry))
-            .any(|entry| after.iter().find(|other| is_same(other, entry)).map(owned) != Some(owned(entry)))
+        let mut others = self.managers.iter().filter(|entry| !is_own(entry));
+        others.any(|entry| after.iter().find(|other| is_same(other, entry)).map(owned) != Some(owned(entry)))
     }
 
     /// Returns whether the takeover resolves a conflict with this manager.
@@ -171,7 +166,7 @@ pub(crate) fn annotated(object: &Object, live: Option<&DynamicObject>) -> Json {
     let text = format!("{sorted}\n");
     let others = annotations.iter().filter(|(key, _)| *key != LAST_APPLIED);
     let others: usize = others.map(|(key, value)| key.len() + value.len()).sum();
-    if others + LAST_APPLIED.len() + text.len() <= ANNOTATIONS {
+    if others + LAST_APPLIED.len() + text.len() <= ANNOTATIONS_SIZE {
         json["metadata"]["annotations"][LAST_APPLIED] = json!(text);
     }
     json

@@ -5,20 +5,19 @@ use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::api::Api;
 
 use crate::addons::helm;
 use crate::addons::manifest::{ObjectName, WORKLOADS, objects, of_file};
 use crate::document::documents;
 use crate::health::pod::{find_not_ready, not_ready};
-use crate::health::{Problem, rollout};
+use crate::health::rollout;
 use crate::verb::*;
 
 /// How often the workloads are polled.
-const AGAIN: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How long there may be no progress before kup looks for the cause in the pods.
-const STILL: Duration = Duration::from_secs(20);
+const IDLE_BEFORE_SEARCH: Duration = Duration::from_secs(20);
 
 /// The source of the workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,39 +51,29 @@ impl Action for WaitRollout {
         let kube = api::client(&cx.ports)?;
         let names = self.names(cx).await?;
         let now = i64::try_from(cx.ports.clock.wall().as_secs()).unwrap_or_default();
-        let mut found = None;
         for name in &names {
-            match look(&kube, name, &cx.inventory.excluded).await {
-                Ok(None) => {}
-                Ok(Some(finding)) => {
-                    found = Some(finding);
-                    break;
-                }
+            let (problem, selector) = match read_rollout(&kube, name, &cx.inventory.excluded).await {
+                Ok(found) => found.ok_or_else(|| not_found(name))?,
                 // If the API does not answer for a moment, this is not a failure.
-                Err(RolloutError::NoAnswer(failure)) => return Ok(pending(last, failure.message, AGAIN)),
-                Err(RolloutError::Failed(failure, selector)) => {
-                    return Err(match cause(&kube, &name.namespace, &selector).await {
-                        Some(cause) => Failure { message: api::chain([failure.message, cause]), ..failure },
-                        None => failure,
-                    });
-                }
-            }
-        }
-        let Some((finding, selector)) = found else {
-            let done = match names.as_slice() {
-                [one] => format!("{} is rolled out", one.title()),
-                many => format!("{} workloads are rolled out", many.len()),
+                Err(failure) => return Ok(pending(last, failure.reason(), POLL_INTERVAL)),
             };
-            return Ok(Progress::Done(Value::Text(done)));
-        };
-        let (text, since) = read(last);
-        let since = if text == finding { since } else { now };
-        let handle = handle(&finding, since);
-        let still = u64::try_from(now - since).unwrap_or_default() >= STILL.as_secs();
-        let namespace = names.first().map_or("", |name| &name.namespace);
-        let cause = if still { cause(&kube, namespace, &selector).await } else { None };
-        let reason = api::chain([Some(finding), cause].into_iter().flatten());
-        Ok(pending(&handle, reason, AGAIN))
+            let cause = |namespace| find_not_ready(&kube, namespace, &selector, not_ready);
+            let problem = match problem {
+                Ok(None) => continue,
+                Ok(Some(problem)) => problem,
+                Err(failure) => return Err(failure.because(cause(&name.namespace).await.unwrap_or_default())),
+            };
+            let since =
+                if read_text(last.get("found")) == problem { read_number(last.get("since")) } else { now };
+            let is_idle = u64::try_from(now - since).unwrap_or_default() >= IDLE_BEFORE_SEARCH.as_secs();
+            let cause = if is_idle { cause(&names[0].namespace).await } else { None };
+            let reason = Reason::from(problem.as_str()).because(cause.unwrap_or_default());
+            return Ok(pending(&handle(&problem, since), reason, POLL_INTERVAL));
+        }
+        Ok(Progress::Done(Value::Text(match names.as_slice() {
+            [one] => format!("{} is rolled out", one.title()),
+            many => format!("{} workloads are rolled out", many.len()),
+        })))
     }
 }
 
@@ -104,8 +93,7 @@ impl WaitRollout {
             }
             WaitRollout::Manifest => of_file(cx).await?,
             WaitRollout::Release => {
-                let text = helm::manifest(cx).await?;
-                objects(documents(&text)?, args::text(cx, "namespace")?)?
+                objects(documents(&helm::manifest(cx).await?)?, args::text(cx, "namespace")?)?
             }
         };
         let is_workload =
@@ -114,69 +102,43 @@ impl WaitRollout {
     }
 }
 
-/// Why a workload could not be checked or will not finish.
-enum RolloutError {
-    /// The API did not answer.
-    NoAnswer(Failure),
-    /// The rollout has failed. Contains the selector of its pods.
-    Failed(Failure, Option<LabelSelector>),
-}
+/// The missing part of a rollout or its failure, and the selector of the pods.
+type Rollout = (Result<Option<String>, Failure>, LabelSelector);
 
-/// Checks one workload. Returns what is missing, with the selector of the pods.
-async fn look(
+/// Reads the rollout of one workload. Returns `None` if the workload does not exist.
+async fn read_rollout(
     kube: &kube::Client,
     name: &ObjectName,
     left_out: &[String],
-) -> Result<Option<(String, Option<LabelSelector>)>, RolloutError> {
-    let (finding, selector) = match name.kind.as_str() {
+) -> Result<Option<Rollout>, Failure> {
+    Ok(match name.kind.as_str() {
         "Deployment" => {
-            let found: Deployment = read_workload(kube, name).await?;
-            (rollout::deployment(&found), found.spec.selector)
+            let found = read::<Deployment>(kube, name).await?;
+            found.map(|found| (rollout::deployment(&found), found.spec.selector))
         }
-        "DaemonSet" => {
-            let found: DaemonSet = read_workload(kube, name).await?;
+        "DaemonSet" => read::<DaemonSet>(kube, name).await?.map(|found| {
             let cause = rollout::held_up(&found, left_out);
             let problem = rollout::daemon_set(&found, left_out.len()).map(|problem| cause.unwrap_or(problem));
             (Ok(problem), found.spec.selector)
-        }
+        }),
         _ => {
-            let found: StatefulSet = read_workload(kube, name).await?;
-            (Ok(rollout::stateful_set(&found)), found.spec.selector)
+            let found = read::<StatefulSet>(kube, name).await?;
+            found.map(|found| (Ok(rollout::stateful_set(&found)), found.spec.selector))
         }
-    };
-    match finding {
-        Ok(finding) => Ok(finding.map(|finding| (finding, Some(selector)))),
-        Err(failure) => Err(RolloutError::Failed(failure, Some(selector))),
-    }
-}
-
-async fn read_workload<K>(kube: &kube::Client, name: &ObjectName) -> Result<K, RolloutError>
-where
-    K: api::Kind + kube::Resource<Scope = k8s_openapi::NamespaceResourceScope>,
-{
-    let all = Api::<K>::namespaced(kube.clone(), &name.namespace);
-    let found = api::find(&format!("read {}", name.title()), all.get(&name.name))
-        .await
-        .map_err(RolloutError::NoAnswer)?;
-    found.ok_or_else(|| {
-        let kind = name.kind.to_lowercase();
-        let failure = Failure::last(format!("there is no {}", name.title()))
-            .with_hint(format!("see `kubectl -n {} get {kind}`", name.namespace));
-        RolloutError::Failed(failure, None)
     })
 }
 
-/// Returns a pod that is not Ready, with the cause.
-async fn cause(kube: &kube::Client, namespace: &str, selector: &Option<LabelSelector>) -> Problem {
-    find_not_ready(kube, namespace, selector.as_ref()?, not_ready).await
+async fn read<K: api::Kind>(kube: &kube::Client, name: &ObjectName) -> Result<Option<K>, Failure> {
+    api::find_in(&format!("read {}", name.title()), kube, &name.namespace, &name.name).await
+}
+
+fn not_found(name: &ObjectName) -> Failure {
+    let hint = format!("see `kubectl -n {} get {}`", name.namespace, name.kind.to_lowercase());
+    Failure::last(format!("there is no {}", name.title())).with_hint(hint)
 }
 
 fn handle(text: &str, since: i64) -> Value {
     record([("found", Value::Text(text.to_string())), ("since", Value::Number(since))])
-}
-
-fn read(handle: &Value) -> (&str, i64) {
-    (handle.get("found").and_then(Value::as_text).unwrap_or_default(), read_number(handle.get("since")))
 }
 
 #[cfg(test)]

@@ -23,8 +23,7 @@ impl Action for ReadCommand {
         let output = host.run(reading_line(&host, args::text(cx, "line")?)).await?;
         let output = cx.secrets.mask_output(output);
         if !output.ok() {
-            let failure = Failure::transient(format!("exit code {}", output.code));
-            return Err(failure.with_output(failure::tail(&failure::said(&output))));
+            return Err(failure::exit_code(&output));
         }
         Ok(Progress::Done(Value::Text(last_lines(&output.stdout))))
     }

@@ -11,19 +11,19 @@ use crate::host::background::{self, Unit};
 use crate::host::{FOLDER, failure};
 use crate::verb::*;
 
+const WHAT: &str = "the command";
+
 /// Runs the command in `unless`, if there is one, to check whether the work is done.
 pub(crate) async fn check(cx: &Context) -> Result<Check, Failure> {
     let host = Host::of(cx)?;
     if let Some(unless) = args::optional_text(cx, "unless") {
         if unless.trim().is_empty() {
-            return Err(Failure::last(
-                "`unless` is empty, and an empty command always succeeds: the step would never run",
-            )
-            .with_hint("leave `unless` out, or write a command that succeeds if the work is done")
-            .for_certain());
+            let text = "`unless` is empty, and an empty command always succeeds: the step would never run";
+            let hint = "leave `unless` out, or write a command that succeeds if the work is done";
+            return Err(Failure::last(text).with_hint(hint).for_certain());
         }
         if host.run(reading_line(&host, unless)).await?.ok() {
-            return Ok(Check::Done("`unless` says that it is done".into()));
+            return Ok(done("`unless` says that it is done"));
         }
     }
     Ok(needs("", ""))
@@ -31,8 +31,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Check, Failure> {
 
 /// Runs the command, or starts it as a detached unit if the step is `long`.
 pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Result<Progress, Failure> {
-    let mut command = Command::change(argv);
-    command.root = !host.is_local();
+    let mut command = Command { root: !host.is_local(), ..Command::change(argv) };
     let detached = cx.long && !host.is_local();
     if let Some(content) = args::secret(cx, "stdin").await? {
         if detached {
@@ -42,80 +41,63 @@ pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Resul
         command.stdin = content.into_bytes();
     }
     let probed = args::optional_text(cx, "unless").is_some();
-    match (detached, probed) {
-        (true, _) => {
-            // This may fail, so it comes before the marker is written.
-            let command = host.with_proxies(command).await?;
-            let begun = if probed { None } else { begun_before(cx, host).await? };
-            let handle = match begun {
-                Some(EarlierRun::Ended(progress)) => return Ok(progress),
-                Some(EarlierRun::Runs(handle)) => handle,
-                None => background::begin(cx, host, &command).await?,
-            };
-            Ok(background::started(cx, &handle, host, "the command"))
+    if detached {
+        // This may fail, so it comes before the marker is written.
+        let command = host.with_proxies(command).await?;
+        if !probed && let Some(progress) = begun_before(cx, host).await? {
+            return Ok(progress);
         }
-        (false, true) => ended(cx, host, host.run(command).await?).await,
-        (false, false) => {
-            if cx.again && Marker::read(cx, host).await?.is_unclear(cx) {
-                Marker::None.write(cx, host).await?;
-            }
-            match host.shell.once(&command, &Marker::path(cx, host)).await {
-                Ok(OnceOutput::Ran(output)) => ended(cx, host, output).await,
-                Ok(OnceOutput::StartedBefore(text)) => match Marker::of(&text) {
-                    Marker::Ended(said) => was_done(cx, host, said),
-                    Marker::None | Marker::EarlierRun => Err(half_done(host)),
-                },
-                Err(ShellError::Lost { .. }) => Err(half_done(host)),
-                Err(error) => Err(failure::shell(&error)),
-            }
-        }
+        return background::start(cx, host, &command, WHAT).await;
+    }
+    if probed {
+        return ended(cx, host, host.run(command).await?).await;
+    }
+    if cx.again && Marker::read(cx, host).await?.is_unclear(cx) {
+        Marker::None.write(cx, host).await?;
+    }
+    match host.shell.once(&command, &Marker::path(cx, host)).await {
+        Ok(OnceOutput::Ran(output)) => ended(cx, host, output).await,
+        Ok(OnceOutput::StartedBefore(text)) => earlier_result(cx, host, Marker::of(&text)),
+        Err(ShellError::Lost { .. }) => Err(half_done(host)),
+        Err(error) => Err(failure::shell(&error)),
     }
 }
 
-/// The state of a long command that was started before.
-enum EarlierRun {
-    /// Its unit still exists.
-    Runs(Value),
-    /// It was successful.
-    Ended(Progress),
-}
-
-/// Checks whether a long command was started before, and does not have to start again. If not, writes the marker for it.
-async fn begun_before(cx: &Context, host: &Host) -> Result<Option<EarlierRun>, Failure> {
+/// Returns the progress of a long command that was started before, and does not have to start again. Otherwise writes the
+/// marker for it.
+async fn begun_before(cx: &Context, host: &Host) -> Result<Option<Progress>, Failure> {
     let marker = Marker::read(cx, host).await?;
     // If its unit still exists, its result is available.
-    if marker == Marker::EarlierRun
+    if marker == Marker::Started
         && let Some(handle) = background::find_any(cx, host).await?
     {
-        return Ok(Some(EarlierRun::Runs(handle)));
+        return Ok(Some(background::started(cx, &handle, host, WHAT)));
     }
-    match marker {
-        marker if marker == Marker::None || (cx.again && marker.is_unclear(cx)) => {
-            Marker::EarlierRun.write(cx, host).await?;
-            Ok(None)
-        }
-        Marker::Ended(said) => Ok(Some(EarlierRun::Ended(was_done(cx, host, said)?))),
-        Marker::None | Marker::EarlierRun => Err(half_done(host)),
+    if marker == Marker::None || (cx.again && marker.is_unclear(cx)) {
+        Marker::Started.write(cx, host).await?;
+        return Ok(None);
     }
+    earlier_result(cx, host, marker).map(Some)
 }
 
-/// Returns the result of a command that was successful before kup could record it.
-fn was_done(cx: &Context, host: &Host, said: Option<String>) -> Result<Progress, Failure> {
-    match said {
-        None if cx.gives => {
+/// Returns the result of a command that was started before kup stopped.
+fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress, Failure> {
+    match marker {
+        Marker::Ended(None) if cx.gives => {
             let text = format!("it succeeded on {}, but its output was lost when kup stopped", host.name);
             Err(Failure::unknown(text).with_hint("`kup retry` runs it again"))
         }
-        said => Ok(Progress::Done(Value::Text(said.unwrap_or_default()))),
+        Marker::Ended(said) => Ok(Progress::Done(Value::Text(said.unwrap_or_default()))),
+        Marker::None | Marker::Started => Err(half_done(host)),
     }
 }
 
 /// Polls a long command.
 pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress, Failure> {
     let host = Host::of(cx)?;
-    match background::poll(cx, &host, handle, "the command").await? {
+    match background::poll(cx, &host, handle, WHAT).await? {
         Unit::Ended(output) => ended(cx, &host, output).await,
-        unit => Ok(background::pending(cx, handle, &host, "the command", &unit)),
+        unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
     }
 }
 
@@ -134,9 +116,7 @@ async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress, Fa
     if marked && detached {
         Marker::None.write(cx, host).await?;
     }
-    // Only the `retry` of the playbook decides whether the command runs again.
-    let failure = Failure::transient(format!("exit code {}", output.code));
-    Err(failure.with_output(failure::tail(&failure::said(&output))))
+    Err(failure::exit_code(&output))
 }
 
 fn half_done(host: &Host) -> Failure {
@@ -158,14 +138,14 @@ enum Marker {
     /// The command was not started, or it failed and may run again.
     None,
     /// The command was started.
-    EarlierRun,
+    Started,
     /// The command ended with exit code 0. Contains its output, if it was stored.
     Ended(Option<String>),
 }
 
 impl Marker {
     fn path(cx: &Context, host: &Host) -> String {
-        let name = format!("{}-{}.once", cx.run_id, background::step_hash(cx));
+        let name = background::step_file(cx, "once");
         // On the local machine, kup may run without root.
         if host.is_local() { format!("/var/tmp/kup-{name}") } else { format!("{FOLDER}/{name}") }
     }
@@ -174,7 +154,7 @@ impl Marker {
     fn is_unclear(&self, cx: &Context) -> bool {
         match self {
             Marker::None | Marker::Ended(Some(_)) => false,
-            Marker::EarlierRun => true,
+            Marker::Started => true,
             Marker::Ended(None) => cx.gives,
         }
     }
@@ -190,19 +170,19 @@ impl Marker {
             NOT_STARTED => Marker::None,
             SUCCEEDED => Marker::Ended(None),
             "done" => Marker::Ended(Some(said.to_string())),
-            _ => Marker::EarlierRun,
+            _ => Marker::Started,
         }
     }
 
     async fn write(self, cx: &Context, host: &Host) -> Result<(), Failure> {
         let text = match &self {
             Marker::None => format!("{NOT_STARTED}\n"),
-            Marker::EarlierRun => format!("{STARTED}\n"),
+            Marker::Started => format!("{STARTED}\n"),
             Marker::Ended(None) => format!("{SUCCEEDED}\n"),
             Marker::Ended(Some(said)) => format!("done\n{said}"),
         };
-        if !host.is_local() && self == Marker::EarlierRun {
-            host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
+        if !host.is_local() && self == Marker::Started {
+            host.make_folder(FOLDER).await?;
         }
         host.write(&Marker::path(cx, host), &text, 0o600).await
     }

@@ -72,8 +72,8 @@ pub(crate) async fn bring(cx: &Context, host: &Host, argument: &str) -> Result<V
         document::no_pipe(&file)?;
         local(cx, host, file, &script).await?
     } else {
-        host.ask(Command::change(["mkdir", "-p", "-m", "0700", background::FOLDER])).await?;
-        let path = format!("{}/{}-{}.script", background::FOLDER, cx.run_id, background::step_hash(cx));
+        host.make_folder(background::FOLDER).await?;
+        let path = format!("{}/{}", background::FOLDER, background::step_file(cx, "script"));
         host.write(&path, &script, 0o700).await?;
         path
     };
@@ -88,7 +88,7 @@ async fn local(cx: &Context, host: &Host, file: String, script: &str) -> Result<
     if host.shell.read(&file).await.is_ok_and(|bytes| bytes.as_deref() == Some(script.as_bytes())) {
         return Ok(file);
     }
-    let name = format!("kup-{}-{}.script", cx.run_id, background::step_hash(cx));
+    let name = format!("kup-{}", background::step_file(cx, "script"));
     let beside = format!("{}/.{name}", file.rsplit_once('/').map_or(".", |(folder, _)| folder));
     if host.write(&beside, script, 0o700).await.is_ok() {
         return Ok(beside);

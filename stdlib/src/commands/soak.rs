@@ -8,7 +8,7 @@ use runtime::action::LONG_WAIT;
 use crate::verb::*;
 
 /// How often the clock is read. A computer can sleep in between, and its timers then stop.
-const AGAIN: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Soak;
 
@@ -17,7 +17,7 @@ impl Action for Soak {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let time = args::duration(cx, "time")?;
         if cx.timeout <= time {
-            let (timeout, time) = (Value::Duration(millis(cx.timeout)), Value::Duration(millis(time)));
+            let (timeout, time) = (duration_value(cx.timeout), duration_value(time));
             return Err(Failure::last(format!("the timeout of {timeout} ends before the soak of {time}"))
                 .with_hint(format!("give the step a longer timeout: `soak {time} {{ timeout ... }}`"))
                 .for_certain());
@@ -39,12 +39,8 @@ impl Action for Soak {
         }
         let reason = format!("the end of the soak at {}", timestamp(end).strftime("%Y-%m-%d %H:%M UTC"));
         // During a long soak, kup need not run.
-        Ok(pending(handle, reason, if left >= LONG_WAIT { left } else { left.min(AGAIN) }))
+        Ok(pending(handle, reason, if left >= LONG_WAIT { left } else { left.min(POLL_INTERVAL) }))
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

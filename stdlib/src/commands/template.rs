@@ -18,8 +18,7 @@ pub(super) fn fill(text: &str, values: &[String]) -> Result<String, String> {
     let (mut filled, mut rest, mut used) = (String::with_capacity(text.len()), text, BTreeSet::new());
     while let Some((before, after)) = rest.split_once("${") {
         if let Some(before) = before.strip_suffix('$') {
-            filled.push_str(before);
-            filled.push_str("${");
+            filled.extend([before, "${"]);
             rest = after;
             continue;
         }
@@ -32,8 +31,7 @@ pub(super) fn fill(text: &str, values: &[String]) -> Result<String, String> {
             return Err(format!("line {} has `${{{name}}}`, and `values` has no `{name}`", line()));
         };
         used.insert(name);
-        filled.push_str(before);
-        filled.push_str(content);
+        filled.extend([before, *content]);
         rest = after;
     }
     filled.push_str(rest);

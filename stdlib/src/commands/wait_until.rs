@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use runtime::action::BECAUSE;
 use runtime::port::Output;
 
 use crate::commands::reading_line;
@@ -10,11 +9,11 @@ use crate::commands::run_once::last_lines;
 use crate::host::failure;
 use crate::verb::*;
 
-/// What the step waits for.
+/// The result that the step waits for.
 const WANTED: &str = "exit code 0";
 
 /// The maximum length of the output in a reason.
-const LONGEST: usize = 160;
+const LONGEST_OUTPUT: usize = 160;
 
 pub(crate) struct WaitUntil;
 
@@ -50,11 +49,11 @@ impl Action for WaitUntil {
 }
 
 /// Returns what the step waits for, and how the last attempt ended.
-fn reason(output: &Output) -> String {
+fn reason(output: &Output) -> Reason {
     let said = failure::tail(&failure::said(output));
-    let last: String = said.lines().last().unwrap_or_default().trim().chars().take(LONGEST).collect();
+    let last: String = said.lines().last().unwrap_or_default().trim().chars().take(LONGEST_OUTPUT).collect();
     let colon = if last.is_empty() { "" } else { ": " };
-    format!("{WANTED}{BECAUSE}exit code {}{colon}{last}", output.code)
+    Reason::from(WANTED).because(format!("exit code {}{colon}{last}", output.code))
 }
 
 #[cfg(test)]
@@ -105,5 +104,18 @@ mod tests {
     async fn refuses_to_wait_without_a_pause() {
         let failure = WaitUntil.check(&step(&Bench::default(), 0)).await.unwrap_err();
         assert_eq!(failure.message, "`every=0s` would run the command without a pause");
+    }
+
+    #[tokio::test]
+    async fn the_reason_has_its_causes_and_the_silent_host_as_data() {
+        let bench = Bench::default().ends(ASKS, 1, "a <- b\n", "").misses(ASKS);
+        let cx = step(&bench, 1000);
+        let reason = async || match WaitUntil.poll(&cx, &Value::None).await {
+            Ok(Progress::Pending { reason, .. }) => reason,
+            other => panic!("{other:?}"),
+        };
+        let failed = reason().await;
+        assert_eq!((failed.parts(), failed.awaited), (vec![WANTED, "exit code 1: a <- b"], None));
+        assert_eq!(reason().await.awaited, Some(engine::reason::Awaited::Host));
     }
 }
