@@ -15,9 +15,9 @@ use crate::checks::{Findings, nameless};
 use crate::preflight::check_version_skew::lag;
 use crate::preflight::scheduling::selects;
 use crate::providers::managed::{
-    Managed, Operation, PartVersions, ask, change, items, target, text, version,
+    Managed, Operation, PartVersions, ask, change, cluster_version, items, target, text, too_old, version,
 };
-use crate::providers::node_groups::{NodeGroups, nodes_without_group};
+use crate::providers::node_groups::{NodeGroups, note_nodes_without_group};
 use crate::providers::same_cluster::{self, ProviderCluster};
 use crate::verb::*;
 
@@ -44,97 +44,107 @@ async fn show(cx: &Context) -> Result<Json, Failure> {
 }
 
 /// `check aks`: checks that the cluster is healthy and can be upgraded to a version.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
-    let (to, wanted) = target(cx)?;
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+    let (to, _) = target(cx)?;
     let cluster = show(cx).await?;
-    let (name, state, power) =
-        (text(&cluster, "/name"), text(&cluster, "/provisioningState"), text(&cluster, "/powerState/code"));
-    let now = text(&cluster, "/currentKubernetesVersion");
-    let now = version(now).ok_or_else(|| Failure::last(format!("cluster {name} has the version `{now}`")))?;
-    let mut findings = Findings::default();
-    // After a failed upgrade, AKS already shows the target version. A second upgrade to the same version repairs it.
-    let is_repaired = |state: &str, version: &Version| is_failed(state) && *version == to;
-    if is_repaired(state, &now) {
-        findings.note(format!("the upgrade of cluster {name} to {to} is {state}: kup starts it again"));
+    let (name, state) = (text(&cluster, "/name"), text(&cluster, "/provisioningState"));
+    let now: Version = cluster_version(name, text(&cluster, "/currentKubernetesVersion"))?;
+    let (mut findings, power) = (Findings::default(), text(&cluster, "/powerState/code"));
+    if is_failed(state) && now == to {
+        findings.note(repeated("cluster", name, &to, state));
     } else if is_failed(state) || matches!(state, "Creating" | "Deleting" | "Stopping") || power == "Stopped"
     {
         findings.refuse_text(format!("cluster {name} is {state}, {power}"));
     }
-    let group = args::text(cx, "group")?;
-    let whole = format!("az aks upgrade --resource-group {group} --name {name} --kubernetes-version");
-    // `az aks upgrade` has this rule: azure-cli, acs/custom.py, aks_upgrade.
-    let is_legacy = cluster["maxAgentPools"].as_u64().is_some_and(|most| most < 8)
-        || items(&cluster, "/agentPoolProfiles").any(|pool| text(pool, "/type") == "AvailabilitySet");
-    if is_legacy && to != now {
-        let text = format!(
-            "cluster {name} has availability sets or allows fewer than 8 node pools, so AKS would upgrade all pools with the control plane"
-        );
-        findings.refuse(
-            nameless(text).with_hint(format!("upgrade all of the cluster at once: `{whole} {wanted}`")),
-        );
-    }
-    if to > now {
-        check_offer(cx, &cluster, &wanted, &whole, &mut findings).await;
-    }
-    let channel = text(&cluster, "/autoUpgradeProfile/upgradeChannel");
-    // Its channel cannot be changed. <https://learn.microsoft.com/en-us/azure/aks/auto-upgrade-cluster>
-    if text(&cluster, "/sku/name") == "Automatic" && to != now {
-        let text = format!("cluster {name} is an AKS Automatic cluster, which AKS upgrades itself");
-        findings.refuse(
-            nameless(text).with_hint("wait for its upgrade, and check it with `kup run std/validate`"),
-        );
-    } else if !matches!(channel, "" | "none") && to != now {
-        findings.refuse_text(format!(
-                "cluster {name} has the auto-upgrade channel `{channel}`, with which AKS does not upgrade a control plane alone: \
-                 set it to none (az aks update --resource-group {group} --name {name} --auto-upgrade-channel none), \
-                 or upgrade all of the cluster by az aks upgrade"
-            ),
-        );
+    let options = format!("--resource-group {} --name {name}", args::text(cx, "group")?);
+    if to != now {
+        check_control_plane_alone(cx, &cluster, &options, (&now, &to), &mut findings).await;
     }
     let provided = ProviderCluster {
         name: format!("AKS cluster {name}"),
-        endpoints: ["/fqdn", "/privateFqdn", "/azurePortalFQDN"].map(|place| text(&cluster, place)).to_vec(),
+        endpoints: ["/fqdn", "/privateFqdn", "/azurePortalFQDN"].map(|field| text(&cluster, field)).to_vec(),
         resource_group: text(&cluster, "/nodeResourceGroup"),
         version: Some(now.minor()),
-        login: format!("az aks get-credentials --resource-group {} --name {name}", args::text(cx, "group")?),
+        login: format!("az aks get-credentials {options}"),
         ..ProviderCluster::default()
     };
-    let place = same_cluster::compare(cx, &provided, &mut findings).await?;
-    let others = nodes_without_group(cx, Part::LABEL);
-    if !others.is_empty() {
-        findings.note(format!("kup does not upgrade {}: not in a node pool of AKS", others.join(", ")));
+    let address = same_cluster::compare(cx, &provided, &mut findings).await?;
+    note_nodes_without_group::<Part>(cx, "not in a node pool of AKS", &mut findings);
+    check_versions(&cluster, &now, &to, &mut findings);
+    let summary = format!("AKS cluster {name} is {state} with {now}{address}");
+    findings.conclude(summary, "see `az aks show` and `az aks get-upgrades`")
+}
+
+/// Returns the note for an upgrade that has failed. AKS then already shows the target version. A second upgrade to the same
+/// version repairs it.
+fn repeated(what: &str, name: &str, to: &Version, state: &str) -> String {
+    format!("the upgrade of {what} {name} to {to} is {state}: kup starts it again")
+}
+
+/// Checks that AKS upgrades the control plane without the node pools. `options` name the cluster in a command.
+async fn check_control_plane_alone(
+    cx: &Context,
+    cluster: &Json,
+    options: &str,
+    (now, to): (&Version, &Version),
+    findings: &mut Findings,
+) {
+    let (name, wanted) = (text(cluster, "/name"), to.bare());
+    let whole = format!("az aks upgrade {options} --kubernetes-version");
+    // `az aks upgrade` has this rule: azure-cli, acs/custom.py, aks_upgrade.
+    if cluster["maxAgentPools"].as_u64().is_some_and(|most| most < 8)
+        || items(cluster, "/agentPoolProfiles").any(|pool| text(pool, "/type") == "AvailabilitySet")
+    {
+        let text = format!(
+            "cluster {name} has availability sets or allows fewer than 8 node pools, so AKS would upgrade all pools with the control plane"
+        );
+        let hint = format!("upgrade all of the cluster at once: `{whole} {wanted}`");
+        findings.refuse(nameless(text).with_hint(hint));
     }
+    if to > now {
+        check_offer(cx, cluster, &wanted, &whole, findings).await;
+    }
+    let channel = text(cluster, "/autoUpgradeProfile/upgradeChannel");
+    // Its channel cannot be changed. <https://learn.microsoft.com/en-us/azure/aks/auto-upgrade-cluster>
+    if text(cluster, "/sku/name") == "Automatic" {
+        let text = format!("cluster {name} is an AKS Automatic cluster, which AKS upgrades itself");
+        let hint = "wait for its upgrade, and check it with `kup run std/validate`";
+        findings.refuse(nameless(text).with_hint(hint));
+    } else if !matches!(channel, "" | "none") {
+        findings.refuse_text(format!(
+            "cluster {name} has the auto-upgrade channel `{channel}`, with which AKS does not upgrade a control plane alone: \
+             set it to none (az aks update {options} --auto-upgrade-channel none), or upgrade all of the cluster by az aks upgrade"
+        ));
+    }
+}
+
+/// Checks the step from one version to the other, for the control plane and for each node pool.
+fn check_versions(cluster: &Json, now: &Version, to: &Version, findings: &mut Findings) {
+    let (step, skips) = (format!("{now} to {to}"), to.minor > now.minor + 1);
     if to < now {
         findings.refuse_for_certain(format!(
-            "{now} to {to} is a downgrade, which AKS does not allow for a control plane"
+            "{step} is a downgrade, which AKS does not allow for a control plane"
         ));
-    } else if to.minor > now.minor + 1 {
+    } else if skips && has_long_term_support(cluster) {
         // <https://learn.microsoft.com/en-us/azure/aks/long-term-support>
-        if has_long_term_support(&cluster) {
-            findings.note(format!(
-                "{now} to {to} skips a minor, which AKS does between versions with long-term support only"
-            ));
-        } else {
-            findings.refuse_for_certain(format!("{now} to {to} skips a minor, which AKS does not allow"));
-        }
+        findings.note(format!(
+            "{step} skips a minor, which AKS does between versions with long-term support only"
+        ));
+    } else if skips {
+        findings.refuse_for_certain(format!("{step} skips a minor, which AKS does not allow"));
     }
-    for pool in items(&cluster, "/agentPoolProfiles") {
+    for pool in items(cluster, "/agentPoolProfiles") {
         let (name, state) = (text(pool, "/name"), text(pool, "/provisioningState"));
-        let version = version(text(pool, "/currentOrchestratorVersion"));
-        if version.as_ref().is_some_and(|version| is_repaired(state, version)) {
-            findings.note(format!("the upgrade of node pool {name} to {to} is {state}: kup starts it again"));
+        let version = version(text(pool, POOL_VERSION));
+        if is_failed(state) && version.as_ref() == Some(to) {
+            findings.note(repeated(Part::WHAT, name, to, state));
         } else if is_failed(state) {
             findings.refuse_text(format!("node pool {name} is {state}"));
         }
         if let Some(version) = version.filter(|version| version.minor + lag(version.minor()) < to.minor) {
-            findings
-                .refuse_text(format!("node pool {name} has {version}, too old for {to}: upgrade it first"));
+            findings.refuse_text(too_old(Part::WHAT, name, version, to));
         }
     }
-    findings.conclude(
-        format!("AKS cluster {name} is {state} with {now}{place}"),
-        "see `az aks show` and `az aks get-upgrades`",
-    )
 }
 
 /// Checks that AKS offers the target for this cluster. A new version reaches the regions one after the other, and old patches
@@ -143,9 +153,8 @@ async fn check_offer(cx: &Context, cluster: &Json, wanted: &str, whole: &str, fi
     const LINE: &str = "az aks get-upgrades --resource-group {group} --name {cluster} --output json";
     let answer = match ask(cx, LINE, &[]).await {
         Ok(answer) => answer,
-        Err(failure) => {
-            return findings
-                .note(format!("kup does not know whether AKS offers {wanted}: {}", failure.message));
+        Err(Failure { message, .. }) => {
+            return findings.note(format!("kup does not know whether AKS offers {wanted}: {message}"));
         }
     };
     let upgrades = items(&answer, "/controlPlaneProfile/upgrades");
@@ -154,10 +163,9 @@ async fn check_offer(cx: &Context, cluster: &Json, wanted: &str, whole: &str, fi
     let minor = |text: &str| version(text).map_or(0, |version| version.minor);
     // AKS skips a minor version for a cluster that is out of support, and then needs a full upgrade.
     // <https://learn.microsoft.com/en-us/azure/aks/upgrade-aks-control-plane>
-    let is_unsupported = !has_long_term_support(cluster)
-        && offered
-            .last()
-            .is_some_and(|oldest| minor(oldest) > minor(text(cluster, "/currentKubernetesVersion")) + 1);
+    let next = minor(text(cluster, "/currentKubernetesVersion")) + 1;
+    let is_unsupported =
+        !has_long_term_support(cluster) && offered.last().is_some_and(|oldest| minor(oldest) > next);
     let hint = match offered.last() {
         Some(oldest) if is_unsupported => {
             format!("the cluster is out of support, and needs a full upgrade: `{whole} {oldest}`")
@@ -224,11 +232,11 @@ impl Part {
 #[async_trait]
 impl Managed for Part {
     async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure> {
-        let place = match self {
+        let field = match self {
             Part::ControlPlane => "/currentKubernetesVersion",
             Part::NodePool => POOL_VERSION,
         };
-        Ok(seen(&self.show(cx).await?, place, target(cx)?.1))
+        Ok(seen(&self.show(cx).await?, field, target(cx)?.1))
     }
 
     async fn running(&self, cx: &Context) -> Result<Option<String>, Failure> {
@@ -274,24 +282,20 @@ async fn protected_pod(cx: &Context, node: &str) -> Option<String> {
     budgets.iter().find_map(|budget| {
         budget.status.as_ref().filter(|status| status.disruptions_allowed.unwrap_or(0) == 0)?;
         let selector = budget.spec.as_ref()?.selector.as_ref()?;
-        let mut pods = pods.iter().map(|pod| &pod.metadata);
-        let pod = pods.find(|pod| {
-            pod.namespace == budget.metadata.namespace && selects(selector, pod.labels.as_ref())
-        })?;
-        Some(format!(
-            ": the disruption budget {} protects its pod {}",
-            api::full_name(&budget.metadata),
-            api::full_name(pod)
-        ))
+        let mut pods =
+            pods.iter().map(|pod| &pod.metadata).filter(|pod| pod.namespace == budget.metadata.namespace);
+        let pod = pods.find(|pod| selects(selector, pod.labels.as_ref()))?;
+        let (budget, pod) = (api::full_name(&budget.metadata), api::full_name(pod));
+        Some(format!(": the disruption budget {budget} protects its pod {pod}"))
     })
 }
 
 /// Reads the version and the state. AKS shows the target version as soon as an upgrade starts, even
 /// if it fails later: <https://github.com/Azure/AKS/issues/3558>
-fn seen(shown: &Json, place: &str, wanted: String) -> PartVersions {
+fn seen(shown: &Json, field: &str, wanted: String) -> PartVersions {
     let state = text(shown, "/provisioningState");
-    let unfinished = if state == "Upgrading" || is_failed(state) { state.to_string() } else { String::new() };
-    PartVersions { now: text(shown, place).to_string(), wanted, unfinished, ..PartVersions::default() }
+    let unfinished = if state == "Upgrading" || is_failed(state) { state } else { "" };
+    PartVersions::new(text(shown, field), &wanted, unfinished)
 }
 
 #[async_trait]

@@ -11,11 +11,13 @@ use serde_json::Value as Json;
 
 use crate::checks::{Findings, nameless};
 use crate::host::background;
+use crate::packages::numbers;
 use crate::preflight::check_version_skew::lag;
 use crate::providers::managed::{
-    Managed, Operation, PartVersions, WAY_BACK, ask, change, items, text, way_back,
+    Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text, too_old,
+    way_back,
 };
-use crate::providers::node_groups::{NodeGroups, left_out, nodes_without_group};
+use crate::providers::node_groups::{NodeGroups, left_out, note_nodes_without_group};
 use crate::providers::same_cluster::{self, ProviderCluster};
 use crate::verb::*;
 
@@ -66,13 +68,12 @@ async fn group(cx: &Context, name: &str) -> Result<Json, Failure> {
 }
 
 /// `check eks`: checks that the cluster and its node groups are healthy and can be upgraded to a minor release.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let (name, (to, wanted)) = (args::text(cx, "cluster")?, target(cx)?);
     let answer = describe(cx).await?;
     let mut findings = Findings::default();
-    let (version, status) = (text(&answer, "/cluster/version"), text(&answer, "/cluster/status"));
-    let now =
-        minor(version).ok_or_else(|| Failure::last(format!("cluster {name} has the version `{version}`")))?;
+    let status = text(&answer, "/cluster/status");
+    let now: Minor = cluster_version(name, text(&answer, "/cluster/version"))?;
     if !matches!(status, "ACTIVE" | "UPDATING") {
         findings.refuse_text(format!("cluster {name} is {status}"));
     }
@@ -83,11 +84,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     } else if to.minor > now.minor + 1 {
         findings.refuse_for_certain(format!("{now} to {to} skips a minor, which EKS does not allow"));
     }
-    if way_back(cx) > WAY_BACK {
-        findings.refuse_text(
-            "EKS keeps a way back open for 7 days at most: set a shorter `way_back`".to_string(),
-        );
-    }
+    check_way_back(cx, "EKS", &mut findings);
     if !way_back(cx).is_zero() && to > now {
         judge_way_back(cx, name, &answer, &mut findings);
     }
@@ -99,33 +96,33 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         login: format!("aws eks update-kubeconfig --name {name}"),
         ..ProviderCluster::default()
     };
-    let place = same_cluster::compare(cx, &provided, &mut findings).await?;
+    let address = same_cluster::compare(cx, &provided, &mut findings).await?;
     let left = left_out::<Part>(cx).await?;
     for (name, group) in groups(cx).await? {
         judge_group(&name, &group, to, left.contains(&name), &mut findings);
     }
-    let others = nodes_without_group(cx, Part::LABEL);
-    if !others.is_empty() {
-        findings.note(format!(
-                "kup does not upgrade {}: not in a managed node group. Karpenter, Auto Mode and Fargate replace their nodes by themselves; upgrade the others yourself",
-                others.join(", ")
-            ),
-        );
-    }
+    let why = "not in a managed node group. Karpenter, Auto Mode and Fargate replace their nodes by themselves; upgrade the others yourself";
+    note_nodes_without_group::<Part>(cx, why, &mut findings);
     let filter = format!("categories=UPGRADE_READINESS,kubernetesVersions={wanted}");
-    let line = "aws eks list-insights --cluster-name {cluster} --filter {} --output json";
-    for insight in items(&ask(cx, line, &[&filter]).await?, "/insights") {
-        let (status, reason) =
-            (text(insight, "/insightStatus/status"), text(insight, "/insightStatus/reason"));
-        if matches!(status, "ERROR" | "WARNING") {
-            let text = format!("insight `{}`: {reason}", text(insight, "/name"));
-            findings.add(status == "ERROR" && !args::is(cx, "insights", "allow"), text);
-        }
+    for (is_error, text) in insights(cx, &filter).await? {
+        findings.add(is_error && !args::is(cx, "insights", "allow"), text);
     }
     let hint = format!(
         "see `aws eks list-insights --cluster-name {name}` and its groups; insights are up to 24 hours old, and `aws eks start-insights-refresh` renews them; `insights=allow` upgrades despite an insight, `leave=[GROUP]` leaves a node group out"
     );
-    findings.conclude(format!("EKS cluster {name} is {status} with {now}{place}"), &hint)
+    findings.conclude(format!("EKS cluster {name} is {status} with {now}{address}"), &hint)
+}
+
+/// Returns the errors and the warnings among the insights of EKS. Each one says whether it is an error.
+async fn insights(cx: &Context, filter: &str) -> Result<Vec<(bool, String)>, Failure> {
+    const LINE: &str = "aws eks list-insights --cluster-name {cluster} --filter {} --output json";
+    let found = |insight: &Json| {
+        let status = text(insight, "/insightStatus/status");
+        let text =
+            format!("insight `{}`: {}", text(insight, "/name"), text(insight, "/insightStatus/reason"));
+        matches!(status, "ERROR" | "WARNING").then_some((status == "ERROR", text))
+    };
+    Ok(items(&ask(cx, LINE, &[filter]).await?, "/insights").filter_map(found).collect())
 }
 
 /// Warns about what can close the way back before its 7 days are over.
@@ -160,16 +157,9 @@ fn judge_way_back(cx: &Context, name: &str, cluster: &Json, findings: &mut Findi
 
 /// Adds the insights that block a rollback to the failure of its start. They can be a day old, so only EKS decides whether it starts.
 async fn explain_refusal(cx: &Context, failure: Failure) -> Failure {
-    const LINE: &str =
-        "aws eks list-insights --cluster-name {cluster} --filter categories=ROLLBACK_READINESS --output json";
-    let answer = ask(cx, LINE, &[]).await.unwrap_or_default();
-    let errors =
-        items(&answer, "/insights").filter(|insight| text(insight, "/insightStatus/status") == "ERROR");
-    let errors: String = errors
-        .map(|insight| {
-            format!("; insight `{}`: {}", text(insight, "/name"), text(insight, "/insightStatus/reason"))
-        })
-        .collect();
+    let insights = insights(cx, "categories=ROLLBACK_READINESS").await.unwrap_or_default();
+    let errors: String =
+        insights.iter().filter(|(is_error, _)| *is_error).map(|(_, text)| format!("; {text}")).collect();
     if errors.is_empty() {
         return failure;
     }
@@ -192,7 +182,7 @@ fn judge_group(name: &str, group: &Json, to: Minor, is_left: bool, findings: &mu
         findings.refuse_text(custom_image(name, to));
     }
     if let Some(version) = minor(version).filter(|version| version.minor + lag(*version) < to.minor) {
-        findings.refuse_text(format!("node group {name} has {version}, too old for {to}: upgrade it first"));
+        findings.refuse_text(too_old(Part::WHAT, name, version, to));
     }
 }
 
@@ -276,7 +266,7 @@ impl Managed for Part {
             Part::NodeGroup => text(&group(cx, args::text(cx, "group")?).await?, "/version").to_string(),
             Part::Addon => return addon_versions(cx).await,
         };
-        Ok(PartVersions { now, wanted: target(cx)?.1, ..PartVersions::default() })
+        Ok(PartVersions::new(&now, &target(cx)?.1, ""))
     }
 
     async fn running(&self, cx: &Context) -> Result<Option<String>, Failure> {
@@ -334,11 +324,7 @@ impl NodeGroups for Part {
 
     async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>, Failure> {
         let (_, wanted) = target(cx)?;
-        let seen = |group: &Json| PartVersions {
-            now: text(group, "/version").to_string(),
-            wanted: wanted.clone(),
-            ..PartVersions::default()
-        };
+        let seen = |group: &Json| PartVersions::new(text(group, "/version"), &wanted, "");
         Ok(groups(cx).await?.into_iter().map(|(name, group)| (name, seen(&group))).collect())
     }
 }
@@ -354,7 +340,7 @@ async fn addon_versions(cx: &Context) -> Result<PartVersions, Failure> {
     let now = text(&ask(cx, LINE, &[]).await?, "/addon/addonVersion").to_string();
     let wanted = default_version(cx).await?;
     // The user may have installed a newer version.
-    let settled = match newer(&now, &wanted) {
+    let settled = match numbers(&now) > numbers(&wanted) {
         true => format!("it is {now}, newer than the default {wanted}"),
         false => String::new(),
     };
@@ -377,14 +363,6 @@ async fn default_version(cx: &Context) -> Result<String, Failure> {
         let addon = args::text(cx, "addon").unwrap_or_default();
         Failure::last(format!("EKS has no default release of {addon} for {to}"))
     })
-}
-
-/// Compares the numbers of versions such as `v1.20.2-eksbuild.1`.
-fn newer(one: &str, other: &str) -> bool {
-    let numbers = |text: &str| -> Vec<u32> {
-        text.split(|c: char| !c.is_ascii_digit()).filter_map(|n| n.parse().ok()).collect()
-    };
-    numbers(one) > numbers(other)
 }
 
 #[cfg(test)]
@@ -522,7 +500,7 @@ mod tests {
                 insight,
             );
         let cx = step(&bench, &[("insights", Value::Text(allow.into()))]);
-        super::check(&cx).await.map_err(|failure| failure.message)
+        super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     const WELL: &str = r#"{"nodegroup":{"version":"1.32","status":"ACTIVE"}}"#;

@@ -10,9 +10,10 @@ use serde_json::Value as Json;
 
 use crate::checks::Findings;
 use crate::providers::managed::{
-    self, Managed, Operation, PartVersions, WAY_BACK, ask, change, items, text, version, way_back,
+    self, Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text,
+    too_old, version, way_back,
 };
-use crate::providers::node_groups::{NodeGroups, nodes_without_group};
+use crate::providers::node_groups::{NodeGroups, note_nodes_without_group};
 use crate::providers::same_cluster::{self, ProviderCluster};
 use crate::verb::*;
 
@@ -36,14 +37,22 @@ fn target(cx: &Context) -> Result<(Version, String), Failure> {
     if version.vendor.starts_with("-gke.") {
         return Ok((version, text));
     }
-    let location = args::text(cx, "location")?;
-    Err(Failure::last(format!("{version} is not a version of GKE"))
-        .with_hint(format!(
-            "its versions look like {}-gke.1036000; list them with `gcloud container get-server-config --location {location}`",
-            version.release()
-        ))
-        .for_certain())
+    let (release, location) = (version.release(), args::text(cx, "location")?);
+    let hint = format!(
+        "its versions look like {release}-gke.1036000; list them with `gcloud container get-server-config --location {location}`"
+    );
+    Err(Failure::last(format!("{version} is not a version of GKE")).with_hint(hint).for_certain())
 }
+
+/// The fields of a cluster that can have the address of its API.
+const ENDPOINTS: [&str; 6] = [
+    "/endpoint",
+    "/privateClusterConfig/publicEndpoint",
+    "/privateClusterConfig/privateEndpoint",
+    "/controlPlaneEndpointsConfig/dnsEndpointConfig/endpoint",
+    "/controlPlaneEndpointsConfig/ipEndpointsConfig/publicEndpoint",
+    "/controlPlaneEndpointsConfig/ipEndpointsConfig/privateEndpoint",
+];
 
 /// The first minor version that GKE can upgrade to in two steps.
 const SINCE: Minor = Minor { major: 1, minor: 33 };
@@ -56,7 +65,7 @@ fn emulated(cluster: &Json) -> Option<Minor> {
 
 /// Returns whether a step upgrades the control plane so that it can go back.
 fn emulates(cx: &Context) -> bool {
-    cx.args.get("emulate") == Some(&Value::Bool(true))
+    args::is_true(cx, "emulate")
 }
 
 /// Returns whether GKE creates, scales and upgrades the nodes by itself. There is then no node pool
@@ -74,12 +83,11 @@ fn pool<'a>(cluster: &'a Json, name: &str) -> Result<&'a Json, Failure> {
 }
 
 /// `check gke`: checks that the cluster is healthy and can be upgraded to a version.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let (to, _) = target(cx)?;
     let cluster = describe(cx).await?;
     let (name, status) = (text(&cluster, "/name"), text(&cluster, "/status"));
-    let now = text(&cluster, "/currentMasterVersion");
-    let now = version(now).ok_or_else(|| Failure::last(format!("cluster {name} has the version `{now}`")))?;
+    let now: Version = cluster_version(name, text(&cluster, "/currentMasterVersion"))?;
     let mut findings = Findings::default();
     if !matches!(status, "RUNNING" | "RECONCILING") {
         findings.refuse_text(format!("cluster {name} is {status}: {}", text(&cluster, "/statusMessage")));
@@ -94,66 +102,48 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     if let Some(old) = emulated(&cluster) {
         findings.note(format!("the control plane still behaves like {old}, until its upgrade is finished"));
     }
-    let wanted = way_back(cx);
-    if wanted > WAY_BACK {
-        findings.refuse_text(
-            "GKE keeps a way back open for 7 days at most: set a shorter `way_back`".to_string(),
-        );
-    }
-    if !wanted.is_zero() && (to.minor() < SINCE || (to.minor() == now.minor() && to != now)) {
+    check_way_back(cx, "GKE", &mut findings);
+    if !way_back(cx).is_zero() && (to.minor() < SINCE || (to.minor() == now.minor() && to != now)) {
         findings.refuse_text(format!(
             "GKE has a way back only for an upgrade to another minor version, since {SINCE}: leave out `way_back`"
         ));
     }
     let location = args::text(cx, "location")?;
-    let field = |pointer: &str| text(&cluster, pointer);
     let provided = ProviderCluster {
         name: format!("GKE cluster {name}"),
-        endpoints: [
-            "/endpoint",
-            "/privateClusterConfig/publicEndpoint",
-            "/privateClusterConfig/privateEndpoint",
-            "/controlPlaneEndpointsConfig/dnsEndpointConfig/endpoint",
-            "/controlPlaneEndpointsConfig/ipEndpointsConfig/publicEndpoint",
-            "/controlPlaneEndpointsConfig/ipEndpointsConfig/privateEndpoint",
-        ]
-        .map(field)
-        .to_vec(),
-        authority: field("/masterAuth/clusterCaCertificate"),
+        endpoints: ENDPOINTS.map(|field| text(&cluster, field)).to_vec(),
+        authority: text(&cluster, "/masterAuth/clusterCaCertificate"),
         version: Some(now.minor()),
         login: format!("gcloud container clusters get-credentials {name} --location {location}"),
         ..ProviderCluster::default()
     };
-    let leads = same_cluster::compare(cx, &provided, &mut findings).await?;
-    let others = nodes_without_group(cx, Part::LABEL);
-    if is_autopilot(&cluster) {
-        findings.note(AUTOPILOT.to_string());
-    } else if !others.is_empty() {
-        findings.note(format!("kup does not upgrade {}: not in a node pool of GKE", others.join(", ")));
+    let address = same_cluster::compare(cx, &provided, &mut findings).await?;
+    check_pools(cx, &cluster, &to, &mut findings);
+    let summary = format!("GKE cluster {name} is {status} with {now}{address}");
+    findings.conclude(summary, "see `gcloud container clusters describe`")
+}
+
+/// Checks the node pools, and notes what GKE upgrades by itself.
+fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut Findings) {
+    match is_autopilot(cluster) {
+        true => findings.note(AUTOPILOT.to_string()),
+        false => note_nodes_without_group::<Part>(cx, "not in a node pool of GKE", findings),
     }
-    for pool in items(&cluster, "/nodePools") {
+    for pool in items(cluster, "/nodePools") {
         let (name, status) = (text(pool, "/name"), text(pool, "/status"));
         if matches!(status, "ERROR" | "RUNNING_WITH_ERROR" | "STOPPING") {
             findings.refuse_text(format!("node pool {name} is {status}"));
         }
         // GKE supports nodes that are up to two minor releases older than their control plane.
         // https://cloud.google.com/kubernetes-engine/versioning
-        if let Some(version) = version(text(pool, "/version")).filter(|version| version.minor + 2 < to.minor)
-        {
-            findings
-                .refuse_text(format!("node pool {name} has {version}, too old for {to}: upgrade it first"));
+        if let Some(old) = version(text(pool, "/version")).filter(|version| version.minor + 2 < to.minor) {
+            findings.refuse_text(too_old(Part::WHAT, name, old, to));
         }
     }
     if cluster.pointer("/releaseChannel/channel").is_some() {
-        findings.note(
-            "a release channel upgrades this cluster by itself, too, unless an exclusion forbids it"
-                .to_string(),
-        );
+        let note = "a release channel upgrades this cluster by itself, too, unless an exclusion forbids it";
+        findings.note(note.to_string());
     }
-    findings.conclude(
-        format!("GKE cluster {name} is {status} with {now}{leads}"),
-        "see `gcloud container clusters describe`",
-    )
 }
 
 /// Finds the running upgrade of the control plane or of a node pool.
@@ -186,37 +176,24 @@ async fn begin(cx: &Context, pool: Option<&str>, to: &str, emulate: bool) -> Res
         "gcloud container clusters upgrade {{cluster}} --location {{location}} --cluster-version {{}} {part} --async --quiet --format=json"
     );
     change(cx, &line, &[to]).await?;
-    let started = running(cx, pool).await?;
-    started.ok_or_else(|| {
-        Failure::unknown("the upgrade was started, but its operation is not in the list")
-            .with_hint("see `gcloud container operations list`; a second attempt checks the version first")
-    })
+    operation(cx, pool, "started").await
+}
+
+/// Returns the operation of an upgrade that was just `started` or `finished`.
+async fn operation(cx: &Context, pool: Option<&str>, what: &str) -> Result<String, Failure> {
+    let text = format!("the upgrade was {what}, but its operation is not in the list");
+    let hint = "see `gcloud container operations list`; a second attempt checks the version first";
+    running(cx, pool).await?.ok_or_else(|| Failure::unknown(text).with_hint(hint))
 }
 
 /// Starts the second step of an upgrade and returns its operation.
 async fn finish(cx: &Context) -> Result<String, Failure> {
     const LINE: &str = "gcloud container clusters complete-control-plane-upgrade {cluster} --location {location} --quiet --format=json";
-    let operation = change(cx, LINE, &[]).await?;
-    if !text(&operation, "/operationType").is_empty() {
-        return Ok(text(&operation, "/name").to_string());
+    let answer = change(cx, LINE, &[]).await?;
+    match text(&answer, "/operationType") {
+        "" => operation(cx, None, "finished").await,
+        _ => Ok(text(&answer, "/name").to_string()),
     }
-    running(cx, None).await?.ok_or_else(|| {
-        Failure::unknown("the upgrade was finished, but its operation is not in the list")
-            .with_hint("see `gcloud container operations list`; a second attempt checks the version first")
-    })
-}
-
-async fn follow(cx: &Context, id: &str) -> Result<Operation, Failure> {
-    let line = "gcloud container operations describe {} --location {location} --format=json";
-    let answer = ask(cx, line, &[id]).await?;
-    let error = text(&answer, "/error/message");
-    Ok(match text(&answer, "/status") {
-        "DONE" if error.is_empty() => Operation::Done,
-        "DONE" => Operation::Failed(Failure::last(format!("operation {id} has failed: {error}")).with_hint(
-            "fix the cause, then `kup resume`: it starts the upgrade again, and keeps the nodes that are upgraded",
-        )),
-        state => Operation::Runs(format!("operation {id} is {state}")),
-    })
 }
 
 impl Part {
@@ -244,18 +221,13 @@ impl Managed for Part {
                 (text(pool, "/version"), text(pool, "/status"))
             }
         };
-        let (now, wanted) = (now.to_string(), target(cx)?.1);
-        if part.is_none()
-            && !emulates(cx)
-            && let Some(old) = emulated(&cluster)
-        {
-            let unfinished = format!("behaves like {old}");
-            return Ok(PartVersions { now, wanted, unfinished, ..PartVersions::default() });
+        let (_, wanted) = target(cx)?;
+        if let Some(old) = emulated(&cluster).filter(|_| part.is_none() && !emulates(cx)) {
+            return Ok(PartVersions::new(now, &wanted, &format!("behaves like {old}")));
         }
         // GKE may show the new version before the upgrade has ended.
         let is_running = now == wanted && status == "RECONCILING" && running(cx, part).await?.is_some();
-        let unfinished = if is_running { status.to_string() } else { unfinished(status) };
-        Ok(PartVersions { now, wanted, unfinished, ..PartVersions::default() })
+        Ok(PartVersions::new(now, &wanted, if is_running { status } else { unfinished(status) }))
     }
 
     async fn running(&self, cx: &Context) -> Result<Option<String>, Failure> {
@@ -279,13 +251,22 @@ impl Managed for Part {
     }
 
     async fn follow(&self, cx: &Context, id: &str) -> Result<Operation, Failure> {
-        follow(cx, id).await
+        let line = "gcloud container operations describe {} --location {location} --format=json";
+        let answer = ask(cx, line, &[id]).await?;
+        let error = text(&answer, "/error/message");
+        Ok(match text(&answer, "/status") {
+        "DONE" if error.is_empty() => Operation::Done,
+        "DONE" => Operation::Failed(Failure::last(format!("operation {id} has failed: {error}")).with_hint(
+            "fix the cause, then `kup resume`: it starts the upgrade again, and keeps the nodes that are upgraded",
+        )),
+        state => Operation::Runs(format!("operation {id} is {state}")),
+    })
     }
 }
 
 /// Returns the status if an upgrade has failed; otherwise an empty text.
-fn unfinished(status: &str) -> String {
-    if matches!(status, "ERROR" | "RUNNING_WITH_ERROR") { status.to_string() } else { String::new() }
+fn unfinished(status: &str) -> &str {
+    if matches!(status, "ERROR" | "RUNNING_WITH_ERROR") { status } else { "" }
 }
 
 #[async_trait]
@@ -299,12 +280,8 @@ impl NodeGroups for Part {
         if is_autopilot(&cluster) {
             return Ok(Vec::new());
         }
-        let seen = |pool: &Json| PartVersions {
-            now: text(pool, "/version").to_string(),
-            wanted: wanted.clone(),
-            unfinished: unfinished(text(pool, "/status")),
-            ..PartVersions::default()
-        };
+        let seen =
+            |pool| PartVersions::new(text(pool, "/version"), &wanted, unfinished(text(pool, "/status")));
         Ok(items(&cluster, "/nodePools").map(|pool| (text(pool, "/name").to_string(), seen(pool))).collect())
     }
 }
@@ -416,7 +393,9 @@ mod tests {
         let operation = r#"{"name":"op1","operationType":"UPGRADE_MASTER","status":"DONE","error":{"code":13,"message":"internal"}}"#;
         let bench = Bench::default()
             .says("gcloud container operations describe op1 --location eu --format=json", operation);
-        let Ok(Operation::Failed(failure)) = follow(&step(&bench), "op1").await else { panic!() };
+        let Ok(Operation::Failed(failure)) = Part::ControlPlane.follow(&step(&bench), "op1").await else {
+            panic!()
+        };
         assert_eq!(failure.message, "operation op1 has failed: internal");
     }
 

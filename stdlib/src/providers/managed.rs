@@ -6,22 +6,25 @@
 //! undo: wait for a running upgrade, and return the part to its old version
 //! ```
 
+use std::fmt::Display;
+use std::str::FromStr;
 use std::time::Duration;
 
 use dsl::value::Version;
 use serde_json::Value as Json;
 
+use crate::checks::Findings;
 use crate::host::failure;
 use crate::verb::*;
 
 /// How often an operation is polled. It takes minutes, and providers limit the rate of requests.
-const AGAIN: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
 /// How long EKS and GKE can return a control plane to its previous minor version.
-pub(crate) const WAY_BACK: Duration = Duration::from_secs(7 * 24 * 3600);
+const WAY_BACK: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// How long requests to the provider may fail before the step fails. The upgrade itself continues at the provider.
-const SILENCE: Duration = Duration::from_secs(15 * 60);
+const LONGEST_SILENCE: Duration = Duration::from_secs(15 * 60);
 
 /// A part of a cluster that a provider upgrades.
 #[async_trait]
@@ -60,6 +63,12 @@ pub(crate) struct PartVersions {
 }
 
 impl PartVersions {
+    /// Returns the versions of a part. `unfinished` is empty if there is no problem.
+    pub(crate) fn new(now: &str, wanted: &str, unfinished: &str) -> PartVersions {
+        let [now, wanted, unfinished] = [now, wanted, unfinished].map(String::from);
+        PartVersions { now, wanted, unfinished, settled: String::new() }
+    }
+
     /// Returns why nothing needs to be done, or `None` if the part needs an upgrade.
     pub(crate) fn done(&self) -> Option<String> {
         if !self.settled.is_empty() {
@@ -95,7 +104,7 @@ impl<M: Managed> Action for Upgrade<M> {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let seen = self.0.versions(cx).await?;
         Ok(match seen.done() {
-            Some(why) => Check::Done(why.into()),
+            Some(why) => done(why),
             None => needs_with(seen.shown(), seen.wanted, Value::Text(seen.now)),
         })
     }
@@ -103,23 +112,23 @@ impl<M: Managed> Action for Upgrade<M> {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         // The provider performs one operation at a time. A running one can be the upgrade that an earlier kup process has started.
         Ok(match self.0.running(cx).await? {
-            Some(id) => pending(&id, true, "the provider is already at work".to_string()),
-            None => pending(&self.0.begin(cx).await?, false, "the provider has started".to_string()),
+            Some(id) => following(&id, true, "the provider is already at work"),
+            None => following(&self.0.begin(cx).await?, false, "the provider has started"),
         })
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
-        let id = handle.get("operation").and_then(Value::as_text).unwrap_or_default();
+        let id = read_text(handle.get("operation"));
         let was_found = handle.get(FOUND).is_some();
         let has_ended = was_found && id.is_empty();
         match if has_ended { Ok(Operation::Done) } else { self.0.follow(cx, id).await } {
-            Ok(Operation::Runs(reason)) => Ok(pending(id, was_found, reason)),
+            Ok(Operation::Runs(reason)) => Ok(following(id, was_found, &reason)),
             Ok(Operation::Failed(failure)) => Err(failure),
             Ok(Operation::Done) => match self.0.versions(cx).await {
                 Ok(seen) if seen.done().is_some() => Ok(Progress::Done(Value::None)),
                 Ok(_) if has_ended => self.start(cx, &Value::None).await,
                 // The operation was for something else, or the provider shows the new version a little later.
-                Ok(_) if was_found => Ok(pending("", true, "another operation has ended".to_string())),
+                Ok(_) if was_found => Ok(following("", true, "another operation has ended")),
                 Ok(seen) => {
                     let text = format!("the operation {id} has ended, and it is still {}", seen.shown());
                     Err(Failure::transient(text)
@@ -154,12 +163,9 @@ impl<M: Managed> Upgrade<M> {
                 Ok(Operation::Done) => return Ok(()),
                 Ok(Operation::Failed(failure)) => return Err(failure),
                 Ok(Operation::Runs(_)) => Value::None,
-                Err(failure) => match unanswered(cx, &handle, failure)? {
-                    Progress::Pending { handle, .. } => handle,
-                    Progress::Done(_) | Progress::Noted(_) => Value::None,
-                },
+                Err(failure) => note_silence(cx, &handle, failure)?,
             };
-            cx.ports.clock.sleep(AGAIN).await;
+            cx.ports.clock.sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -167,32 +173,51 @@ impl<M: Managed> Upgrade<M> {
 /// The field of a handle that marks an operation which this attempt has not started.
 const FOUND: &str = "found";
 
-fn pending(id: &str, was_found: bool, reason: String) -> Progress {
+fn following(id: &str, was_found: bool, reason: &str) -> Progress {
     let handle = record([("operation", Value::Text(id.to_string()))]);
     let handle = if was_found { with_fields(&handle, [(FOUND, Value::Bool(true))]) } else { handle };
-    Progress::Pending { handle, reason: reason.into(), again: AGAIN }
+    Progress::Pending { handle, reason: reason.into(), again: POLL_INTERVAL }
 }
 
 /// Continues to wait although the provider did not answer. An upgrade takes hours, so short network errors
-/// must not stop it, and the user can renew an expired login. The handle stores when the errors started.
+/// must not stop it, and the user can renew an expired login.
 fn unanswered(cx: &Context, handle: &Value, failure: Failure) -> Result<Progress, Failure> {
+    let reason = format!("the provider could not be asked: {}", failure.message);
+    Ok(pending(&note_silence(cx, handle, failure)?, reason, POLL_INTERVAL))
+}
+
+/// Returns the handle with the time at which the errors started, or the failure if they last too long.
+fn note_silence(cx: &Context, handle: &Value, failure: Failure) -> Result<Value, Failure> {
     const SINCE: &str = "unanswered";
     let now = i64::try_from(cx.ports.clock.wall().as_secs()).unwrap_or(i64::MAX);
     let since = handle.get(SINCE).map_or(now, |since| read_number(Some(since)));
-    if now.saturating_sub(since).unsigned_abs() >= SILENCE.as_secs() {
+    if now.saturating_sub(since).unsigned_abs() >= LONGEST_SILENCE.as_secs() {
         return Err(failure);
     }
-    let handle = with_fields(handle, [(SINCE, Value::Number(since))]);
-    let reason = format!("the provider could not be asked: {}", failure.message);
-    Ok(Progress::Pending { handle, reason: reason.into(), again: AGAIN })
+    Ok(with_fields(handle, [(SINCE, Value::Number(since))]))
 }
 
 /// Returns how long the playbook keeps a way back open. Plans that an older version of kup saved do not have this argument.
 pub(crate) fn way_back(cx: &Context) -> Duration {
-    match cx.args.get("way_back") {
-        Some(Value::Duration(millis)) => Duration::from_millis(*millis),
-        _ => Duration::ZERO,
+    args::duration(cx, "way_back").unwrap_or_default()
+}
+
+/// Refuses a way back that is longer than the provider keeps it open.
+pub(crate) fn check_way_back(cx: &Context, provider: &str, findings: &mut Findings) {
+    if way_back(cx) > WAY_BACK {
+        let text = format!("{provider} keeps a way back open for 7 days at most: set a shorter `way_back`");
+        findings.refuse_text(text);
     }
+}
+
+/// Returns the finding for a node group whose kubelets would be too old for the control plane.
+pub(crate) fn too_old(what: &str, name: &str, version: impl Display, to: impl Display) -> String {
+    format!("{what} {name} has {version}, too old for {to}: upgrade it first")
+}
+
+/// Parses the version of a cluster.
+pub(crate) fn cluster_version<V: FromStr>(name: &str, text: &str) -> Result<V, Failure> {
+    format!("v{text}").parse().map_err(|_| Failure::last(format!("cluster {name} has the version `{text}`")))
 }
 
 /// Runs a read-only provider command on the local machine and parses its JSON output. In the line, `{cluster}` is an argument of the
@@ -236,8 +261,7 @@ async fn run(cx: &Context, command: Command) -> Result<Json, Failure> {
 /// Returns the target version of a step, also in the format of GKE and AKS, without `v`: `1.34.2-gke.1036000`.
 pub(crate) fn target(cx: &Context) -> Result<(Version, String), Failure> {
     let version = args::version(cx, "to")?;
-    let text = version.to_string().trim_start_matches('v').to_string();
-    Ok((version, text))
+    Ok((version.clone(), version.bare()))
 }
 
 /// Parses a version in this format.

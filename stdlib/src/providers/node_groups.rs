@@ -12,6 +12,8 @@ use crate::checks::Findings;
 use crate::providers::managed::{Managed, PartVersions, Upgrade};
 use crate::verb::*;
 
+const HINT: &str = "run the playbook again: it upgrades what is left";
+
 /// A verb that upgrades one node group, and can list all groups.
 #[async_trait]
 pub(crate) trait NodeGroups: Managed + Copy {
@@ -43,8 +45,7 @@ pub(crate) async fn left_out<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<Str
     if !inventory.excluded.is_empty() {
         // The inventory has only the names of these nodes.
         for node in api::nodes(&api::client(&cx.ports)?).await? {
-            let is_excluded =
-                node.metadata.name.as_ref().is_some_and(|name| inventory.excluded.contains(name));
+            let is_excluded = inventory.excluded.iter().any(|name| name == api::name(&node.metadata));
             left.extend(api::label(&node.metadata, G::LABEL).filter(|_| is_excluded).map(str::to_string));
         }
     }
@@ -53,10 +54,14 @@ pub(crate) async fn left_out<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<Str
     Ok(left)
 }
 
-/// Returns the nodes that belong to no group. The provider does not upgrade them.
-pub(crate) fn nodes_without_group<'a>(cx: &'a Context, label: &str) -> Vec<&'a str> {
+/// Names the nodes that belong to no group. The provider does not upgrade them.
+pub(crate) fn note_nodes_without_group<G: NodeGroups>(cx: &Context, why: &str, findings: &mut Findings) {
     let nodes = cx.inventory.nodes.values().filter(|node| !node.control_plane && !node.outside_cluster);
-    nodes.filter(|node| !node.labels.contains_key(label)).map(|node| node.name.as_str()).collect()
+    let names: Vec<&str> =
+        nodes.filter(|node| !node.labels.contains_key(G::LABEL)).map(|node| node.name.as_str()).collect();
+    if !names.is_empty() {
+        findings.note(format!("kup does not upgrade {}: {why}", names.join(", ")));
+    }
 }
 
 /// Upgrades the groups that had no nodes when the plan was made, one after another. Otherwise their next node would have the old version.
@@ -98,7 +103,9 @@ fn named(group: &str, progress: Progress) -> Progress {
         done @ (Progress::Done(_) | Progress::Noted(_)) => done,
         Progress::Pending { handle, reason, again } => {
             let handle = record([("group", Value::Text(group.to_string())), ("upgrade", handle)]);
-            Progress::Pending { handle, reason: format!("{group}: {reason}").into(), again }
+            let reason =
+                reason.map(|at, part| if at == 0 { format!("{group}: {part}") } else { part.into() });
+            Progress::Pending { handle, reason, again }
         }
     }
 }
@@ -108,11 +115,10 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let left = self.left(cx).await?;
         let Some((_, first)) = left.first() else {
-            return Ok(Check::Done(format!("no {} without nodes needs an upgrade", G::WHAT).into()));
+            return Ok(done(format!("no {} without nodes needs an upgrade", G::WHAT)));
         };
         let now = left.iter().map(|(name, seen)| format!("{name} {}", seen.shown()));
-        let now = now.collect::<Vec<_>>().join(", ");
-        Ok(needs(now, first.wanted.clone()))
+        Ok(needs(now.collect::<Vec<_>>().join(", "), first.wanted.clone()))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
@@ -120,7 +126,7 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
-        let group = handle.get("group").and_then(Value::as_text).unwrap_or_default();
+        let group = read_text(handle.get("group"));
         let upgrade = handle.get("upgrade").unwrap_or(&Value::None);
         match Upgrade(self.0).poll(&Self::of(cx, group), upgrade).await? {
             Progress::Done(_) => self.next(cx).await,
@@ -130,7 +136,7 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
 }
 
 /// Checks that every group has the target version, including groups without nodes, and that the nodes report this version.
-pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note, Failure> {
     let (left, mut groups) = (left_out::<G>(cx).await?, part.list(cx).await?);
     groups.retain(|(name, _)| !left.contains(name));
     let mut findings = Findings::default();
@@ -147,7 +153,7 @@ pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<String
         if !is_older(cx, &kubelet) || cx.inventory.excluded.contains(&name) {
             continue;
         }
-        match node.metadata.labels.as_ref().and_then(|labels| labels.get(G::LABEL)) {
+        match api::label(&node.metadata, G::LABEL) {
             Some(group) if groups.iter().any(|(name, _)| name == group) => {
                 match part.given_up(cx, &node).await {
                     Some(finding) => findings.refuse(finding),
@@ -164,15 +170,10 @@ pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<String
     }
     if findings.against.is_empty() && findings.named.is_empty() && !late.is_empty() {
         // It may take a moment until a new node reports its version.
-        return Err(
-            Failure::transient(late.join("; ")).with_hint("run the playbook again: it upgrades what is left")
-        );
+        return Err(Failure::transient(late.join("; ")).with_hint(HINT));
     }
     late.into_iter().for_each(|text| findings.refuse_text(text));
-    findings.conclude(
-        format!("{} at the target", count(groups.len(), G::WHAT)),
-        "run the playbook again: it upgrades what is left",
-    )
+    findings.conclude(format!("{} at the target", count(groups.len(), G::WHAT)), HINT)
 }
 
 /// Returns whether a kubelet is older than the target of the step, which is a version or a minor release.

@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use dsl::value::Minor;
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::Api;
 
 use crate::checks::Findings;
 use crate::finding::{OTHER_CLUSTER, UNPROVEN_CLUSTER};
@@ -47,68 +46,66 @@ pub(crate) async fn compare(
     findings: &mut Findings,
 ) -> Result<String, Failure> {
     let Some(kube) = &cx.ports.kube else { return Ok(String::new()) };
-    let name = &provided.name;
-    let known = host(&cx.ports.server);
-    let place = match known {
-        "" => String::new(),
-        known => format!("; the kubeconfig leads to it at {known}"),
-    };
-    let endpoints: Vec<&str> =
-        provided.endpoints.iter().map(|endpoint| host(endpoint)).filter(|host| !host.is_empty()).collect();
-    if endpoints.iter().any(|endpoint| endpoint.eq_ignore_ascii_case(known)) {
-        return Ok(place);
+    let (ProviderCluster { name, login, .. }, known) = (provided, host(&cx.ports.server));
+    let at = if known.is_empty() { String::new() } else { format!(" at {known}") };
+    match (evidence(cx, kube, provided).await?, provided.hosts().next()) {
+        (Evidence::Same, _) => {}
+        (Evidence::Other(why), _) => findings.refuse(OTHER_CLUSTER.here(format!(
+            "the kubeconfig leads to another cluster{at} than {name}: {why}; log in to it with `{login}`"
+        ))),
+        (Evidence::None, Some(endpoint)) if !known.is_empty() => findings.refuse(UNPROVEN_CLUSTER.here(format!(
+            "nothing shows that the kubeconfig leads to {name}: it leads to {known}, and {name} is at {endpoint}; log in to it with `{login}`"
+        ))),
+        (Evidence::None, _) if cx.inventory.version.is_none() => {}
+        (Evidence::None, _) => findings.note(format!("nothing but its version shows that the kubeconfig leads to {name}")),
     }
-    let other = |why: &str| {
-        let at = if known.is_empty() { String::new() } else { format!(" at {known}") };
-        OTHER_CLUSTER.here(format!(
-            "the kubeconfig leads to another cluster{at} than {name}: {why}; log in to it with `{}`",
-            provided.login
-        ))
-    };
+    Ok(if known.is_empty() { at } else { format!("; the kubeconfig leads to it{at}") })
+}
+
+/// The result of a comparison of the two clusters.
+enum Evidence {
+    Same,
+    /// They differ in this way.
+    Other(String),
+    None,
+}
+
+/// Looks for evidence, the strongest first.
+async fn evidence(
+    cx: &Context,
+    kube: &kube::Client,
+    provided: &ProviderCluster<'_>,
+) -> Result<Evidence, Failure> {
+    if provided.hosts().any(|endpoint| endpoint.eq_ignore_ascii_case(host(&cx.ports.server))) {
+        return Ok(Evidence::Same);
+    }
+    let same_or =
+        |is_same: bool, why: String| Ok(if is_same { Evidence::Same } else { Evidence::Other(why) });
     if let Some(wanted) = certificates_of_base64(provided.authority) {
-        let maps = Api::<ConfigMap>::namespaced(kube.clone(), api::SYSTEM);
-        let map = api::find("read kube-root-ca.crt", maps.get("kube-root-ca.crt")).await?;
-        let text = map.and_then(|map| map.data?.get("ca.crt").cloned()).unwrap_or_default();
-        let found = certificates(&text);
-        if !found.is_disjoint(&wanted) {
-            return Ok(place);
-        }
+        let map = api::find_in::<ConfigMap>("read kube-root-ca.crt", kube, api::SYSTEM, "kube-root-ca.crt");
+        let found = certificates(&map.await?.and_then(|map| map.data?.remove("ca.crt")).unwrap_or_default());
         if !found.is_empty() {
-            findings.refuse(other("it has another certificate authority"));
-            return Ok(place);
+            return same_or(!found.is_disjoint(&wanted), "it has another certificate authority".to_string());
         }
     }
-    if !provided.resource_group.is_empty() {
-        let groups: BTreeSet<&str> = cx
-            .inventory
-            .nodes
-            .values()
-            .filter_map(|node| Some(node.labels.get(AKS_CLUSTER)?.as_str()))
-            .collect();
-        let wanted: String = provided.resource_group.chars().take(LABEL_LENGTH).collect();
-        if groups.iter().any(|group| group.eq_ignore_ascii_case(&wanted)) {
-            return Ok(place);
-        }
-        if let Some(group) = groups.first() {
-            findings.refuse(other(&format!("its nodes are in the resource group {group}, not {wanted}")));
-            return Ok(place);
-        }
+    let groups: BTreeSet<&String> =
+        cx.inventory.nodes.values().filter_map(|node| node.labels.get(AKS_CLUSTER)).collect();
+    let wanted: String = provided.resource_group.chars().take(LABEL_LENGTH).collect();
+    if let Some(group) = groups.first().filter(|_| !wanted.is_empty()) {
+        let is_same = groups.iter().any(|group| group.eq_ignore_ascii_case(&wanted));
+        return same_or(is_same, format!("its nodes are in the resource group {group}, not {wanted}"));
     }
-    let found = cx.inventory.version.as_ref().map(|version| version.minor());
-    if let (Some(found), Some(wanted)) = (found, provided.version)
-        && found != wanted
-    {
-        findings.refuse(other(&format!("it runs {found}, not {wanted}")));
-    } else if let Some(endpoint) = endpoints.first().filter(|_| !known.is_empty()) {
-        let text = format!(
-            "nothing shows that the kubeconfig leads to {name}: it leads to {known}, and {name} is at {endpoint}; log in to it with `{}`",
-            provided.login
-        );
-        findings.refuse(UNPROVEN_CLUSTER.here(text));
-    } else if found.is_some() {
-        findings.note(format!("nothing but its version shows that the kubeconfig leads to {name}"));
+    Ok(match cx.inventory.version.as_ref().map(|version| version.minor()).zip(provided.version) {
+        Some((found, wanted)) if found != wanted => Evidence::Other(format!("it runs {found}, not {wanted}")),
+        _ => Evidence::None,
+    })
+}
+
+impl ProviderCluster<'_> {
+    /// Returns the hosts of its endpoints.
+    fn hosts(&self) -> impl Iterator<Item = &str> {
+        self.endpoints.iter().map(|endpoint| host(endpoint)).filter(|host| !host.is_empty())
     }
-    Ok(place)
 }
 
 /// Returns the host of a URL.
@@ -124,10 +121,8 @@ fn host(address: &str) -> &str {
 /// Returns the certificates in a PEM text, each on one line.
 fn certificates(pem: &str) -> BTreeSet<String> {
     let bodies = pem.split("-----BEGIN CERTIFICATE-----").skip(1);
-    bodies
-        .filter_map(|rest| rest.split_once("-----END CERTIFICATE-----"))
-        .map(|(body, _)| body.split_whitespace().collect())
-        .collect()
+    let bodies = bodies.filter_map(|rest| rest.split_once("-----END CERTIFICATE-----"));
+    bodies.map(|(body, _)| body.split_whitespace().collect()).collect()
 }
 
 fn certificates_of_base64(text: &str) -> Option<BTreeSet<String>> {
@@ -167,7 +162,9 @@ mod tests {
         let provided =
             ProviderCluster { name: "EKS cluster prod".into(), login: "aws login".into(), ..provided };
         compare(&cx, &provided, &mut findings).await.unwrap();
-        findings.conclude("same".to_string(), "").unwrap_or_else(|failure| failure.message)
+        findings
+            .conclude("same".to_string(), "")
+            .map_or_else(|failure| failure.message, |note| note.to_string())
     }
 
     #[tokio::test]
