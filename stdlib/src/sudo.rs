@@ -13,7 +13,7 @@ use crate::host::failure;
 use crate::verb::*;
 
 /// The timeout of sudo. It is long because PAM may wait for a second factor.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node on which kup cannot become root.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct NodeWithoutRoot {
 /// Tries sudo on the nodes where a plan needs root, and returns those where it fails. Nodes that do
 /// not answer are not returned, because a resumed run may wait for them.
 pub async fn nodes_without_root(ports: &Ports, plan: &Plan, inventory: &Inventory) -> Vec<NodeWithoutRoot> {
-    let wanted = wanted(plan, inventory);
+    let wanted = nodes_with_root_steps(plan, inventory);
     // kup did not log in to nodes without cgroup data: they belong to a provider, and ssh does not reach them.
     let is_reached = |node: &&Node| !node.windows && !node.cgroup.is_empty();
     let nodes =
@@ -38,7 +38,7 @@ pub async fn nodes_without_root(ports: &Ports, plan: &Plan, inventory: &Inventor
         let shell = ports.shells.on(&node.ssh);
         // The checks also run `sh` as root. Every node has it, and sudoers files that only allow the required programs include it.
         let command = Command::read(["sh", "-c", ":"]).as_root();
-        let failure = match tokio::time::timeout(PATIENCE, shell.run(&command)).await {
+        let failure = match tokio::time::timeout(TIMEOUT, shell.run(&command)).await {
             Ok(Ok(output)) if output.ok() => return None,
             Ok(Ok(output)) => {
                 let failure = failure::classify("sudo", &output);
@@ -46,7 +46,7 @@ pub async fn nodes_without_root(ports: &Ports, plan: &Plan, inventory: &Inventor
             }
             Ok(Err(ShellError::Unreachable { .. } | ShellError::Lost { .. })) => return None,
             Ok(Err(error @ ShellError::Refused(_))) => failure::shell(&error),
-            Err(_) => Failure::last(format!("`sudo sh` did not end within {}s", PATIENCE.as_secs())),
+            Err(_) => Failure::last(format!("`sudo sh` did not end within {}s", TIMEOUT.as_secs())),
         };
         let asks = failure::known(&failure.output).is_some_and(|known| known.name == "sudo-password");
         Some(NodeWithoutRoot { node: node.name.clone(), asks, failure })
@@ -55,10 +55,10 @@ pub async fn nodes_without_root(ports: &Ports, plan: &Plan, inventory: &Inventor
 }
 
 /// Returns the nodes on which a plan needs root.
-fn wanted<'p>(plan: &'p Plan, inventory: &'p Inventory) -> BTreeSet<&'p str> {
+fn nodes_with_root_steps<'p>(plan: &'p Plan, inventory: &'p Inventory) -> BTreeSet<&'p str> {
     let mut wanted = BTreeSet::new();
     for step in plan.steps.iter().filter(|step| access::needs_root(&step.action)) {
-        match place(step) {
+        match node_of(step) {
             Some(LOCAL) => {}
             Some(node) => drop(wanted.insert(node)),
             // The step chooses its nodes itself.
@@ -69,7 +69,7 @@ fn wanted<'p>(plan: &'p Plan, inventory: &'p Inventory) -> BTreeSet<&'p str> {
 }
 
 /// Returns the node on which a step runs, if it has one.
-fn place(step: &Step) -> Option<&str> {
+fn node_of(step: &Step) -> Option<&str> {
     let named = ["on", "node"].into_iter().find_map(|name| match step.args.get(name) {
         Some(Value::Node(node)) => Some(node.as_str()),
         _ => None,

@@ -113,11 +113,8 @@ fn ini(text: &str) -> Option<Inventory> {
             (key.trim().to_string(), value.trim().trim_matches(['"', '\'']).to_string())
         };
         if kind == "vars" {
-            inventory
-                .group_variables
-                .entry(group.clone())
-                .or_default()
-                .extend(line.split_once('=').map(variable));
+            let known = inventory.group_variables.entry(group.clone()).or_default();
+            known.extend(line.split_once('=').map(variable));
             continue;
         }
         let mut words = line.split_whitespace();
@@ -125,10 +122,8 @@ fn ini(text: &str) -> Option<Inventory> {
         let with_port = name.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
         let name = with_port.map_or(name, |(name, _)| name).to_string();
         // This line is TOML or YAML.
-        if name.starts_with('[')
-            || first_of_range(&name).contains(['=', ':', '"', '{'])
-            || line.contains(" = ")
-        {
+        let has_syntax = first_of_range(&name).contains(['=', ':', '"', '{']);
+        if has_syntax || name.starts_with('[') || line.contains(" = ") {
             return None;
         }
         inventory.groups.entry(group.clone()).or_default().insert(name.clone());
@@ -146,12 +141,9 @@ fn ini(text: &str) -> Option<Inventory> {
 /// Parses the YAML format: `all: {hosts: {node1: {ansible_host: 10.0.0.1}}, children: {kube_node: {hosts: {node1: }}}}`.
 fn yaml(text: &str) -> Option<Inventory> {
     let groups: IndexMap<String, Value> = serde_saphyr::from_str(text).ok()?;
-    let is_group = |group: &Value| {
-        let keys = group.as_object().map(|group| group.keys().map(String::as_str).collect::<Vec<_>>());
-        keys.is_some_and(|keys| {
-            !keys.is_empty() && keys.iter().all(|key| ["hosts", "children", "vars"].contains(key))
-        })
-    };
+    let is_part = |key: &String| ["hosts", "children", "vars"].contains(&key.as_str());
+    let is_group =
+        |group: &Value| group.as_object().is_some_and(|parts| !parts.is_empty() && parts.keys().all(is_part));
     if groups.is_empty() || !groups.values().all(is_group) {
         return None;
     }
@@ -162,11 +154,8 @@ fn yaml(text: &str) -> Option<Inventory> {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_string);
         let variable = |(key, value): (String, Value)| (key, text(&value));
         if group.get("vars").is_some() {
-            inventory
-                .group_variables
-                .entry(name.clone())
-                .or_default()
-                .extend(part("vars").into_iter().map(variable));
+            let known = inventory.group_variables.entry(name.clone()).or_default();
+            known.extend(part("vars").into_iter().map(variable));
         }
         let members = inventory.groups.entry(name).or_default();
         for (host, vars) in part("hosts") {

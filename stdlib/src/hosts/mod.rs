@@ -1,6 +1,6 @@
 //! Parses the hosts file. It has what the Kubernetes API does not know about a node, above all how to reach it with ssh.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use dsl::value::{LOCAL, Secret};
 use runtime::syntax::toml_mistake;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 mod ansible;
 
 /// A node in a hosts file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Host {
     /// The name; in a cluster, the name of the Kubernetes node.
     pub name: String,
@@ -19,6 +19,8 @@ pub struct Host {
     pub roles: Vec<Role>,
     /// Where to find the sudo password, if this host has a separate one.
     pub sudo_password: Option<Secret>,
+    /// Labels for playbooks, in addition to those that the node has in a cluster.
+    pub labels: BTreeMap<String, String>,
 }
 
 /// The role of a host.
@@ -49,9 +51,11 @@ struct Entry {
     roles: Vec<Role>,
     /// The raw value. If it is not a valid reference to a secret, it may be the password itself, so messages never quote it.
     sudo_password: Option<toml::Value>,
+    #[serde(default)]
+    labels: BTreeMap<String, String>,
 }
 
-const LOOKS: &str = "a host looks like `[[host]]`, and below it `name = \"w1\"`; `ssh`, `roles` and `sudo_password` may follow";
+const FORMAT: &str = "a host looks like `[[host]]`, and below it `name = \"w1\"`; `ssh`, `roles`, `labels` and `sudo_password` may follow";
 
 /// Parses a hosts file, which has a table `[[host]]` for each node.
 pub fn parse(text: &str) -> Result<Vec<Host>, String> {
@@ -59,13 +63,13 @@ pub fn parse(text: &str) -> Result<Vec<Host>, String> {
         return Err(told);
     }
     let file: File = toml::from_str(text)
-        .map_err(|e| format!("{}\nhint: {LOOKS}", toml_mistake(text, e.span(), e.message())))?;
+        .map_err(|e| format!("{}\nhint: {FORMAT}", toml_mistake(text, e.span(), e.message())))?;
     if file.host.is_empty() {
-        return Err(format!("the hosts file names no host\nhint: {LOOKS}"));
+        return Err(format!("the hosts file names no host\nhint: {FORMAT}"));
     }
     let (mut names, mut ways) = (HashSet::new(), HashMap::new());
     let mut hosts: Vec<Host> = Vec::with_capacity(file.host.len());
-    for Entry { name, ssh, roles, sudo_password } in file.host {
+    for Entry { name, ssh, roles, sudo_password, labels } in file.host {
         check_name(&name)?;
         if !names.insert(name.clone()) {
             return Err(format!("host `{name}` appears twice in the hosts file"));
@@ -80,8 +84,9 @@ pub fn parse(text: &str) -> Result<Vec<Host>, String> {
             ));
         }
         let sudo_password =
-            sudo_password.map(|value| place(value).ok_or_else(|| no_place(&name))).transpose()?;
-        hosts.push(Host { name, ssh, roles, sudo_password });
+            sudo_password.map(|value| place(value).ok_or_else(|| not_a_reference(&name))).transpose()?;
+        check_labels(&name, &labels)?;
+        hosts.push(Host { name, ssh, roles, sudo_password, labels });
     }
     Ok(hosts)
 }
@@ -96,7 +101,7 @@ pub fn place(value: toml::Value) -> Option<Secret> {
     }
 }
 
-fn no_place(host: &str) -> String {
+fn not_a_reference(host: &str) -> String {
     format!(
         "the password itself is never in a file of hosts (host `{host}`)\nhint: write where it is: \
          `sudo_password = {{ env = \"NAME\" }}`, `{{ file = \"PATH\" }}` or `{{ command = \"LINE\" }}`"
@@ -119,6 +124,19 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
             name.escape_debug()
         ))
     }
+}
+
+/// Returns whether a label has only the characters that the API allows. Such a label is safe in a shell command.
+pub(crate) fn is_label(key: &str, value: &str) -> bool {
+    let has_only =
+        |text: &str, more: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c));
+    has_only(key, "-_./") && has_only(value, "-_.")
+}
+
+fn check_labels(name: &str, labels: &BTreeMap<String, String>) -> Result<(), String> {
+    let Some((key, _)) = labels.iter().find(|(key, value)| !is_label(key, value)) else { return Ok(()) };
+    let hint = "use letters, digits, `-`, `_` and `.`; the name of a label may also have `/`";
+    Err(format!("the label `{}` of host `{name}` has an invalid character\nhint: {hint}", key.escape_debug()))
 }
 
 /// Rejects a destination that ssh would read as an option, or that contains shell syntax.
@@ -152,10 +170,10 @@ mod tests {
             name: "cp1".into(),
             ssh: "root@cp1.example".into(),
             roles: vec![Role::ControlPlane, Role::Etcd],
-            sudo_password: None,
+            ..Host::default()
         };
         let sudo_password = Some(Secret::Env("W1_SUDO".into()));
-        let w1 = Host { name: "w1".into(), ssh: "w1".into(), roles: vec![], sudo_password };
+        let w1 = Host { name: "w1".into(), ssh: "w1".into(), sudo_password, ..Host::default() };
         assert_eq!(hosts, Ok(vec![cp1, w1]));
     }
 
@@ -178,6 +196,8 @@ mod tests {
             ("[[host]]\nname = \"w1\"\nssh = \"-oProxyCommand=id\"", "not a destination for ssh"),
             ("[[host]]\nname = \"w1\"\nrole = \"worker\"", "unknown field `role`"),
             ("[[host]]\nname = \"w1\"\nroles = [\"master\"]", "unknown variant `master`"),
+            ("[[host]]\nname = \"w1\"\nlabels = { a = \"hunter2;id\" }", "the label `a` of host `w1`"),
+            ("[[host]]\nname = \"w1\"\nlabels = { port = 80 }", "expected a string"),
             ("[[host]]\nname = \"w1\"\nsudo_password = hunter2", "line 3"),
             (
                 "[[host]]\nname = \"w1\"\nsudo_password = \"hunter2\"",

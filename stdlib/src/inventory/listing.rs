@@ -2,12 +2,9 @@
 //! in to no node.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 
 use dsl::value::{Minor, Version};
 use engine::event::Failure;
-use kube::Resource;
-use serde::de::DeserializeOwned;
 
 use super::{cluster, order};
 use crate::api;
@@ -29,18 +26,10 @@ pub struct ClusterListing {
 pub struct ListedNode {
     /// The name of the node.
     pub name: String,
-    /// What the node runs.
+    /// The roles of the node.
     pub roles: Vec<Role>,
     /// The addresses of the node, each after its type, such as `InternalIP`.
     pub addresses: Vec<(String, String)>,
-}
-
-/// Calls `each` for all objects of a kind. `what` describes this for errors that start with "cannot ...".
-pub async fn each_object<K>(what: &str, kube: &kube::Client, each: impl FnMut(K)) -> Result<(), Failure>
-where
-    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
-{
-    api::each(what, kube, each).await
 }
 
 /// Lists the nodes of a cluster.

@@ -12,7 +12,6 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::Api;
 use runtime::action::Ensured;
 use runtime::port::Ports;
-use thiserror::Error;
 
 use crate::etcd::member;
 use crate::hosts::{self, Host, Role};
@@ -20,114 +19,21 @@ use crate::inventory::presence::is_deleted;
 use crate::release::RELEASES;
 use crate::{api, health};
 
+mod error;
 mod listing;
 mod node_identity;
 pub(crate) mod presence;
 mod roles;
 
-pub use listing::{ClusterListing, ListedNode, each_object, list};
+pub use crate::api::each as each_object;
+pub use error::{InventoryError, UnreachableNode};
+pub use listing::{ClusterListing, ListedNode, list};
 pub(crate) use node_identity::HostIdentity;
 pub use node_identity::{ChangedNode, changed_nodes};
 pub use roles::etcd_servers;
 
 /// How long the API may take to say which cluster it belongs to.
-const IDENTITY: Duration = Duration::from_secs(10);
-
-/// Why the inventory could not be read.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum InventoryError {
-    /// Neither a cluster nor hosts were given.
-    #[error("there is neither a cluster nor a hosts file\nhint: give kup a kubeconfig, or `--hosts FILE`")]
-    Nothing,
-    /// The API could not be read.
-    #[error("{}{}", .0.message, hint(&.0.hint))]
-    Api(Failure),
-    /// A node has a name that kup cannot use.
-    #[error("{0}")]
-    Name(String),
-    /// Names that match no node of the cluster. The text says what the names were given for. Each
-    /// name comes with the most similar node name, if there is one.
-    #[error("{}", strays(.0, .1))]
-    NoNode(&'static str, Vec<(String, Option<String>)>),
-    /// A node that `--without` cannot leave out. The flag says whether it is a control plane node; otherwise it is an etcd member.
-    #[error("{}", needed(.0, *.1))]
-    Needed(String, bool),
-    /// Nodes that did not answer. The flag says whether all of them are workers.
-    #[error("{}", silent(.0, *.1))]
-    Unreachable(Vec<UnreachableNode>, bool),
-    /// ssh reaches a different host than the node. Each pair is the ssh name and the node name.
-    #[error("{}", wrong(.0))]
-    WrongMachine(Vec<(String, String)>),
-    /// The evidence for a node's role or identity is contradictory or ambiguous. The text explains it and how to resolve it.
-    #[error("{0}")]
-    Unclear(String),
-}
-
-/// A node that did not answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnreachableNode {
-    /// The name of the node.
-    pub node: String,
-    /// Why kup could not reach it.
-    pub reason: String,
-    /// The command with which the user can try the same connection; empty if there is none.
-    pub by_hand: String,
-}
-
-fn hint(text: &str) -> String {
-    if text.is_empty() { String::new() } else { format!("\nhint: {text}") }
-}
-
-fn strays(what: &str, names: &[(String, Option<String>)]) -> String {
-    let line = |(name, near): &(String, Option<String>)| match near {
-        Some(node) => {
-            format!("{what} `{name}` is not a node of the cluster\nhint: did you mean node `{node}`?")
-        }
-        None => format!("{what} `{name}` is not a node of the cluster"),
-    };
-    names.iter().map(line).collect::<Vec<_>>().join("\n")
-}
-
-fn needed(node: &str, is_control_plane: bool) -> String {
-    let text = format!("node `{node}` cannot be left out: the others need it");
-    let hint = "`--without` is for workers; repair it first";
-    match is_control_plane {
-        true => format!(
-            "{text}\nhint: {hint}, or put a fresh one in its place: `kup run std/node-replace --set old={node} --set gone=true`"
-        ),
-        false => format!("{text}\nhint: {hint}"),
-    }
-}
-
-fn silent(nodes: &[UnreachableNode], are_workers: bool) -> String {
-    let line =
-        |UnreachableNode { node, reason, .. }: &UnreachableNode| format!("cannot reach {node}: {reason}");
-    let text = nodes.iter().map(line).collect::<Vec<_>>().join("\n");
-    let first = nodes.first();
-    let try_it = match first.map_or("", |first| first.by_hand.as_str()) {
-        "" => String::new(),
-        by_hand => format!("try `{by_hand}` from here; "),
-    };
-    let without = match first.filter(|_| are_workers) {
-        Some(first) => format!("; `--without {}` leaves a worker out", first.node),
-        None => String::new(),
-    };
-    format!(
-        "{text}\nhint: {try_it}`--hosts FILE` gives other ssh names, `--ssh-config FILE` ports and keys{without}"
-    )
-}
-
-fn wrong(pairs: &[(String, String)]) -> String {
-    let line = |(ssh, node): &(String, String)| format!("ssh {ssh} reaches another machine than node {node}");
-    let text = pairs.iter().map(line).collect::<Vec<_>>().join("\n");
-    text + "\nhint: name the right machine in a hosts file"
-}
-
-/// Returns the error for nodes that did not answer.
-fn no_answer(inventory: &Inventory, nodes: Vec<UnreachableNode>) -> InventoryError {
-    let are_workers = nodes.iter().all(|node| inventory.nodes[&node.node].role() == "worker");
-    InventoryError::Unreachable(nodes, are_workers)
-}
+const ID_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads the cluster, the hosts file and every node except those in `without`. It changes nothing.
 pub async fn read(
@@ -152,7 +58,7 @@ pub fn check_lost(
         !id.is_empty() && inventory.nodes.values().any(|node| node.name != name && node.machine_id == *id)
     };
     lost.retain(|lost| !is_deleted(is_ensured, &lost.node) || has_twin(&lost.node));
-    if lost.is_empty() { Ok(()) } else { Err(no_answer(inventory, lost)) }
+    if lost.is_empty() { Ok(()) } else { Err(error::no_answer(inventory, &lost)) }
 }
 
 /// Reads the inventory like [`read`], and also returns the nodes whose machines may be lost: they do not answer, and
@@ -164,26 +70,25 @@ pub async fn read_with_lost(
 ) -> Result<(Inventory, Vec<UnreachableNode>), InventoryError> {
     let ApiInventory { mut inventory, serving, stacked, machines } = match (&ports.kube, hosts) {
         (Some(kube), _) => {
-            let read = futures::try_join!(shown(kube), health::cluster::stuck_pods(kube));
-            let (mut shown, sick) = read.map_err(InventoryError::Api)?;
+            let read = futures::try_join!(read_api(kube), health::cluster::stuck_pods(kube));
+            let (mut shown, sick) = read.map_err(error::api)?;
             shown.inventory.unhealthy = sick;
             shown
         }
         (None, Some(hosts)) => ApiInventory { inventory: bare(hosts), ..ApiInventory::default() },
-        (None, None) => return Err(InventoryError::Nothing),
+        (None, None) => return Err(error::nothing()),
     };
     for name in inventory.nodes.keys() {
-        hosts::check_name(name).map_err(InventoryError::Name)?;
+        hosts::check_name(name).map_err(InventoryError)?;
     }
     if let Some(hosts) = hosts {
         join(&mut inventory, hosts)?;
     }
     // Without a cluster, the roles of the hosts file are final.
     let claims = match &ports.kube {
-        Some(_) => roles::weigh(&mut inventory, &serving, hosts.unwrap_or_default()),
-        None => Ok(roles::Claims::default()),
+        Some(_) => roles::weigh(&mut inventory, &serving, hosts.unwrap_or_default())?,
+        None => roles::Claims::default(),
     };
-    let claims = claims.map_err(InventoryError::Unclear)?;
     leave_out(&mut inventory, without)?;
     inventory.nodes.sort_by(|_, a, _, b| order(a, b));
     // If no node is a control plane, the provider manages the control plane and the nodes. kup then
@@ -192,38 +97,15 @@ pub async fn read_with_lost(
     let mut lost = Vec::new();
     if !managed || hosts.is_some_and(|hosts| !hosts.is_empty()) {
         lost = node_identity::ask_all(ports, &mut inventory, &machines).await?;
-        if let Err(against) = roles::settle(ports, &inventory, &claims).await {
-            return Err(match lost.is_empty() {
-                true => InventoryError::Unclear(against),
-                // A lost machine cannot show its role.
-                false => no_answer(&inventory, lost),
-            });
-        }
+        let settled = roles::settle(ports, &inventory, &claims).await;
+        // A lost machine cannot show its role.
+        settled.map_err(|error| if lost.is_empty() { error } else { error::no_answer(&inventory, &lost) })?;
         member::find_services(ports, &mut inventory, &stacked).await;
     }
     for node in inventory.nodes.values_mut() {
-        hold(node).map_err(InventoryError::Name)?;
+        sanitize(node).map_err(InventoryError)?;
     }
     Ok((inventory, lost))
-}
-
-/// Returns the nodes that joined after the inventory was read, including new nodes with an old name. Returns none if there is no API
-/// or if it does not answer.
-pub(crate) async fn joined_nodes(
-    ports: &Ports,
-    inventory: &Inventory,
-    is_ensured: &Ensured<'_>,
-) -> Vec<String> {
-    if inventory.cluster.is_empty() {
-        return Vec::new();
-    }
-    let is_known = |name: &String, seen: &HostIdentity| {
-        let known = inventory.nodes.get(name);
-        known.is_some_and(|known| !seen.is_other(known) || is_deleted(is_ensured, name))
-            || inventory.excluded.contains(name)
-    };
-    let found = node_identity::listed(ports).await.into_iter();
-    found.filter(|(name, seen)| !is_known(name, seen)).map(|(name, _)| name).collect()
 }
 
 /// Returns the ID of the cluster that the client reaches, as in [`Inventory::cluster`], or `None` if the API does not
@@ -239,17 +121,13 @@ pub async fn cluster_id(ports: &Ports) -> Option<String> {
         }
         None
     };
-    tokio::time::timeout(IDENTITY, asked).await.ok()?
+    tokio::time::timeout(ID_TIMEOUT, asked).await.ok()?
 }
 
 /// Sanitizes the values that a node reports about itself, because a playbook may use them in a shell command. Labels
 /// must match the pattern of the API. All other values are free text from the kubelet, so unusual characters become `?`.
-fn hold(node: &mut Node) -> Result<(), String> {
-    let is_label =
-        |text: &str, more: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c));
-    if let Some((key, value)) =
-        node.labels.iter().find(|(key, value)| !is_label(key, "-_./") || !is_label(value, "-_."))
-    {
+fn sanitize(node: &mut Node) -> Result<(), String> {
+    if let Some((key, value)) = node.labels.iter().find(|(key, value)| !hosts::is_label(key, value)) {
         let (key, value) = (key.escape_debug(), value.escape_debug());
         return Err(format!("node {} has a label `{key}={value}`, which no API server accepts", node.name));
     }
@@ -271,24 +149,11 @@ fn order(a: &Node, b: &Node) -> Ordering {
 }
 
 /// Splits a name into words and numbers. The name itself is the last part, so that different names are never equal.
-fn natural(name: &str) -> (Vec<(String, u128)>, &str) {
-    let mut parts: Vec<(String, u128)> = Vec::new();
-    let mut in_word = false;
-    for c in name.chars() {
-        match (c.to_digit(10), parts.last_mut()) {
-            (Some(digit), Some((_, number))) => {
-                *number = number.saturating_mul(10).saturating_add(u128::from(digit));
-                in_word = false;
-            }
-            (Some(digit), None) => parts.push((String::new(), u128::from(digit))),
-            (None, Some((word, _))) if in_word => word.push(c),
-            (None, _) => {
-                parts.push((c.to_string(), 0));
-                in_word = true;
-            }
-        }
-    }
-    (parts, name)
+fn natural(name: &str) -> (Vec<(&[u8], u128)>, &str) {
+    let add = |number: u128, digit: &u8| number.saturating_mul(10).saturating_add(u128::from(digit - b'0'));
+    let parts = name.as_bytes().chunk_by(|one, next| !one.is_ascii_digit() || next.is_ascii_digit());
+    let parts = parts.map(|part| part.split_at(part.partition_point(|byte| !byte.is_ascii_digit())));
+    (parts.map(|(word, digits)| (word, digits.iter().fold(0, add))).collect(), name)
 }
 
 /// The inventory that the Kubernetes API shows, with evidence about the roles and hosts of its nodes.
@@ -305,10 +170,10 @@ struct ApiInventory {
 
 /// Reads the inventory from the Kubernetes API only, without connecting to the nodes.
 pub async fn cluster(kube: &kube::Client) -> Result<Inventory, Failure> {
-    Ok(shown(kube).await?.inventory)
+    Ok(read_api(kube).await?.inventory)
 }
 
-async fn shown(kube: &kube::Client) -> Result<ApiInventory, Failure> {
+async fn read_api(kube: &kube::Client) -> Result<ApiInventory, Failure> {
     let namespaces = Api::<Namespace>::all(kube.clone());
     let (nodes, pods, system, addresses) = futures::try_join!(
         api::nodes(kube),
@@ -317,24 +182,17 @@ async fn shown(kube: &kube::Client) -> Result<ApiInventory, Failure> {
         roles::addresses(kube),
     )?;
     let (mut serving, mut stacked, mut machines) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
-    let mut inventory = Inventory {
-        cluster: system.metadata.uid.unwrap_or_default(),
-        releases: RELEASES.upgrade_releases(),
-        ..Inventory::default()
-    };
+    let (cluster, releases) = (system.metadata.uid.unwrap_or_default(), RELEASES.upgrade_releases());
+    let mut inventory = Inventory { cluster, releases, ..Inventory::default() };
     for node in nodes {
-        let (name, seen) = (node.metadata.name.clone().unwrap_or_default(), HostIdentity::of(&node));
-        if seen.has_address(&addresses) {
-            serving.insert(name.clone());
-        }
-        machines.insert(name, seen);
-        let node = from_api(node);
+        let (seen, node) = (HostIdentity::of(&node), from_api(node));
+        serving.extend(seen.has_address(&addresses).then(|| node.name.clone()));
+        machines.insert(node.name.clone(), seen);
         inventory.nodes.insert(node.name.clone(), node);
     }
     let mut servers = BTreeSet::new();
     for pod in pods.iter().filter(|pod| api::is_static(pod)) {
-        let Some(node) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) else { continue };
-        let Some(node) = inventory.nodes.get_mut(node) else { continue };
+        let Some(node) = api::node_name(pod).and_then(|node| inventory.nodes.get_mut(node)) else { continue };
         match api::label(&pod.metadata, "component") {
             Some("etcd") => {
                 node.etcd = true;
@@ -376,25 +234,19 @@ fn from_api(node: core::Node) -> Node {
     let status = node.status.unwrap_or_default();
     let gpu = gpus(&status);
     let info = status.node_info.unwrap_or_default();
-    let taints = spec.taints.unwrap_or_default().into_iter().map(|taint| {
-        let value = taint.value.unwrap_or_default();
-        format!("{}={value}:{}", taint.key, taint.effect)
-    });
+    let taints = spec.taints.into_iter().flatten();
+    let taints =
+        taints.map(|taint| format!("{}={}:{}", taint.key, taint.value.unwrap_or_default(), taint.effect));
     let conditions = status.conditions.unwrap_or_default();
+    // The caller sets the role and the facts from ssh, because the Node object alone does not show them reliably.
     Node {
         ssh: name.clone(),
-        sudo_password: None,
         name,
-        // The caller sets this, because the Node object alone does not show it reliably.
-        control_plane: false,
         // k3s and RKE2 mark servers with embedded etcd by a label and a condition. For other
         // clusters, the caller finds etcd by its static pods.
         etcd: labels.get("node-role.kubernetes.io/etcd").is_some_and(|has| has == "true")
             || conditions.iter().any(|condition| condition.type_ == "EtcdIsVoter"),
-        etcd_service: false,
-        outside_cluster: false,
         kubelet: info.kubelet_version.parse().ok(),
-        apiserver: None,
         ready,
         unschedulable: spec.unschedulable.unwrap_or_default(),
         labels,
@@ -406,9 +258,8 @@ fn from_api(node: core::Node) -> Node {
         kernel: info.kernel_version,
         runtime: info.container_runtime_version,
         cri_socket,
-        cgroup: String::new(),
-        packages: None,
         machine_id: info.machine_id,
+        ..Node::default()
     }
 }
 
@@ -448,25 +299,16 @@ fn bare(hosts: &[Host]) -> Inventory {
 /// Adds the data of the hosts file to the nodes. A host that only has the role etcd does not have
 /// to be a node of the cluster: it is then an external etcd host.
 fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError> {
-    let (mut strays, mut beside) = (Vec::new(), Vec::new());
+    let is_stray = |host: &&Host| !inventory.nodes.contains_key(&host.name) && host.roles != [Role::Etcd];
+    let strays: Vec<&String> = hosts.iter().filter(is_stray).map(|host| &host.name).collect();
+    error::expect_nodes("host", &strays, inventory)?;
     for host in hosts {
-        match inventory.nodes.get_mut(&host.name) {
-            Some(node) => {
-                node.ssh.clone_from(&host.ssh);
-                node.sudo_password.clone_from(&host.sudo_password);
-                node.etcd |= host.roles.contains(&Role::Etcd);
-            }
-            None if host.roles == [Role::Etcd] => beside.push(host),
-            None => strays.push(&host.name),
-        }
-    }
-    if !strays.is_empty() {
-        return Err(no_node("host", &strays, inventory));
-    }
-    for Host { name, ssh, sudo_password, .. } in beside.into_iter().cloned() {
-        let (etcd, outside_cluster) = (true, true);
-        let node = Node { name: name.clone(), ssh, sudo_password, etcd, outside_cluster, ..Node::default() };
-        inventory.nodes.insert(name, node);
+        let outside = || Node { name: host.name.clone(), outside_cluster: true, ..Node::default() };
+        let node = inventory.nodes.entry(host.name.clone()).or_insert_with(outside);
+        node.ssh.clone_from(&host.ssh);
+        node.sudo_password.clone_from(&host.sudo_password);
+        node.etcd |= host.roles.contains(&Role::Etcd);
+        node.labels.extend(host.labels.clone());
     }
     Ok(())
 }
@@ -476,14 +318,12 @@ fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError>
 fn leave_out(inventory: &mut Inventory, without: &[String]) -> Result<(), InventoryError> {
     let is_there = |name: &&String| inventory.nodes.contains_key(*name);
     let (there, strays): (Vec<&String>, Vec<&String>) = without.iter().partition(is_there);
-    if !strays.is_empty() {
-        return Err(no_node("left out node", &strays, inventory));
-    }
+    error::expect_nodes("left out node", &strays, inventory)?;
     for name in there {
         // The user may give the same name twice.
         let Some(node) = inventory.nodes.shift_remove(name) else { continue };
         if node.role() != "worker" {
-            return Err(InventoryError::Needed(node.name, node.control_plane));
+            return Err(error::needed(&node));
         }
         inventory.excluded.push(node.name);
     }
@@ -494,31 +334,9 @@ fn leave_out(inventory: &mut Inventory, without: &[String]) -> Result<(), Invent
 pub fn limit(inventory: &mut Inventory, only: &[String]) -> Result<(), InventoryError> {
     let is_known = |name: &String| inventory.nodes.contains_key(name) || inventory.excluded.contains(name);
     let strays: Vec<&String> = only.iter().filter(|name| !is_known(name)).collect();
-    if !strays.is_empty() {
-        return Err(no_node("chosen node", &strays, inventory));
-    }
+    error::expect_nodes("chosen node", &strays, inventory)?;
     inventory.only = only.to_vec();
     Ok(())
-}
-
-/// The number of unknown names that are compared with all nodes. A hosts file of another cluster may have thousands of hosts.
-const COMPARED: usize = 20;
-
-/// Returns the error for names that are not nodes of the cluster.
-fn no_node(what: &'static str, strays: &[&String], inventory: &Inventory) -> InventoryError {
-    let near = |(at, name): (usize, &&String)| {
-        let near = (at < COMPARED).then(|| nearest(name, &inventory.nodes)).flatten();
-        (name.to_string(), near)
-    };
-    InventoryError::NoNode(what, strays.iter().enumerate().map(near).collect())
-}
-
-/// Returns the node that the user most likely meant. A fully qualified host name matches the node
-/// with the same first label, and vice versa.
-fn nearest(host: &str, nodes: &IndexMap<String, Node>) -> Option<String> {
-    let first = |name: &str| name.split('.').next().unwrap_or_default().to_string();
-    let same = nodes.keys().find(|node| first(node) == first(host)).map(String::as_str);
-    same.or_else(|| dsl::nearest(host, nodes.keys().map(String::as_str))).map(str::to_string)
 }
 
 #[cfg(test)]
@@ -526,6 +344,8 @@ mod tests {
     use super::*;
     use crate::testing::{Cluster, Scripted, ports};
     use engine::inventory::PackageManager;
+    use presence::ApiPresence;
+    use runtime::action::NodePresence;
 
     const ASK: &str = "cat /etc/machine-id /proc/sys/kernel/osrelease /proc/self/cgroup /etc/os-release";
 
@@ -559,17 +379,20 @@ mod tests {
         let (cluster, shells) = cluster();
         let inventory = look(&cluster, &shells, None).await.unwrap();
         let ports = ports(Some(&cluster), &shells, &Default::default());
-        assert!(joined_nodes(&ports, &inventory, &|_| false).await.is_empty());
+        assert!(ApiPresence.joined_nodes(&inventory, &ports, &|_| false).await.is_empty());
         cluster.node("w11", "v1.33.4", false);
-        assert_eq!(joined_nodes(&ports, &inventory, &|_| false).await, ["w11"]);
+        assert_eq!(ApiPresence.joined_nodes(&inventory, &ports, &|_| false).await, ["w11"]);
         let mut replaced = cluster.get("/api/v1/nodes/w2");
         replaced["status"]["nodeInfo"]["machineID"] = serde_json::json!("id-fresh");
         cluster.put("/api/v1/nodes/w2", replaced);
-        assert_eq!(joined_nodes(&ports, &inventory, &|_| false).await, ["w11", "w2"]);
-        assert_eq!(joined_nodes(&ports, &inventory, &|fact| fact == "deleted(w2)").await, ["w11"]);
+        assert_eq!(ApiPresence.joined_nodes(&inventory, &ports, &|_| false).await, ["w11", "w2"]);
+        assert_eq!(
+            ApiPresence.joined_nodes(&inventory, &ports, &|fact| fact == "deleted(w2)").await,
+            ["w11"]
+        );
         // Hosts without a cluster have no Kubernetes nodes.
         let hosts = Inventory { cluster: String::new(), ..inventory };
-        assert!(joined_nodes(&ports, &hosts, &|_| false).await.is_empty());
+        assert!(ApiPresence.joined_nodes(&hosts, &ports, &|_| false).await.is_empty());
     }
 
     #[tokio::test]
@@ -684,7 +507,21 @@ mod tests {
         assert_eq!((a.kernel.as_str(), a.cgroup.as_str()), ("4.18.0-553", "v1"));
         assert_eq!((inventory.cluster.as_str(), inventory.version), ("", None));
         let nothing = read(&ports(None, &shells, &Default::default()), None, &[]).await;
-        assert_eq!(nothing, Err(InventoryError::Nothing));
+        assert_eq!(nothing, Err(error::nothing()));
+    }
+
+    #[tokio::test]
+    async fn the_hosts_file_adds_labels() {
+        let (cluster, shells) = cluster();
+        let file = "[[host]]\nname = \"cp1\"\nlabels = { group = \"web\", port = \"8080\" }";
+        let labels = |inventory: Inventory| {
+            let labels = inventory.nodes["cp1"].labels.iter();
+            labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
+        };
+        let nodes = look(&cluster, &shells, Some(file)).await.unwrap();
+        assert_eq!(labels(nodes), "node-role.kubernetes.io/control-plane= group=web port=8080");
+        let (ports, hosts) = (ports(None, &shells, &Default::default()), hosts::parse(file).unwrap());
+        assert_eq!(labels(read(&ports, Some(&hosts), &[]).await.unwrap()), "group=web port=8080");
     }
 
     #[tokio::test]

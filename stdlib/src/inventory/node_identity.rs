@@ -12,28 +12,30 @@ use k8s_openapi::api::core::v1::Node as Object;
 use runtime::action::Ensured;
 use runtime::port::{Ports, ShellError};
 
+use crate::inventory::error::{
+    InventoryError, UnreachableNode, expect_none, expect_right_machines, no_answer,
+};
 use crate::inventory::presence::is_deleted;
-use crate::inventory::{InventoryError, UnreachableNode, no_answer};
 use crate::verb::*;
 
 /// The files that identify a host. `/etc/os-release` must be last: people edit it, so its final newline may be missing.
-const WHO: [&str; 4] =
+const IDENTITY_FILES: [&str; 4] =
     ["/etc/machine-id", "/proc/sys/kernel/osrelease", "/proc/self/cgroup", "/etc/os-release"];
 
 /// The file with the boot ID.
 const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
 /// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time after a boot until the kubelet reports it, or until the API shows that the node is not ready.
-const STARTED: Duration = Duration::from_secs(60);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time between two requests for that.
-const AGAIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long the API may take to list the nodes.
-const LISTED: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The identity of a node's host, as the API shows it.
 #[derive(Debug, Default)]
@@ -109,7 +111,7 @@ pub(crate) async fn ask_all(
         };
         let Some(node) = inventory.nodes.get_mut(&name) else { continue };
         if !node.machine_id.is_empty() && !same(node, &node.machine_id, &machine.id) {
-            wrong.push((node.ssh.clone(), name));
+            wrong.push(name);
             continue;
         }
         node.machine_id = machine.id;
@@ -124,17 +126,15 @@ pub(crate) async fn ask_all(
         }
     }
     // A wrong host is the more serious problem, because every command would run there.
-    if !wrong.is_empty() {
-        return Err(InventoryError::WrongMachine(wrong));
-    }
+    expect_right_machines(wrong.iter().map(|name| &inventory.nodes[name]))?;
     let may_be_lost = |node: &UnreachableNode| seen.get(&node.node).is_some_and(|seen| !seen.ready);
     if !silent.iter().all(may_be_lost) {
-        return Err(no_answer(inventory, silent));
+        return Err(no_answer(inventory, &silent));
     }
     match tell_apart(ports, inventory, seen, &silent).await {
         Ok(()) => Ok(silent),
         // The missing answer is the cause.
-        Err(_) if !silent.is_empty() => Err(no_answer(inventory, silent)),
+        Err(_) if !silent.is_empty() => Err(no_answer(inventory, &silent)),
         Err(error) => Err(error),
     }
 }
@@ -151,12 +151,10 @@ fn owners(seen: &BTreeMap<String, HostIdentity>) -> BTreeMap<&str, Vec<&str>> {
 /// Returns a note for a node that does not answer if another node has the same machine ID: the node may have been renamed.
 fn former(name: &str, inventory: &Inventory, owners: &BTreeMap<&str, Vec<&str>>) -> String {
     let same = owners.get(inventory.nodes[name].machine_id.as_str());
-    match same.into_iter().flatten().find(|other| **other != name) {
-        Some(other) => format!(
-            "; its machine has the same id as {other}: if {other} is its new name, `kubectl delete node {name}`"
-        ),
-        None => String::new(),
-    }
+    let Some(other) = same.into_iter().flatten().find(|other| **other != name) else { return String::new() };
+    format!(
+        "; its machine has the same id as {other}: if {other} is its new name, `kubectl delete node {name}`"
+    )
 }
 
 /// Checks that different nodes are different hosts, where their machine IDs are equal. Nodes that do not answer count as left out.
@@ -186,15 +184,11 @@ async fn tell_apart(
             against.extend(judge(&nodes.into_iter().zip(boots).collect::<Vec<_>>(), &others, seen));
         }
     }
-    if !against.is_empty() {
-        return Err(InventoryError::Unclear(against.join("\n")));
-    }
-    let copies = join_all(single.into_iter().map(|node| async move {
-        let shown = seen.get(&node.name)?;
-        is_copy(ports, node, shown).await.then(|| (node.ssh.clone(), node.name.clone()))
-    }));
-    let copies: Vec<(String, String)> = copies.await.into_iter().flatten().collect();
-    if copies.is_empty() { Ok(()) } else { Err(InventoryError::WrongMachine(copies)) }
+    expect_none(&against)?;
+    let copies = single
+        .into_iter()
+        .map(|node| async move { is_copy(ports, node, seen.get(&node.name)?).await.then_some(node) });
+    expect_right_machines(join_all(copies).await.into_iter().flatten())
 }
 
 /// Returns whether ssh reaches a copy of a node, for example in a cloned cluster: its machine ID is the same, but its boot ID differs.
@@ -208,8 +202,8 @@ async fn is_copy(ports: &Ports, node: &Node, shown: &HostIdentity) -> bool {
     }
     // The node may have just started, so its kubelet may not have reported the new boot ID yet.
     let since = ports.clock.now();
-    while ports.clock.now().saturating_sub(since) < STARTED {
-        ports.clock.sleep(AGAIN).await;
+    while ports.clock.now().saturating_sub(since) < REPORT_TIMEOUT {
+        ports.clock.sleep(POLL_INTERVAL).await;
         let found = api::find_node(kube, &node.name).await;
         let now = found.ok().flatten().map(|object| HostIdentity::of(&object));
         if now.is_some_and(|now| now.boot == said || !now.ready) {
@@ -247,12 +241,10 @@ pub async fn changed_nodes(
         let said = ask(ports, node).await.ok()?.id;
         let shown = seen.get(&node.name);
         let is_replaced = shown.is_some_and(|shown| shown.is_other(node) && same(node, &shown.id, &said));
-        let is_other = !same(node, &said, &node.machine_id)
-            || shown.is_some_and(|shown| shown.is_other(node))
-            || match shown {
-                Some(shown) => is_copy(ports, node, shown).await,
-                None => false,
-            };
+        let mut is_other = !same(node, &said, &node.machine_id);
+        if let Some(shown) = shown {
+            is_other = is_other || shown.is_other(node) || is_copy(ports, node, shown).await;
+        }
         is_other.then(|| ChangedNode { node: node.name.clone(), ssh: node.ssh.clone(), is_replaced })
     });
     join_all(asked).await.into_iter().flatten().collect()
@@ -261,11 +253,10 @@ pub async fn changed_nodes(
 /// Lists the machines that the API shows now; none if it does not answer.
 pub(super) async fn listed(ports: &Ports) -> BTreeMap<String, HostIdentity> {
     let Some(kube) = &ports.kube else { return BTreeMap::new() };
-    let Ok(Ok(found)) = tokio::time::timeout(LISTED, api::nodes(kube)).await else { return BTreeMap::new() };
-    found
-        .into_iter()
-        .map(|node| (node.metadata.name.clone().unwrap_or_default(), HostIdentity::of(&node)))
-        .collect()
+    let Ok(Ok(found)) = tokio::time::timeout(LIST_TIMEOUT, api::nodes(kube)).await else {
+        return BTreeMap::new();
+    };
+    found.iter().map(|node| (api::name(&node.metadata).to_string(), HostIdentity::of(node))).collect()
 }
 
 /// Checks nodes with the same machine ID. Each node comes with the boot ID that its host reports.
@@ -364,14 +355,14 @@ async fn ask(ports: &Ports, node: &Node) -> Result<ReportedHost, (String, String
     let command = match node.windows {
         // kubernetes:pkg/kubelet/winstats/perfcounter_nodestats_windows.go: MachineID is os.Hostname
         true => Command::read(["hostname.exe"]),
-        false => Command::read(["cat"].into_iter().chain(WHO)),
+        false => Command::read(["cat"].into_iter().chain(IDENTITY_FILES)),
     };
-    match tokio::time::timeout(PATIENCE, shell.run(&command)).await {
+    match tokio::time::timeout(TIMEOUT, shell.run(&command)).await {
         Ok(Ok(output)) if output.ok() => Ok(read(&output.stdout)),
         Ok(Ok(output)) => Err((output.stderr.trim().to_string(), String::new())),
         Ok(Err(ShellError::Unreachable { reason, by_hand, .. })) => Err((reason, by_hand)),
         Ok(Err(error)) => Err((error.to_string(), String::new())),
-        Err(_) => Err((format!("no answer within {}s", PATIENCE.as_secs()), String::new())),
+        Err(_) => Err((format!("no answer within {}s", TIMEOUT.as_secs()), String::new())),
     }
 }
 
@@ -414,7 +405,7 @@ mod tests {
     /// Returns hosts by ssh name, each with its machine ID and boot ID.
     fn machines(all: &[(&str, &str, &str)]) -> Scripted {
         all.iter().fold(Scripted::default(), |shells, (ssh, id, boot)| {
-            let who = format!("cat {}", WHO.join(" "));
+            let who = format!("cat {}", IDENTITY_FILES.join(" "));
             let shells = shells.says(ssh, &who, &format!("{id}\n6.12\n0::/\nID=debian\n"));
             shells.says(ssh, &format!("cat {BOOT}"), &format!("{boot}\n"))
         })

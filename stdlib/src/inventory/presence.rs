@@ -4,7 +4,6 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, LiveServer, has_only_tainted_workers, is_combined};
 use k8s_openapi::api::core::v1::Pod;
@@ -13,8 +12,8 @@ use runtime::port::Ports;
 
 use crate::api::LiveNode;
 use crate::health::probe;
+use crate::inventory::cluster_id;
 use crate::inventory::node_identity::{self, HostIdentity};
-use crate::inventory::{cluster_id, joined_nodes};
 use crate::node::cordon::{CordonOwner, cordon_owner};
 use crate::verb::*;
 
@@ -25,7 +24,7 @@ pub(crate) const DELETED: &str = "deleted";
 pub(crate) const STOPPED: &str = "stopped";
 
 /// How long the API may take to list the nodes and the static pods.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether a step of the plan deletes a node. A new node may get the same name.
 pub(crate) fn is_deleted(is_ensured: &Ensured<'_>, node: &str) -> bool {
@@ -94,32 +93,14 @@ impl NodePresence for ApiPresence {
         // No law is about hosts without a cluster.
         let Some(kube) = ports.kube.as_ref() else { return Some(LiveCluster::default()) };
         let read = async { futures::try_join!(api::live_nodes(kube), api::static_pods(kube)) };
-        let (nodes, pods) = tokio::time::timeout(PATIENCE, read).await.ok()?.ok()?;
+        let (nodes, pods) = tokio::time::timeout(TIMEOUT, read).await.ok()?.ok()?;
         let objects: HashMap<&str, &LiveNode> = nodes.iter().map(|node| (node.name.as_str(), node)).collect();
         let object = |node: &Node| objects.get(node.name.as_str()).copied();
         // A kubelet reports a new pod only after up to 20 seconds, so kup asks the component itself.
         let healthy = probe::healthy_pods(inventory, ports, kube, &pods);
         let (healthy, external) = futures::join!(healthy, external_members(inventory, ports, is_ensured));
         let of_cluster = || inventory.nodes.values().filter(|node| !node.outside_cluster);
-        let server = |node: &Node| {
-            let pods: Vec<&Pod> = pods.iter().filter(|pod| runs_on(pod, &node.name)).collect();
-            let (object, name) = (object(node), &node.name);
-            let combined = object.and_then(|object| object.kubelet_version.parse::<Version>().ok());
-            let combined = combined.filter(is_combined);
-            let version = pods.iter().find_map(|pod| api::image_version(pod, "kube-apiserver")).or(combined);
-            // The run itself can stop a control plane, or replace a node. This looks through the whole plan, so it comes last.
-            let is_planned = || {
-                is_ensured(&format!("{STOPPED}({name})"))
-                    || (object.is_none() && is_deleted(is_ensured, name))
-            };
-            // The kubelet removes the pod together with its manifest.
-            let has_no_server = node.apiserver.is_some()
-                && version.is_none()
-                && !pods.iter().any(|pod| api::label(&pod.metadata, "component") == Some("kube-apiserver"));
-            let missing = || has_no_server.then(|| format!("the kube-apiserver of {name} does not run"));
-            let problem = problem(name, object, &pods, &healthy).or_else(missing).filter(|_| !is_planned());
-            LiveServer { node: name.clone(), version, problem }
-        };
+        let server = |node: &Node| live_server(node, object(node), &pods, &healthy, is_ensured);
         let is_worker = |node: &&Node| !node.control_plane && object(node).is_some();
         // Workers that had failed before the run do not count.
         let has_failed = |node: &&Node| {
@@ -153,8 +134,41 @@ impl NodePresence for ApiPresence {
         ports: &Ports,
         is_ensured: &Ensured<'_>,
     ) -> Vec<String> {
-        joined_nodes(ports, inventory, is_ensured).await
+        if inventory.cluster.is_empty() {
+            return Vec::new();
+        }
+        let is_known = |name: &String, seen: &HostIdentity| {
+            let known = inventory.nodes.get(name);
+            known.is_some_and(|known| !seen.is_other(known) || is_deleted(is_ensured, name))
+                || inventory.excluded.contains(name)
+        };
+        let found = node_identity::listed(ports).await.into_iter();
+        found.filter(|(name, seen)| !is_known(name, seen)).map(|(name, _)| name).collect()
     }
+}
+
+/// Returns the state of a control plane node or an etcd member. `healthy` are the static pods that say so themselves.
+fn live_server(
+    node: &Node,
+    object: Option<&LiveNode>,
+    pods: &[Pod],
+    healthy: &BTreeSet<String>,
+    is_ensured: &Ensured<'_>,
+) -> LiveServer {
+    let name = &node.name;
+    let pods: Vec<&Pod> = pods.iter().filter(|pod| api::node_name(pod) == Some(name)).collect();
+    let combined = object.and_then(|object| object.kubelet_version.parse().ok()).filter(is_combined);
+    let version = pods.iter().find_map(|pod| api::image_version(pod, "kube-apiserver")).or(combined);
+    // The run itself can stop a control plane, or replace a node. This looks through the whole plan, so it comes last.
+    let is_planned =
+        || is_ensured(&format!("{STOPPED}({name})")) || (object.is_none() && is_deleted(is_ensured, name));
+    // The kubelet removes the pod together with its manifest.
+    let has_no_server = node.apiserver.is_some()
+        && version.is_none()
+        && !pods.iter().any(|pod| api::label(&pod.metadata, "component") == Some("kube-apiserver"));
+    let missing = || has_no_server.then(|| format!("the kube-apiserver of {name} does not run"));
+    let problem = problem(name, object, &pods, healthy).or_else(missing).filter(|_| !is_planned());
+    LiveServer { node: name.clone(), version, problem }
 }
 
 /// Asks the members of an external etcd whether they are healthy, if the plan changes one of their hosts.
@@ -165,17 +179,13 @@ async fn external_members(inventory: &Inventory, ports: &Ports, is_ensured: &Ens
         return Vec::new();
     }
     let asked = hosts().map(|host| async move {
-        let answer = tokio::time::timeout(PATIENCE / 2, probe::member_answers(ports, host)).await;
         // The run itself can stop or remove a member.
-        let is_broken = answer.ok().flatten().is_none() && !has(STOPPED, host) && !has("left", host);
+        let is_broken =
+            !probe::member_answers(ports, host).await && !has(STOPPED, host) && !has("left", host);
         let problem = is_broken.then(|| format!("the etcd of {} is not ready", host.name));
         LiveServer { node: host.name.clone(), version: None, problem }
     });
     futures::future::join_all(asked).await
-}
-
-fn runs_on(pod: &Pod, node: &str) -> bool {
-    pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) == Some(node)
 }
 
 /// Returns why a control plane node is out of service. `pods` are its static pods, and `healthy` are those that say so
@@ -186,15 +196,11 @@ fn problem(
     pods: &[&Pod],
     healthy: &BTreeSet<String>,
 ) -> Option<String> {
-    match object {
-        None => return Some(format!("{name} has left the cluster")),
-        Some(object) if !object.is_ready() => return Some(format!("{name} is not ready")),
-        Some(_) => {}
+    let Some(object) = object else { return Some(format!("{name} has left the cluster")) };
+    if !object.is_ready() {
+        return Some(format!("{name} is not ready"));
     }
-    let is_healthy = |pod: &Pod| {
-        api::is_ready(pod) || pod.metadata.name.as_ref().is_some_and(|name| healthy.contains(name))
-    };
-    let broken = pods.iter().filter(|pod| !is_healthy(pod));
+    let broken = pods.iter().filter(|pod| !api::is_ready(pod) && !healthy.contains(api::name(&pod.metadata)));
     let mut components = broken.filter_map(|pod| api::label(&pod.metadata, "component"));
     // The cluster does not need all schedulers and controller managers.
     let broken = components.find(|component| matches!(*component, "etcd" | "kube-apiserver"))?;

@@ -13,17 +13,18 @@ use kube::api::{Api, ListParams};
 use runtime::port::{Ports, ShellError};
 
 use crate::hosts::{Host, Role};
+use crate::inventory::error::{InventoryError, expect_none};
 use crate::verb::*;
 
 /// The role labels of a control plane node. Kubernetes used `master` until v1.24.
 const LABELS: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
 /// Labels that only cloud providers set, on the nodes of their node pools. These nodes never run an apiserver.
-const PROVIDED: [&str; 3] =
+const PROVIDER_LABELS: [&str; 3] =
     ["eks.amazonaws.com/nodegroup", "cloud.google.com/gke-nodepool", "kubernetes.azure.com/agentpool"];
 
 /// Lists the process names of a node, and the manifests of its running and its stopped static pods.
-const LOOK: &str = "ps -e -o comm=; ls /etc/kubernetes/manifests /etc/kubernetes/kup-stopped; true";
+const LIST_PROCESSES: &str = "ps -e -o comm=; ls /etc/kubernetes/manifests /etc/kubernetes/kup-stopped; true";
 
 /// The processes that are an apiserver or contain one.
 const PROCESSES: [&str; 2] = ["kube-apiserver", "k3s-server"];
@@ -62,9 +63,8 @@ pub(crate) async fn addresses(kube: &kube::Client) -> Result<BTreeSet<String>, F
 
 /// Returns the etcd hosts in the flags of an apiserver's static pod.
 pub fn etcd_servers(apiserver: &Pod) -> Vec<String> {
-    let containers = apiserver.spec.iter().flat_map(|spec| &spec.containers);
-    let words = containers.flat_map(|container| container.command.iter().chain(&container.args)).flatten();
-    let urls = words.filter_map(|word| word.strip_prefix("--etcd-servers=")).flat_map(|urls| urls.split(','));
+    let urls = api::command_words(apiserver).filter_map(|word| word.strip_prefix("--etcd-servers="));
+    let urls = urls.flat_map(|urls| urls.split(','));
     let host = |url: &str| Some(url.trim().parse::<http::Uri>().ok()?.host()?.to_string());
     urls.filter_map(host).map(|host| host.trim_matches(['[', ']']).to_string()).collect()
 }
@@ -74,7 +74,7 @@ pub(crate) fn weigh(
     inventory: &mut Inventory,
     serving: &BTreeSet<String>,
     hosts: &[Host],
-) -> Result<Claims, String> {
+) -> Result<Claims, InventoryError> {
     let said: BTreeMap<&str, &[Role]> =
         hosts.iter().map(|host| (host.name.as_str(), host.roles.as_slice())).collect();
     let (mut claims, mut against) = (Claims::default(), Vec::new());
@@ -93,31 +93,30 @@ pub(crate) fn weigh(
         } else if claim.label.is_some() || hosts == Some(true) {
             node.control_plane = hosts.unwrap_or(true);
             // Nodes of a provider run no apiserver, and kup does not log in to them.
-            match PROVIDED.iter().any(|label| node.labels.contains_key(*label)) {
+            match PROVIDER_LABELS.iter().any(|label| node.labels.contains_key(*label)) {
                 true => against.extend(claim.without_apiserver(&node.name)),
                 false => drop(claims.0.insert(node.name.clone(), claim)),
             }
         }
     }
-    if against.is_empty() { Ok(claims) } else { Err(against.join("\n")) }
+    expect_none(&against).map(|()| claims)
 }
 
 /// Asks each node that is still unclear whether it runs an apiserver. Returns the contradictions.
-pub(crate) async fn settle(ports: &Ports, inventory: &Inventory, claims: &Claims) -> Result<(), String> {
+pub(crate) async fn settle(
+    ports: &Ports,
+    inventory: &Inventory,
+    claims: &Claims,
+) -> Result<(), InventoryError> {
     let asked = inventory.nodes.values().filter_map(|node| Some((node, claims.0.get(&node.name)?)));
-    let answers = asked
-        .map(|(node, claim)| async move { (node.name.clone(), claim, runs_apiserver(ports, node).await) });
-    let answers = join_all(answers).await;
-    let mut against = Vec::new();
-    for (name, claim, runs) in answers {
-        match runs {
-            Ok(true) if claim.hosts == Some(false) => against.push(no_worker(&name)),
-            Ok(true) => {}
-            Ok(false) => against.extend(claim.without_apiserver(&name)),
-            Err(error) => against.push(error.to_string()),
+    let problems = asked.map(|(node, claim)| async move {
+        match runs_apiserver(ports, node).await {
+            Ok(true) => (claim.hosts == Some(false)).then(|| no_worker(&node.name)),
+            Ok(false) => claim.without_apiserver(&node.name),
+            Err(error) => Some(error.to_string()),
         }
-    }
-    if against.is_empty() { Ok(()) } else { Err(against.join("\n")) }
+    });
+    expect_none(&join_all(problems).await.into_iter().flatten().collect::<Vec<_>>())
 }
 
 impl Claim {
@@ -147,7 +146,7 @@ fn no_worker(node: &str) -> String {
 
 /// Looks for an apiserver in the processes and manifests of a node.
 async fn runs_apiserver(ports: &Ports, node: &Node) -> Result<bool, ShellError> {
-    let look = Command::read(["sh", "-c", LOOK]).as_root();
+    let look = Command::read(["sh", "-c", LIST_PROCESSES]).as_root();
     let said = ports.shells.on(&node.ssh).run(&look).await?;
     Ok(said.stdout.lines().map(str::trim).any(|line| PROCESSES.contains(&line) || line == MANIFEST))
 }
@@ -190,8 +189,7 @@ mod tests {
                 let role = |node: &Node| format!("{} {}", node.name, node.role());
                 found.nodes.values().map(role).collect::<Vec<_>>().join(", ")
             }
-            Err(InventoryError::Unclear(text)) => text,
-            Err(error) => panic!("{error}"),
+            Err(InventoryError(text)) => text,
         }
     }
 
@@ -228,7 +226,7 @@ mod tests {
     async fn reports_contradictions_with_a_hint() {
         let (cluster, shells) = cluster();
         relabel(&cluster, "w1", json!({ "node-role.kubernetes.io/control-plane": "" }));
-        let look = format!("sh -c {LOOK}");
+        let look = format!("sh -c {LIST_PROCESSES}");
         let worker = shells.clone().says("w1", &look, "systemd\nkubelet\n");
         let text = roles(&cluster, &worker, "").await;
         assert!(

@@ -1,0 +1,98 @@
+//! The reasons why the inventory cannot be read, each with its hint.
+
+use engine::event::Failure;
+use engine::inventory::{Inventory, Node};
+use thiserror::Error;
+
+/// The number of unknown names that are compared with all nodes. A hosts file of another cluster may have thousands of hosts.
+const COMPARED: usize = 20;
+
+/// Why the inventory could not be read. The text has a line for each problem, and for each hint.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct InventoryError(pub(super) String);
+
+/// A node that did not answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreachableNode {
+    /// The name of the node.
+    pub node: String,
+    /// Why kup could not reach it.
+    pub reason: String,
+    /// The command with which the user can try the same connection; empty if there is none.
+    pub by_hand: String,
+}
+
+fn with_hint(text: &str, hint: &str) -> InventoryError {
+    InventoryError(if hint.is_empty() { text.to_string() } else { format!("{text}\nhint: {hint}") })
+}
+
+/// Returns the error for a run with neither a cluster nor hosts.
+pub(super) fn nothing() -> InventoryError {
+    with_hint("there is neither a cluster nor a hosts file", "give kup a kubeconfig, or `--hosts FILE`")
+}
+
+/// Returns the error for an API that could not be read.
+pub(super) fn api(failure: Failure) -> InventoryError {
+    with_hint(&failure.message, &failure.hint)
+}
+
+/// Fails if there are problems.
+pub(super) fn expect_none(problems: &[String]) -> Result<(), InventoryError> {
+    if problems.is_empty() { Ok(()) } else { Err(InventoryError(problems.join("\n"))) }
+}
+
+/// Fails if there are names that match no node of the cluster. `what` says what they were given for.
+pub(super) fn expect_nodes(
+    what: &str,
+    strays: &[&String],
+    inventory: &Inventory,
+) -> Result<(), InventoryError> {
+    let problem = |(at, name): (usize, &&String)| {
+        let near = (at < COMPARED).then(|| nearest(name, inventory)).flatten();
+        let hint = near.map(|node| format!("did you mean node `{node}`?")).unwrap_or_default();
+        with_hint(&format!("{what} `{name}` is not a node of the cluster"), &hint).0
+    };
+    expect_none(&strays.iter().enumerate().map(problem).collect::<Vec<_>>())
+}
+
+/// Returns the node that the user most likely meant. A fully qualified host name matches the node
+/// with the same first label, and vice versa.
+fn nearest<'i>(host: &str, inventory: &'i Inventory) -> Option<&'i str> {
+    let names = || inventory.nodes.keys().map(String::as_str);
+    let same = names().find(|node| node.split('.').next() == host.split('.').next());
+    same.or_else(|| dsl::nearest(host, names()))
+}
+
+/// Returns the error for a control plane node or an etcd member, which `--without` cannot leave out.
+pub(super) fn needed(Node { name, control_plane, .. }: &Node) -> InventoryError {
+    let mut hint = "`--without` is for workers; repair it first".to_string();
+    if *control_plane {
+        hint += &format!(
+            ", or put a fresh one in its place: `kup run std/node-replace --set old={name} --set gone=true`"
+        );
+    }
+    with_hint(&format!("node `{name}` cannot be left out: the others need it"), &hint)
+}
+
+/// Returns the error for nodes that did not answer. There is at least one.
+pub(super) fn no_answer(inventory: &Inventory, nodes: &[UnreachableNode]) -> InventoryError {
+    let lines: Vec<String> =
+        nodes.iter().map(|one| format!("cannot reach {}: {}", one.node, one.reason)).collect();
+    let UnreachableNode { node: first, by_hand, .. } = &nodes[0];
+    let mut hint = if by_hand.is_empty() { String::new() } else { format!("try `{by_hand}` from here; ") };
+    hint += "`--hosts FILE` gives other ssh names, `--ssh-config FILE` ports and keys";
+    if nodes.iter().all(|node| inventory.nodes[&node.node].role() == "worker") {
+        hint += &format!("; `--without {first}` leaves a worker out");
+    }
+    with_hint(&lines.join("\n"), &hint)
+}
+
+/// Fails if there are nodes for which ssh reaches another machine.
+pub(super) fn expect_right_machines<'n>(
+    wrong: impl IntoIterator<Item = &'n Node>,
+) -> Result<(), InventoryError> {
+    let line = |node: &Node| format!("ssh {} reaches another machine than node {}", node.ssh, node.name);
+    let lines: Vec<String> = wrong.into_iter().map(line).collect();
+    expect_none(&lines).map_err(|error| with_hint(&error.0, "name the right machine in a hosts file"))
+}
