@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::reason::Reason;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use runtime::action::BECAUSE;
 use serde_json::{Map, Value, json};
 
 use super::cluster::App;
@@ -16,7 +16,7 @@ use crate::{api, health};
 /// The annotation of a budget with the number of times that its pods had to be counted again.
 const COUNTED: &str = "kup.dev/counted";
 
-/// What a person must change in a budget, so that it blocks no drain of the plan.
+/// The change of a budget that a person must make, so that it blocks no drain of the plan.
 #[derive(Clone, Default)]
 pub(super) struct BudgetChange {
     /// Whether the budget is deleted.
@@ -31,7 +31,7 @@ pub(super) struct BudgetChange {
 }
 
 /// A disruption budget and the number of its pods.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct BudgetState {
     namespace: String,
     name: String,
@@ -56,7 +56,7 @@ pub(super) struct BudgetState {
     needed: i32,
     pub(super) healthy: i32,
     /// Why the first pod that is not Ready is not.
-    sick: Option<String>,
+    sick: Option<Reason>,
     /// How often its pods had to be counted again.
     counted: u32,
     pub(super) change: BudgetChange,
@@ -67,22 +67,13 @@ impl BudgetState {
         let counted = api::annotation(&budget.metadata, COUNTED).and_then(|count| count.parse().ok());
         BudgetState {
             failure: sync_failure(&budget).map(str::to_string),
-            never: None,
-            is_uncounted: false,
             manager: budget_operators::of(&budget),
-            operator: None,
-            apps: BTreeSet::new(),
-            pods: 0,
-            has_controller: false,
             expected: expected(&budget),
-            needed: 0,
-            healthy: 0,
-            sick: None,
             counted: counted.unwrap_or_default(),
-            change: BudgetChange::default(),
             namespace: budget.metadata.namespace.unwrap_or_default(),
             name: budget.metadata.name.unwrap_or_default(),
             spec: budget.spec.unwrap_or_default(),
+            ..BudgetState::default()
         }
     }
 
@@ -161,17 +152,17 @@ impl BudgetState {
     /// Returns why it never releases its pods. `waiting` is why a new pod cannot start.
     pub(super) fn block(&self, waiting: Option<String>) -> String {
         let (needed, healthy) = (self.needed, self.healthy);
-        match (&self.never, waiting, &self.sick) {
-            (Some(why), ..) => match self.manager {
-                Some(manager) => format!("budget {self} {why}, and {} has no other instance", manager.name),
-                None => format!("budget {self} {why}"),
-            },
-            (None, Some(why), _) => format!("budget {self} needs {needed} pods{BECAUSE}{why}"),
-            (None, None, Some(why)) => {
-                format!("budget {self} needs {needed} healthy pods and has {healthy}{BECAUSE}{why}")
+        let (has, why) = match (&self.never, waiting, &self.sick) {
+            (Some(why), ..) => {
+                let alone =
+                    self.manager.map(|manager| format!(", and {} has no other instance", manager.name));
+                return format!("budget {self} {why}{}", alone.unwrap_or_default());
             }
-            (None, None, None) => self.delay(),
-        }
+            (None, Some(why), _) => (format!("{needed} pods"), Reason::from(why)),
+            (None, None, Some(why)) => (format!("{needed} healthy pods and has {healthy}"), why.clone()),
+            (None, None, None) => return self.delay(),
+        };
+        Reason::from(format!("budget {self} needs {has}")).because(why).to_string()
     }
 
     /// Changes it, so that only `needed` pods must stay healthy, and so that it also releases pods that are not Ready.

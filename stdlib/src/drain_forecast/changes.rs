@@ -8,6 +8,9 @@ use super::cluster::{Cluster, existing};
 use super::drains::{BlockedPods, Progress};
 use super::{Cause, DrainForecast, DrainVerdict, Shortage, Turn};
 
+/// The fix for pods that find no room after their node has left.
+const ADD_NODES: &str = "add nodes that can run these pods, because the drained ones do not come back";
+
 /// Adds to the forecasts of blocked drains what blocks them, what helps, and which applications are short of pods then.
 /// `cluster` has the state before the first drain.
 pub(super) fn propose(
@@ -41,16 +44,14 @@ pub(super) fn propose(
             forecast.causes.clear();
         }
         (forecast.verdict, forecast.ms) = (DrainVerdict::Blocked, 0);
-        let (fix, then) = match forecast.leaves && lacks_room {
-            // With a lower budget, the application would lose these pods for good.
-            true => (
-                "add nodes that can run these pods, because the drained ones do not come back".to_string(),
-                Vec::new(),
-            ),
-            false => (
+        // With a lower budget, the application would lose these pods for good.
+        let (fix, then) = if forecast.leaves && lacks_room {
+            (ADD_NODES.to_string(), Vec::new())
+        } else {
+            (
                 fix(&cluster.budgets, &budgets, webhook.as_deref()),
                 shortages(&cluster, &budgets, &changed[drain]),
-            ),
+            )
         };
         forecast.causes.push(Cause { text, pods, fix, then });
     }

@@ -86,7 +86,7 @@ pub(super) struct PodState {
 type Labels = Arc<BTreeMap<String, String>>;
 
 /// The pods of one controller.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct App {
     /// The namespace and the name of the workload.
     pub(super) name: String,
@@ -149,21 +149,10 @@ impl Cluster {
         let state = &mut self.apps[app];
         state.pods += usize::from(!is_ending);
         state.start = state.start.into_iter().chain(start_time(&pod)).min();
-        let labels = match &state.selected {
-            Some((known, _)) if pod.metadata.labels.as_ref() == Some(&**known) => known.clone(),
-            Some(_) | None => Arc::new(pod.metadata.labels.clone().unwrap_or_default()),
-        };
-        let budgets: Vec<usize> = match &state.selected {
-            _ if is_ending => Vec::new(),
-            Some((known, budgets)) if *known == labels => budgets.clone(),
-            Some(_) | None => {
-                let selecting = self.budget_index.candidates(&namespace, Some(&labels)).into_iter();
-                let budgets: Vec<usize> =
-                    selecting.filter(|budget| self.budgets[*budget].selects(&labels)).collect();
-                state.selected = Some((labels.clone(), budgets.clone()));
-                budgets
-            }
-        };
+        let (labels, mut budgets) = self.selection(app, &namespace, &pod.metadata);
+        if is_ending {
+            budgets.clear();
+        }
         for budget in &budgets {
             self.budgets[*budget].add(app, &pod);
         }
@@ -174,15 +163,9 @@ impl Cluster {
             volumes.iter().filter_map(|volume| volume.nodes.as_ref()).collect();
         let is_alone = volumes.iter().any(|volume| !volume.is_shared);
         let demand = self.placement.demand(app, &namespace, &labels, spec, &reachable);
-        let refusal = |emptydir, unmanaged| match verdict(
-            &drained,
-            &self.daemon_sets,
-            AllowedEvictions { emptydir, unmanaged },
-        ) {
-            PodAction::Refuse(why) => Some(why),
-            PodAction::Evict | PodAction::Stay => None,
+        let verdict = |emptydir, unmanaged| {
+            verdict(&drained, &self.daemon_sets, AllowedEvictions { emptydir, unmanaged })
         };
-        let everything = AllowedEvictions { emptydir: true, unmanaged: true };
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         let node = spec.node_name.as_deref().and_then(|node| self.placement.node(node));
         self.pods.push(PodState {
@@ -195,13 +178,27 @@ impl Cluster {
             is_free: is_ending || phase == Some("Pending"),
             is_replaced: owner.is_some() && !is_ending,
             is_followed: is_alone || owner.is_some_and(|owner| owner.kind == "StatefulSet"),
-            stays: matches!(verdict(&drained, &self.daemon_sets, everything), PodAction::Stay),
-            refusals: [refusal(false, true), refusal(true, false)],
+            stays: matches!(verdict(true, true), PodAction::Stay),
+            refusals: [verdict(false, true).refusal(), verdict(true, false).refusal()],
             grace: spec.termination_grace_period_seconds.and_then(|s| u64::try_from(s).ok()).unwrap_or(30),
             name,
             namespace,
             labels,
         });
+    }
+
+    /// Returns the labels of a pod, and the budgets that select them. They are often those of the application's last pod.
+    fn selection(&mut self, app: usize, namespace: &str, metadata: &ObjectMeta) -> (Labels, Vec<usize>) {
+        let none = BTreeMap::new();
+        let labels = metadata.labels.as_ref().unwrap_or(&none);
+        let last = &mut self.apps[app].selected;
+        last.take_if(|(known, _)| **known != *labels);
+        let select = || {
+            let mut budgets = self.budget_index.candidates(namespace, Some(labels));
+            budgets.retain(|budget| self.budgets[*budget].selects(labels));
+            (Arc::new(labels.clone()), budgets)
+        };
+        last.get_or_insert_with(select).clone()
     }
 
     /// Returns how many pods a drain of this node evicts now.
@@ -217,23 +214,15 @@ impl Cluster {
             return *app;
         }
         let hash = api::label(metadata, "pod-template-hash").unwrap_or_default();
-        let name =
-            owner.map(|owner| match owner.name.strip_suffix(hash).and_then(|name| name.strip_suffix('-')) {
-                // The ReplicaSet of a Deployment has the hash in its name.
-                Some(deployment) if !hash.is_empty() => deployment,
-                Some(_) | None => owner.name.as_str(),
-            });
         let namespace = metadata.namespace.as_deref().unwrap_or_default();
-        self.apps.push(App {
-            name: name.map_or(pod.to_string(), |name| format!("{namespace}/{name}")),
-            is_job: owner.is_some_and(|owner| owner.kind == "Job"),
-            is_stateful: owner
-                .is_some_and(|owner| !["ReplicaSet", "ReplicationController"].contains(&owner.kind.as_str())),
-            pods: 0,
-            ready: 0,
-            start: None,
-            selected: None,
+        let name = owner.map_or(pod.to_string(), |owner| {
+            // The ReplicaSet of a Deployment has the hash in its name.
+            let deployment = owner.name.strip_suffix(&format!("-{hash}")).filter(|_| !hash.is_empty());
+            format!("{namespace}/{}", deployment.unwrap_or(&owner.name))
         });
+        let kind = owner.map(|owner| owner.kind.as_str());
+        let is_stateful = !matches!(kind, None | Some("ReplicaSet" | "ReplicationController"));
+        self.apps.push(App { name, is_job: kind == Some("Job"), is_stateful, ..App::default() });
         self.known_apps.insert(known.to_string(), self.apps.len() - 1);
         self.apps.len() - 1
     }
@@ -298,11 +287,8 @@ impl Cluster {
     /// Takes a pod from its node.
     pub(super) fn leave(&mut self, id: usize) {
         self.count(id, -1);
-        let pod = &mut self.pods[id];
-        pod.is_starting = false;
-        if let Some(node) = pod.node.take() {
-            self.placement.take(id, &pod.demand, node);
-        }
+        self.pods[id].is_starting = false;
+        self.move_away(id);
     }
 
     /// Takes a pod from its node that continues to run somewhere else, where no drain reaches it.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::value;
-use runtime::action::BECAUSE;
+use engine::reason::Reason;
 
 use super::cluster::{Cluster, PodState, existing};
 use super::{Cause, DrainForecast, DrainStep, DrainVerdict, Shortage, Turn, changes};
@@ -17,6 +17,7 @@ const RETRY: u64 = 5;
 const LONG_GRACE: u64 = 600;
 
 /// The state of the forecast.
+#[derive(Default)]
 pub(super) struct Progress {
     pub(super) cluster: Cluster,
     pub(super) drains: Vec<DrainForecast>,
@@ -55,6 +56,7 @@ pub(super) struct BlockedPods {
 }
 
 /// A drain that has not finished.
+#[derive(Default)]
 struct ActiveDrain {
     /// The index of its forecast.
     forecast: usize,
@@ -88,19 +90,7 @@ impl Progress {
     pub(super) fn new(cluster: Cluster, turns: &[Turn], changes_budgets: bool) -> Progress {
         let waits = |pod: &usize| cluster.pods[*pod].node.is_none() && cluster.pods[*pod].is_replaced;
         let homeless = (0..cluster.pods.len()).filter(waits).collect();
-        let mut progress = Progress {
-            cluster,
-            drains: Vec::new(),
-            blocked: Vec::new(),
-            changes_budgets,
-            active: Vec::new(),
-            evicted: BTreeSet::new(),
-            homeless,
-            refused: Vec::new(),
-            now: 0,
-            late: 0,
-            starting: BTreeMap::new(),
-        };
+        let mut progress = Progress { cluster, changes_budgets, homeless, ..Progress::default() };
         let mut rest = turns;
         while let Some(first) = rest.first() {
             let is_together = |turn: &&Turn| turn.drain.is_some() && turn.at == first.at;
@@ -135,25 +125,15 @@ impl Progress {
             at: turn.at,
             verdict: if causes.is_empty() { DrainVerdict::Ok } else { DrainVerdict::Blocked },
             pods: pods.len(),
-            rounds: 0,
-            ms: 0,
             causes,
-            short: Vec::new(),
-            deleted: Vec::new(),
             leaves: options.leaves,
+            ..DrainForecast::default()
         });
         if self.active.is_empty() {
             self.evicted.clear();
         }
-        self.active.push(ActiveDrain {
-            forecast: self.drains.len() - 1,
-            options: options.clone(),
-            node,
-            pods,
-            kept_by: BTreeSet::new(),
-            grace: 0,
-            is_late: false,
-        });
+        let (forecast, options) = (self.drains.len() - 1, options.clone());
+        self.active.push(ActiveDrain { forecast, options, node, pods, ..ActiveDrain::default() });
     }
 
     /// Continues all drains until they have finished, or until they can only continue after a later turn.
@@ -358,40 +338,43 @@ impl Progress {
         let all = std::mem::take(&mut self.active).into_iter();
         let (done, active): (Vec<ActiveDrain>, _) = all.partition(|active| active.pods.is_empty());
         self.active = active;
-        for ActiveDrain { forecast, options, node, kept_by, grace, is_late, .. } in &done {
-            let forecast = &mut self.drains[*forecast];
-            if forecast.verdict == DrainVerdict::Blocked {
-                forecast.ms = 0;
-            } else {
-                let budgets = kept_by.iter().map(|budget| self.cluster.budgets[*budget].delay());
-                let mut texts: Vec<String> = budgets.collect();
-                let whys: BTreeSet<&str> =
-                    forecast.short.iter().map(|shortage| shortage.why.as_str()).collect();
-                let whys = whys.into_iter().filter(|why| !why.is_empty());
-                let waiting = match self.cluster.placement.nodes[*node].comes_back && !options.leaves {
-                    true => "some pods wait until the node is back",
-                    false => "some pods find no other node",
-                };
-                texts.extend(whys.map(|why| format!("{waiting}{BECAUSE}{why}")));
-                forecast.ms += grace * 1000;
-                if *grace >= LONG_GRACE {
-                    texts.push(format!("pods may take {} to end", value::duration(grace * 1000)));
-                }
-                if forecast.ms > options.timeout {
-                    let minutes = options.timeout / 60_000;
-                    texts.push(format!(
-                        "it takes longer than its timeout, so the run pauses after {minutes}m; `kup resume` continues it"
-                    ));
-                }
-                forecast.verdict = if texts.is_empty() { DrainVerdict::Ok } else { DrainVerdict::Slow };
-                let cause = |text| Cause { text, pods: Vec::new(), fix: String::new(), then: Vec::new() };
-                forecast.causes = texts.into_iter().map(cause).collect();
-            }
-            if *is_late {
-                self.reopen(*node);
+        for drain in &done {
+            self.conclude(drain);
+            if drain.is_late {
+                self.reopen(drain.node);
             }
         }
         !done.is_empty()
+    }
+
+    /// Completes the forecast of a drain that has no pods left: its duration, and what slows it down.
+    fn conclude(&mut self, ActiveDrain { forecast, options, node, kept_by, grace, .. }: &ActiveDrain) {
+        let forecast = &mut self.drains[*forecast];
+        if forecast.verdict == DrainVerdict::Blocked {
+            forecast.ms = 0;
+            return;
+        }
+        let mut texts: Vec<String> =
+            kept_by.iter().map(|budget| self.cluster.budgets[*budget].delay()).collect();
+        let whys: BTreeSet<&str> = forecast.short.iter().map(|shortage| shortage.why.as_str()).collect();
+        let whys = whys.into_iter().filter(|why| !why.is_empty());
+        let waiting = match self.cluster.placement.nodes[*node].comes_back && !options.leaves {
+            true => "some pods wait until the node is back",
+            false => "some pods find no other node",
+        };
+        texts.extend(whys.map(|why| Reason::from(waiting).because(why).to_string()));
+        forecast.ms += grace * 1000;
+        if *grace >= LONG_GRACE {
+            texts.push(format!("pods may take {} to end", value::duration(grace * 1000)));
+        }
+        if forecast.ms > options.timeout {
+            let minutes = options.timeout / 60_000;
+            texts.push(format!(
+                "it takes longer than its timeout, so the run pauses after {minutes}m; `kup resume` continues it"
+            ));
+        }
+        forecast.verdict = if texts.is_empty() { DrainVerdict::Ok } else { DrainVerdict::Slow };
+        forecast.causes = texts.into_iter().map(|text| Cause { text, ..Cause::default() }).collect();
     }
 
     /// Returns a node to service, with some of the pods that found no node.
@@ -552,10 +535,10 @@ fn refusals(all: &[PodState], pods: &[usize], options: &DrainStep) -> Vec<Cause>
             }
         }
     }
-    let cause = |((text, fix), pods): ((&str, &str), Vec<String>)| Cause {
-        text: text.to_string(),
+    let cause = |((text, fix), pods): ((&str, &str), _)| Cause {
+        text: text.into(),
         pods,
-        fix: fix.to_string(),
+        fix: fix.into(),
         then: Vec::new(),
     };
     refused.into_iter().map(cause).collect()

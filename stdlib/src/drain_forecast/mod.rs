@@ -90,7 +90,7 @@ pub struct PlanForecast {
 }
 
 /// The forecast for one drain.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainForecast {
     /// The key of the step.
     pub step: String,
@@ -107,7 +107,7 @@ pub struct DrainForecast {
     pub rounds: usize,
     /// The duration in milliseconds if each pod needs its whole grace period; 0 if the drain is blocked.
     pub ms: u64,
-    /// What slows the drain down or blocks it.
+    /// The causes that slow the drain down or block it.
     pub causes: Vec<Cause>,
     /// The applications that are short of pods.
     pub short: Vec<Shortage>,
@@ -120,10 +120,11 @@ pub struct DrainForecast {
 }
 
 /// Whether a drain finishes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DrainVerdict {
     /// It finishes.
+    #[default]
     Ok,
     /// It finishes, but some pods must wait for others, or for the return of a node.
     Slow,
@@ -131,8 +132,8 @@ pub enum DrainVerdict {
     Blocked,
 }
 
-/// What slows a drain down or blocks it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A cause that slows a drain down or blocks it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
     /// The description. It contains no pods, so that it is the same for all nodes with this cause.
     pub text: String,
@@ -174,23 +175,22 @@ pub async fn of_plan(
 ) -> PlanForecast {
     let turns = turns(plan, started);
     let replaced = replaced(plan, started, &turns);
-    match read_with_new_nodes(ports, &replaced).await {
-        Ok((cluster, mut unknown)) => {
-            if !replaced.is_empty() {
-                let nodes = crate::verb::count(replaced.len(), "node");
-                unknown.push(format!(
-                    "the plan deletes {nodes}; kup assumes that your commands have added the same number of equal ones"
-                ));
-            }
-            let is_set = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
-            let has_choice = is_set && turns.len() <= 2 * order::MOST;
-            let drains = cluster.clone().forecast(&turns);
-            let stopped = batches::findings(&cluster, &turns, &drains);
-            let order = has_choice.then(|| order::better(cluster, inventory, &turns, &drains)).flatten();
-            PlanForecast { drains, order, stopped, unknown }
-        }
-        Err(failure) => PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
+    let (cluster, mut unknown) = match read_with_new_nodes(ports, &replaced).await {
+        Ok(read) => read,
+        Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
+    };
+    if !replaced.is_empty() {
+        let nodes = crate::verb::count(replaced.len(), "node");
+        unknown.push(format!(
+            "the plan deletes {nodes}; kup assumes that your commands have added the same number of equal ones"
+        ));
     }
+    let is_set = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
+    let has_choice = is_set && turns.len() <= 2 * order::MOST_DRAINS;
+    let drains = cluster.clone().forecast(&turns);
+    let stopped = batches::findings(&cluster, &turns, &drains);
+    let order = has_choice.then(|| order::better(cluster, inventory, &turns, &drains)).flatten();
+    PlanForecast { drains, order, stopped, unknown }
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
@@ -200,11 +200,8 @@ fn replaced<'t>(plan: &Plan, started: &[(u64, StepId)], turns: &'t [Turn]) -> Ha
     let later: HashSet<&str> =
         started.iter().skip(first + 1).map(|(_, id)| plan.step(*id).key.as_str()).collect();
     let is_replaced = |drain: &DrainStep| drain.leaves && later.contains(drain.step.as_str());
-    turns
-        .iter()
-        .filter(|turn| turn.drain.as_ref().is_some_and(is_replaced))
-        .map(|turn| turn.node.as_str())
-        .collect()
+    let drains = turns.iter().filter(|turn| turn.drain.as_ref().is_some_and(is_replaced));
+    drains.map(|turn| turn.node.as_str()).collect()
 }
 
 /// Returns the domain of the operator that manages a budget, for example `longhorn.io`.
@@ -228,8 +225,7 @@ async fn read_with_new_nodes(
         api::all::<PodDisruptionBudget>("list the disruption budgets", &kube),
         api::all::<DaemonSet>("list the DaemonSets", &kube),
     )?;
-    let old =
-        nodes.iter().filter(|node| node.metadata.name.as_deref().is_some_and(|name| replaced.contains(name)));
+    let old = nodes.iter().filter(|node| replaced.contains(api::name(&node.metadata)));
     let new: Vec<Node> = old.map(successor).collect();
     nodes.extend(new);
     let volumes = api::all::<PersistentVolume>("list the persistent volumes", &kube).await;
@@ -245,7 +241,7 @@ async fn read_with_new_nodes(
 /// Returns a new node like this one.
 fn successor(old: &Node) -> Node {
     let mut new = old.clone();
-    let name = format!("the successor of {}", old.metadata.name.as_deref().unwrap_or_default());
+    let name = format!("the successor of {}", api::name(&old.metadata));
     new.metadata.labels.get_or_insert_default().insert("kubernetes.io/hostname".to_string(), name.clone());
     new.metadata.name = Some(name);
     new.spec.get_or_insert_default().unschedulable = None;

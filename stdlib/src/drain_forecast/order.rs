@@ -10,7 +10,7 @@ use super::cluster::Cluster;
 use super::{DrainForecast, DrainVerdict, Turn};
 
 /// The most drains for which another order is tried. In a larger cluster, the first few nodes make little difference.
-pub(super) const MOST: usize = 500;
+pub(super) const MOST_DRAINS: usize = 500;
 
 /// The most nodes that a proposal names.
 const NAMED: usize = 5;
@@ -20,13 +20,13 @@ const NAMED: usize = 5;
 pub struct BetterOrder {
     /// The workers to begin with. The others follow in their usual order.
     pub first: Vec<String>,
-    /// What the planned order does.
+    /// The disruption of the planned order.
     pub planned: Disruption,
-    /// What this order does.
+    /// The disruption of this order.
     pub then: Disruption,
 }
 
-/// What the drains of a run do to the applications. Blocked drains count more.
+/// The harm that the drains of a run do to the applications. Blocked drains count more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Disruption {
     /// The number of drains that are blocked.
@@ -83,11 +83,8 @@ pub(super) fn better(
         Turn { node, ..turn.clone() }
     });
     let then = Disruption::of(&cluster.forecast(&moved.collect::<Vec<Turn>>()));
-    (then < before).then(|| BetterOrder {
-        first: first.into_iter().map(str::to_string).collect(),
-        planned: before,
-        then,
-    })
+    let first = first.into_iter().map(str::to_string).collect();
+    (then < before).then_some(BetterOrder { first, planned: before, then })
 }
 
 /// Returns the workers as the playbooks order them: `first`, then the others, but GPUs later and Windows last.

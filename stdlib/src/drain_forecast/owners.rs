@@ -43,10 +43,9 @@ pub async fn moved_namespaces(
     let pods = pods_on(&kube, node, api::Source::Etcd);
     let (pods, daemon_sets) = futures::try_join!(pods, daemon_sets(&kube))?;
     // If the drain refuses a pod, it fails before it moves any.
-    let everything = AllowedEvictions { emptydir: true, unmanaged: true };
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| !pod.is_finished) {
-        if matches!(verdict(pod, &daemon_sets, everything), PodAction::Evict) {
+        if matches!(verdict(pod, &daemon_sets, AllowedEvictions::ALL), PodAction::Evict) {
             *counts.entry(pod.target.namespace.clone()).or_default() += 1;
         }
     }

@@ -49,7 +49,7 @@ pub(super) struct Placement {
 }
 
 /// A node and its free resources.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct NodeState {
     pub(super) object: Node,
     /// The indices of its pods.
@@ -81,7 +81,7 @@ struct Term {
     opponents: Vec<i32>,
 }
 
-/// What a pod needs of its node.
+/// The needs of a pod.
 #[derive(Clone, Default)]
 pub(super) struct Demand {
     app: usize,
@@ -115,13 +115,8 @@ impl Placement {
             let is_unschedulable =
                 object.spec.as_ref().and_then(|spec| spec.unschedulable).unwrap_or_default();
             let owner = CordonOwner::of(is_unschedulable, api::annotation(&object.metadata, CORDONED));
-            NodeState {
-                is_out: owner != CordonOwner::None || !api::has_condition(&object, "Ready"),
-                comes_back: owner != CordonOwner::Other,
-                pods: Vec::new(),
-                free: Vec::new(),
-                object,
-            }
+            let is_out = owner != CordonOwner::None || !api::has_condition(&object, "Ready");
+            NodeState { is_out, comes_back: owner != CordonOwner::Other, object, ..NodeState::default() }
         });
         let nodes: Vec<NodeState> = nodes.collect();
         let names = nodes.iter().map(|node| node.object.metadata.name.clone().unwrap_or_default());
@@ -238,11 +233,8 @@ impl Placement {
     /// Returns which of these pods get a node if all of them move, one after another. Each has its index, its demand and its
     /// current node. Afterwards, all are where they were.
     pub(super) fn movable(&mut self, pods: &[(usize, &Demand, Option<usize>)]) -> Vec<usize> {
-        for (pod, demand, node) in pods {
-            if let Some(node) = node {
-                self.take(*pod, demand, *node);
-            }
-        }
+        let placed = pods.iter().filter_map(|(pod, demand, node)| Some((*pod, *demand, (*node)?)));
+        placed.clone().for_each(|(pod, demand, node)| self.take(pod, demand, node));
         let (mut moved, mut full) = (Vec::new(), HashSet::new());
         for (pod, demand, _) in pods {
             // The next pods of the same application get no node either.
@@ -258,11 +250,7 @@ impl Placement {
             }
         }
         moved.iter().for_each(|(pod, demand, node)| self.take(*pod, demand, *node));
-        for (pod, demand, node) in pods {
-            if let Some(node) = node {
-                self.put(*pod, demand, *node);
-            }
-        }
+        placed.for_each(|(pod, demand, node)| self.put(pod, demand, node));
         moved.into_iter().map(|(pod, ..)| pod).collect()
     }
 
@@ -299,27 +287,25 @@ impl Placement {
     fn takes(&self, demand: &Demand, least: &[i32], node: usize) -> bool {
         let state = &self.nodes[node];
         let domain = |term: usize| self.topologies[self.terms[term].topology].domains[node];
+        let is_welcome =
+            |term: &usize| domain(*term).is_none_or(|domain| self.terms[*term].opponents[domain] == 0);
+        let keeps = |(rule, least): (&Rule, &i32)| {
+            let pods = &self.terms[rule.term].pods;
+            let selects_itself = demand.terms.contains(&rule.term);
+            let Some(domain) = domain(rule.term) else { return matches!(rule.kind, RuleKind::Apart) };
+            match rule.kind {
+                RuleKind::Apart => pods[domain] == 0,
+                // The first of several pods that want to be near each other can go anywhere.
+                RuleKind::Near => {
+                    pods[domain] > 0 || (selects_itself && pods.iter().all(|count| *count == 0))
+                }
+                RuleKind::Spread { skew, .. } => pods[domain] + i32::from(selects_itself) - least <= skew,
+            }
+        };
         !state.is_out
             && demand.resources.iter().all(|(resource, amount)| state.free[*resource] >= *amount)
-            && demand
-                .terms
-                .iter()
-                .all(|term| domain(*term).is_none_or(|domain| self.terms[*term].opponents[domain] == 0))
-            && demand.rules.iter().zip(least).all(|(rule, least)| {
-                let pods = &self.terms[rule.term].pods;
-                let selects_itself = demand.terms.contains(&rule.term);
-                match (rule.kind, domain(rule.term)) {
-                    (RuleKind::Apart, domain) => domain.is_none_or(|domain| pods[domain] == 0),
-                    (RuleKind::Near | RuleKind::Spread { .. }, None) => false,
-                    // The first of several pods that want to be near each other can go anywhere.
-                    (RuleKind::Near, Some(domain)) => {
-                        pods[domain] > 0 || (selects_itself && pods.iter().all(|count| *count == 0))
-                    }
-                    (RuleKind::Spread { skew, .. }, Some(domain)) => {
-                        pods[domain] + i32::from(selects_itself) - least <= skew
-                    }
-                }
-            })
+            && demand.terms.iter().all(is_welcome)
+            && demand.rules.iter().zip(least).all(keeps)
     }
 
     /// Returns for each rule that spreads pods the smallest number of them in a domain.
