@@ -37,8 +37,6 @@ mod verb;
 pub use preflight::{is_addon, may_take, selects};
 
 #[cfg(test)]
-mod scenarios;
-#[cfg(test)]
 mod testing;
 
 /// The modules whose verbs are available without `use`.

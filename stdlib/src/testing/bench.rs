@@ -11,12 +11,11 @@ use dsl::value::{Secret, Value};
 use engine::event::Failure;
 use engine::inventory::{Inventory, Node, PackageManager};
 use indexmap::IndexMap;
-use runtime::action::{Action, Check, Context, Progress};
+use runtime::action::{Action, Check, Context};
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells, encrypt};
 use runtime::secret::{SecretSource, Secrets};
-use runtime::session::Session;
 
-use crate::testing::{Cluster, listed};
+use crate::testing::{Cluster, finish, listed, with};
 
 /// The environment of a verb in a test.
 #[derive(Clone, Default)]
@@ -142,33 +141,18 @@ impl Bench {
         };
         let inventory = Inventory {
             cluster: "c0ffee".into(),
-            nodes: IndexMap::from([("n1".to_string(), node.clone())]),
+            nodes: IndexMap::from([("n1".to_string(), node)]),
             ..Inventory::default()
         };
-        Context {
-            session: Arc::new(Session {
-                run_id: "r1".into(),
-                playbook_dir: "/playbooks".into(),
-                ports: Ports {
-                    kube: Some(self.cluster.client()),
-                    server: String::new(),
-                    shells: Arc::new(self.clone()),
-                    clock: Arc::new(self.clone()),
-                    http: None,
-                },
-                inventory: Arc::new(inventory),
-                secrets: Arc::new(Secrets::new(Arc::new(Token))),
-            }),
-            key: "workers/n1/step".into(),
-            attempt: 1,
-            node: Some(Arc::new(node)),
-            args: Arc::new(args.iter().map(|(name, value)| (name.to_string(), value.clone())).collect()),
-            timeout: Duration::MAX,
-            long: false,
-            gives: false,
-            again: false,
-            has_new_settings: false,
-        }
+        let (shells, clock) = (Arc::new(self.clone()), Arc::new(self.clone()));
+        let ports =
+            Ports { kube: Some(self.cluster.client()), server: String::new(), shells, clock, http: None };
+        let mut cx = with(ports, inventory, "n1", args);
+        cx.key = "workers/n1/step".into();
+        cx.run_id = "r1".into();
+        cx.playbook_dir = "/playbooks".into();
+        cx.secrets = Arc::new(Secrets::new(Arc::new(Token)));
+        cx
     }
 }
 
@@ -193,18 +177,8 @@ pub(crate) async fn perform(action: &dyn Action, cx: &Context) -> Result<Value, 
         Check::Done(why) => return Ok(Value::Text(why.to_string())),
         Check::Needs { undo_state: before, .. } => before,
     };
-    let mut progress = action.start(cx, &before).await?;
-    for _ in 0..100 {
-        match progress {
-            Progress::Done(value) => return Ok(value),
-            Progress::Noted(note) => return Ok(Value::Text(note.to_string())),
-            Progress::Pending { handle, again, .. } => {
-                cx.ports.clock.sleep(again).await;
-                progress = action.poll(cx, &handle).await?;
-            }
-        }
-    }
-    panic!("it never ends")
+    let mut polls = 0..100;
+    Ok(finish(action, cx, &before, |_| polls.next().is_some()).await?.expect("it never ends"))
 }
 
 impl Shells for Bench {

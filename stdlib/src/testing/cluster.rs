@@ -204,7 +204,7 @@ impl State {
                     (409, json!({ "kind": "Status", "code": 409, "message": "the object has been modified" }))
                 }
                 Some(object) => {
-                    merge(object, &body);
+                    json_patch::merge(object, &body);
                     let version: u64 =
                         object["metadata"]["resourceVersion"].as_str().unwrap_or("0").parse().unwrap();
                     object["metadata"]["resourceVersion"] = json!((version + 1).to_string());
@@ -319,21 +319,4 @@ impl State {
 fn same_version(object: &Json, patch: &Json) -> bool {
     let wanted = &patch["metadata"]["resourceVersion"];
     wanted.is_null() || *wanted == object["metadata"]["resourceVersion"]
-}
-
-fn merge(object: &mut Json, patch: &Json) {
-    let Json::Object(fields) = patch else {
-        *object = patch.clone();
-        return;
-    };
-    if !object.is_object() {
-        *object = json!({});
-    }
-    for (key, value) in fields {
-        if value.is_null() {
-            object.as_object_mut().unwrap().shift_remove(key);
-        } else {
-            merge(&mut object[key.as_str()], value);
-        }
-    }
 }

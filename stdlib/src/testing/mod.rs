@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
+use engine::event::Failure;
 use engine::inventory::Inventory;
-use runtime::action::Context;
+use runtime::action::{Action, Context, Progress};
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use runtime::session::Session;
 
 pub(crate) mod bench;
 mod cluster;
+mod scenarios;
 
 pub(crate) use cluster::{Cluster, named};
 
@@ -184,5 +186,27 @@ pub(crate) fn with(ports: Ports, inventory: Inventory, node: &str, args: &[(&str
         gives: false,
         again: false,
         has_new_settings: false,
+    }
+}
+
+/// Starts an action as the driver does, and polls it until it ends. `before` is the state that its check has found. `waits`
+/// gets each reason for waiting. If it returns false, the result is `None`.
+pub(crate) async fn finish(
+    action: &dyn Action,
+    cx: &Context,
+    before: &Value,
+    mut waits: impl FnMut(&str) -> bool,
+) -> Result<Option<Value>, Failure> {
+    let mut progress = action.start(cx, before).await?;
+    loop {
+        match progress {
+            Progress::Done(value) => return Ok(Some(value)),
+            Progress::Noted(note) => return Ok(Some(Value::Text(note.to_string()))),
+            Progress::Pending { ref reason, .. } if !waits(reason) => return Ok(None),
+            Progress::Pending { handle, again, .. } => {
+                cx.ports.clock.sleep(again).await;
+                progress = action.poll(cx, &handle).await?;
+            }
+        }
     }
 }

@@ -1,7 +1,6 @@
 //! Tests verbs on the simulated cluster, for example drains: pods take time to end, disruption
 //! budgets apply, and replacements start on other nodes.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use dsl::value::Value;
@@ -10,12 +9,12 @@ use engine::inventory::PackageManager;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
-use runtime::action::{Check, Context, Progress};
-use runtime::session::Session;
+use runtime::action::{Check, Context};
 use serde_json::{Value as Json, json};
 use sim::{Cluster, Fault, Shape};
 
 use crate::inventory;
+use crate::testing::{finish, with};
 
 /// A simulated cluster, and the wait reasons that its steps reported.
 struct Scenario {
@@ -36,24 +35,7 @@ impl Scenario {
     async fn context(&self, node: &str, args: &[(&str, Value)]) -> Context {
         let ports = self.cluster.ports();
         let inventory = inventory::read(&ports, None, &[]).await.unwrap();
-        Context {
-            node: inventory.nodes.get(node).cloned().map(Arc::new),
-            session: Arc::new(Session {
-                run_id: "run-1".into(),
-                playbook_dir: ".".into(),
-                ports,
-                inventory: Arc::new(inventory),
-                secrets: Arc::new(runtime::secret::Secrets::closed()),
-            }),
-            key: "key".into(),
-            attempt: 1,
-            args: Arc::new(args.iter().map(|(name, value)| (name.to_string(), value.clone())).collect()),
-            timeout: Duration::MAX,
-            long: false,
-            gives: false,
-            again: false,
-            has_new_settings: false,
-        }
+        with(ports, inventory, node, args)
     }
 
     /// Runs a verb as the driver does, with a timeout of ten minutes.
@@ -65,20 +47,15 @@ impl Scenario {
             Check::Done(text) => return Ok(Value::Text(text.to_string())),
             Check::Needs { undo_state: before, .. } => before,
         };
-        let mut progress = action.start(&cx, &before).await?;
         let end = cx.ports.clock.now() + Duration::from_secs(600);
-        while cx.ports.clock.now() < end {
-            match progress {
-                Progress::Done(value) => return Ok(value),
-                Progress::Noted(note) => return Ok(Value::Text(note.to_string())),
-                Progress::Pending { handle, reason, again } => {
-                    if self.reasons.last() != Some(&reason.to_string()) {
-                        self.reasons.push(reason.to_string());
-                    }
-                    cx.ports.clock.sleep(again).await;
-                    progress = action.poll(&cx, &handle).await?;
-                }
+        let waits = |reason: &str| {
+            if self.reasons.last().is_none_or(|last| last != reason) {
+                self.reasons.push(reason.to_string());
             }
+            cx.ports.clock.now() < end
+        };
+        if let Some(value) = finish(&**action, &cx, &before, waits).await? {
+            return Ok(value);
         }
         action.undo(&cx, &before).await?;
         Err(Failure::last("it took too long"))
