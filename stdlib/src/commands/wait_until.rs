@@ -90,10 +90,10 @@ mod tests {
             .ends(ASKS, 127, "", "sh: 1: state: not found\n");
         let cx = step(&bench, 1_000);
         for wanted in [
-            "exit code 0 <- exit code 1: CREATING",
-            "exit code 0 <- exit code 3",
-            "waiting for n1 to answer",
-            "exit code 0 <- exit code 127: sh: 1: state: not found",
+            Reason::from("exit code 0").because("exit code 1: CREATING"),
+            Reason::from("exit code 0").because("exit code 3"),
+            Reason::from("waiting for n1 to answer").awaiting(engine::reason::Awaited::Host),
+            Reason::from("exit code 0").because("exit code 127: sh: 1: state: not found"),
         ] {
             let progress = WaitUntil.poll(&cx, &Value::None).await;
             assert_eq!(progress, Ok(pending(&Value::None, wanted, Duration::from_secs(1))));
