@@ -3,7 +3,7 @@
 use engine::event::Failure;
 use engine::finding::{Accepted, named};
 use engine::inventory::Inventory;
-use stdlib::finding::{Kind, Place, kinds};
+use stdlib::finding::{Kind, Place};
 
 use crate::cli::config::whoami;
 use crate::cli::console::{CYAN, Console, RESET};
@@ -31,7 +31,7 @@ pub(crate) fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>, E
             Error::usage(message).hint("add `--why \"...\"`: once for all, or once for each `--accept`")
         );
     }
-    let (kinds, by) = (kinds(), whoami());
+    let (kinds, by) = (stdlib::finding_kinds(), whoami());
     let mut all: Vec<Accepted> = Vec::new();
     for (i, wanted) in accept.iter().enumerate() {
         let why = reasons[if one_each { i } else { 0 }];
@@ -100,7 +100,7 @@ fn near<'c>(name: &str, candidates: impl Iterator<Item = &'c str> + Clone) -> Ve
 /// Returns the accepted findings that can be in a cluster. Fails if one is about a node that is not there, unless it ends
 /// with `?`.
 pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>, Error> {
-    let (kinds, mut all) = (kinds(), Vec::new());
+    let (kinds, mut all) = (stdlib::finding_kinds(), Vec::new());
     for one in accepted {
         let (finding, must_exist) = match one.finding.strip_suffix(IF_IT_EXISTS) {
             Some(finding) => (finding, false),

@@ -179,7 +179,7 @@ impl<'p> Model<'p> {
         let mut names = outside.map(|node| node.name.clone());
         let host = |ssh: String| {
             let name = names.next().unwrap_or_else(|| ssh.clone());
-            Host { name, ssh, roles: vec![Role::Etcd], sudo_password: None }
+            Host { name, ssh, roles: vec![Role::Etcd], ..Host::default() }
         };
         let hosts: Vec<Host> = self.shape.etcd_services().into_iter().map(host).collect();
         let ports = cluster.ports();

@@ -134,7 +134,7 @@ impl Simulation {
     /// Returns the hosts file. For a cluster, it contains the members of an external etcd. Without a cluster, it contains
     /// all hosts.
     pub(crate) fn hosts(&self) -> Vec<Host> {
-        let host = |name: String, roles| Host { ssh: name.clone(), name, roles, sudo_password: None };
+        let host = |name: String, roles| Host { ssh: name.clone(), name, roles, ..Host::default() };
         let etcd = self.shape.etcd_services().into_iter().map(|name| host(name, vec![Role::Etcd]));
         etcd.chain(self.shape.hosts.iter().map(|name| host(name.clone(), Vec::new()))).collect()
     }

@@ -61,6 +61,11 @@ pub fn actions() -> Actions {
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
 }
 
+/// Returns every kind of finding that the user can accept by name.
+pub fn finding_kinds() -> Vec<finding::Kind> {
+    finding::kinds(actions().names())
+}
+
 /// Returns the modules written in kup, as pairs of the path for `use` and the source text.
 pub fn modules() -> &'static [(&'static str, &'static str)] {
     &[

@@ -42,7 +42,7 @@ pub(crate) fn service_hosts(cluster: &sim::Cluster) -> Option<Vec<stdlib::hosts:
         ssh: name.clone(),
         name,
         roles: vec![stdlib::hosts::Role::Etcd],
-        sudo_password: None,
+        ..stdlib::hosts::Host::default()
     };
     (!names.is_empty()).then(|| names.into_iter().map(host).collect())
 }

@@ -140,7 +140,7 @@ pub(crate) async fn health_problem(host: &Host, component: &Component, state: &S
             "000" => "does not answer".to_string(),
             code => format!("answers {}", failure::printable(code)),
         },
-        Err(error) if is_away(&error) => return Some(host.no_answer().into()),
+        Err(error) if is_away(&error) => return Some(host.no_answer()),
         Err(error) => return Some(error.to_string().into()),
     };
     Some(format!("the {name} of {} {problem} at {url}", host.name).into())

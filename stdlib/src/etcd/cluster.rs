@@ -10,7 +10,7 @@ use crate::etcd::member::{Member, MemberSearch, find};
 use crate::etcd::static_pods as pods;
 use crate::health::Problem;
 use crate::host::failure;
-use crate::providers::rancher::embedded_etcd;
+use crate::host::rancher::embedded_etcd;
 use crate::release::numbers;
 use crate::verb::*;
 

@@ -15,9 +15,9 @@ use crate::etcd::encrypt;
 use crate::etcd::member::{self, EtcdFlags};
 use crate::etcd::{read_snapshot, static_pods};
 use crate::host::background::{self, Unit};
+use crate::host::rancher::embedded_etcd;
 use crate::host::{FOLDER, failure};
 use crate::kubeadm::settings;
-use crate::providers::rancher::embedded_etcd;
 use crate::release::numbers;
 use crate::verb::*;
 

@@ -11,7 +11,7 @@ use crate::etcd::encrypt::{ENDING, Recipients};
 use crate::etcd::member::Member;
 use crate::host::failure;
 use crate::host::pod_volume::must_outlive_pod;
-use crate::providers::rancher::embedded_etcd;
+use crate::host::rancher::embedded_etcd;
 use crate::verb::*;
 
 /// The hint for a snapshot that lacks data.

@@ -3,10 +3,10 @@
 //! restores the static pods.
 
 use crate::host::background;
+use crate::host::windows;
 use crate::kubeadm::options::{Options, Upgrade};
 use crate::kubeadm::write_kubelet_configuration::CONFIG;
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
-use crate::providers::windows;
 use crate::verb::*;
 
 /// The configuration of the kubelet on Windows, where kubeadm writes to the system drive.

@@ -5,9 +5,9 @@ use engine::inventory::{Node, PackageManager};
 use indexmap::IndexMap;
 
 use crate::checks::{Findings, nameless};
+use crate::host::rancher;
 use crate::host::try_together;
 use crate::packages::{Package, Packages};
-use crate::providers::rancher;
 use crate::release::numbers;
 use crate::verb::*;
 

@@ -13,8 +13,8 @@ use serde::Deserialize;
 
 use crate::checks::Findings;
 use crate::finding::ADDON;
+use crate::host::rancher::RKE2;
 use crate::kubeadm::registry::without_tag;
-use crate::providers::rancher::RKE2;
 use crate::release::{Dated, numbers, table};
 use crate::verb::*;
 

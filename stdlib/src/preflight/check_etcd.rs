@@ -8,8 +8,8 @@ use crate::checks::Findings;
 use crate::etcd::cluster::Etcd;
 use crate::etcd::releases::{self, Upgrade};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
+use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::configuration::CLUSTER;
-use crate::providers::rancher::embedded_etcd;
 use crate::verb::*;
 
 /// Implements `check etcd`.

@@ -13,12 +13,12 @@ use engine::inventory::{Inventory, Node, PackageManager};
 
 use crate::checks::Findings;
 use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
+use crate::host::rancher;
 use crate::host::{binary, failure, together};
 use crate::node::package_repository::{self, SOON};
 use crate::packages::repository::Repository;
 use crate::packages::{KUBERNETES, Packages, lifted, madison, offered, words_of};
 use crate::preflight::check_version_skew::is_kubeadm;
-use crate::providers::rancher;
 use crate::release::Weight;
 use crate::verb::*;
 
