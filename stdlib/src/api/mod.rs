@@ -14,7 +14,6 @@ use kube::Resource;
 use kube::api::{Api, GetParams, ListParams, ObjectMeta, Patch, PatchParams};
 use kube::client::Body;
 use kube::core::Request;
-use runtime::action::BECAUSE;
 use runtime::port::Ports;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -131,11 +130,6 @@ pub(crate) fn pod_count(value: &IntOrString, of: i32) -> Option<i32> {
             i32::try_from((share * i64::from(of) + 99) / 100).ok()
         }
     }
-}
-
-/// Joins a finding and its causes, the most direct cause first.
-pub(crate) fn chain(causes: impl IntoIterator<Item = String>) -> String {
-    causes.into_iter().collect::<Vec<_>>().join(BECAUSE)
 }
 
 /// Formats an error with its sources, and leaves out repeated text.

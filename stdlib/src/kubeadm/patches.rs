@@ -1,7 +1,8 @@
 //! Reads a folder of patches on a node. kubeadm applies these patches to the files that it writes (`--patches`).
 //! <https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/control-plane-flags/#patches>
 
-use serde_json::{Map, Value as Json};
+use runtime::merge_patch::strategic;
+use serde_json::Value as Json;
 
 use crate::document::documents;
 use crate::host::failure;
@@ -146,83 +147,6 @@ fn meaning(path: &str) -> Result<Option<(&'static str, Kind)>, String> {
         _ => Kind::Strategic,
     };
     Ok(Some((target, kind)))
-}
-
-/// Returns the field that identifies the items of a list in a Pod. All other lists are replaced as
-/// a whole, including flags. kubernetes/api: core/v1/types.go, `patchMergeKey`.
-fn key_of(list: &str) -> Option<&'static str> {
-    match list {
-        "containers"
-        | "initContainers"
-        | "ephemeralContainers"
-        | "volumes"
-        | "env"
-        | "imagePullSecrets"
-        | "resourceClaims"
-        | "schedulingGates" => Some("name"),
-        "volumeMounts" => Some("mountPath"),
-        "volumeDevices" => Some("devicePath"),
-        "ports" => Some("containerPort"),
-        "hostAliases" => Some("ip"),
-        "topologySpreadConstraints" => Some("topologyKey"),
-        _ => None,
-    }
-}
-
-/// Applies a strategic merge patch.
-/// <https://github.com/kubernetes/community/blob/master/contributors/devel/sig-api-machinery/strategic-merge-patch.md>
-fn strategic(into: &mut Json, patch: &Json) {
-    let Json::Object(patch) = patch else {
-        *into = patch.clone();
-        return;
-    };
-    if patch.get("$patch").is_some_and(|how| how == "replace") || !into.is_object() {
-        *into = Json::Object(Map::new());
-    }
-    let Json::Object(map) = into else { return };
-    if let Some(kept) = patch.get("$retainKeys").and_then(Json::as_array) {
-        map.retain(|key, _| kept.iter().any(|one| one == key));
-    }
-    for (key, value) in patch {
-        if let Some(list) = key.strip_prefix("$deleteFromPrimitiveList/") {
-            let gone = value.as_array().cloned().unwrap_or_default();
-            if let Some(Json::Array(items)) = map.get_mut(list) {
-                items.retain(|item| !gone.contains(item));
-            }
-        } else if key.starts_with('$') {
-            // Other directives only set the order of list items, which has no effect here.
-        } else if value.is_null() || value.get("$patch").is_some_and(|how| how == "delete") {
-            map.remove(key);
-        } else if let (Some(by), Json::Array(items)) = (key_of(key), value) {
-            merge_items(map.entry(key.clone()).or_insert(Json::Null), by, items);
-        } else {
-            strategic(map.entry(key.clone()).or_insert(Json::Null), value);
-        }
-    }
-}
-
-fn merge_items(into: &mut Json, by: &str, items: &[Json]) {
-    let how = |item: &Json| item.get("$patch").and_then(Json::as_str).map(str::to_string);
-    let replaces = items.iter().any(|item| how(item).as_deref() == Some("replace"));
-    let mut list = match into.take() {
-        Json::Array(list) if !replaces => list,
-        _ => Vec::new(),
-    };
-    // An item with only `$patch: replace` is a directive and not a list item.
-    for item in items.iter().filter(|item| item.get(by).is_some()) {
-        let at = list.iter().position(|one| one.get(by) == item.get(by));
-        match (how(item).as_deref(), at) {
-            (Some("delete"), Some(at)) => drop(list.remove(at)),
-            (Some("delete"), None) => {}
-            (_, Some(at)) => strategic(&mut list[at], item),
-            (_, None) => {
-                let mut new = Json::Null;
-                strategic(&mut new, item);
-                list.push(new);
-            }
-        }
-    }
-    *into = Json::Array(list);
 }
 
 #[cfg(test)]
