@@ -57,16 +57,16 @@ impl Action for WaitRollout {
                 // If the API does not answer for a moment, this is not a failure.
                 Err(failure) => return Ok(pending(last, failure.reason(), POLL_INTERVAL)),
             };
-            let cause = |namespace| find_not_ready(&kube, namespace, &selector, not_ready);
+            let cause = || find_not_ready(&kube, &name.namespace, &selector, not_ready);
             let problem = match problem {
                 Ok(None) => continue,
                 Ok(Some(problem)) => problem,
-                Err(failure) => return Err(failure.because(cause(&name.namespace).await.unwrap_or_default())),
+                Err(failure) => return Err(failure.because(cause().await.unwrap_or_default())),
             };
             let since =
                 if read_text(last.get("found")) == problem { read_number(last.get("since")) } else { now };
             let is_idle = u64::try_from(now - since).unwrap_or_default() >= IDLE_BEFORE_SEARCH.as_secs();
-            let cause = if is_idle { cause(&names[0].namespace).await } else { None };
+            let cause = if is_idle { cause().await } else { None };
             let reason = Reason::from(problem.as_str()).because(cause.unwrap_or_default());
             return Ok(pending(&handle(&problem, since), reason, POLL_INTERVAL));
         }
@@ -195,6 +195,24 @@ mod tests {
             told(&bench, &handle(finding, 0)).await,
             format!("{finding} <- cni-1 is not Ready (ImagePullBackOff) <- image cni:2 cannot be pulled")
         );
+    }
+
+    #[tokio::test]
+    async fn looks_for_a_stuck_pod_in_the_namespace_of_its_workload() {
+        let object = |at| {
+            format!("apiVersion: apps/v1\nkind: Deployment\nmetadata: {{ name: cni, namespace: {at} }}\n")
+        };
+        let manifest = format!("{}---\n{}", object("fine"), object("net"));
+        let fine = bench(2, json!([])).cluster.get(PATH);
+        let bench = bench(1, json!([])).file("/playbooks/cni.yaml", &manifest);
+        bench.cluster.put(&PATH.replace("/net/", "/fine/"), fine);
+        let cx = bench
+            .step(&[("file", Value::Path("cni.yaml".into())), ("namespace", Value::Text("default".into()))]);
+        let last = handle("Deployment net/cni: 1 of 2 pods are updated", 0);
+        let Ok(Progress::Pending { reason, .. }) = WaitRollout::Manifest.poll(&cx, &last).await else {
+            panic!("the rollout is not complete")
+        };
+        assert_eq!(reason.parts().last(), Some(&"image cni:2 cannot be pulled"));
     }
 
     #[tokio::test]
