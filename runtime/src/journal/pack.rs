@@ -113,12 +113,12 @@ impl Store {
         if !rest.is_empty() || FILES[..2].iter().any(|name| !files.iter().any(|(n, _)| n == name)) {
             return Err(wrong("files are missing, or it has more data"));
         }
-        let runs = self.root().join("runs");
+        let runs = self.runs();
         let part = runs.join(format!(".part-{}", head.run));
         let _ = fs::remove_dir_all(&part);
         let written = DirBuilder::new().recursive(true).mode(0o700).create(&part).and_then(|()| {
             for (name, bytes) in &files {
-                let mut file = private(&part.join(name), true)?;
+                let mut file = private(&part.join(name))?;
                 file.write_all(bytes)?;
                 file.sync_all()?;
             }
@@ -140,7 +140,7 @@ impl Store {
         if folders.is_empty() {
             return Ok(());
         }
-        let runs = self.root().join("runs");
+        let runs = self.runs();
         // With this name the directory no longer counts as a run, even if the rest is interrupted.
         let hide = |folder: &RunDir| fs::rename(folder.path(), runs.join(format!(".gone-{}", folder.run())));
         let removed = folders.iter().try_for_each(hide).and_then(|()| {

@@ -52,48 +52,38 @@ impl Records {
         if header.plan != plan {
             return Err(JournalError::OtherRun { found: header.plan, wanted: plan.to_string() });
         }
-        let mut recorded = Records {
-            chain: header.chain(),
-            header,
-            events: Vec::new(),
-            incomplete: None,
-            end: first as u64 + 1,
-        };
-        let mut offset = first + 1;
+        let (mut offset, mut events, mut chain) = (first + 1, Vec::new(), header.chain());
         while offset < bytes.len() {
             let rest = &bytes[offset..];
             let length = rest.iter().position(|b| *b == b'\n');
             let verified = match length {
-                Some(n) => verify(&rest[..n], &recorded.chain),
+                Some(n) => verify(&rest[..n], &chain),
                 None => Err("the line is incomplete".to_string()),
             };
-            let (body, chain) = match verified {
+            let (body, hash) = match verified {
                 Ok(good) => good,
-                Err(reason) => {
-                    // A crash can only damage the last write. If another record follows, the data was changed
-                    // after it had been safely on disk.
-                    if holds_later_record(rest) {
-                        return Err(damaged(offset, format!("{reason}, and records follow")));
-                    }
-                    recorded.incomplete =
-                        Some(IncompleteRecord { offset: offset as u64, bytes: rest.len() as u64 });
-                    break;
+                // A crash can only damage the last write. If another record follows, the data was changed
+                // after it had been safely on disk.
+                Err(reason) if holds_later_record(rest) => {
+                    return Err(damaged(offset, format!("{reason}, and records follow")));
                 }
+                Err(_) => break,
             };
             // The hash is right, so the line was written to its end, and a crash cannot be the reason for an error.
             let record: Record<'_> = keys
                 .in_journal(|| serde_json::from_str(&body))
                 .map_err(|e| damaged(offset, format!("the line cannot be understood: {e}")))?;
-            let expected = recorded.events.len() as u64 + 1;
+            let expected = events.len() as u64 + 1;
             if record.seq != expected {
                 return Err(damaged(offset, format!("found record {} instead of {expected}", record.seq)));
             }
-            recorded.events.push((record.at, record.event.into_owned()));
-            recorded.chain = chain;
+            events.push((record.at, record.event.into_owned()));
+            chain = hash;
             offset += length.map_or(rest.len(), |n| n + 1);
-            recorded.end = offset as u64;
         }
-        Ok(recorded)
+        let (end, bytes) = (offset as u64, (bytes.len() - offset) as u64);
+        let incomplete = (bytes > 0).then_some(IncompleteRecord { offset: end, bytes });
+        Ok(Records { header, events, incomplete, chain, end })
     }
 }
 

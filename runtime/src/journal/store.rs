@@ -10,6 +10,8 @@ use std::time::Duration;
 use engine::keys::Keys;
 use engine::plan::Plan;
 use jiff::Timestamp;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::JournalError;
 use super::format::Header;
@@ -17,11 +19,11 @@ use super::read::Records;
 use super::stored_plan::StoredPlan;
 use super::write::Journal;
 
-pub(super) const JOURNAL: &str = "journal.jsonl";
+const JOURNAL: &str = "journal.jsonl";
 const PLAN: &str = "plan.json";
 
 /// A plan that is this many seconds younger than its run is a copy, so its time does not order the run.
-const COPIED: i64 = 5;
+const COPY_AGE: i64 = 5;
 
 /// All runs of this user on this host.
 #[derive(Clone, Debug)]
@@ -43,6 +45,11 @@ pub fn run_id(wall: Duration, seed: u64) -> String {
     format!("{}-{:04x}", time.strftime("%Y%m%d-%H%M%S"), (seed ^ (seed >> 16) ^ (seed >> 32)) & 0xffff)
 }
 
+/// Returns the second in which a run began, which is part of its id.
+pub fn start_of(run: &str) -> Option<Timestamp> {
+    Timestamp::strptime("%Y%m%d-%H%M%S%z", format!("{}+0000", second(run))).ok()
+}
+
 impl Store {
     /// Creates a store with the given root directory. The directory itself is created together with the first run.
     pub fn new(root: impl Into<PathBuf>) -> Store {
@@ -54,67 +61,61 @@ impl Store {
         &self.root
     }
 
+    /// Returns the directory that contains the runs.
+    pub(super) fn runs(&self) -> PathBuf {
+        self.root.join("runs")
+    }
+
+    /// Returns the directory of a run, which may not exist.
+    fn folder(&self, run: &str) -> RunDir {
+        RunDir { run: run.to_string(), path: self.runs().join(run) }
+    }
+
     /// Creates the directory of a new run. It survives a power failure once the journal has been started.
     pub fn create(&self, run: &str) -> Result<RunDir, JournalError> {
-        let runs = self.root.join("runs");
-        let path = runs.join(run);
-        let made = DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&runs)
-            .and_then(|()| DirBuilder::new().mode(0o700).create(&path));
-        made.map_err(JournalError::not_started(&path))?;
-        Ok(RunDir { run: run.to_string(), path })
+        let folder = self.folder(run);
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(self.runs());
+        let made = made.and_then(|()| DirBuilder::new().mode(0o700).create(&folder.path));
+        made.map_err(JournalError::not_started(&folder.path))?;
+        Ok(folder)
     }
 
     /// Returns the run with exactly this id. This does not read the list of all runs.
     pub fn get(&self, run: &str) -> Option<RunDir> {
-        let path = self.root.join("runs").join(run);
         let is_id = !run.is_empty() && !run.starts_with('.') && !run.contains('/');
-        (is_id && path.is_dir()).then(|| RunDir { run: run.to_string(), path })
+        Some(self.folder(run)).filter(|folder| is_id && folder.path.is_dir())
     }
 
     /// Returns the newest run whose journal has no header, if no later run has started. A process that is about to
     /// write the header has locked the journal, so its run does not count.
     pub fn last_without_header(&self) -> Result<Option<RunDir>, JournalError> {
         let newest = self.list()?.into_iter().rev().take_while(|run| !self.has_begun(run));
-        let is_left = |folder: &RunDir| {
-            File::open(folder.path.join(JOURNAL)).is_ok_and(|journal| journal.try_lock_shared().is_ok())
-        };
+        let is_left =
+            |dir: &RunDir| File::open(dir.journal()).is_ok_and(|file| file.try_lock_shared().is_ok());
         Ok(newest.filter_map(|run| self.get(&run)).find(is_left))
     }
 
     /// Finds a run by its id or a prefix of it. Without an id, returns the latest run that has started.
     pub fn open(&self, run: Option<&str>) -> Result<RunDir, JournalError> {
-        if let Some(folder) = run.and_then(|run| self.get(run)) {
+        let Some(prefix) = run else {
+            let last = self.begun()?.pop().ok_or(JournalError::NoRuns)?;
+            return self.must_have_order(&last).map(|()| self.folder(&last));
+        };
+        if let Some(folder) = self.get(prefix) {
             return Ok(folder);
         }
-        let found = match run {
-            None => {
-                let last = self.begun()?.pop().ok_or(JournalError::NoRuns)?;
-                self.must_have_order(&last)?;
-                last
-            }
-            Some(prefix) => {
-                let mut runs: Vec<String> =
-                    self.list()?.into_iter().filter(|r| r.starts_with(prefix)).collect();
-                match (runs.pop(), runs.is_empty()) {
-                    (Some(only), true) => only,
-                    (None, _) => return Err(JournalError::NoRun(prefix.to_string())),
-                    (Some(last), false) => {
-                        runs.push(last);
-                        return Err(JournalError::Ambiguous { prefix: prefix.to_string(), runs });
-                    }
-                }
-            }
-        };
-        Ok(RunDir { path: self.root.join("runs").join(&found), run: found })
+        let runs: Vec<String> = self.list()?.into_iter().filter(|run| run.starts_with(prefix)).collect();
+        match runs.as_slice() {
+            [] => Err(JournalError::NoRun(prefix.to_string())),
+            [only] => Ok(self.folder(only)),
+            _ => Err(JournalError::Ambiguous { prefix: prefix.to_string(), runs }),
+        }
     }
 
     /// Returns the ids of all runs, oldest first. The only definition of their order: first the second in the id, and within
     /// a second the time of the plan. [`Store::must_have_order`] reports runs that this cannot order.
     pub fn list(&self) -> Result<Vec<String>, JournalError> {
-        let runs = self.root.join("runs");
+        let runs = self.runs();
         let entries = match fs::read_dir(&runs) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.map_err(JournalError::read(&runs))?,
@@ -148,10 +149,9 @@ impl Store {
 
     /// Returns when the plan of a run was saved, which is just before the run begins. Returns `None` if the file is a copy.
     fn saved_at(&self, run: &str) -> Option<Timestamp> {
-        let plan = fs::metadata(self.root.join("runs").join(run).join(PLAN)).ok()?;
+        let plan = fs::metadata(self.runs().join(run).join(PLAN)).ok()?;
         let saved = Timestamp::try_from(plan.modified().ok()?).ok()?;
-        let begun = Timestamp::strptime("%Y%m%d-%H%M%S%z", format!("{}+0000", second(run))).ok()?;
-        (0..COPIED).contains(&saved.duration_since(begun).as_secs()).then_some(saved)
+        (0..COPY_AGE).contains(&saved.duration_since(start_of(run)?).as_secs()).then_some(saved)
     }
 
     /// Returns the ids of the runs that have started, oldest first.
@@ -163,7 +163,7 @@ impl Store {
 
     /// Returns whether there is a run with this id that has started.
     pub fn has_begun(&self, run: &str) -> bool {
-        !run.is_empty() && has_begun(&self.root.join("runs").join(run))
+        !run.is_empty() && has_begun(&self.folder(run).journal())
     }
 }
 
@@ -178,12 +178,27 @@ impl RunDir {
         &self.path
     }
 
+    /// Returns the path of the journal.
+    pub fn journal(&self) -> PathBuf {
+        self.path.join(JOURNAL)
+    }
+
+    /// Reads another file of the run.
+    pub fn read_json<T: DeserializeOwned>(&self, file: &str) -> io::Result<T> {
+        Ok(serde_json::from_slice(&fs::read(self.path.join(file))?)?)
+    }
+
+    /// Writes another file of the run, without a sync.
+    pub fn write_json(&self, file: &str, content: &impl Serialize) -> io::Result<()> {
+        fs::write(self.path.join(file), serde_json::to_vec(content)?)
+    }
+
     /// Saves the plan. This must happen before [`RunDir::begin`], which syncs the directory.
     pub fn save(&self, stored: &StoredPlan) -> Result<(), JournalError> {
         let path = self.path.join(PLAN);
         let part = self.path.join(format!("{PLAN}.part"));
         let text = stored.to_json()?;
-        let written = private(&part, true)
+        let written = private(&part)
             .and_then(|mut file| file.write_all(text.as_bytes()))
             .and_then(|()| fs::rename(&part, &path));
         written.map_err(JournalError::not_started(&path))
@@ -200,7 +215,7 @@ impl RunDir {
     /// Starts the journal of a new run. With `sync`, all other files of the run are synced before the header
     /// is written. The header is on disk together with the first record at the latest.
     pub fn begin(&self, header: &Header, plan: &Plan, sync: bool) -> Result<Journal, JournalError> {
-        let path = self.path.join(JOURNAL);
+        let path = self.journal();
         let keys = Keys::new(plan);
         let line = header.write()?;
         let recorded = Records::read(line.as_bytes(), &keys, &header.plan)?;
@@ -232,14 +247,15 @@ impl RunDir {
 
     /// Reads the journal. Another process may be writing it at the same time.
     pub fn read(&self, stored: &StoredPlan) -> Result<Records, JournalError> {
-        let path = self.path.join(JOURNAL);
+        let path = self.journal();
+        tracing::debug!("reading the journal of run {}", self.run);
         let bytes = fs::read(&path).map_err(JournalError::read(&path))?;
         Records::read(&bytes, &Keys::new(&stored.plan), &stored.digest)
     }
 
     /// Opens the journal to continue it. An incomplete record at the end is cut off.
     pub fn resume(&self, stored: &StoredPlan, sync: bool) -> Result<(Journal, Records), JournalError> {
-        let path = self.path.join(JOURNAL);
+        let path = self.journal();
         let opened = OpenOptions::new().read(true).append(true).open(&path);
         let file = opened.map_err(JournalError::read(&path))?;
         self.lock(&file)?;
@@ -255,18 +271,15 @@ impl RunDir {
 
     /// Replaces the journal by the content of another copy.
     pub(super) fn replace_journal(&self, content: &[u8]) -> Result<(), JournalError> {
-        let path = self.path.join(JOURNAL);
-        private(&path, true).and_then(|mut file| file.write_all(content)).map_err(JournalError::write(&path))
+        let path = self.journal();
+        private(&path).and_then(|mut file| file.write_all(content)).map_err(JournalError::write(&path))
     }
 
     fn lock(&self, file: &File) -> Result<(), JournalError> {
-        match lock_alone(file) {
-            Ok(()) => Ok(()),
-            Err(TryLockError::WouldBlock) => Err(JournalError::Busy(self.run.clone())),
-            Err(TryLockError::Error(source)) => {
-                Err(JournalError::Write { path: self.path.join(JOURNAL), source })
-            }
-        }
+        lock_alone(file).map_err(|error| match error {
+            TryLockError::WouldBlock => JournalError::Busy(self.run.clone()),
+            TryLockError::Error(source) => JournalError::Write { path: self.journal(), source },
+        })
     }
 }
 
@@ -277,10 +290,9 @@ fn second(run: &str) -> &str {
 
 /// Returns whether a run may have done anything. This requires at least a complete first line in its journal.
 /// A journal that cannot be read counts as started.
-fn has_begun(folder: &Path) -> bool {
+fn has_begun(journal: &Path) -> bool {
     let mut line = Vec::new();
-    let read =
-        File::open(folder.join(JOURNAL)).and_then(|file| BufReader::new(file).read_until(b'\n', &mut line));
+    let read = File::open(journal).and_then(|file| BufReader::new(file).read_until(b'\n', &mut line));
     match read {
         Ok(_) => line.ends_with(b"\n"),
         Err(e) => e.kind() != io::ErrorKind::NotFound,
@@ -301,8 +313,8 @@ pub fn lock_alone(file: &File) -> Result<(), TryLockError> {
 }
 
 /// Opens a file for writing. If it is new, only its owner can access it.
-pub(crate) fn private(path: &Path, truncate: bool) -> io::Result<File> {
-    OpenOptions::new().write(true).create(true).truncate(truncate).mode(0o600).open(path)
+pub(super) fn private(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
 /// Syncs a file or a directory to disk, so that it survives a power failure.

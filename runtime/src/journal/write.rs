@@ -35,7 +35,7 @@ impl Storage for File {
 }
 
 /// The buffer size for writing, in bytes. It limits the use of memory: a round of 100,000 steps has 50 MB.
-const AT_ONCE: usize = 1 << 20;
+const BUFFER_SIZE: usize = 1 << 20;
 
 /// A file and the storage that it is a copy of. The file is not synced, because it can be restored.
 struct Copied {
@@ -90,13 +90,11 @@ impl Journal {
         Journal {
             storage: Some(storage),
             path,
-            keys,
             seq: recorded.events.len() as u64,
             at: recorded.events.last().map_or(0, |(at, _)| *at),
             chain: recorded.chain.clone(),
             sync,
-            open: true,
-            lines: Vec::new(),
+            ..Journal::forgotten(keys)
         }
     }
 
@@ -158,7 +156,7 @@ impl Journal {
             written.map_err(JournalError::content)?;
             self.chain = digest(&self.chain, &self.lines[begin..]);
             seal(&mut self.lines, "chain", &self.chain);
-            if self.lines.len() > AT_ONCE {
+            if self.lines.len() > BUFFER_SIZE {
                 storage.append(&self.lines).map_err(JournalError::write(&self.path))?;
                 self.lines.clear();
             }

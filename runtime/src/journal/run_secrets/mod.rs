@@ -40,21 +40,21 @@ const RUN: &str = "kup.dev/run";
 const VERSION: u32 = 1;
 
 /// The maximum size of a part. A Secret can have 1 MiB.
-const PART: usize = 768 << 10;
+const MAX_PART: usize = 768 << 10;
 /// How long a request may take.
-const REQUEST: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to retry a request before the run has started.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest time between two writes. They show other processes that this one is alive.
-const BEAT: Duration = Duration::from_secs(15);
+const HEARTBEAT: Duration = Duration::from_secs(15);
 /// After this time without a write, the process has ended, or is cut off from the API.
-const SILENT: Duration = Duration::from_secs(45);
+const DEAD_AFTER: Duration = Duration::from_secs(45);
 /// The same if only the time of the last write is known. The clocks of machines may differ a little.
-const SILENT_BY_CLOCK: Duration = Duration::from_secs(120);
+const DEAD_AFTER_BY_CLOCK: Duration = Duration::from_secs(120);
 /// How long to wait for the end of another process that is alive, for example of a pod that is being deleted.
-const BUSY: Duration = Duration::from_secs(120);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often to look at the head of another process.
-const LOOK: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// An error of the Secrets of a run.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -204,7 +204,7 @@ struct Refusal {
 }
 
 /// Retries requests for a limited time.
-struct Patience<'r> {
+struct Retries<'r> {
     limit: Duration,
     since: Instant,
     /// Reports a long interruption once.
@@ -234,10 +234,8 @@ impl RunSecrets {
 
     /// Reads the run, or returns `None` if it has not begun.
     pub async fn read(&self) -> Result<Option<RunCopy>, SecretsError> {
-        match self.look().await? {
-            Some(found) => self.copy(&found).await.map(Some),
-            None => Ok(None),
-        }
+        let Some(found) = self.read_head().await? else { return Ok(None) };
+        self.copy(&found).await.map(Some)
     }
 
     /// Stores a new run, and returns its writer. `files` is the packed run, `journal` is its journal, and `me` is a name
@@ -250,10 +248,10 @@ impl RunSecrets {
         me: &str,
         report: Report,
     ) -> Result<Writer, SecretsError> {
-        let mut patience = Patience::new(START, None);
+        let mut retries = Retries::new(START_TIMEOUT, None);
         let mut names = Vec::new();
-        for part in self.pack(files)?.chunks(PART) {
-            names.push(self.add_part(part, &mut patience, true).await?);
+        for part in self.pack(files)?.chunks(MAX_PART) {
+            names.push(self.add_part(part, &mut retries, true).await?);
         }
         let (run, writer) = (run.to_string(), me.to_string());
         let head =
@@ -265,10 +263,10 @@ impl RunSecrets {
                 Err(refusal) => refusal,
             };
             // The answer may be lost although the request has arrived.
-            match self.look().await {
+            match self.read_head().await {
                 Ok(Some(found)) if found.head == head => break found.version,
                 Ok(Some(found)) => return Err(self.busy(found.head.writer)),
-                Ok(None) | Err(_) => patience.wait(&self.name(""), refusal, true).await?,
+                Ok(None) | Err(_) => retries.wait(&self.name(""), refusal, true).await?,
             }
         };
         Ok(Writer::new(self.clone(), Found { version, head, end: journal.to_vec() }, report))
@@ -288,8 +286,7 @@ impl RunSecrets {
         let writes = found.head.writes + 1;
         let head = Head { writer: me.to_string(), writes, ..found.head };
         let writer = Writer::new(self.clone(), Found { head, ..found }, report);
-        let written = writer.write(START).await;
-        match written {
+        match writer.write(START_TIMEOUT).await {
             Ok(()) => Ok(Some((writer, copy))),
             Err(SecretsError::TakenOver { writer, .. }) => Err(self.busy(writer)),
             Err(error) => Err(error),
@@ -298,18 +295,18 @@ impl RunSecrets {
 
     /// Waits until no process works on the run, and returns its head.
     async fn free(&self, ended: &str, report: &Report) -> Result<Option<Found>, SecretsError> {
-        let Some(mut found) = self.look().await? else { return Ok(None) };
+        let Some(mut found) = self.read_head().await? else { return Ok(None) };
         let (begun, mut since) = (Instant::now(), Instant::now());
         let is_free = |found: &Found| found.head.writer.is_empty() || found.head.writer == ended;
         if !is_free(&found) {
             report(&format!("waiting until `{}` no longer works on this run", found.head.writer));
         }
-        while !is_free(&found) && since.elapsed() < SILENT {
-            if begun.elapsed() >= BUSY {
+        while !is_free(&found) && since.elapsed() < DEAD_AFTER {
+            if begun.elapsed() >= BUSY_TIMEOUT {
                 return Err(self.busy(found.head.writer));
             }
-            tokio::time::sleep(LOOK).await;
-            match self.look().await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            match self.read_head().await {
                 Ok(None) => return Ok(None),
                 Ok(Some(now)) if now.version == found.version => {}
                 Ok(Some(now)) => (found, since) = (now, Instant::now()),
@@ -326,8 +323,7 @@ impl RunSecrets {
         let left = ask(self.api.create(&PostParams::default(), &secret)).await;
         left.map(drop).map_err(|refusal| match refusal.code {
             409 => {
-                let (namespace, name) = (self.namespace.clone(), self.name_of("answer"));
-                SecretsError::Unanswered { namespace, name }
+                SecretsError::Unanswered { namespace: self.namespace.clone(), name: self.name_of("answer") }
             }
             _ => self.unavailable("answer", refusal.reason),
         })
@@ -346,22 +342,21 @@ impl RunSecrets {
         let Ok(Some(secret)) = ask(self.api.get_opt(&name)).await else { return Ok(None) };
         let preconditions = Preconditions { uid: secret.metadata.uid.clone(), ..Preconditions::default() };
         let only_this = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
-        let mut patience = Patience::new(START, None);
+        let mut retries = Retries::new(START_TIMEOUT, None);
         loop {
             match ask(self.api.delete(&name, &only_this)).await {
                 // If the response was lost, the Secret is already gone.
                 Ok(_) | Err(Refusal { code: 404, .. }) => break,
                 // This is another answer by now.
                 Err(Refusal { code: 409, .. }) => return Ok(None),
-                Err(refusal) => patience.wait(&self.name("answer"), refusal, true).await?,
+                Err(refusal) => retries.wait(&self.name("answer"), refusal, true).await?,
             }
         }
         let answer = secret.data.and_then(|mut data| data.remove("answer"));
         Ok(answer.and_then(|answer| String::from_utf8(answer.0).ok()))
     }
 
-    /// Reads the head.
-    async fn look(&self) -> Result<Option<Found>, SecretsError> {
+    async fn read_head(&self) -> Result<Option<Found>, SecretsError> {
         let found = ask(self.api.get_opt(&self.name_of(""))).await;
         let found = found.map_err(|refusal| self.unavailable("", refusal.reason))?;
         let Some(secret) = found else { return Ok(None) };
@@ -390,7 +385,7 @@ impl RunSecrets {
         }
         journal.extend(&found.end);
         let age = Duration::from_secs(seconds().saturating_sub(found.head.at));
-        let is_alive = !found.head.writer.is_empty() && age < SILENT_BY_CLOCK;
+        let is_alive = !found.head.writer.is_empty() && age < DEAD_AFTER_BY_CLOCK;
         Ok(RunCopy { run: found.head.run.clone(), is_alive, files, journal })
     }
 
@@ -398,17 +393,15 @@ impl RunSecrets {
         let found = ask(self.api.get(&self.name_of(name))).await;
         let secret = found.map_err(|refusal| self.unavailable(name, refusal.reason))?;
         let part = secret.data.and_then(|mut data| data.remove("part"));
-        match part.filter(|part| part_name(&part.0) == name) {
-            Some(part) => Ok(part.0),
-            None => Err(self.damaged(name, "it does not match its name")),
-        }
+        let part = part.map(|part| part.0).filter(|part| part_name(part) == name);
+        part.ok_or_else(|| self.damaged(name, "it does not match its name"))
     }
 
     /// Stores a part, and returns its name. The name is a hash, so a part that exists already has the same content.
     async fn add_part(
         &self,
         part: &[u8],
-        patience: &mut Patience<'_>,
+        retries: &mut Retries<'_>,
         is_first: bool,
     ) -> Result<String, SecretsError> {
         let name = part_name(part);
@@ -416,7 +409,7 @@ impl RunSecrets {
         loop {
             match ask(self.api.create(&PostParams::default(), &secret)).await {
                 Ok(_) | Err(Refusal { code: 409, .. }) => return Ok(name),
-                Err(refusal) => patience.wait(&self.name(&name), refusal, is_first).await?,
+                Err(refusal) => retries.wait(&self.name(&name), refusal, is_first).await?,
             }
         }
     }
@@ -499,14 +492,12 @@ fn seconds() -> u64 {
 
 /// Returns the name of a part: the start of its hash.
 fn part_name(part: &[u8]) -> String {
-    let mut name = digest("", part);
-    name.truncate(20);
-    name
+    digest("", part)[..20].to_string()
 }
 
 /// Waits for the answer to a request, but not forever.
 async fn ask<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Refusal> {
-    let (code, reason) = match tokio::time::timeout(REQUEST, request).await {
+    let (code, reason) = match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
         Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(kube::Error::Api(status))) if status.code == 403 => {
             (403, format!("{}; grant this right", api_message(&status)))
@@ -515,14 +506,14 @@ async fn ask<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result
             (status.code, format!("{} {}", status.code, api_message(&status)))
         }
         Ok(Err(error)) => (0, error.to_string()),
-        Err(_) => (0, format!("no answer within {} s", REQUEST.as_secs())),
+        Err(_) => (0, format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
     };
     Err(Refusal { code, reason })
 }
 
-impl<'r> Patience<'r> {
-    fn new(limit: Duration, report: Option<&'r Report>) -> Patience<'r> {
-        Patience { limit, since: Instant::now(), report }
+impl<'r> Retries<'r> {
+    fn new(limit: Duration, report: Option<&'r Report>) -> Retries<'r> {
+        Retries { limit, since: Instant::now(), report }
     }
 
     /// Waits before the next attempt. Fails if another attempt cannot help, or if the time is over. `is_first` is true
@@ -534,7 +525,7 @@ impl<'r> Patience<'r> {
         if is_final || self.since.elapsed() >= self.limit {
             return Err(SecretsError::Unavailable { name: name.to_string(), reason: refusal.reason });
         }
-        if self.since.elapsed() >= REQUEST
+        if self.since.elapsed() >= REQUEST_TIMEOUT
             && let Some(report) = self.report.take()
         {
             report(&format!(
@@ -542,7 +533,7 @@ impl<'r> Patience<'r> {
                 refusal.reason
             ));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         Ok(())
     }
 }

@@ -7,20 +7,20 @@ use std::time::Duration;
 use kube::api::PostParams;
 use tokio::runtime::Handle;
 
-use super::{BEAT, Found, Patience, Report, RunSecrets, SecretsError, ask, seconds};
+use super::{Found, HEARTBEAT, Report, Retries, RunSecrets, SecretsError, ask, seconds};
 use crate::journal::Storage;
 
 /// The size from which the end of the journal becomes a part. Each write sends the packed end, so a higher value costs
 /// more for each write, and a lower one needs more Secrets.
-const END: usize = 128 << 10;
+const MAX_END: usize = 128 << 10;
 /// The maximum size of a piece of the journal in a part, before it is packed. Some data cannot be packed.
-const PIECE: usize = 512 << 10;
+const MAX_PIECE: usize = 512 << 10;
 
 /// How long a run waits for the API before it ends. An upgrade of the only control plane node can stop the API for some
 /// minutes.
-const PATIENCE: Duration = Duration::from_secs(15 * 60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// The longest time that kup needs at its end to release the run for other processes.
-const FAREWELL: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The only process that writes the journal of a run.
 pub struct Writer {
@@ -65,9 +65,9 @@ impl Writer {
 
     /// Writes all records. Retries for a limited time if the API does not answer. After another process has taken over the
     /// run, this always fails.
-    pub async fn write(&self, patience: Duration) -> Result<(), SecretsError> {
+    pub async fn write(&self, timeout: Duration) -> Result<(), SecretsError> {
         let mut state = self.state.lock().await;
-        let written = self.replace(&mut state, Patience::new(patience, Some(&self.report))).await;
+        let written = self.replace(&mut state, Retries::new(timeout, Some(&self.report))).await;
         if let Err(error) = &written
             && !matches!(error, SecretsError::Unavailable { .. })
         {
@@ -77,17 +77,17 @@ impl Writer {
     }
 
     /// Replaces the head.
-    async fn replace(&self, state: &mut State, mut patience: Patience<'_>) -> Result<(), SecretsError> {
+    async fn replace(&self, state: &mut State, mut retries: Retries<'_>) -> Result<(), SecretsError> {
         if let Some(lost) = &state.lost {
             return Err(lost.clone());
         }
         let (secrets, found) = (&self.secrets, &mut state.found);
         let pending = std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
         found.end.extend(pending);
-        while found.end.len() > END {
-            let piece = found.end.len().min(PIECE);
+        while found.end.len() > MAX_END {
+            let piece = found.end.len().min(MAX_PIECE);
             let part = secrets.pack(&found.end[..piece])?;
-            let name = secrets.add_part(&part, &mut patience, !state.has_written).await?;
+            let name = secrets.add_part(&part, &mut retries, !state.has_written).await?;
             found.end.drain(..piece);
             found.head.journal.push(name);
         }
@@ -105,7 +105,7 @@ impl Writer {
                 Err(refusal) => refusal,
             };
             // The answer may be lost although the request has arrived, so only the head shows what has happened.
-            match secrets.look().await {
+            match secrets.read_head().await {
                 Ok(Some(now)) if now.version == found.version => {}
                 Ok(Some(now)) if now.head.writer != found.head.writer => {
                     return Err(secrets.taken_over(now.head.writer));
@@ -122,14 +122,14 @@ impl Writer {
                 Ok(None) => return Err(SecretsError::Deleted(secrets.name(""))),
                 Err(_) => {}
             }
-            patience.wait(&secrets.name(""), refusal, !state.has_written).await?;
+            retries.wait(&secrets.name(""), refusal, !state.has_written).await?;
         }
     }
 
     /// Shows other processes that this one is alive, and writes the records that could wait. Ends with the writer.
     pub async fn keep_alive(writer: Weak<Writer>) {
         loop {
-            tokio::time::sleep(BEAT).await;
+            tokio::time::sleep(HEARTBEAT).await;
             let Some(writer) = writer.upgrade() else { return };
             // The next sync reports an error.
             let _ = writer.write(Duration::ZERO).await;
@@ -144,15 +144,15 @@ impl Writer {
     /// Writes all records, and lets another process take over the run at once. If the API does not answer, others wait for
     /// a while. After that, this process can no longer write.
     pub async fn release(&self) {
-        let farewell = async {
+        let release = async {
             let mut state = self.state.lock().await;
             state.found.head.writer.clear();
-            let written = self.replace(&mut state, Patience::new(FAREWELL, None)).await;
+            let written = self.replace(&mut state, Retries::new(RELEASE_TIMEOUT, None)).await;
             let reason = "this kup has released it".to_string();
             state.lost = Some(self.secrets.unavailable("", reason));
             written
         };
-        match tokio::time::timeout(FAREWELL, farewell).await {
+        match tokio::time::timeout(RELEASE_TIMEOUT, release).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!("the Secrets of the run were not released: {error}"),
             Err(_) => tracing::debug!("the Secrets of the run were not released in time"),
@@ -182,7 +182,7 @@ impl Storage for SecretStorage {
 
     fn sync(&mut self) -> io::Result<()> {
         let writer = self.writer.clone();
-        run_on(&self.runtime, async move { writer.write(PATIENCE).await })?.map_err(io::Error::other)
+        run_on(&self.runtime, async move { writer.write(WRITE_TIMEOUT).await })?.map_err(io::Error::other)
     }
 
     fn sync_later(&mut self) -> io::Result<()> {
