@@ -54,9 +54,7 @@ pub fn start() -> ExitCode {
     logging();
     // Dependencies enable two crypto providers in rustls. Without an explicit choice, the first connection
     // would panic.
-    if rustls::crypto::ring::default_provider().install_default().is_err() {
-        unreachable!("only this line installs a crypto provider");
-    }
+    rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
     let Args { mut global, command } = args;
     global.cluster = command.cluster();
     let cli = Cli { console: Console::new(&global), global };
@@ -82,10 +80,10 @@ pub fn start() -> ExitCode {
 fn executes_a_run(command: &Command) -> bool {
     matches!(
         command,
-        Command::Run { .. }
-            | Command::Resume { .. }
+        Command::Run(_)
+            | Command::Resume(_)
             | Command::Rollback { .. }
-            | Command::Approve { .. }
+            | Command::Approve(_)
             | Command::Retry { .. }
             | Command::Takeover { .. }
             | Command::Fleet { action: FleetAction::Run { .. } }

@@ -3,12 +3,16 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::builder::Resettable::Reset;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, Args as _, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
 
 use crate::cli::escape::shell_word;
 use crate::cli::exit::Exit;
+use crate::run::simulation::with_path;
 
 /// The cluster that `--sim` simulates when it is given without a shape.
 pub(crate) const DEFAULT_SHAPE: &str = "3+5@v1.33.4";
@@ -30,7 +34,6 @@ pub(crate) struct Args {
 
 /// Returns a `name=value` that was given without `--set`.
 pub(crate) fn value_without_set(error: &clap::Error) -> Option<String> {
-    use clap::error::{ContextKind, ContextValue, ErrorKind};
     match (error.kind(), error.get(ContextKind::InvalidArg)) {
         (ErrorKind::UnknownArgument, Some(ContextValue::String(word))) => {
             (word.contains('=') && !word.starts_with('-')).then(|| shell_word(word))
@@ -61,7 +64,6 @@ const FOREIGN_WORDS: [(&str, &str); 10] = [
 /// Corrects the command that clap suggests for a word of another tool. `first` is the first word after `kup`: an action such
 /// as `kup runs undo` has other words.
 pub(crate) fn suggest_command(error: &mut clap::Error, first: Option<&str>) {
-    use clap::error::{ContextKind, ContextValue, ErrorKind};
     let known = FOREIGN_WORDS.iter().find(|(word, _)| Some(*word) == first);
     if let (ErrorKind::InvalidSubcommand, Some((_, command))) = (error.kind(), known) {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![command.to_string()]));
@@ -124,7 +126,7 @@ pub(crate) enum Color {
     Never,
 }
 
-/// The commands.
+/// A command with its options.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Creates a playbook with a test; never replaces a file.
@@ -176,40 +178,9 @@ pub(crate) enum Command {
         sim: Option<String>,
     },
     /// Runs a playbook.
-    Run {
-        /// The playbook, the cluster and the parameters.
-        #[command(flatten)]
-        args: RunArgs,
-        /// Does not ask before the start.
-        #[arg(long, short)]
-        yes: bool,
-        /// Runs only if the plan still has this hash, which `kup plan` prints.
-        #[arg(long, value_name = "HASH")]
-        plan: Option<String>,
-        /// Names the run. The same command later continues it, or reports how it ended.
-        #[arg(long, value_name = "NAME")]
-        key: Option<String>,
-        /// If the run pauses, waits for `kup approve`, `kup resume` and similar commands, and continues.
-        #[arg(long, requires = "key")]
-        stay: bool,
-    },
+    Run(RunCommand),
     /// Continues a run that is paused or was interrupted.
-    Resume {
-        /// The run [default: the last one].
-        run: Option<String>,
-        /// Leaves a worker out of the rest of the run, for example a broken one. Can be repeated.
-        #[arg(long, value_name = "NODE", value_delimiter = ',')]
-        without: Vec<String>,
-        /// Accepts a finding of a failed check by its name, such as `disk-space@w3`. Can be repeated.
-        #[arg(long, value_name = "FINDING")]
-        accept: Vec<String>,
-        /// The reason, for the journal and the report. With several findings: once for all, or once for each.
-        #[arg(long, value_name = "TEXT")]
-        why: Vec<String>,
-        /// Does not ask before the start.
-        #[arg(long, short)]
-        yes: bool,
-    },
+    Resume(ResumeArgs),
     /// Undoes the changes of a run in reverse order.
     Rollback {
         /// The run [default: the last one].
@@ -222,19 +193,7 @@ pub(crate) enum Command {
         yes: bool,
     },
     /// Approves what a run asks, and continues it.
-    Approve {
-        /// The run [default: the last one, after a question].
-        run: Option<String>,
-        /// Gives only the approval with this code, which `kup run --approval-codes` has printed.
-        #[arg(long)]
-        code: Option<String>,
-        /// The reason, for the journal and the report.
-        #[arg(long, value_name = "TEXT")]
-        why: Option<String>,
-        /// Not necessary: kup does not ask if the run is named.
-        #[arg(long, short, hide = true)]
-        yes: bool,
-    },
+    Approve(ApproveArgs),
     /// Pauses a run: running steps finish, and no new ones start.
     Pause {
         /// The run [default: the last one].
@@ -394,15 +353,67 @@ impl Command {
     /// Returns the options that choose the cluster of a new run, if the command has them.
     pub(crate) fn cluster(&self) -> String {
         match self {
-            Command::Plan { args, .. } | Command::Run { args, .. } => args.cluster(),
-            Command::Rehearse(args) => args.run_args().cluster(),
-            Command::Capture { sim, .. } => {
-                let args = RunArgs { sim: sim.clone(), ..RunArgs::default() };
-                args.cluster()
-            }
+            Command::Plan { args, .. } | Command::Run(RunCommand { args, .. }) => args.cluster(),
+            Command::Rehearse(args) => args.run.cluster(),
+            Command::Capture { sim, .. } => RunArgs { sim: sim.clone(), ..RunArgs::default() }.cluster(),
             _ => String::new(),
         }
     }
+}
+
+/// The options of `kup run`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RunCommand {
+    /// The playbook, the cluster and the parameters.
+    #[command(flatten)]
+    pub(crate) args: RunArgs,
+    /// Does not ask before the start.
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+    /// Runs only if the plan still has this hash, which `kup plan` prints.
+    #[arg(long, value_name = "HASH")]
+    pub(crate) plan: Option<String>,
+    /// Names the run. The same command later continues it, or reports how it ended.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) key: Option<String>,
+    /// If the run pauses, waits for `kup approve`, `kup resume` and similar commands, and continues.
+    #[arg(long, requires = "key")]
+    pub(crate) stay: bool,
+}
+
+/// The options of `kup resume`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ResumeArgs {
+    /// The run [default: the last one].
+    pub(crate) run: Option<String>,
+    /// Leaves a worker out of the rest of the run, for example a broken one. Can be repeated.
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    pub(crate) without: Vec<String>,
+    /// Accepts a finding of a failed check by its name, such as `disk-space@w3`. Can be repeated.
+    #[arg(long, value_name = "FINDING")]
+    pub(crate) accept: Vec<String>,
+    /// The reason, for the journal and the report. With several findings: once for all, or once for each.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) why: Vec<String>,
+    /// Does not ask before the start.
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+}
+
+/// The options of `kup approve`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ApproveArgs {
+    /// The run [default: the last one, after a question].
+    pub(crate) run: Option<String>,
+    /// Gives only the approval with this code, which `kup run --approval-codes` has printed.
+    #[arg(long)]
+    pub(crate) code: Option<String>,
+    /// The reason, for the journal and the report.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) why: Option<String>,
+    /// Not necessary: kup does not ask if the run is named.
+    #[arg(long, short, hide = true)]
+    pub(crate) yes: bool,
 }
 
 /// The options of `kup new`.
@@ -447,40 +458,15 @@ pub(crate) struct CheckArgs {
 
 /// The options of `kup rehearse`.
 #[derive(Debug, clap::Args)]
+#[command(mut_args(for_rehearsal))]
 pub(crate) struct RehearseArgs {
-    /// The playbook: a file, or one that kup ships, e.g. `std/kubeadm-minor`.
-    #[arg(value_name = "FILE")]
-    pub(crate) file: PathBuf,
-    /// Sets a parameter of the playbook. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE")]
-    pub(crate) set: Vec<String>,
-    /// Sets a parameter to the text of a file. Can be repeated.
-    #[arg(long, value_name = "NAME=FILE")]
-    pub(crate) set_file: Vec<String>,
-    /// A TOML file with parameters; `--set` and $KUP_PARAM_name override it.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) values: Option<PathBuf>,
-    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
-    #[arg(long, value_name = "DIR")]
-    pub(crate) path: Vec<PathBuf>,
-    /// Accepts a finding of a check by its name, such as `disk-space@w3`. Can be repeated.
-    #[arg(long, value_name = "FINDING")]
-    pub(crate) accept: Vec<String>,
-    /// The reason for `--accept`. Once for all findings, or once for each.
-    #[arg(long, value_name = "TEXT", requires = "accept")]
-    pub(crate) why: Vec<String>,
-    /// The cluster: a file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION.
-    #[arg(long, value_name = "SHAPE", num_args = 0..=1)]
-    #[arg(default_value = DEFAULT_SHAPE, default_missing_value = DEFAULT_SHAPE)]
-    pub(crate) sim: String,
+    /// The playbook, the cluster and the parameters.
+    #[command(flatten)]
+    pub(crate) run: RunArgs,
     /// The number of rehearsals with faults; each has its own seed.
     #[arg(long, value_name = "NUMBER", default_value_t = 100)]
     #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
     pub(crate) seeds: u64,
-    /// Repeats only the rehearsal with this seed.
-    #[arg(long, value_name = "NUMBER", conflicts_with = "seeds")]
-    #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
-    pub(crate) seed: Option<u64>,
     /// The number of faults in each rehearsal [default: one or two].
     #[arg(long, value_name = "NUMBER", value_enum)]
     pub(crate) faults: Option<FaultCount>,
@@ -495,31 +481,18 @@ pub(crate) enum FaultCount {
     Two,
 }
 
-impl FaultCount {
-    /// Returns the value of the option.
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            FaultCount::Zero => "none",
-            FaultCount::One => "one",
-            FaultCount::Two => "two",
+/// Adapts an option of `kup run` to `kup rehearse`, which always simulates, and chooses the faults itself.
+fn for_rehearsal(arg: Arg) -> Arg {
+    let shape = "The cluster: a file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION";
+    match arg.get_id().as_str() {
+        "file" => arg.required_unless_present(Reset).required(true),
+        "sim" => arg.default_value(DEFAULT_SHAPE).help(shape),
+        "seed" => {
+            arg.requires(Reset).conflicts_with("seeds").help("Repeats only the rehearsal with this seed")
         }
-    }
-}
-
-impl RehearseArgs {
-    /// Returns the options that `kup run` has too.
-    pub(crate) fn run_args(&self) -> RunArgs {
-        RunArgs {
-            file: Some(self.file.clone()),
-            set: self.set.clone(),
-            set_file: self.set_file.clone(),
-            values: self.values.clone(),
-            path: self.path.clone(),
-            accept: self.accept.clone(),
-            why: self.why.clone(),
-            sim: Some(self.sim.clone()),
-            ..RunArgs::default()
-        }
+        "answer" => arg.requires(Reset),
+        "hosts" | "no_cluster" | "fault" | "approval_codes" => arg.hide(true).conflicts_with("file"),
+        _ => arg,
     }
 }
 
@@ -590,8 +563,9 @@ pub(crate) enum FleetAction {
     },
 }
 
-/// A playbook with its parameters and its cluster.
+/// A playbook with its parameters and its cluster. A proposed command has the options in this order.
 #[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct RunArgs {
     /// The playbook: a file, or one that kup ships, e.g. `std/kubeadm-minor`.
     #[arg(value_name = "FILE", required_unless_present = "sim")]
@@ -608,38 +582,39 @@ pub(crate) struct RunArgs {
     /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
     #[arg(long, value_name = "DIR")]
     pub(crate) path: Vec<PathBuf>,
-    /// A hosts file with ssh names and roles of nodes; see `kup doc hosts`.
-    #[arg(long, value_name = "FILE", conflicts_with = "sim")]
-    pub(crate) hosts: Option<PathBuf>,
-    /// Uses only the hosts file and no kubeconfig, for example if no apiserver answers.
-    #[arg(long, requires = "hosts")]
-    pub(crate) no_cluster: bool,
     /// Leaves a worker out, for example a broken one. Can be repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub(crate) without: Vec<String>,
     /// Runs an `each` only for these nodes, for example new ones: w6,w7.
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
-    #[serde(default)]
     pub(crate) only: Vec<String>,
-    /// Accepts a finding of a check for this run by its name, such as `disk-space@w3`. Can be repeated.
-    #[arg(long, value_name = "FINDING")]
-    pub(crate) accept: Vec<String>,
-    /// The reason for `--accept`, for the plan and the report. Once for all findings, or once for each.
-    #[arg(long, value_name = "TEXT", requires = "accept")]
-    pub(crate) why: Vec<String>,
     /// Uses a simulated cluster in virtual time: CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, or a .toml file.
     #[arg(long, value_name = "SHAPE", num_args = 0..=1, default_missing_value = DEFAULT_SHAPE)]
     pub(crate) sim: Option<String>,
     /// Adds a fault to the simulated cluster, e.g. F26@w2. Can be repeated.
     #[arg(long, value_name = "FAULT@NODE", requires = "sim")]
     pub(crate) fault: Vec<String>,
-    /// The seed for random choices of the simulation.
-    #[arg(long, value_name = "NUMBER", requires = "sim", default_value_t = 0)]
+    /// Gives the output of a command line on the simulated nodes, e.g. 'cat /etc/app/version=2.3'. Can be repeated.
+    #[arg(long, value_name = "LINE=TEXT", requires = "sim")]
+    pub(crate) answer: Vec<String>,
+    /// The seed for random choices of the simulation [default: 0].
+    #[arg(long, value_name = "NUMBER", requires = "sim")]
     #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
-    pub(crate) seed: u64,
+    pub(crate) seed: Option<u64>,
+    /// Accepts a finding of a check for this run by its name, such as `disk-space@w3`. Can be repeated.
+    #[arg(long, value_name = "FINDING")]
+    pub(crate) accept: Vec<String>,
+    /// The reason for `--accept`, for the plan and the report. Once for all findings, or once for each.
+    #[arg(long, value_name = "TEXT", requires = "accept")]
+    pub(crate) why: Vec<String>,
+    /// A hosts file with ssh names and roles of nodes; see `kup doc hosts`.
+    #[arg(long, value_name = "FILE", conflicts_with = "sim")]
+    pub(crate) hosts: Option<PathBuf>,
+    /// Uses only the hosts file and no kubeconfig, for example if no apiserver answers.
+    #[arg(long, requires = "hosts")]
+    pub(crate) no_cluster: bool,
     /// Prints a code for each approval; `kup approve` then needs a terminal or the code.
     #[arg(long)]
-    #[serde(default)]
     pub(crate) approval_codes: bool,
 }
 
@@ -657,41 +632,48 @@ impl RunArgs {
         global.complete(&self.words(verb))
     }
 
-    /// Returns the same command without the options by which it reaches its cluster.
+    /// Returns the same command without the options by which it reaches its cluster. The words come from the
+    /// definition of the options, so none is forgotten.
     pub(crate) fn words(&self, verb: &str) -> String {
-        let args = self.clone().corrected();
-        let paths = |paths: &[PathBuf]| -> Vec<String> {
-            paths.iter().map(|path| path.to_string_lossy().into_owned()).collect()
-        };
-        let seed = (args.seed != 0).then(|| args.seed.to_string());
-        let options = [
-            ("", paths(args.file.as_slice())),
-            ("--set ", args.set),
-            ("--set-file ", args.set_file),
-            ("--values ", paths(args.values.as_slice())),
-            ("--path ", paths(&args.path)),
-            ("--without ", args.without),
-            ("--only ", (!args.only.is_empty()).then(|| args.only.join(",")).into_iter().collect()),
-            ("--sim ", args.sim.into_iter().collect()),
-            ("--fault ", args.fault),
-            ("--seed ", seed.into_iter().collect()),
-            ("--accept ", args.accept),
-            ("--why ", args.why),
-            ("--hosts ", paths(args.hosts.as_slice())),
-        ];
+        // JSON has only UTF-8.
+        let values =
+            json!(self.clone().corrected().with_paths(|path| path.to_string_lossy().as_ref().into()));
         let mut words = format!("kup {verb}");
-        for (option, value) in
-            options.iter().flat_map(|(option, values)| values.iter().map(move |v| (option, v)))
-        {
-            words.push_str(&format!(" {option}{}", shell_word(value)));
-        }
-        if args.no_cluster {
-            words.push_str(" --no-cluster");
-        }
-        if args.approval_codes {
-            words.push_str(" --approval-codes");
+        for arg in RunArgs::augment_args(clap::Command::new("kup")).get_arguments() {
+            let option = arg.get_long().map_or(String::new(), |long| format!(" --{long}"));
+            let with_value = |value: &str| format!("{option} {}", shell_word(value));
+            let is_one_list = arg.get_value_names().is_some_and(|names| names == ["NODES"]);
+            match &values[arg.get_id().as_str()] {
+                Json::Bool(true) => words += &option,
+                Json::String(text) => words += &with_value(text),
+                Json::Number(number) if number.as_u64() != Some(0) => {
+                    words += &with_value(&number.to_string())
+                }
+                Json::Array(all) if is_one_list && !all.is_empty() => {
+                    words += &with_value(&all.iter().filter_map(Json::as_str).collect::<Vec<_>>().join(","));
+                }
+                Json::Array(all) => words.extend(all.iter().filter_map(Json::as_str).map(with_value)),
+                Json::Null | Json::Bool(false) | Json::Number(_) | Json::Object(_) => {}
+            }
         }
         words
+    }
+
+    /// Changes the paths in all options.
+    pub(crate) fn with_paths(self, change: impl Fn(PathBuf) -> PathBuf) -> RunArgs {
+        let in_pair = |pair: String| match pair.split_once('=') {
+            Some((name, path)) => format!("{name}={}", change(path.into()).display()),
+            None => pair,
+        };
+        RunArgs {
+            file: self.file.map(&change),
+            values: self.values.map(&change),
+            set_file: self.set_file.into_iter().map(in_pair).collect(),
+            hosts: self.hosts.map(&change),
+            path: self.path.into_iter().map(&change).collect(),
+            sim: self.sim.map(|shape| with_path(&shape, &change)),
+            ..self
+        }
     }
 }
 
@@ -734,6 +716,24 @@ mod tests {
         let run =
             "kup run std/etcd-backup --only db1,db2 --hosts 'my hosts.toml' --no-cluster --context blue";
         assert_eq!(args.command("run", &global), run);
+    }
+
+    #[test]
+    fn a_proposed_command_has_all_options() {
+        let line = "kup run a.kup --set a=1 --set b=2 --set-file c=c.txt --values v.toml --path lib --without w1 \
+                    --without w2 --only w3,w4 --sim 1+4 --fault F26@w2 --answer date=today --seed 3 --accept swap@w3 \
+                    --why off --approval-codes";
+        let Command::Run(run) = Args::parse_from(line.split(' ')).command else { panic!("not run") };
+        assert_eq!(run.args.words("run"), line);
+    }
+
+    #[test]
+    fn a_rehearsal_refuses_the_options_that_it_would_ignore() {
+        let parse = |more: &str| Args::try_parse_from(format!("kup rehearse {more}").split(' ')).is_ok();
+        assert!(["a.kup --seed 1", "a.kup --answer a=b", "a.kup --sim"].into_iter().all(parse));
+        let refused =
+            ["--sim 1+1", "a.kup --hosts h", "a.kup --sim --fault F26@w2", "a.kup --approval-codes"];
+        assert!(!refused.into_iter().any(parse));
     }
 
     #[test]

@@ -29,17 +29,13 @@ fn exchange(path: &Path, text: &str) -> io::Result<()> {
     let mut name = std::ffi::OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
     name.push(format!(".{}", std::process::id()));
-    let beside = path.with_file_name(name);
-    let done = fill(&beside, path, text).and_then(|()| fs::rename(&beside, path));
-    if done.is_err() {
-        // Remove the temporary file.
-        let _ = fs::remove_file(&beside);
-    }
-    done
+    let temporary = path.with_file_name(name);
+    let done = fill(&temporary, path, text).and_then(|()| fs::rename(&temporary, path));
+    done.inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
-fn fill(beside: &Path, path: &Path, text: &str) -> io::Result<()> {
-    let mut file = File::create_new(beside)?;
+fn fill(temporary: &Path, path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::create_new(temporary)?;
     file.set_permissions(fs::metadata(path)?.permissions())?;
     file.write_all(text.as_bytes())?;
     file.sync_all()

@@ -72,11 +72,14 @@ pub(crate) fn check(path: &Path, text: &str, libraries: &[PathBuf]) -> Checked {
 /// Returns the digest of the user's own playbook and modules, or an empty text if there are none. Those of kup may change
 /// with its version.
 pub(crate) fn own_digest(sources: &Sources) -> String {
-    let mut own = sources.files().filter(|file| shipped::text(sources.path(*file)).is_none()).peekable();
-    if own.peek().is_none() {
-        return String::new();
-    }
+    let own = sources.files().filter(|file| shipped::text(sources.path(*file)).is_none());
+    let texts: Vec<&str> = own.map(|file| sources.text(file)).collect();
+    if texts.is_empty() { String::new() } else { digest(&texts.concat()) }
+}
+
+/// Returns the SHA-256 of a text, as 64 hex digits.
+pub(crate) fn digest(text: &str) -> String {
     let mut hash = Sha256::default();
-    own.for_each(|file| hash.update(sources.text(file)));
+    hash.update(text);
     hash.hex()
 }

@@ -83,3 +83,8 @@ pub(crate) fn whoami() -> String {
     let LockOwner { host, user } = who();
     if host.is_empty() { user } else { format!("{user}@{host}") }
 }
+
+/// Returns the current time as RFC 3339, in whole seconds.
+pub(crate) fn timestamp() -> String {
+    jiff::Timestamp::now().round(jiff::Unit::Second).unwrap_or_default().to_string()
+}

@@ -3,14 +3,14 @@
 //! and names, so `kup runs pack` leaves them out.
 //!
 //! The hints of verbs name commands without these options. They are completed where kup gets them: for a plan in
-//! `RunRequest`, for a stored run in `SavedRun`, for a new event in `RunOutput`, for an error in `Console`, and for a test in
+//! `RunRequest`, for the events of a run in `SavedRun`, for an error in `Console`, and for a test in
 //! `kup test`.
 
-use std::fs;
 use std::path::PathBuf;
 
 use engine::event::{Event, Failure};
 use runtime::journal::RunDir;
+use runtime::live::Connect;
 
 use crate::cli::args::{Global, RunArgs};
 use crate::cli::config::{absolute, short};
@@ -37,8 +37,7 @@ impl Global {
     /// stored ones.
     pub(crate) fn of_run(&self, folder: &RunDir) -> Global {
         // Runs of older versions of kup have no such file.
-        let saved = fs::read(folder.path().join(FILE)).ok();
-        let saved: Global = saved.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        let saved: Global = folder.read_json(FILE).unwrap_or_default();
         // Omit an option if the environment already selects its file.
         let kubeconfig = saved.kubeconfig.filter(|file| from_environment().as_ref() != Some(file));
         let notify = saved.notify.filter(|file| notify_from_environment().as_ref() != Some(file));
@@ -70,6 +69,11 @@ impl Global {
         let kubeconfig = kubeconfig.or_else(from_environment);
         let notify = whole(&self.notify_file());
         save_for_proposals(folder, FILE, &Global { kubeconfig, ssh_config, notify, ..self.clone() });
+    }
+
+    /// Returns the kubeconfig and the context that the user has chosen.
+    pub(crate) fn connection(&self) -> Connect {
+        Connect { kubeconfig: self.kubeconfig.clone(), context: self.context.clone() }
     }
 
     /// Returns the file of systems and people to notify.

@@ -9,9 +9,10 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::cli::args::{Color, Global};
 use crate::cli::error::Error;
-use crate::cli::escape::printable;
+use crate::cli::escape::{one_line, printable};
 use crate::cli::exit::Exit;
-use crate::run::live_view;
+use crate::cli::loader::reason;
+use crate::run::live_view::LiveView;
 
 /// The first error of stdout. After it, kup writes nothing more, so that the output has no gaps.
 static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
@@ -31,7 +32,7 @@ pub(crate) enum Style {
 }
 
 /// The output of the process.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Console {
     /// The output format.
     pub(crate) style: Style,
@@ -39,6 +40,8 @@ pub(crate) struct Console {
     pub(crate) quiet: bool,
     /// The options of this process, for the commands in hints.
     pub(crate) options: &'static Global,
+    /// The last lines of the terminal. While they show a run, all text is printed above them.
+    pub(crate) view: &'static LiveView,
 }
 
 impl Console {
@@ -59,7 +62,7 @@ impl Console {
         };
         // A process has only one console.
         let options = Box::leak(Box::new(global.clone()));
-        Console { style, quiet: global.quiet, options }
+        Console { style, quiet: global.quiet, options, view: Box::leak(Box::default()) }
     }
 
     /// Prints a result to stdout. The colors of kup are removed if the output does not support them. Text
@@ -67,7 +70,7 @@ impl Console {
     pub(crate) fn result(&self, text: &str) {
         /// Whether stdout takes colors. A run prints many lines, and this needs several questions to the system.
         static COLORS: LazyLock<ColorChoice> = LazyLock::new(|| AutoStream::choice(&std::io::stdout()));
-        if live_view::print_above(text) {
+        if self.view.print_above(text) {
             return;
         }
         to_stdout(|| match has_escapes(text) {
@@ -94,9 +97,29 @@ impl Console {
 
     /// Prints a message to stderr, even if `--quiet` is set.
     pub(crate) fn alarm(&self, text: &str) {
-        if !std::io::stderr().is_terminal() || !live_view::print_above(text) {
+        if !std::io::stderr().is_terminal() || !self.view.print_above(text) {
             let _ = put(anstream::stderr(), text);
         }
+    }
+
+    /// Prints a warning on one line, unless `--quiet` is set. The text is escaped.
+    pub(crate) fn warn(&self, text: &str) {
+        self.say(&format!("{YELLOW}warning{RESET}: {}", one_line(text)));
+    }
+
+    /// Prints a warning on one line, even if `--quiet` is set. The text is escaped.
+    pub(crate) fn warn_always(&self, text: &str) {
+        Console { quiet: false, ..*self }.warn(text);
+    }
+
+    /// Prints a note, unless `--quiet` is set.
+    pub(crate) fn note(&self, text: &str) {
+        self.say(&format!("{YELLOW}note{RESET}: {text}"));
+    }
+
+    /// Proposes a command, unless `--quiet` is set.
+    pub(crate) fn next(&self, command: &str) {
+        self.say(&format!("{CYAN}next{RESET}: {command}"));
     }
 
     /// Prints an error with its hints. The commands in the hints get the options of this process.
@@ -161,14 +184,14 @@ impl Console {
     /// Asks for a line of text on the terminal. Returns `None` at the end of the input. The question must be
     /// passed through [`printable`] first.
     pub(crate) fn ask_text(&self, question: &str) -> Option<String> {
-        live_view::hide();
+        self.view.hide();
         // Do not lock stderr while waiting for the answer, because other threads print messages in the
         // meantime.
         let mut stderr = anstream::stderr();
         let _ = write!(stderr, "{question}").and_then(|()| stderr.flush());
         let mut answer = String::new();
         let read = std::io::stdin().read_line(&mut answer);
-        live_view::show();
+        self.view.show();
         match read {
             Ok(0) | Err(_) => None,
             Ok(_) => Some(answer.trim().to_string()),
@@ -237,10 +260,7 @@ pub(crate) fn to_stdout(write: impl FnOnce() -> io::Result<()>) {
 /// Returns an error if a part of stdout is lost. It is no error if the reader has closed the pipe.
 pub(crate) fn lost_output() -> Option<Error> {
     let error = STDOUT_ERROR.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)?;
-    Some(Error::environment(format!(
-        "the output is incomplete: cannot write to stdout: {}",
-        crate::cli::loader::reason(error)
-    )))
+    Some(Error::environment(format!("the output is incomplete: cannot write to stdout: {}", reason(error))))
 }
 
 /// For errors.

@@ -5,12 +5,13 @@ use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use dsl::span::Span;
+use serde::{Deserialize, Serialize};
 
 use crate::cli::console::{CYAN, Console, RESET};
 use crate::cli::escape::{is_unsafe, printable};
 
 /// The start of a span. Lines and columns start at 1, and columns count characters.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Place {
     /// The path of the file.
     pub(crate) file: String,
@@ -62,23 +63,12 @@ fn draw_one(sources: &Sources, d: &Diagnostic) -> String {
         Severity::Warning => Level::WARNING,
     };
     let message = printable(&d.message);
-    let path;
-    let (mut group, window);
-    match d.span {
-        None => group = Group::with_title(level.primary_title(message).id(d.code)),
-        Some(span) => {
-            window = Window::around(sources, span);
-            path = printable(sources.path(span.file)).into_owned();
-            let mut mark = AnnotationKind::Primary.span(window.start..window.end);
-            if !d.label.is_empty() {
-                mark = mark.label(printable(&d.label));
-            }
-            let snippet = Snippet::source(window.text.as_str())
-                .line_start(window.line)
-                .path(path.as_str())
-                .annotation(mark);
-            group = level.primary_title(message).id(d.code).element(snippet);
-        }
+    let mut group = Group::with_title(level.primary_title(message).id(d.code));
+    if let Some(span) = d.span {
+        let Window { text, line, start, end } = Window::around(sources, span);
+        let label = (!d.label.is_empty()).then(|| printable(&d.label));
+        let snippet = Snippet::source(text).line_start(line).path(printable(sources.path(span.file)));
+        group = group.element(snippet.annotation(AnnotationKind::Primary.span(start..end).label(label)));
     }
     for hint in &d.hints {
         group = group.element(match named_hint(hint) {
@@ -119,39 +109,14 @@ impl Window {
         let end = boundary(text, end.min(start + shown).min(start + Window::REACH));
         let line_end = text[end..].find('\n').map_or(text.len(), |i| end + i);
         let to = line_end.min(boundary(text, end + Window::REACH));
-        let mut window = Window {
-            text: String::with_capacity(to - from),
-            line: sources.line_col(span.file, span.start).0,
-            start: 0,
-            end: 0,
+        // Replace each control character with exactly one character, so that the underline stays at the right position.
+        let shown = |until: usize| -> String {
+            let chars =
+                text[from..until].char_indices().filter(|(i, _)| !text[from + i..].starts_with("\r\n"));
+            chars.map(|(_, c)| if is_unsafe(c) { '\u{fffd}' } else { c }).collect()
         };
-        for (i, c) in text[from..to].char_indices() {
-            if from + i == start {
-                window.start = window.text.len();
-            }
-            if from + i == end {
-                window.end = window.text.len();
-            }
-            match c {
-                '\r' if text[from + i + 1..].starts_with('\n') => {}
-                // Replace each control character with exactly one character, so that the underline stays at
-                // the right position.
-                c if is_unsafe(c) => window.text.push('\u{fffd}'),
-                c => window.text.push(c),
-            }
-        }
-        if start == to {
-            window.start = window.text.len();
-        }
-        if end == to {
-            window.end = window.text.len();
-        }
-        if window.text.ends_with('\r') {
-            window.text.pop();
-        }
-        window.end = window.end.min(window.text.len());
-        window.start = window.start.min(window.end);
-        window
+        let line = sources.line_col(span.file, span.start).0;
+        Window { text: shown(to), line, start: shown(start).len(), end: shown(end).len() }
     }
 }
 

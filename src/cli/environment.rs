@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use dsl::value::Secret;
 use engine::scheduler::Input;
-use runtime::journal::{RunDir, Store};
-use runtime::live::{self, Connect, ConnectError, SshOptions};
+use runtime::journal::RunDir;
+use runtime::live::{self, ConnectError, SshOptions};
 use runtime::port::Ports;
 use runtime::secret::Secrets;
 use stdlib::hosts::{self, Host};
@@ -15,9 +15,7 @@ use stdlib::inventory::ChangedNode;
 
 use crate::cli::args::RunArgs;
 use crate::cli::config::{Cli, folder_of};
-use crate::cli::console::{RESET, YELLOW};
 use crate::cli::error::Error;
-use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::loader;
 use crate::cli::sudo::{self, NodePassword};
@@ -58,7 +56,8 @@ impl Environment {
     /// Reads the environment of a new run from the command line.
     pub(crate) fn new(args: &RunArgs) -> Result<Environment, Error> {
         if let Some(shape) = &args.sim {
-            return Ok(Environment::Simulated(Box::new(Simulation::parse(shape, args.seed, &args.fault)?)));
+            let simulation = Simulation::parse(shape, args.seed.unwrap_or(0), &args.fault)?;
+            return Ok(Environment::Simulated(Box::new(simulation.with_answers(&args.answer)?)));
         }
         let hosts = args.hosts.as_deref().map(read_hosts).transpose()?;
         let api = match (args.no_cluster, &hosts) {
@@ -125,11 +124,6 @@ impl Environment {
         if self.is_real() { real.to_string() } else { SIMULATED.to_string() }
     }
 
-    /// Returns the seed for the scheduler, if the user has chosen it.
-    pub(crate) fn seed(&self) -> Option<u64> {
-        self.simulation().map(|simulation| simulation.seed)
-    }
-
     /// Stores in the folder of a new run what another kup process needs to continue it.
     pub(crate) fn save(&self, cli: &Cli, folder: &RunDir) -> Result<(), Error> {
         match self {
@@ -137,12 +131,6 @@ impl Environment {
             Environment::Simulated(simulation) => simulation.save(folder)?,
         }
         Ok(())
-    }
-
-    /// Returns the folder with the lock of the cluster. A simulated cluster belongs to a single run, so simulated
-    /// runs do not block each other.
-    pub(crate) fn lock_dir<'p>(&self, store: &'p Store, folder: &'p RunDir) -> &'p Path {
-        if self.is_real() { store.root() } else { folder.path() }
     }
 
     /// Connects to the cluster and the nodes. This must be called inside [`Environment::block_on`].
@@ -158,9 +146,8 @@ impl Environment {
         if api == Api::Unused {
             return Ok(live::ports(None, ssh));
         }
-        let (kubeconfig, context) = (cli.global.kubeconfig.clone(), cli.global.context.clone());
-        let is_chosen = kubeconfig.is_some() || context.is_some();
-        let cluster = match live::connect(&Connect { kubeconfig, context }).await {
+        let is_chosen = cli.global.kubeconfig.is_some() || cli.global.context.is_some();
+        let cluster = match live::connect(&cli.global.connection()).await {
             Ok(cluster) => {
                 match cluster.reach().await {
                     Err(ConnectError::Unreachable { .. }) if api == Api::MayBeDown => {}
@@ -175,14 +162,6 @@ impl Environment {
         let Some(cluster) = cluster else { return Ok(ports) };
         let folder = cli.store().ok().map(|store| store.root().join("contexts"));
         Ok(Ports { shells: with_cluster(ports.shells.clone(), cluster, folder), ..ports })
-    }
-
-    /// Prints a warning for each requested fault that has not occurred.
-    pub(crate) fn print_missed_faults(&self, cli: &Cli) {
-        let Environment::Simulated(simulation) = self else { return };
-        for missed in simulation.missed_faults() {
-            cli.console.say(&format!("{YELLOW}warning{RESET}: {}", one_line(&missed)));
-        }
     }
 
     /// Connects to the cluster and the nodes of a saved run. Fails if they are not those on which it began, or if
@@ -200,7 +179,7 @@ impl Environment {
         }
         must_be_same_cluster(cli, &ports, saved).await?;
         let undoes = inputs.iter().any(|input| matches!(input, Input::Rollback { .. }));
-        must_be_same_machines(cli, &ports, saved, undoes).await?;
+        must_be_same_machines(&ports, saved, undoes).await?;
         match stdlib::sudo::nodes_without_root(&ports, &saved.stored.plan, &saved.stored.inventory).await {
             closed if closed.is_empty() => Ok(ports),
             closed => Err(sudo::error(cli.console, closed)),
@@ -241,8 +220,7 @@ pub(crate) fn check_cluster(cli: &Cli, saved: &SavedRun) -> Result<(), Error> {
         return Ok(());
     }
     Environment::of(saved)?.block_on(async {
-        let (kubeconfig, context) = (cli.global.kubeconfig.clone(), cli.global.context.clone());
-        let cluster = live::connect(&Connect { kubeconfig, context }).await.map_err(unusable)?;
+        let cluster = live::connect(&cli.global.connection()).await.map_err(unusable)?;
         must_be_same_cluster(cli, &live::ports(Some(cluster), SshOptions::default()), saved).await
     })
 }
@@ -251,7 +229,7 @@ pub(crate) fn check_cluster(cli: &Cli, saved: &SavedRun) -> Result<(), Error> {
 /// context may have changed. If the API server is down, the cluster cannot be identified. This is allowed,
 /// because the run may be what brings the API server back.
 async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &SavedRun) -> Result<(), Error> {
-    let run = saved.folder.run();
+    let run = saved.id();
     match stdlib::inventory::cluster_id(ports).await {
         Some(reached) if reached != saved.stored.inventory.cluster => {
             let status = cli.global.complete(&format!("kup status {run}"));
@@ -266,13 +244,8 @@ async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &SavedRun) -> Res
 
 /// Fails if the machines are not those of the run. A node may have been replaced by another one with the same
 /// name, or ssh may lead elsewhere than before.
-async fn must_be_same_machines(
-    cli: &Cli,
-    ports: &Ports,
-    saved: &SavedRun,
-    undoes: bool,
-) -> Result<(), Error> {
-    let (run, stored, scheduler) = (saved.folder.run(), &saved.stored, saved.scheduler());
+async fn must_be_same_machines(ports: &Ports, saved: &SavedRun, undoes: bool) -> Result<(), Error> {
+    let (run, stored, scheduler) = (saved.id(), &saved.stored, saved.scheduler());
     let undoes = undoes || scheduler.state().rollback_started;
     let mut changed =
         stdlib::inventory::changed_nodes(ports, &stored.inventory, &|fact| stored.plan.ensures(fact)).await;
@@ -296,7 +269,7 @@ async fn must_be_same_machines(
     Err(match !undoes && changed.iter().all(is_worker) && !scheduler.changes_only(&names) {
         true => {
             let without: String = changed.iter().map(|node| format!(" --without {}", node.node)).collect();
-            let resume = cli.global.of_run(&saved.folder).complete(&format!("kup resume {run}{without}"));
+            let resume = saved.options.complete(&format!("kup resume {run}{without}"));
             error.hint(format!(
                 "if a machine was replaced, leave it out here and let a new run upgrade it: {resume}"
             ))

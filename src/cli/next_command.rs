@@ -3,10 +3,9 @@
 //! values.
 
 use std::collections::HashSet;
-use std::fs;
 use std::path::PathBuf;
 
-use engine::event::{Event, Outcome};
+use engine::event::Outcome;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::{Mode, Scheduler};
 use runtime::journal::RunDir;
@@ -18,8 +17,7 @@ use crate::cli::console::{CYAN, RESET, YELLOW};
 use crate::cli::escape::{one_line, shell_word};
 use crate::record::saved_run::{SavedRun, save_for_proposals};
 use crate::report::why::words;
-use crate::report::{RunSummary, left_out};
-use crate::run::simulation::with_path;
+use crate::report::{RunSummary, node_lines};
 
 /// The file in the folder of the run. It contains local paths, so `kup runs pack` leaves it out.
 const FILE: &str = "command.json";
@@ -31,88 +29,97 @@ const AFTER_ABORT: &str = "a new run checks each step again and does the work th
 
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
 /// and then the one that continues the run. `alive` is true if a process works on the run, or waits for an answer.
-pub(crate) fn of_run(cli: &Cli, saved: &SavedRun, scheduler: &Scheduler, alive: bool) -> Vec<String> {
-    if alive && scheduler.state().mode != Mode::Finished(Outcome::Paused) {
+pub(crate) fn for_run(cli: &Cli, saved: &SavedRun, alive: bool) -> Vec<String> {
+    let state = saved.state();
+    if alive && state.mode != Mode::Finished(Outcome::Paused) {
         return Vec::new();
     }
-    let (run, state) = (saved.folder.run(), scheduler.state());
-    let back = (state.rollback_started || scheduler.point_of_no_return().is_none())
-        .then(|| format!("kup rollback {run}"));
-    let options = cli.global.of_run(&saved.folder);
-    let (summary, mut commands) = (saved.summary(), Vec::new());
-    let first = decisions(saved, scheduler, &summary);
+    let can_add_nodes = !state.rollback_started && !state.aborted;
+    let joined = can_add_nodes.then(|| only_for(cli, saved, saved.summary().joined.clone())).flatten();
+    let decisions = decisions(saved);
+    let needs_decision = !decisions.is_empty();
+    let mut commands: Vec<String> = joined.into_iter().chain(decisions).collect();
+    let resume = format!("kup resume {}", saved.id());
+    let can_roll_back = state.rollback_started || saved.scheduler().point_of_no_return().is_none();
+    let rollback = can_roll_back.then(|| format!("kup rollback {}", saved.id()));
     match state.mode {
-        Mode::Finished(Outcome::Done) => {
-            let inventory = &saved.stored.inventory;
-            let mut nodes = left_out(inventory, scheduler);
-            // A node that has left the cluster can have joined again. Then the command for joined nodes includes it.
-            nodes.retain(|node| {
-                inventory.is_chosen(node) && !summary.gone.contains(node) && !summary.joined.contains(node)
-            });
-            commands.extend(only_for(cli, saved, nodes));
-        }
+        Mode::Finished(Outcome::Done) => commands.extend(for_left_out_nodes(cli, saved)),
         Mode::Finished(Outcome::Compensated) => {}
-        Mode::RollingBack => commands.push(format!("kup resume {run}")),
+        Mode::RollingBack => commands.push(resume),
         Mode::Finished(Outcome::Failed) if state.can_go_forward() => {
-            commands.push(format!("kup resume {run}"));
-            commands.extend(back);
+            commands.extend([resume].into_iter().chain(rollback))
         }
         Mode::Finished(Outcome::Failed) => {
-            // A user has ended the run for good.
-            if !state.rollback_started {
-                commands.extend(new_run(saved, scheduler));
-            }
+            commands.extend(saved.is_aborted().then(|| new_run(saved)).flatten());
             // A new rollback retries a failed undo. If it always fails, the user has to undo the step by hand.
-            commands.extend(back);
-            if first.is_empty() {
-                commands.extend(skip_of_failed_undo(saved, scheduler, &summary));
-            }
+            commands.extend(rollback);
+            commands.extend(skip_of_failed_undo(saved).filter(|_| !needs_decision));
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
-            let verb = if state.open_approvals.is_empty() { "resume" } else { "approve" };
-            commands.push(format!("kup {verb} {run}"));
-            let broken = broken_workers(saved, scheduler, &summary);
-            // Only a run that goes forward can leave a node out.
-            if !broken.is_empty() && state.can_go_forward() {
-                let without: String =
-                    broken.iter().map(|node| format!(" --without {}", shell_word(node))).collect();
-                commands.push(format!("kup resume {run}{without}"));
-            }
-            commands.extend(back);
+            commands.extend(ways_forward(saved).into_iter().chain(rollback));
         }
     }
+    commands.iter().map(|command| saved.options.complete(command)).collect()
+}
+
+/// Does the same as [`for_run`].
+pub(crate) fn of_run(cli: &Cli, saved: &SavedRun, _: &Scheduler, alive: bool) -> Vec<String> {
+    for_run(cli, saved, alive)
+}
+
+/// Prints the next commands for a run that no process works on.
+pub(crate) fn print(cli: &Cli, saved: &SavedRun) {
+    for_run(cli, saved, false).iter().for_each(|command| cli.console.next(command));
+}
+
+/// Prints the nodes that need attention after a run has stopped, and the next commands.
+pub(crate) fn print_with_nodes(cli: &Cli, saved: &SavedRun) {
+    node_lines(saved, false).iter().for_each(|line| cli.console.say(line));
+    explanation(saved).iter().for_each(|text| cli.console.say(text));
+    print(cli, saved);
+}
+
+/// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
+fn ways_forward(saved: &SavedRun) -> Vec<String> {
+    let (run, state) = (saved.id(), saved.state());
+    let verb = if state.open_approvals.is_empty() { "resume" } else { "approve" };
+    let mut commands = vec![format!("kup {verb} {run}")];
     if state.mode == Mode::Finished(Outcome::Paused) {
-        let hints = summary.failures().into_iter().map(|(_, failed)| failed.failure.hint.as_str());
-        let args = load(&saved.folder);
-        if let Some(args) = args.and_then(|args| with_suggested_values(args, &saved.stored.plan, hints)) {
-            commands.insert(1, args.words("run"));
-        }
+        let hints = saved.summary().failures().into_iter().map(|(_, failed)| failed.failure.hint.as_str());
+        let args = load(&saved.folder).and_then(|args| with_suggested_values(args, saved.plan(), hints));
+        commands.extend(args.map(|args| args.words("run")));
     }
-    commands.splice(0..0, first);
-    if !state.rollback_started
-        && !state.aborted
-        && let Some(command) = only_for(cli, saved, summary.joined.clone())
-    {
-        commands.insert(0, command);
+    let without: String =
+        broken_workers(saved).iter().map(|node| format!(" --without {}", shell_word(node))).collect();
+    // Only a run that goes forward can leave a node out.
+    if !without.is_empty() && state.can_go_forward() {
+        commands.push(format!("kup resume {run}{without}"));
     }
-    commands.iter().map(|command| options.complete(command)).collect()
+    commands
+}
+
+/// Returns the command for the nodes that a finished run has left out.
+fn for_left_out_nodes(cli: &Cli, saved: &SavedRun) -> Option<String> {
+    let (RunSummary { gone, joined, .. }, mut nodes) = (saved.summary(), saved.left_out());
+    // A node that has left the cluster can have joined again. Then the command for joined nodes includes it.
+    nodes.retain(|node| {
+        saved.stored.inventory.is_chosen(node) && !gone.contains(node) && !joined.contains(node)
+    });
+    only_for(cli, saved, nodes)
 }
 
 /// Explains the commands for a run that a user has ended for good, if the user can choose.
-pub(crate) fn explanation(scheduler: &Scheduler) -> Option<&'static str> {
-    let state = scheduler.state();
-    let is_aborted =
-        state.mode == Mode::Finished(Outcome::Failed) && state.aborted && !state.rollback_started;
-    (is_aborted && scheduler.point_of_no_return().is_none()).then_some(AFTER_ABORT)
+pub(crate) fn explanation(saved: &SavedRun) -> Option<&'static str> {
+    (saved.is_aborted() && saved.scheduler().point_of_no_return().is_none()).then_some(AFTER_ABORT)
 }
 
 /// Returns the command that starts the playbook again after a user has ended its run for good.
-fn new_run(saved: &SavedRun, scheduler: &Scheduler) -> Option<String> {
+fn new_run(saved: &SavedRun) -> Option<String> {
     let (args, plan) = (load(&saved.folder)?, &saved.stored.plan);
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
     let mut soaks = plan.ids().filter(|id| plan.step(*id).action == "soak").peekable();
-    let is_last = soaks.peek().is_some() && soaks.all(|id| scheduler.state().step(id).attempt > 0);
+    let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
     let at_once = ["way_back=0s"].into_iter().filter(|_| is_last);
     let args = with_suggested_values(args.clone(), plan, at_once).unwrap_or(args);
     Some(args.words("run"))
@@ -121,8 +128,8 @@ fn new_run(saved: &SavedRun, scheduler: &Scheduler) -> Option<String> {
 /// Reports the local files of the steps that have changed since the run started.
 pub(crate) fn report_changed_files(cli: &Cli, saved: &SavedRun) {
     for path in saved.changed_files() {
-        cli.console
-            .alarm(&format!("{YELLOW}note{RESET}: `{}` has changed since this run started", one_line(path)));
+        let path = one_line(path);
+        cli.console.alarm(&format!("{YELLOW}note{RESET}: `{path}` has changed since this run started"));
     }
 }
 
@@ -138,13 +145,11 @@ pub(crate) fn report_changed_playbook(cli: &Cli, saved: &SavedRun) {
         return;
     }
     let name = one_line(&file.to_string_lossy());
-    cli.console.say(&format!(
-        "{YELLOW}note{RESET}: `{name}` or one of its modules has changed since this run started, \
-         and the run keeps its old plan"
-    ));
+    let text = format!("`{name}` or one of its modules has changed since this run started");
+    cli.console.note(&format!("{text}, and the run keeps its old plan"));
     // A new run cannot continue a rollback, and does not know the commands that still run after a crash.
-    if saved.is_stopped() && !saved.scheduler().state().rollback_started {
-        let command = cli.global.of_run(&saved.folder).complete(&args.words("run"));
+    if saved.is_stopped() && !saved.state().rollback_started {
+        let command = saved.options.complete(&args.words("run"));
         cli.console
             .say(&format!("{CYAN}hint{RESET}: to use the new text, start a new run instead: `{command}`"));
     }
@@ -152,12 +157,12 @@ pub(crate) fn report_changed_playbook(cli: &Cli, saved: &SavedRun) {
 
 /// Returns the commands for the first step about which only a user can decide: the outcome of the step or of its undo is
 /// unknown, or the undo needs a control plane node or an etcd member that has left the cluster.
-fn decisions(saved: &SavedRun, scheduler: &Scheduler, summary: &RunSummary) -> Vec<String> {
-    let run = saved.folder.run();
+fn decisions(saved: &SavedRun) -> Vec<String> {
+    let (run, scheduler, summary) = (saved.id(), saved.scheduler(), saved.summary());
     let can_start =
         |id| scheduler.may_still_start(id) && !scheduler.state().aborted && !summary.waived.contains_key(&id);
     for (id, failed) in summary.failures() {
-        let key = shell_word(&saved.stored.plan.step(id).key);
+        let key = shell_word(&saved.plan().step(id).key);
         let is_undo = scheduler.awaits_decision_on_undo(id);
         if failed.proposes("retry") && (is_undo || can_start(id)) {
             let skip = format!("kup skip {key} {run} --why 'done by hand'");
@@ -172,10 +177,11 @@ fn decisions(saved: &SavedRun, scheduler: &Scheduler, summary: &RunSummary) -> V
 }
 
 /// Returns the command for a user who has undone a step by hand, because its undo has failed.
-fn skip_of_failed_undo(saved: &SavedRun, scheduler: &Scheduler, summary: &RunSummary) -> Option<String> {
-    let (id, _) = summary.failures().into_iter().find(|(id, _)| scheduler.awaits_decision_on_undo(*id))?;
-    let key = shell_word(&saved.stored.plan.step(id).key);
-    Some(format!("kup skip {key} {} --why 'undone by hand'", saved.folder.run()))
+fn skip_of_failed_undo(saved: &SavedRun) -> Option<String> {
+    let mut failed = saved.summary().failures().into_iter().map(|(id, _)| id);
+    let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
+    let key = shell_word(&saved.plan().step(id).key);
+    Some(format!("kup skip {key} {} --why 'undone by hand'", saved.id()))
 }
 
 /// Returns the command that runs the playbook only for nodes that joined during the run or were left out, if no later run has
@@ -187,13 +193,12 @@ fn only_for(cli: &Cli, saved: &SavedRun, mut nodes: Vec<String>) -> Option<Strin
     let mut args = load(&saved.folder)?;
     args.without.retain(|node| !nodes.contains(node));
     let runs = cli.store().ok()?.begun().ok()?;
-    for run in runs.iter().rev().take_while(|run| run.as_str() != saved.folder.run()) {
+    for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
         let Ok(later) = SavedRun::open(cli, Some(run)) else { continue };
-        let (inventory, scheduler) = (&later.stored.inventory, later.scheduler());
+        let (inventory, left_out) = (&later.stored.inventory, later.left_out());
         // The nodes of another cluster can have the same names.
         let is_same = inventory.cluster == saved.stored.inventory.cluster && is_run_of(&later.folder, &args);
-        if is_same && scheduler.state().mode == Mode::Finished(Outcome::Done) {
-            let left_out = left_out(inventory, &scheduler);
+        if is_same && later.outcome() == Some(Outcome::Done) {
             let is_included = |node: &String| {
                 inventory.nodes.contains_key(node) && inventory.is_chosen(node) && !left_out.contains(node)
             };
@@ -204,18 +209,11 @@ fn only_for(cli: &Cli, saved: &SavedRun, mut nodes: Vec<String>) -> Option<Strin
 }
 
 /// Returns the workers with failed steps, if the run can continue without them.
-fn broken_workers<'a>(saved: &'a SavedRun, scheduler: &Scheduler, summary: &RunSummary) -> Vec<&'a str> {
-    let (plan, nodes) = (&saved.stored.plan, &saved.stored.inventory.nodes);
-    let mut skipped: HashSet<StepId> = HashSet::new();
-    for (_, event) in &saved.recorded.events {
-        if let Event::StepWaived { step, .. } = event {
-            skipped.insert(*step);
-        } else if let Event::RetryAsked { step, .. } = event {
-            skipped.remove(step);
-        }
-    }
+fn broken_workers(saved: &SavedRun) -> Vec<&str> {
+    let (scheduler, summary) = (saved.scheduler(), saved.summary());
+    let (plan, nodes) = (saved.plan(), &saved.stored.inventory.nodes);
     let mut failures = summary.failures();
-    failures.retain(|(id, _)| !skipped.contains(id));
+    failures.retain(|(id, _)| !summary.to_skip.contains(id));
     failures.sort_by_key(|(id, _)| *id);
     let own: Vec<&str> = failures.iter().filter_map(|(id, _)| plan.step(*id).node.as_deref()).collect();
     // A check of the whole cluster can name a node, and ignores the nodes that are left out. A change of the whole
@@ -269,24 +267,12 @@ pub(crate) fn with_suggested_values<'h>(
 
 /// Stores the options that started a run.
 pub(crate) fn save(folder: &RunDir, args: &RunArgs) {
-    let whole = |path: &PathBuf| absolute(path).unwrap_or_else(|_| path.clone());
-    let saved = RunArgs {
-        // The name of a shipped playbook is not a path.
-        file: args.file.as_ref().map(|file| if file.exists() { whole(file) } else { file.clone() }),
-        values: args.values.as_ref().map(whole),
-        set_file: with_paths(&args.set_file, |path| whole(&path)),
-        hosts: args.hosts.as_ref().map(whole),
-        path: args.path.iter().map(whole).collect(),
-        sim: args.sim.as_deref().map(|shape| with_path(shape, |path| whole(&path))),
-        ..args.clone()
-    };
+    let mut saved = args.clone().with_paths(|path| absolute(&path).unwrap_or(path));
+    // The name of a shipped playbook is not a path.
+    if args.file.as_ref().is_some_and(|file| !file.exists()) {
+        saved.file.clone_from(&args.file);
+    }
     save_for_proposals(folder, FILE, &saved);
-}
-
-/// Changes the paths in the values of `--set-file`.
-fn with_paths(pairs: &[String], change: impl Fn(PathBuf) -> PathBuf) -> Vec<String> {
-    let pairs = pairs.iter().filter_map(|pair| pair.split_once('='));
-    pairs.map(|(name, path)| format!("{name}={}", change(path.into()).display())).collect()
 }
 
 /// Returns whether a stored run is a real run of the same playbook.
@@ -302,14 +288,5 @@ pub(crate) fn is_run_of(folder: &RunDir, args: &RunArgs) -> bool {
 /// Returns the options that started a run, with paths relative to the current folder. They do not include `--key`, because
 /// the key belongs to that run: kup refuses it for another request. Runs of kup 0.1.0 have no such file.
 pub(crate) fn load(folder: &RunDir) -> Option<RunArgs> {
-    let args: RunArgs = serde_json::from_slice(&fs::read(folder.path().join(FILE)).ok()?).ok()?;
-    Some(RunArgs {
-        file: args.file.map(short),
-        values: args.values.map(short),
-        set_file: with_paths(&args.set_file, short),
-        hosts: args.hosts.map(short),
-        path: args.path.into_iter().map(short).collect(),
-        sim: args.sim.map(|shape| with_path(&shape, short)),
-        ..args
-    })
+    Some(folder.read_json::<RunArgs>(FILE).ok()?.with_paths(short))
 }

@@ -1,8 +1,6 @@
 //! Reads the sudo passwords for the nodes, and reports before a run if one is missing. Passwords are kept
 //! only in memory.
 
-use std::ffi::OsString;
-
 use dsl::value::Secret;
 use runtime::live::{LocalSecrets, Passwords};
 use runtime::secret::SecretSource;
@@ -57,8 +55,7 @@ fn ask(console: Console) -> Result<String, Error> {
 /// Returns the error for nodes on which kup cannot become root, with a solution. Prints the other reasons than a
 /// missing password.
 pub(crate) fn error(console: Console, closed: Vec<NodeWithoutRoot>) -> Error {
-    let (asking, others): (Vec<NodeWithoutRoot>, Vec<NodeWithoutRoot>) =
-        closed.into_iter().partition(|closed| closed.asks);
+    let (asking, others): (Vec<_>, Vec<_>) = closed.into_iter().partition(|closed| closed.asks);
     for NodeWithoutRoot { node, failure, .. } in &others {
         // An unknown failure has no hint, so print its output.
         let said = if failure.hint.is_empty() { format!(": {}", failure.output) } else { String::new() };
@@ -75,9 +72,6 @@ pub(crate) fn error(console: Console, closed: Vec<NodeWithoutRoot>) -> Error {
 
 /// Returns the command line of this process with an additional option.
 fn typed_with(option: &str) -> String {
-    let words = std::env::args_os().skip(1).map(OsString::into_string);
-    let words =
-        words.map(|word| shell_word(&word.unwrap_or_else(|word| word.to_string_lossy().into_owned())));
-    let words: Vec<String> = std::iter::once("kup".to_string()).chain(words).collect();
-    format!("{} {option}", words.join(" "))
+    let words = std::env::args_os().skip(1).map(|word| format!(" {}", shell_word(&word.to_string_lossy())));
+    format!("kup{} {option}", words.collect::<String>())
 }

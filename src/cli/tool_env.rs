@@ -15,26 +15,22 @@ use std::path::{Path, PathBuf, absolute};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
-use engine::hash::Sha256;
 use runtime::live::{Cluster, ToolAccess};
 use runtime::port::{Command, Encryption, Output, Shell, ShellError, Shells};
 use serde_json::json;
 
+use crate::cli::compile::digest;
 use crate::cli::loader::reason;
 
-/// The shells of a run. The local shell has the environment variables of the cluster.
+/// The shells of a run. It is also the local shell, which has the environment variables of the cluster.
+#[derive(Clone)]
 struct ToolEnv {
     shells: Arc<dyn Shells>,
-    tools: Arc<Tools>,
-}
-
-/// The way of other tools to the cluster of the run.
-struct Tools {
     cluster: Cluster,
     /// The folder for the files that select a context.
     folder: Option<PathBuf>,
     /// Only one task writes such a file.
-    writes: Mutex<()>,
+    writes: Arc<Mutex<()>>,
 }
 
 /// Lets all local commands use this cluster. `folder` is created with the first command.
@@ -43,10 +39,10 @@ pub(crate) fn with_cluster(
     cluster: Cluster,
     folder: Option<PathBuf>,
 ) -> Arc<dyn Shells> {
-    Arc::new(ToolEnv { shells, tools: Arc::new(Tools { cluster, folder, writes: Mutex::default() }) })
+    Arc::new(ToolEnv { shells, cluster, folder, writes: Arc::default() })
 }
 
-impl Tools {
+impl ToolEnv {
     /// Returns the environment variables for a command. An error is the reason why it could reach another cluster.
     fn env(&self) -> Result<Vec<(String, String)>, String> {
         let access = self.cluster.for_tools().map_err(|error| error.to_string())?;
@@ -76,9 +72,7 @@ impl Tools {
 
     fn write(&self, folder: &Path, context: &str) -> io::Result<PathBuf> {
         let text = json!({ "apiVersion": "v1", "kind": "Config", "current-context": context }).to_string();
-        let mut hash = Sha256::default();
-        hash.update(context);
-        let path = folder.join(hash.hex());
+        let path = folder.join(digest(context));
         let _one = self.writes.lock().unwrap_or_else(PoisonError::into_inner);
         // `kubectl config use-context` may have changed it.
         if fs::read(&path).is_ok_and(|known| known == text.as_bytes()) {
@@ -99,7 +93,7 @@ impl Shells for ToolEnv {
     }
 
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(Here { shell: self.shells.here(), tools: self.tools.clone() })
+        Arc::new(self.clone())
     }
 
     fn refuse_earlier(&self, run: &str, number: u64) {
@@ -107,27 +101,21 @@ impl Shells for ToolEnv {
     }
 }
 
-/// The shell of the machine where kup runs.
-struct Here {
-    shell: Arc<dyn Shell>,
-    tools: Arc<Tools>,
-}
-
 #[async_trait]
-impl Shell for Here {
+impl Shell for ToolEnv {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
         let mut command = command.clone();
         // Variables that the command sets itself come last, so they take precedence.
-        command.env.splice(0..0, self.tools.env().map_err(ShellError::Refused)?);
-        self.shell.run(&command).await
+        command.env.splice(0..0, self.env().map_err(ShellError::Refused)?);
+        self.shells.here().run(&command).await
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
-        self.shell.read(path).await
+        self.shells.here().read(path).await
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
-        self.shell.write(path, content, mode).await
+        self.shells.here().write(path, content, mode).await
     }
 
     async fn fetch(
@@ -136,7 +124,7 @@ impl Shell for Here {
         into: &Path,
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
-        self.shell.fetch(path, into, encryption).await
+        self.shells.here().fetch(path, into, encryption).await
     }
 }
 

@@ -3,7 +3,8 @@
 
 use engine::scheduler::Input;
 
-use crate::cli::config::{Cli, whoami};
+use crate::cli::args::ApproveArgs;
+use crate::cli::config::{Cli, timestamp, whoami};
 use crate::cli::console::{Console, RESET, YELLOW};
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
@@ -15,74 +16,61 @@ use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
 
 /// Gives the approvals that a run waits for, and continues it. A code gives only its own approval.
-pub(crate) fn approve(
-    cli: &Cli,
-    run: Option<&str>,
-    code: Option<&str>,
-    why: Option<&str>,
-    yes: bool,
-) -> Result<Exit, Error> {
-    let (console, why) = (cli.console, reason(why)?);
+pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit, Error> {
+    let (run, code) = (args.run.as_deref(), args.code.as_deref());
+    let (console, why) = (cli.console, reason(args.why.as_deref())?);
     let options = [("--code", code.unwrap_or_default()), ("--why", why.as_str())];
     let saved = SavedRun::open_unfinished(cli, run, "approve", &options)?;
     saved.must_not_be_aborted()?;
-    let (name, scheduler) = (saved.folder.run(), saved.scheduler());
-    let mut approvals = scheduler.state().open_approvals.clone();
+    let (name, mut approvals) = (saved.id(), saved.state().open_approvals.clone());
     if approvals.is_empty() {
-        return Err(Error::usage(format!("run {name} waits for no approval")).see_status(name));
+        return Err(saved.refusal("waits for no approval"));
     }
     print_approvals(console, &saved);
-    let approve =
-        |more: &str| cli.global.of_run(&saved.folder).complete(&format!("kup approve {name}{more}"));
+    let approve = saved.command("approve");
     match (code, Codes::read(&saved.folder)?) {
         (Some(code), Some(codes)) => {
-            approvals.retain(|gate| codes.fits(saved.stored.plan.gate_key(*gate), code));
+            approvals.retain(|gate| codes.fits(saved.plan().gate_key(*gate), code));
             if approvals.is_empty() {
                 return Err(Error::usage(format!("`{code}` is not the code of an approval above"))
                     .hint("the run printed its codes when it started"));
             }
         }
         (Some(_), None) => {
-            return Err(Error::usage(format!("run {name} was started without codes")).hint(approve("")));
+            return Err(Error::usage(format!("run {name} was started without codes")).hint(approve));
         }
         // A user who names the run knows what it waits for. Otherwise, ask first, because the user may mean
         // another run.
         (None, None) if run.is_some() => {}
-        (None, None) if yes => {
-            return Err(Error::usage("`--yes` approves only a run that is named").hint(approve("")));
+        (None, None) if args.yes => {
+            return Err(Error::usage("`--yes` approves only a run that is named").hint(approve));
         }
         (None, None) if !console.can_ask() => {
-            return Err(
-                Error::usage("there is no terminal to ask on, and no run was named").hint(approve(""))
-            );
+            return Err(Error::usage("there is no terminal to ask on, and no run was named").hint(approve));
         }
         (None, Some(_)) if !console.can_ask() => {
+            let with_code = saved.options.complete(&format!("kup approve {name} --code CODE"));
             return Err(Error::usage(format!("run {name} needs a terminal, or the code of the approval"))
-                .hint(format!("the run printed its codes when it started: {}", approve(" --code CODE"))));
+                .hint(format!("the run printed its codes when it started: {with_code}")));
         }
-        (None, Some(_) | None) => {
-            console.confirm(false, &format!("Approve and continue run {name}?"))?;
-        }
+        (None, Some(_) | None) => console.confirm(false, &format!("Approve and continue run {name}?"))?,
     }
-    let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     if saved.has_other_process() {
-        let request = |input| {
-            let Input::Approval { gate, by, when, why, .. } = input else { return None };
-            let gate = saved.stored.plan.gate_key(gate).to_string();
-            Some(Request::Approve { gate, by, when, why })
-        };
-        send(&saved, &inputs.into_iter().filter_map(request).collect::<Vec<_>>())?;
+        let gates = approvals.iter().map(|gate| saved.plan().gate_key(*gate).to_string());
+        let request = |gate| Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() };
+        send(&saved, &gates.map(request).collect::<Vec<_>>())?;
         console.say("approved");
         return Ok(Exit::Done);
     }
+    let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });
     execute::resume(cli, saved, inputs, Claim::Own)
 }
 
 /// Prints the approvals that a run waits for.
 pub(crate) fn print_approvals(console: Console, saved: &SavedRun) {
-    let plan = &saved.stored.plan;
-    for gate in &saved.scheduler().state().open_approvals {
+    let plan = saved.plan();
+    for gate in &saved.state().open_approvals {
         let question = plan.approvals.get(gate).map_or("", String::as_str);
         let key = one_line(plan.gate_key(*gate));
         console.alarm(&format!("{YELLOW}asked{RESET}: {} ({key})", one_line(question)));

@@ -5,7 +5,6 @@ use sim::Shape;
 
 use crate::cli::args::RunArgs;
 use crate::cli::config::Cli;
-use crate::cli::console::{RESET, YELLOW};
 use crate::cli::environment::Environment;
 use crate::cli::error::Error;
 use crate::cli::escape::printable;
@@ -32,7 +31,7 @@ pub(crate) fn capture(cli: &Cli, sim: Option<&str>, anonymous: bool) -> Result<E
         .map_err(|why| Error::environment(format!("kup cannot simulate this cluster: {why}")))?;
     cli.console.text(&text);
     for difference in differences.sentences() {
-        cli.console.say(&format!("{YELLOW}note{RESET}: {}", printable(&difference)));
+        cli.console.note(&printable(&difference));
     }
     Ok(Exit::Done)
 }

@@ -82,10 +82,7 @@ fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>), Error> 
         (true, true) => {
             Err(Error::usage("`--fix` cannot write to stdin").hint("name the file instead of `-`"))
         }
-        (true, false) => {
-            let text = stdin()?;
-            Ok((compile::check(Path::new("stdin"), &text, &args.path), Vec::new()))
-        }
+        (true, false) => Ok((compile::check(Path::new("stdin"), &stdin()?, &args.path), Vec::new())),
         (false, false) => Ok((compile::read(file, &args.path)?, Vec::new())),
         (false, true) => {
             let check = |text: &str| compile::check(file, text, &args.path);

@@ -2,22 +2,19 @@
 //! through its control socket. For an inactive run, they are written to the journal. In both cases, each
 //! decision is an event.
 
-use std::sync::Arc;
-
-use engine::event::Event;
 use engine::law;
 use engine::plan::StepId;
-use engine::scheduler::{Input, Mode, Scheduler, StepState};
+use engine::scheduler::{Input, Mode, StepState};
 
 use crate::cli::config::{Cli, whoami};
-use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::console::Console;
 use crate::cli::error::Error;
 use crate::cli::escape::{one_line, shell_word};
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::plan::accept::check_reason;
 use crate::record::saved_run::SavedRun;
-use crate::report::{node_lines, step_state};
+use crate::report::step_state;
 use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
 
@@ -25,15 +22,12 @@ use crate::run::execute::{self, Claim};
 pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<Exit, Error> {
     let why = reason(why)?;
     let saved = SavedRun::open_unfinished(cli, run, "pause", &[("--why", why.as_str())])?;
-    let name = saved.folder.run();
     if !saved.has_other_process() {
-        let message = format!("run {name} is not running, so there is nothing to pause");
-        return Err(Error::usage(message).see_status(name));
+        return Err(saved.refusal("is not running, so there is nothing to pause"));
     }
     // A second request would act like a second Ctrl-C, which cancels running steps.
-    if saved.scheduler().state().mode == Mode::Stopping {
-        let message = format!("run {name} is already stopping: running steps will finish");
-        return Err(Error::usage(message).see_status(name));
+    if saved.state().mode == Mode::Stopping {
+        return Err(saved.refusal("is already stopping: running steps will finish"));
     }
     send(&saved, &[Request::Pause { by: whoami(), why }])?;
     cli.console.say("asked to pause: running steps will finish, and no new ones will start");
@@ -43,11 +37,11 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
 /// Ends a run permanently.
 pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Result<Exit, Error> {
     let (console, by, why) = (cli.console, whoami(), reason(Some(why))?);
-    let saved = SavedRun::open_unfinished(cli, run, "abort", &[("--why", why.as_str())])?;
-    let name = saved.folder.run();
+    let mut saved = SavedRun::open_unfinished(cli, run, "abort", &[("--why", why.as_str())])?;
+    let name = saved.id().to_string();
     let too_late = "it has already ended, or is being rolled back";
-    if !saved.has_other_process() && !saved.scheduler().state().can_go_forward() {
-        return Err(not_changed(&saved, too_late));
+    if !saved.has_other_process() && !saved.state().can_go_forward() {
+        return Err(saved.refusal(&format!("was not changed: {too_late}")));
     }
     console.must_be_able_to_ask(yes, "kup status")?;
     let question = format!("End run {name} ({}) for good? Nothing is undone.", saved.description());
@@ -57,48 +51,46 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
         console.say("asked to end: running steps will finish, and no new ones will start");
         return Ok(Exit::Done);
     }
-    append(&saved, Input::Abort { by, why }, too_late)?;
+    saved.append(Input::Abort { by, why }, too_late)?;
     console.say(&format!("run {name} is over for good: it cannot be resumed"));
-    let saved = SavedRun::open(cli, Some(name))?;
-    let scheduler = saved.scheduler();
-    node_lines(&scheduler, &saved.summary(), false).iter().for_each(|line| console.say(line));
-    next_command::explanation(&scheduler).into_iter().for_each(|text| console.say(text));
-    for command in next_command::of_run(cli, &saved, &scheduler, false) {
-        console.say(&format!("next: {command}"));
-    }
+    next_command::print_with_nodes(cli, &saved);
     Ok(Exit::Done)
+}
+
+/// Opens the run of a decision about a step, and finds the step.
+fn open_step(
+    cli: &Cli,
+    verb: &str,
+    step: &str,
+    run: Option<&str>,
+    why: &str,
+) -> Result<(SavedRun, StepId), Error> {
+    let words = format!("{verb} {}", shell_word(step));
+    let saved = SavedRun::open_unfinished(cli, run, &words, &[("--why", why)])?;
+    saved.must_not_be_aborted()?;
+    find_step(&saved, step).map(|id| (saved, id))
 }
 
 /// Skips a step of a run. In a rollback, the step counts as undone.
 pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Result<Exit, Error> {
     let (console, by, why) = (cli.console, whoami(), reason(Some(why))?);
-    let words = format!("skip {}", shell_word(step));
-    let saved = SavedRun::open_unfinished(cli, run, &words, &[("--why", why.as_str())])?;
-    saved.must_not_be_aborted()?;
-    let id = find_step(&saved, step)?;
-    let key = saved.stored.plan.step(id).key.clone();
-    let is_undo = saved.scheduler().state().rollback_started;
+    let (mut saved, id) = open_step(cli, "skip", step, run, &why)?;
+    let (key, is_undo) = (saved.plan().step(id).key.clone(), saved.state().rollback_started);
     if !is_undo {
         warn_dependents(console, &saved, id);
     }
-    if is_undo || saved.is_stopped() || !saved.is_alive() {
+    if is_undo || is_idle(&saved) {
         must_be_open(&saved, id)?;
     }
     if saved.has_other_process() {
         send(&saved, &[Request::Skip { step: key.clone(), by, why }])?;
     } else {
-        append(
-            &saved,
-            Input::Skip { step: id, by, why },
-            "the step has already ended, or was skipped before",
-        )?;
-        let next = format!("kup {} {}", if is_undo { "rollback" } else { "resume" }, saved.folder.run());
-        console.say(&format!("next: {}", cli.global.of_run(&saved.folder).complete(&next)));
+        saved
+            .append(Input::Skip { step: id, by, why }, "the step has already ended, or was skipped before")?;
+        console.next(&saved.command(if is_undo { "rollback" } else { "resume" }));
     }
-    console.say(&match is_undo {
-        true => format!("`{}` counts as undone", one_line(&key)),
-        false => format!("`{}` is skipped when its turn comes", one_line(&key)),
-    });
+    let how = if is_undo { "counts as undone" } else { "is skipped when its turn comes" };
+    console.say(&format!("`{}` {how}", one_line(&key)));
     Ok(Exit::Done)
 }
 
@@ -106,26 +98,20 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
 /// step.
 pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>) -> Result<Exit, Error> {
     let (by, why) = (whoami(), reason(why)?);
-    let words = format!("retry {}", shell_word(step));
-    let saved = SavedRun::open_unfinished(cli, run, &words, &[("--why", why.as_str())])?;
-    saved.must_not_be_aborted()?;
-    let id = find_step(&saved, step)?;
-    let key = saved.stored.plan.step(id).key.clone();
-    let scheduler = saved.scheduler();
-    let is_new = scheduler.state().step(id).attempt == 0;
-    if scheduler.state().rollback_started || saved.is_stopped() || !saved.is_alive() {
+    let (mut saved, id) = open_step(cli, "retry", step, run, &why)?;
+    let (key, is_new) = (saved.plan().step(id).key.clone(), saved.state().step(id).attempt == 0);
+    if saved.state().rollback_started || is_idle(&saved) {
         must_be_open(&saved, id)?;
-        if is_new && !scheduler.is_to_be_skipped(id) {
+        if is_new && !saved.scheduler().is_to_be_skipped(id) {
             return Err(Error::usage(format!("`{key}` was not tried yet"))
-                .hint(format!("continue with `kup resume {}`", saved.folder.run())));
+                .hint(format!("continue with `kup resume {}`", saved.id())));
         }
     }
     let how = if is_new { "is not skipped any more" } else { "is tried again" };
     if is_new && !saved.has_other_process() {
-        append(&saved, Input::Retry { step: id, by, why }, "the step has already ended")?;
+        saved.append(Input::Retry { step: id, by, why }, "the step has already ended")?;
         cli.console.say(&format!("`{}` {how}", one_line(&key)));
-        let next = saved.options.complete(&format!("kup resume {}", saved.folder.run()));
-        cli.console.say(&format!("next: {next}"));
+        cli.console.next(&saved.command("resume"));
         return Ok(Exit::Done);
     }
     next_command::report_changed_playbook(cli, &saved);
@@ -137,6 +123,11 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
     execute::resume(cli, saved.with_repaired_files(), vec![Input::Retry { step: id, by, why }], Claim::Own)
 }
 
+/// Returns whether no process executes steps of a run.
+fn is_idle(saved: &SavedRun) -> bool {
+    saved.is_stopped() || !saved.is_alive()
+}
+
 /// Reads the reason for a decision. It can be omitted, but it must have a letter.
 pub(super) fn reason(why: Option<&str>) -> Result<String, Error> {
     let Some(why) = why else { return Ok(String::new()) };
@@ -146,7 +137,7 @@ pub(super) fn reason(why: Option<&str>) -> Result<String, Error> {
 
 /// Finds a step by its key, or by the end of its key if only one step matches.
 fn find_step(saved: &SavedRun, wanted: &str) -> Result<StepId, Error> {
-    let plan = &saved.stored.plan;
+    let plan = saved.plan();
     if let Some(id) = plan.ids().find(|id| plan.step(*id).key == wanted) {
         return Ok(id);
     }
@@ -156,7 +147,7 @@ fn find_step(saved: &SavedRun, wanted: &str) -> Result<StepId, Error> {
         [one] => Ok(*one),
         [] => {
             let keys = plan.steps.iter().map(|step| step.key.as_str());
-            let otherwise = format!("`kup show {} --json` has the keys of its steps", saved.folder.run());
+            let otherwise = format!("`kup show {} --json` has the keys of its steps", saved.id());
             let error = Error::usage(format!("the run has no step `{wanted}`"));
             Err(error.did_you_mean(wanted, keys, &otherwise))
         }
@@ -172,25 +163,23 @@ fn find_step(saved: &SavedRun, wanted: &str) -> Result<StepId, Error> {
 /// Fails if it is too late to skip or retry a step or its undo.
 fn must_be_open(saved: &SavedRun, id: StepId) -> Result<(), Error> {
     let scheduler = saved.scheduler();
-    let is_idle = saved.is_stopped() || !saved.is_alive();
-    if scheduler.may_still_start(id) || (is_idle && scheduler.awaits_decision_on_undo(id)) {
+    if scheduler.may_still_start(id) || (is_idle(saved) && scheduler.awaits_decision_on_undo(id)) {
         return Ok(());
     }
-    let (name, key) = (saved.folder.run(), &saved.stored.plan.step(id).key);
-    let running = matches!(step_state(&scheduler, id, false), StepState::Running { .. });
-    Err(match running {
-        true => Error::usage(format!("`{key}` was running when the run ended, and its outcome is unknown"))
-            .hint(format!("`kup resume {name}` asks its node first")),
-        false => {
-            Error::usage(format!("it is too late for `{key}`: it has ended, or the run is being rolled back"))
-                .see_status(name)
-        }
-    })
+    let (name, key) = (saved.id(), &saved.plan().step(id).key);
+    if let StepState::Running { .. } = step_state(scheduler, id, false) {
+        return Err(Error::usage(format!(
+            "`{key}` was running when the run ended, and its outcome is unknown"
+        ))
+        .hint(format!("`kup resume {name}` asks its node first")));
+    }
+    let message = format!("it is too late for `{key}`: it has ended, or the run is being rolled back");
+    Err(Error::usage(message).see_status(name))
 }
 
 /// Warns if later steps depend on this step.
 fn warn_dependents(console: Console, saved: &SavedRun, id: StepId) {
-    let plan = &saved.stored.plan;
+    let plan = saved.plan();
     let ensures = &plan.step(id).ensures;
     let advice = match law::kept_out(plan.step(id)) {
         // After a failed drain, kup has uncordoned the node.
@@ -202,39 +191,13 @@ fn warn_dependents(console: Console, saved: &SavedRun, id: StepId) {
         other.work.is_wanted() && other.needs.iter().any(|need| ensures.contains(need))
     };
     for other in plan.ids().filter(relies) {
-        let key = one_line(&plan.step(other).key);
-        console.alarm(&format!("{YELLOW}warning{RESET}: `{key}` depends on this step: {advice}"));
+        console.warn_always(&format!("`{}` depends on this step: {advice}", plan.step(other).key));
     }
     let held = law::held_without(plan, &saved.stored.inventory, id);
     if let (Some(first), Some(node)) = (held.first(), law::upgraded_server(plan.step(id))) {
         let (key, node) = (one_line(&plan.step(*first).key), one_line(node));
         let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };
-        console.alarm(&format!(
-            "{YELLOW}warning{RESET}: `{key}`{more} cannot start before the API server of {node} is upgraded: \
-             upgrade it yourself first"
-        ));
+        let text = format!("`{key}`{more} cannot start before the API server of {node} is upgraded");
+        console.warn_always(&format!("{text}: upgrade it yourself first"));
     }
-}
-
-/// Writes a decision to the journal of an inactive run, which does not continue. `otherwise` explains why a decision has no
-/// effect.
-pub(crate) fn append(saved: &SavedRun, input: Input, otherwise: &str) -> Result<(), Error> {
-    let (mut journal, recorded) = saved.open_journal()?;
-    let (at, plan) = (journal.last_at(), Arc::new(saved.stored.plan.clone()));
-    let mut scheduler = Scheduler::replay(plan, recorded.header.seed, recorded.events);
-    scheduler.handle(at, input);
-    let events = std::iter::from_fn(|| scheduler.poll_event());
-    // For a retry, the scheduler would also continue the run.
-    let events = events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
-    let events: Vec<_> = events.map(|event| (at, event)).collect();
-    if events.is_empty() {
-        return Err(not_changed(saved, otherwise));
-    }
-    journal.append(&events)?;
-    Ok(())
-}
-
-fn not_changed(saved: &SavedRun, why: &str) -> Error {
-    let name = saved.folder.run();
-    Error::usage(format!("run {name} was not changed: {why}")).see_status(name)
 }

@@ -4,7 +4,7 @@ mod approve;
 mod capture;
 mod check;
 mod completion;
-pub(crate) mod control;
+mod control;
 mod doc;
 mod explain;
 mod fleet;
@@ -41,21 +41,15 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {
         Command::Plan { args, markdown, untrusted } => plan::plan(cli, &args, markdown, untrusted),
         Command::Rehearse(args) => rehearse::rehearse(cli, &args),
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
-        Command::Run { args, yes, plan, key, stay } => {
-            run::run(cli, &args, yes, plan.as_deref(), key.as_deref(), stay)
-        }
-        Command::Resume { run, without, accept, why, yes } => {
-            resume::resume(cli, run.as_deref(), &without, (&accept, &why), yes)
-        }
+        Command::Run(command) => run::run(cli, &command),
+        Command::Resume(args) => resume::resume(cli, &args),
         Command::Rollback { run, why, yes } => resume::rollback(cli, run.as_deref(), why.as_deref(), yes),
         Command::Pause { run, why } => control::pause(cli, run.as_deref(), why.as_deref()),
         Command::Abort { run, why, yes } => control::abort(cli, run.as_deref(), &why, yes),
         Command::Skip { step, run, why } => control::skip(cli, &step, run.as_deref(), &why),
         Command::Retry { step, run, why } => control::retry(cli, &step, run.as_deref(), why.as_deref()),
         Command::Takeover { run, force, yes } => takeover::takeover(cli, run.as_deref(), force, yes),
-        Command::Approve { run, code, why, yes } => {
-            approve::approve(cli, run.as_deref(), code.as_deref(), why.as_deref(), yes)
-        }
+        Command::Approve(args) => approve::approve(cli, &args),
         Command::Status { run } => status::status(cli, run.as_deref()),
         Command::Why { words } => why::why(cli, &words),
         Command::Report { run } => report::report(cli, run.as_deref()),

@@ -2,12 +2,12 @@
 
 use crate::cli::args::RunArgs;
 use crate::cli::config::Cli;
-use crate::cli::console::{CYAN, RESET, Style};
+use crate::cli::console::Style;
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::mcp::untrusted::refuse_own_commands;
 use crate::plan::output::{Timetable, forecast_drains, markdown, nothing, print_findings, text};
-use crate::report::PlanLine;
+use crate::report::plan_line;
 use crate::run::request::RunRequest;
 
 /// Makes and prints the plan, as Markdown if `as_markdown` is set. If the playbook is not trusted, the plan must not run
@@ -31,14 +31,14 @@ pub(crate) fn plan(cli: &Cli, args: &RunArgs, as_markdown: bool, is_untrusted: b
             console.result(&markdown(cli, args, &request, &planned, &verdict));
         } else if is_json {
             let times = Timetable::new(cli, args, &planned);
-            console.result(&PlanLine::new(&planned, &request.sources, &verdict, times.as_ref()).line());
+            console.result(&plan_line(&planned, &request.sources, &verdict, times.as_ref()));
         }
         if verdict.is_blocked() {
             return Ok(Exit::Blocked);
         }
         if planned.plan.has_work() {
             let run = args.command("run", &cli.global);
-            console.say(&format!("{CYAN}next{RESET}: {run} --plan {}", &planned.hash()[..12]));
+            console.next(&format!("{run} --plan {}", &planned.hash()[..12]));
         } else {
             console.say(nothing(&planned));
         }

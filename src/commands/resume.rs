@@ -2,68 +2,60 @@
 
 use engine::event::Outcome;
 use engine::finding::{Accepted, named};
-use engine::scheduler::{Input, Mode, Scheduler};
+use engine::scheduler::{Input, Mode};
 
+use crate::cli::args::ResumeArgs;
 use crate::cli::config::{Cli, whoami};
-use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::console::Console;
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::commands::approve::print_approvals;
-use crate::commands::control::{append, reason};
+use crate::commands::control::reason;
 use crate::plan::accept;
 use crate::record::saved_run::SavedRun;
 use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
 
 /// Continues a run.
-pub(crate) fn resume(
-    cli: &Cli,
-    run: Option<&str>,
-    without: &[String],
-    (accept, why): (&[String], &[String]),
-    yes: bool,
-) -> Result<Exit, Error> {
-    let console = cli.console;
+pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit, Error> {
+    let (console, ResumeArgs { run, without, accept, why, yes }) = (cli.console, args);
     let accepted = accept::read(accept, why)?;
     let given = [("--without", without), ("--accept", accept), ("--why", why)];
     let given = given.into_iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one.as_str())));
     let given: Vec<(&str, &str)> = given.collect();
     let why = reason((!why.is_empty()).then(|| why.join("; ")).as_deref())?;
-    let mut saved = SavedRun::open_unfinished(cli, run, "resume", &given)?;
+    let mut saved = SavedRun::open_unfinished(cli, run.as_deref(), "resume", &given)?;
     if !saved.is_paused() {
         must_be_idle(&saved)?;
     }
-    if let Some(exit) = is_over(console, &saved)? {
+    if let Some(exit) = exit_if_over(console, &saved)? {
         return Ok(exit);
     }
     let accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
-    console.must_be_able_to_ask(yes, "kup status")?;
-    let name = saved.folder.run().to_string();
-    let scheduler = saved.scheduler();
+    console.must_be_able_to_ask(*yes, "kup status")?;
     print_approvals(console, &saved);
     without.iter().try_for_each(|node| can_exclude(&saved, node))?;
-    must_keep_work(&saved, &scheduler, without)?;
-    saved.must_have_same_files(&scheduler)?;
+    must_keep_work(&saved, without)?;
+    saved.must_have_same_files()?;
     next_command::report_changed_playbook(cli, &saved);
-    console.confirm(yes, &format!("Continue run {name} ({})?", saved.description()))?;
+    console.confirm(*yes, &format!("Continue run {} ({})?", saved.id(), saved.description()))?;
+    let mut without = without.clone();
+    without.retain(|node| !saved.state().excluded_nodes.contains(node));
     if saved.has_other_process() {
-        print_unfound(console, &saved, &accepted);
-        let known = &scheduler.state().excluded_nodes;
-        let without = without.iter().filter(|node| !known.contains(node)).cloned().collect();
+        print_unreported(console, &saved, &accepted);
         send(&saved, &[Request::Resume { by: whoami(), why, without, accepted }])?;
         if saved.is_alive() {
             console.say("the process that waits for this run continues it");
         }
         return Ok(Exit::Done);
     }
-    for node in without.iter().filter(|node| !scheduler.state().excluded_nodes.contains(node)) {
-        let (node, by, why) = (node.clone(), whoami(), why.clone());
-        append(&saved, Input::ExcludeNode { node, by, why }, "it is being rolled back")?;
-        saved = SavedRun::open(cli, Some(&name))?;
+    for node in without {
+        saved
+            .append(Input::ExcludeNode { node, by: whoami(), why: why.clone() }, "it is being rolled back")?;
     }
-    print_unfound(console, &saved, &accepted);
+    print_unreported(console, &saved, &accepted);
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::StartRun { by: whoami(), why });
     execute::resume(cli, saved.with_repaired_files(), inputs, Claim::Own)
@@ -72,7 +64,7 @@ pub(crate) fn resume(
 /// Fails if another process is executing the run.
 pub(crate) fn must_be_idle(saved: &SavedRun) -> Result<(), Error> {
     if saved.is_alive() {
-        let message = format!("another kup works on run {}", saved.folder.run());
+        let message = format!("another kup works on run {}", saved.id());
         return Err(Error::new(Exit::Locked, message).hint("wait for it, or look at it with `kup status`"));
     }
     Ok(())
@@ -98,12 +90,12 @@ fn can_exclude(saved: &SavedRun, node: &str) -> Result<(), Error> {
 }
 
 /// Fails if the run has nothing to do without these nodes.
-fn must_keep_work(saved: &SavedRun, scheduler: &Scheduler, without: &[String]) -> Result<(), Error> {
+fn must_keep_work(saved: &SavedRun, without: &[String]) -> Result<(), Error> {
     let names: Vec<&str> = without.iter().map(String::as_str).collect();
-    if names.is_empty() || !scheduler.changes_only(&names) {
+    if names.is_empty() || !saved.scheduler().changes_only(&names) {
         return Ok(());
     }
-    let (run, names) = (saved.folder.run(), names.join("`, `"));
+    let (run, names) = (saved.id(), names.join("`, `"));
     let hint =
         format!("fix the cause, then `kup resume {run}`; or end the run: `kup abort {run} --why TEXT`");
     let error = Error::usage(format!("`{names}` cannot be left out: the run changes nothing else"));
@@ -111,36 +103,23 @@ fn must_keep_work(saved: &SavedRun, scheduler: &Scheduler, without: &[String]) -
 }
 
 /// Returns the exit code for a run that is over and cannot be continued. Returns `None` for any other run.
-pub(crate) fn is_over(console: Console, saved: &SavedRun) -> Result<Option<Exit>, Error> {
-    let name = saved.folder.run();
-    match saved.scheduler().state().mode {
-        Mode::Finished(Outcome::Done) => {
-            console.say(&format!("run {name} is done: there is nothing left to do"));
-            Ok(Some(Exit::Done))
-        }
-        Mode::Finished(Outcome::Compensated) => {
-            console.say(&format!("run {name} was rolled back: it cannot be resumed"));
-            Ok(Some(Exit::Compensated))
-        }
-        Mode::Finished(Outcome::Failed | Outcome::Paused)
-        | Mode::Going
-        | Mode::Paused
-        | Mode::Stopping
-        | Mode::RollingBack => saved.must_not_be_aborted().map(|()| None),
-    }
+pub(crate) fn exit_if_over(console: Console, saved: &SavedRun) -> Result<Option<Exit>, Error> {
+    let (exit, how) = match saved.outcome() {
+        Some(Outcome::Done) => (Exit::Done, "is done: there is nothing left to do"),
+        Some(Outcome::Compensated) => (Exit::Compensated, "was rolled back: it cannot be resumed"),
+        Some(Outcome::Failed | Outcome::Paused) | None => return saved.must_not_be_aborted().map(|()| None),
+    };
+    console.say(&format!("run {} {how}", saved.id()));
+    Ok(Some(exit))
 }
 
 /// Prints the accepted findings that no failed check of the run has reported.
-fn print_unfound(console: Console, saved: &SavedRun, accepted: &[Accepted]) {
-    let summary = saved.summary();
-    let findings = summary.failures().into_iter().flat_map(|(_, failed)| &failed.failure.findings);
+fn print_unreported(console: Console, saved: &SavedRun, accepted: &[Accepted]) {
+    let findings = saved.summary().failures().into_iter().flat_map(|(_, failed)| &failed.failure.findings);
     let found: Vec<String> =
         findings.flat_map(|finding| finding.places.iter().map(|place| named(&finding.kind, place))).collect();
     for Accepted { finding, .. } in accepted.iter().filter(|accepted| !found.contains(&accepted.finding)) {
-        let finding = one_line(finding);
-        console.say(&format!(
-            "{YELLOW}note{RESET}: `{finding}` is accepted, but no failed check has reported it"
-        ));
+        console.note(&format!("`{}` is accepted, but no failed check has reported it", one_line(finding)));
     }
 }
 
@@ -148,7 +127,7 @@ fn print_unfound(console: Console, saved: &SavedRun, accepted: &[Accepted]) {
 pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: bool) -> Result<Exit, Error> {
     let (console, why) = (cli.console, reason(why)?);
     let saved = SavedRun::open_for_rollback(cli, run)?;
-    let (name, scheduler) = (saved.folder.run(), saved.scheduler());
+    let (name, scheduler) = (saved.id(), saved.scheduler());
     if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
         console.say(&format!("run {name} was rolled back already"));
         return Ok(Exit::Done);
@@ -156,7 +135,7 @@ pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: boo
     if !scheduler.state().rollback_started
         && let Some((step, why)) = scheduler.point_of_no_return()
     {
-        let key = &saved.stored.plan.step(step).key;
+        let key = &saved.plan().step(step).key;
         let text = format!("run {name} cannot be rolled back: `{key}` has no undo: {why}");
         return Err(Error::new(Exit::Blocked, text).hint("nothing was changed"));
     }
@@ -166,7 +145,7 @@ pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: boo
         format!("Roll back run {name} ({})? Its steps are undone in reverse order.", saved.description());
     console.confirm(yes, &question)?;
     if yes {
-        console.say(&format!("rolling back run {name}: {}", one_line(&saved.stored.plan.title)));
+        console.say(&format!("rolling back run {name}: {}", one_line(&saved.plan().title)));
     }
     if saved.has_other_process() {
         send(&saved, &[Request::Rollback { by: whoami(), why }])?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use engine::scheduler::Input;
 
-use crate::cli::args::RunArgs;
+use crate::cli::args::RunCommand;
 use crate::cli::config::{Cli, whoami};
 use crate::cli::console::Style;
 use crate::cli::diagnostics::draw;
@@ -22,41 +22,28 @@ use crate::run::execute;
 use crate::run::request::RunRequest;
 use crate::run::stay;
 
-/// Runs a playbook. With a key, continues its run or reports how it ended. With `stay`, this process stays while the run is
-/// paused.
-pub(crate) fn run(
-    cli: &Cli,
-    args: &RunArgs,
-    yes: bool,
-    wanted: Option<&str>,
-    key: Option<&str>,
-    stay: bool,
-) -> Result<Exit, Error> {
-    let request = RunRequest::read(cli, args)?;
-    cli.console.must_be_able_to_ask(yes, "kup plan")?;
-    let Some(key) = key else {
+/// Runs a playbook. With a key, continues its run or reports how it ended.
+pub(crate) fn run(cli: &Cli, command: &RunCommand) -> Result<Exit, Error> {
+    let request = RunRequest::read(cli, &command.args)?;
+    cli.console.must_be_able_to_ask(command.yes, "kup plan")?;
+    let Some(key) = &command.key else {
         return match cli.global.journal {
             Some(_) => Err(Error::usage("`--journal` needs a key").hint("name the run, e.g. `--key dev-1`")),
-            None => begin(cli, args, &request, yes, wanted, None),
+            None => begin(cli, command, &request, None),
         };
     };
-    let key = RunKey::take(cli, key, stay, &request, args)?;
+    let key = RunKey::take(cli, key, &request, command)?;
     let exit = match key.find(cli)? {
-        Some(saved) => go_on(cli, args, &key, saved, (yes, wanted))?,
-        None => begin(cli, args, &request, yes, wanted, Some(&key))?,
+        Some(saved) => continue_run(cli, command, &key, saved)?,
+        None => begin(cli, command, &request, Some(&key))?,
     };
-    if stay { stay::stay(cli, &key, exit) } else { Ok(exit) }
+    if command.stay { stay::stay(cli, &key, exit) } else { Ok(exit) }
 }
 
 /// Continues the run of a key, or reports how it ended.
-fn go_on(
-    cli: &Cli,
-    args: &RunArgs,
-    key: &RunKey,
-    saved: SavedRun,
-    (yes, wanted): (bool, Option<&str>),
-) -> Result<Exit, Error> {
-    let (console, run, hash) = (cli.console, saved.folder.run().to_string(), &saved.stored.digest);
+fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: SavedRun) -> Result<Exit, Error> {
+    let (args, wanted) = (&command.args, command.plan.as_deref());
+    let (console, run, hash) = (cli.console, saved.id(), &saved.stored.digest);
     if let Some(wanted) = wanted.filter(|wanted| !hash.starts_with(*wanted)) {
         let message = format!("run {run} was started with the plan {hash}, and not with `{wanted}`");
         return Err(Error::new(Exit::Blocked, message).hint("leave out `--plan` to continue it"));
@@ -66,14 +53,9 @@ fn go_on(
     if saved.is_stopped() {
         let answers = key.answers(&saved)?;
         if !answers.is_empty() {
-            return stay::carry_out(cli, key, &saved, answers);
+            return stay::carry_out(cli, key, saved, answers);
         }
     }
-    let next = || {
-        for command in next_command::of_run(cli, &saved, &saved.scheduler(), false) {
-            console.say(&format!("next: {command}"));
-        }
-    };
     if let Some(exit) = stay::ended(&saved) {
         check_cluster(cli, &saved)?;
         let how = match exit {
@@ -81,22 +63,21 @@ fn go_on(
             exit => exit.meaning(),
         };
         console.say(&format!("run {run} has already ended: {how}"));
-        next();
+        next_command::print(cli, &saved);
         return Ok(exit);
     }
-    if key.stays() && stay::waits_for_a_person(&saved) {
-        console
-            .say(&format!("run {run} is paused: {}", one_line(saved.summary().pause().unwrap_or_default())));
-        next();
+    if command.stay && stay::waits_for_a_person(&saved) {
+        let why = one_line(saved.summary().pause().unwrap_or_default());
+        console.say(&format!("run {run} is paused: {why}"));
+        next_command::print(cli, &saved);
         return Ok(Exit::Paused);
     }
-    let (scheduler, plan) = (saved.scheduler(), &saved.stored.plan);
-    saved.must_have_same_files(&scheduler)?;
+    saved.must_have_same_files()?;
     next_command::report_changed_files(cli, &saved);
-    console.confirm(yes, &format!("Continue run {run}?"))?;
+    console.confirm(command.yes, &format!("Continue run {run}?"))?;
     let accepted = accept::read(&args.accept, &args.why)?;
     let mut accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
-    let known = plan.accepted.iter().chain(&scheduler.state().accepted);
+    let known = saved.plan().accepted.iter().chain(&saved.state().accepted);
     accepted.retain(|new| !known.clone().any(|known| known.finding == new.finding));
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });
@@ -104,15 +85,8 @@ fn go_on(
 }
 
 /// Makes a plan, and executes it.
-fn begin(
-    cli: &Cli,
-    args: &RunArgs,
-    request: &RunRequest,
-    yes: bool,
-    wanted: Option<&str>,
-    key: Option<&RunKey>,
-) -> Result<Exit, Error> {
-    let console = cli.console;
+fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&RunKey>) -> Result<Exit, Error> {
+    let (console, args, yes, wanted) = (cli.console, &command.args, command.yes, command.plan.as_deref());
     request.environment.block_on(async {
         let mut planned = request.plan(cli).await?;
         if !yes || planned.has_batches() {

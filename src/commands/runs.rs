@@ -4,9 +4,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use engine::event::Outcome;
-use engine::scheduler::Mode;
-
 use crate::cli::args::RunsAction;
 use crate::cli::atomic_write;
 use crate::cli::config::Cli;
@@ -15,10 +12,10 @@ use crate::cli::error::Error;
 use crate::cli::escape::{one_line, printable};
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
-use crate::commands::status::word;
 use crate::record::key;
 use crate::record::saved_run::SavedRun;
-use crate::report::{count, for_people};
+use crate::report::{count, for_people, mode_word, typed_line};
+use serde_json::json;
 
 /// Performs an action on the stored runs. Without one, lists them.
 pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit, Error> {
@@ -34,7 +31,7 @@ fn list(cli: &Cli) -> Result<Exit, Error> {
     let (console, store) = (cli.console, cli.store()?);
     let mut runs = store.list()?;
     // Without a journal, the run has not started.
-    runs.retain(|run| store.root().join("runs").join(run).join("journal.jsonl").exists());
+    runs.retain(|run| store.get(run).is_some_and(|folder| folder.journal().exists()));
     if runs.is_empty() {
         console.say("no runs yet; start one with `kup run FILE`");
     }
@@ -46,11 +43,10 @@ fn list(cli: &Cli) -> Result<Exit, Error> {
             Err(error) => ("unreadable", error.message),
         };
         match console.style {
-            Style::Json => console.result(
-                &serde_json::json!({"v": crate::report::VERSION, "type": "run", "run": run, "state": state,
-                    "title": title, "key": key})
-                .to_string(),
-            ),
+            Style::Json => {
+                let fields = json!({"run": run, "state": state, "title": title, "key": key});
+                console.result(&typed_line("run", &fields));
+            }
             Style::Human | Style::Plain => {
                 let state = for_people(state);
                 let key = if key.is_empty() { key } else { format!(" (key {})", one_line(&key)) };
@@ -62,10 +58,10 @@ fn list(cli: &Cli) -> Result<Exit, Error> {
 }
 
 fn state(saved: &SavedRun) -> &'static str {
-    match saved.scheduler().state().mode {
-        mode @ (Mode::Finished(_) | Mode::Paused) => word(mode),
-        Mode::Going | Mode::Stopping | Mode::RollingBack if saved.is_alive() => "running",
-        Mode::Going | Mode::Stopping | Mode::RollingBack => "interrupted",
+    match saved.outcome() {
+        Some(_) => mode_word(saved.state().mode),
+        None if saved.is_alive() => "running",
+        None => "interrupted",
     }
 }
 
@@ -87,9 +83,7 @@ fn prune(cli: &Cli, keep: usize) -> Result<Exit, Error> {
             console.say(&format!("{}: cannot be read, so it stays", printable(&run)));
             continue;
         };
-        let mode = saved.scheduler().state().mode;
-        let is_over = matches!(mode, Mode::Finished(Outcome::Done | Outcome::Compensated));
-        if is_over && !saved.is_alive() {
+        if saved.is_over() && !saved.is_alive() {
             over.push(saved.folder);
             titles.push(one_line(&saved.stored.plan.title));
         }
@@ -113,7 +107,7 @@ fn is_old(folder: &Path) -> bool {
 /// Exports a run to a file.
 fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit, Error> {
     let (console, saved) = (cli.console, SavedRun::open(cli, Some(run))?);
-    let name = saved.folder.run();
+    let name = saved.id();
     if saved.is_alive() {
         return Err(Error::new(Exit::Locked, format!("another kup works on run {name}"))
             .hint("pause it with `kup pause`, and pack it then"));
@@ -133,21 +127,16 @@ fn unpack(cli: &Cli, file: &Path) -> Result<Exit, Error> {
     let packed =
         runtime::journal::read_packed(file).map_err(|e| Error::of_file(Exit::Usage, "read", file, &e))?;
     let folder = store.unpack(&packed).map_err(|e| Error::usage(e.to_string()))?;
-    let saved = match SavedRun::open(cli, Some(folder.run())) {
-        Ok(saved) => saved,
-        Err(error) => {
-            // Do not keep a run that cannot be read.
-            store.remove(&folder)?;
-            return Err(error);
-        }
-    };
-    let name = printable(folder.run());
-    console.say(&format!("imported run {name}"));
-    let options = cli.global.of_run(&folder);
-    console.say(&format!("next: {}", options.complete(&format!("kup status {name}"))));
-    let next = next_command::of_run(cli, &saved, &saved.scheduler(), false);
-    if next.iter().any(|command| command.starts_with("kup resume")) {
-        console.say(&format!("next: {}", options.complete(&format!("kup takeover {name}"))));
+    let saved = SavedRun::open(cli, Some(folder.run()));
+    // Do not keep a run that cannot be read.
+    if saved.is_err() {
+        store.remove(&folder)?;
+    }
+    let saved = saved?;
+    console.say(&format!("imported run {}", printable(saved.id())));
+    console.next(&saved.command("status"));
+    if next_command::for_run(cli, &saved, false).iter().any(|command| command.starts_with("kup resume")) {
+        console.next(&saved.command("takeover"));
     }
     Ok(Exit::Done)
 }

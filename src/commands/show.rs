@@ -16,13 +16,7 @@ pub(crate) fn show(cli: &Cli, run: &str) -> Result<Exit, Error> {
         let h = &saved.recorded.header;
         console.say(&one_line(&format!("run {}, begun {} by {} on {}", h.run, h.started, h.user, h.host)));
     }
-    let mut reporter = reporter(console);
-    for (at, event) in &saved.recorded.events {
-        let lines = reporter.event(&saved.stored.plan, *at, event);
-        if !lines.is_empty() {
-            console.result(&lines);
-        }
-    }
+    reporter(console).print(console, saved.plan(), &saved.recorded.events);
     if let Some(incomplete) = saved.recorded.incomplete {
         console.say(&format!(
             "the last {} bytes of the journal were not written to their end and do not count",

@@ -1,75 +1,108 @@
 //! `kup status [RUN]`: prints the progress of a run, what it waits for, its failures and the next commands.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use engine::event::Outcome;
 use engine::finding::Accepted;
 use engine::plan::{Plan, StepId};
-use engine::scheduler::{Mode, Scheduler, StepState};
+use engine::scheduler::StepState;
+use indexmap::IndexMap;
 
 use crate::cli::config::Cli;
-use crate::cli::console::{BOLD, CYAN, RED, RESET, Style, YELLOW};
+use crate::cli::console::{BOLD, CYAN, Console, RED, RESET, Style, YELLOW};
 use crate::cli::error::Error;
 use crate::cli::escape::{one_line, printable};
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::plan::accept;
-use crate::plan::estimate::{Durations, about, time_left};
-use crate::record::key::kept_in;
-use crate::record::saved_run::{Place, SavedRun};
-use crate::report::why::Why;
+use crate::plan::estimate::{Durations, about};
+use crate::record::place::Place;
+use crate::record::saved_run::SavedRun;
 use crate::report::{
-    AcceptedLine, Attempt, RunSummary, StatusLine, VERSION, count, for_people, left_out, line, node_lines,
-    progress, said_by, step_state, took,
+    Attempt, Snapshot, count, for_people, mode_word, node_lines, said_by, status_line, took,
 };
 
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
-    let saved = SavedRun::open(cli, run)?;
-    if cli.console.style == Style::Json {
-        cli.console.result(&line(&status_line(cli, &saved)));
+    let (console, saved) = (cli.console, SavedRun::open(cli, run)?);
+    let run = Snapshot::new(&saved);
+    let left = run.time_left(|| Durations::before(cli, &saved.folder));
+    let next = next_command::for_run(cli, &saved, run.alive);
+    if console.style == Style::Json {
+        console.result(&status_line(&run, left, next));
         return Ok(Exit::Done);
     }
-    let (scheduler, alive) = (saved.scheduler(), saved.is_alive());
-    let (header, plan, state) = (&saved.recorded.header, &saved.stored.plan, scheduler.state());
-    let say = |text: &str| cli.console.result(text);
-    say(&format!("{BOLD}{}{RESET}", one_line(&plan.title)));
+    print_state(console, &run);
+    print_nodes(console, &run);
+    left.iter().for_each(|left| console.result(&format!("time left: {}", about(*left))));
+    print_decisions(console, &saved);
+    print_waits(console, &run);
+    print_active_steps(console, &run);
+    print_problems(console, &saved);
+    console.result(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
+    next_command::explanation(&saved).iter().for_each(|text| console.result(text));
+    next.iter().for_each(|command| console.result(&format!("next: {command}")));
+    if !run.alive && saved.state().can_go_forward() {
+        let open = accept::open(saved.summary().failures().iter().map(|(_, failed)| &failed.failure));
+        for (what, command) in accept::commands(&open, &saved.command("resume")) {
+            console.result(&format!("to accept {}: {}", printable(&what), printable(&command)));
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// Prints which run this is, its state, and how many steps are in each state.
+fn print_state(console: Console, run: &Snapshot<'_>) {
+    let (saved, header, say) = (run.saved, &run.saved.recorded.header, |text: &str| console.result(text));
+    say(&format!("{BOLD}{}{RESET}", one_line(&saved.plan().title)));
     say(&format!("run {}", printable(&header.run)));
     say(&one_line(&format!("begun {} by {} on {}", header.started, header.user, header.host)));
-    if let (Place::Here, Some((_, namespace)), false) = (&saved.place, kept_in(&saved.folder), alive) {
+    if let (Place::Copy { namespace, .. }, false) = (&saved.place, run.alive) {
         say(&format!("this machine has only a copy of the run; add `--journal {namespace}` for its state"));
     }
-    let summary = saved.summary();
-    say(&format!("state: {}", describe(state.mode, alive, &took(summary.end))));
-    if let Some(last) = summary.decisions_about_run().next().filter(|last| !last.why.is_empty()) {
+    let (word, took) = (mode_word(saved.state().mode), took(saved.summary().end));
+    say(&match saved.outcome() {
+        Some(_) => format!("state: {} after {took}", for_people(word)),
+        None if run.alive => format!("state: {word} since {took}"),
+        None => format!("state: interrupted while {word} after {took}: its kup process has ended"),
+    });
+    if let Some(last) = saved.summary().decisions_about_run().next().filter(|last| !last.why.is_empty()) {
         say(&one_line(&format!("{} by {}", last.what, said_by(&last.by, &last.why))));
     }
-    say(&format!("steps: {}", tally(&scheduler, &summary, alive)));
-    let left_out = left_out(&saved.stored.inventory, &scheduler);
-    if !left_out.is_empty() {
-        let names = one_line(&left_out.join(", "));
-        say(&format!("left out: {names}; after the repair, a new run of the playbook includes them"));
+    say(&format!("steps: {}", count_steps(run)));
+}
+
+/// Prints the nodes that need attention.
+fn print_nodes(console: Console, run: &Snapshot<'_>) {
+    let new_run = "after the repair, a new run of the playbook includes them";
+    for (what, nodes, remark) in [
+        ("left out", &run.saved.left_out(), new_run),
+        ("joined during the run", &run.saved.summary().joined, "the plan has no steps for new nodes"),
+    ] {
+        if !nodes.is_empty() {
+            console.result(&format!("{what}: {}; {remark}", one_line(&nodes.join(", "))));
+        }
     }
-    if !summary.joined.is_empty() {
-        let names = one_line(&summary.joined.join(", "));
-        say(&format!("joined during the run: {names}; the plan has no steps for new nodes"));
-    }
-    node_lines(&scheduler, &summary, alive).iter().for_each(|line| say(line));
-    let durations = || Durations::before(cli, &saved.folder);
-    if let Some(left) = left(&saved, &scheduler, &summary, alive, durations) {
-        say(&format!("time left: {}", about(left)));
-    }
-    if let (Mode::Paused | Mode::Finished(Outcome::Paused), Some(why)) = (state.mode, summary.pause()) {
-        say(&format!("{YELLOW}paused{RESET}: {}", one_line(why)));
+    node_lines(run.saved, run.alive).iter().for_each(|line| console.result(line));
+}
+
+/// Prints why the run is paused, the accepted findings, and the steps that a user wants to skip.
+fn print_decisions(console: Console, saved: &SavedRun) {
+    let (plan, state) = (saved.plan(), saved.state());
+    if let Some(why) = saved.pause() {
+        console.result(&format!("{YELLOW}paused{RESET}: {}", one_line(why)));
     }
     for Accepted { finding, by, why, .. } in plan.accepted.iter().chain(&state.accepted) {
-        say(&format!("accepted: {}", one_line(&format!("{finding} by {by}: {why}"))));
+        console.result(&format!("accepted: {}", one_line(&format!("{finding} by {by}: {why}"))));
     }
     let is_open = |id: StepId| !matches!(state.step(id).state, StepState::Done | StepState::Skipped);
-    for (id, said) in summary.waived.iter().filter(|(id, _)| is_open(**id) && !state.rollback_started) {
-        say(&one_line(&format!("to be skipped: {} by {said}", plan.step(*id).key)));
+    for (id, said) in saved.summary().waived.iter().filter(|(id, _)| is_open(**id) && !state.rollback_started)
+    {
+        console.result(&one_line(&format!("to be skipped: {} by {said}", plan.step(*id).key)));
     }
-    for (gate, opens) in state.awaited_windows.iter().filter(|_| alive) {
+}
+
+/// Prints the maintenance windows, the approvals and the hooks that the run waits for.
+fn print_waits(console: Console, run: &Snapshot<'_>) {
+    let (plan, state, say) = (run.saved.plan(), run.saved.state(), |text: &str| console.result(text));
+    for (gate, opens) in state.awaited_windows.iter().filter(|_| run.alive) {
         let key = one_line(plan.gate_key(*gate));
         say(&format!("  {YELLOW}…{RESET} {key} waits for its window, which opens {}", one_line(opens)));
     }
@@ -77,7 +110,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
         let question = plan.approvals.get(gate).map_or("", String::as_str);
         say(&format!("  {YELLOW}?{RESET} {} asks: {}", one_line(plan.gate_key(*gate)), one_line(question)));
     }
-    for open in state.open_hooks().filter(|open| alive && !open.stopped) {
+    for open in state.open_hooks().filter(|open| run.alive && !open.stopped) {
         let event = one_line(&plan.hooks[open.fired.hook as usize].text);
         let how = match open.waits.as_str() {
             "" => "under way".to_string(),
@@ -85,26 +118,29 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
         };
         say(&format!("  {YELLOW}…{RESET} on {event}: {how}"));
     }
-    let is_over = !alive && !state.can_go_forward();
+}
+
+fn print_active_steps(console: Console, run: &Snapshot<'_>) {
+    let plan = run.saved.plan();
     for id in plan.ids() {
-        let how = match (step_state(&scheduler, id, alive), &*state.step(id).reason) {
-            // No kup follows this step any more. The lines above name it if it may have changed something.
-            (StepState::Running { .. } | StepState::BackingOff { .. }, _) if is_over => continue,
+        let state = run.step_state(id);
+        // The lines about nodes name an abandoned step if it may have changed something.
+        let is_running = matches!(state, StepState::Running { .. } | StepState::BackingOff { .. });
+        let how = match (state, &*run.saved.state().step(id).reason) {
             (StepState::Undoing, "") => "is being undone".to_string(),
             (StepState::Undoing, reason) => format!("is being undone, and waits: {}", one_line(reason)),
-            (StepState::Running { .. } | StepState::BackingOff { .. }, "") if alive => {
-                "under way".to_string()
-            }
-            (StepState::Running { .. } | StepState::BackingOff { .. }, "") => {
-                "was running; its node will be asked for the result".to_string()
-            }
-            (StepState::Running { .. } | StepState::BackingOff { .. }, reason) => {
-                format!("waits: {}", one_line(reason))
-            }
-            _ => continue,
+            _ if !is_running || run.is_abandoned() => continue,
+            (_, "") if run.alive => "under way".to_string(),
+            (_, "") => "was running; its node will be asked for the result".to_string(),
+            (_, reason) => format!("waits: {}", one_line(reason)),
         };
-        say(&format!("  {YELLOW}…{RESET} {}: {how}", name(plan, id)));
+        console.result(&format!("  {YELLOW}…{RESET} {}: {how}", name(plan, id)));
     }
+}
+
+/// Prints the warnings and the failures of steps.
+fn print_problems(console: Console, saved: &SavedRun) {
+    let (plan, summary, say) = (saved.plan(), saved.summary(), |text: &str| console.result(text));
     // The plan already has the warnings of the checks before the run.
     for (id, step) in summary.steps.iter().filter(|(id, _)| !plan.step(**id).preflight) {
         for warning in step.outcome.warnings() {
@@ -112,7 +148,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
         }
     }
     for (step, failed) in summary.failures() {
-        let how = match (failed.attempt, &state.step(step).state) {
+        let how = match (failed.attempt, saved.state().step(step).state) {
             (Attempt::LastUndo, _) => "cannot be undone",
             (_, StepState::Undone) => "failed, undone",
             (_, StepState::UndoFailed) => "failed, not undone",
@@ -120,115 +156,28 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
             (_, StepState::Skipped) => "failed, left out",
             _ => "failed",
         };
-        let failure = &failed.failure;
-        say(&format!("  {RED}✗{RESET} {} {how}: {}", name(plan, step), one_line(&failure.message)));
-        failure.output.lines().for_each(|line| say(&format!("      {}", printable(line))));
-        let hint = failed.hint(state);
+        say(&format!("  {RED}✗{RESET} {} {how}: {}", name(plan, step), one_line(&failed.failure.message)));
+        failed.failure.output.lines().for_each(|line| say(&format!("      {}", printable(line))));
+        let hint = failed.hint(saved.state());
         if !hint.is_empty() {
             say(&format!("      {CYAN}hint{RESET}: {}", one_line(hint)));
-        }
-    }
-    say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
-    next_command::explanation(&scheduler).into_iter().for_each(&say);
-    for command in next_command::of_run(cli, &saved, &scheduler, alive) {
-        say(&format!("next: {command}"));
-    }
-    if !alive && state.can_go_forward() {
-        let open = accept::open(summary.failures().iter().map(|(_, failed)| &failed.failure));
-        let resume = format!("kup resume {}", header.run);
-        let resume = cli.global.of_run(&saved.folder).complete(&resume);
-        for (what, command) in accept::commands(&open, &resume) {
-            say(&format!("to accept {}: {}", printable(&what), printable(&command)));
-        }
-    }
-    Ok(Exit::Done)
-}
-
-/// Returns the status for programs.
-fn status_line(cli: &Cli, saved: &SavedRun) -> StatusLine {
-    let (why, summary) = (Why::new(saved), saved.summary());
-    let (scheduler, alive) = (why.scheduler(), why.is_alive());
-    let (header, plan, state) = (&saved.recorded.header, &saved.stored.plan, scheduler.state());
-    let is_paused = matches!(state.mode, Mode::Paused | Mode::Finished(Outcome::Paused));
-    let (steps, stages) = progress(scheduler, alive);
-    StatusLine {
-        v: VERSION,
-        kind: "status".to_string(),
-        run: header.run.clone(),
-        title: plan.title.clone(),
-        state: word(state.mode).to_string(),
-        alive,
-        started: header.started.clone(),
-        by: format!("{}@{}", header.user, header.host),
-        at: saved.now(alive),
-        left: left(saved, scheduler, &summary, alive, || Durations::before(cli, &saved.folder)),
-        paused: summary.pause().filter(|_| is_paused).unwrap_or_default().to_string(),
-        steps,
-        stages,
-        accepted: plan.accepted.iter().chain(&state.accepted).map(AcceptedLine::from).collect(),
-        joined: summary.joined,
-        causes: why.run().causes,
-        next: next_command::of_run(cli, saved, scheduler, alive),
-    }
-}
-
-/// Estimates how long a run still takes, in milliseconds. For a run that is paused, this is the time after it is resumed.
-/// `durations` returns what was known about its steps when it started.
-pub(super) fn left(
-    saved: &SavedRun,
-    scheduler: &Scheduler,
-    summary: &RunSummary,
-    alive: bool,
-    durations: impl FnOnce() -> Durations,
-) -> Option<u64> {
-    let mode = scheduler.state().mode;
-    if !matches!(mode, Mode::Going | Mode::Paused | Mode::Finished(Outcome::Paused)) {
-        return None;
-    }
-    let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| !saved.is_simulated());
-    time_left(scheduler, summary, &saved.stored.inventory, durations(), saved.now(alive), time_of_day)
-}
-
-/// Returns the word for the state of a run in JSON.
-pub(crate) fn word(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Going => "running",
-        Mode::Stopping => "stopping",
-        Mode::RollingBack => "rolling back",
-        Mode::Paused | Mode::Finished(Outcome::Paused) => "paused",
-        Mode::Finished(Outcome::Done) => "done",
-        Mode::Finished(Outcome::Compensated) => "compensated",
-        Mode::Finished(Outcome::Failed) => "failed",
-    }
-}
-
-fn describe(mode: Mode, alive: bool, took: &str) -> String {
-    match mode {
-        Mode::Finished(_) | Mode::Paused => format!("{} after {took}", for_people(word(mode))),
-        Mode::Going | Mode::Stopping | Mode::RollingBack if alive => format!("{} since {took}", word(mode)),
-        Mode::Going | Mode::Stopping | Mode::RollingBack => {
-            format!("interrupted while {} after {took}: its kup process has ended", word(mode))
         }
     }
 }
 
 fn name(plan: &Plan, id: StepId) -> String {
     let step = plan.step(id);
-    match &step.node {
-        Some(node) => one_line(&format!("{node} {}", step.text)),
-        None => one_line(&step.text),
-    }
+    one_line(&format!("{} {}", step.node.as_deref().unwrap_or_default(), step.text))
 }
 
 /// Counts the steps by state.
-fn tally(scheduler: &Scheduler, summary: &RunSummary, alive: bool) -> String {
-    let is_over = !alive && !scheduler.state().can_go_forward();
-    let mut counts: Vec<(&str, usize)> = Vec::new();
-    for id in scheduler.plan().ids() {
-        let has_failed = summary.steps.get(&id).is_some_and(|step| step.failed);
-        let word = match step_state(scheduler, id, alive) {
+fn count_steps(run: &Snapshot<'_>) -> String {
+    let mut counts: IndexMap<&str, usize> = IndexMap::new();
+    for id in run.saved.plan().ids() {
+        let has_failed = run.saved.summary().steps.get(&id).is_some_and(|step| step.failed);
+        let word = match run.step_state(id) {
             StepState::Waiting => "to do",
-            StepState::Running { .. } | StepState::BackingOff { .. } if is_over => "not finished",
+            StepState::Running { .. } | StepState::BackingOff { .. } if run.is_abandoned() => "not finished",
             StepState::Running { .. } | StepState::BackingOff { .. } => "under way",
             StepState::Done => "done",
             StepState::Failed => "failed",
@@ -239,11 +188,8 @@ fn tally(scheduler: &Scheduler, summary: &RunSummary, alive: bool) -> String {
             StepState::UndoFailed if has_failed => "failed and not undone",
             StepState::UndoFailed => "not undone",
         };
-        match counts.iter_mut().find(|(w, _)| *w == word) {
-            Some((_, n)) => *n += 1,
-            None => counts.push((word, 1)),
-        }
+        *counts.entry(word).or_default() += 1;
     }
     let parts: Vec<String> = counts.iter().map(|(word, n)| format!("{n} {word}")).collect();
-    format!("{} ({})", count(scheduler.plan().steps.len(), "step"), parts.join(", "))
+    format!("{} ({})", count(run.saved.plan().steps.len(), "step"), parts.join(", "))
 }

@@ -7,7 +7,7 @@ use crate::cli::config::{Cli, whoami};
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::commands::approve::print_approvals;
-use crate::commands::resume::{is_over, must_be_idle};
+use crate::commands::resume::{exit_if_over, must_be_idle};
 use crate::record::saved_run::SavedRun;
 use crate::run::execute::{self, Claim};
 
@@ -25,12 +25,12 @@ pub(crate) fn takeover(
     let saved = SavedRun::open_unfinished(cli, run, "takeover", &options)?;
     must_be_idle(&saved)?;
     saved.must_be_here("takeover")?;
-    if let Some(exit) = is_over(cli.console, &saved)? {
+    if let Some(exit) = exit_if_over(cli.console, &saved)? {
         return Ok(exit);
     }
     cli.console.must_be_able_to_ask(yes, "kup status")?;
     print_approvals(cli.console, &saved);
-    let name = saved.folder.run();
+    let name = saved.id();
     let question = match force {
         Some(_) => {
             format!("Take the lock of run {name} now? The kup that holds it must not be running any more.")

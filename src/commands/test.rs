@@ -18,19 +18,17 @@ use crate::cli::loader::playbooks;
 use crate::rehearsal::playbook_test::{TestRun, run_test, shape};
 use crate::report::{Miss, count, diagnostics_line, tested_line};
 
-/// Runs the tests of files, and of all `.kup` files in folders.
+/// Runs the tests of files, and of all `.kup` files in folders. `path` has the folders of libraries.
 pub(crate) fn test(
     console: Console,
     paths: &[PathBuf],
-    libraries: &[PathBuf],
+    path: &[PathBuf],
     update: bool,
 ) -> Result<Exit, Error> {
     let here = [PathBuf::from(".")];
     let mut tally = Tally::default();
-    for path in if paths.is_empty() { &here[..] } else { paths } {
-        for file in playbooks(path)? {
-            tally.file(console, &file, libraries, update)?;
-        }
+    for given in if paths.is_empty() { &here[..] } else { paths } {
+        playbooks(given)?.iter().try_for_each(|file| tally.file(console, file, path, update))?;
     }
     let Tally { passed, failed, broken, updated } = tally;
     if passed + failed + broken == 0 {
@@ -57,14 +55,8 @@ struct Tally {
 
 impl Tally {
     /// Runs the tests of a file.
-    fn file(
-        &mut self,
-        console: Console,
-        file: &Path,
-        libraries: &[PathBuf],
-        update: bool,
-    ) -> Result<(), Error> {
-        let checked = match compile::read(file, libraries) {
+    fn file(&mut self, console: Console, file: &Path, path: &[PathBuf], update: bool) -> Result<(), Error> {
+        let checked = match compile::read(file, path) {
             Ok(checked) => checked,
             Err(error) => {
                 console.error(&error);
@@ -117,8 +109,7 @@ impl Tally {
                 Style::Human | Style::Plain => print(console, &name, line, &test.name, &misses),
             }
             for missed in missed_faults {
-                let warning = one_line(&format!("{name}:{line}: {missed}"));
-                console.say(&format!("{YELLOW}warning{RESET}: {warning}"));
+                console.warn(&format!("{name}:{line}: {missed}"));
             }
             if misses.is_empty() { self.passed += 1 } else { self.failed += 1 }
         }

@@ -1,33 +1,28 @@
 //! `kup watch [RUN]`: follows a run that this or another kup process executes. It prints new events like `kup show`, or
 //! serves the page of `kup report` with the newest state. Both read only the journal.
 
-use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use engine::scheduler::Mode;
 use tokio::net::TcpListener;
 
-use super::status::{left, word};
 use crate::cli::config::Cli;
-use crate::cli::console::{CYAN, RESET};
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
 use crate::cli::next_command;
 use crate::plan::estimate::Durations;
 use crate::record::saved_run::SavedRun;
-use crate::report::why::Why;
-use crate::report::{Live, for_people, live_page, reporter};
+use crate::report::{Live, Snapshot, page, reporter};
 use crate::run::random_code::random_code;
 use crate::run::watch::{Page, serve};
 
 /// The time between two looks at the journal.
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the times on the page are updated while nothing happens, in milliseconds.
-const UPDATE: u64 = 10_000;
+const REFRESH_MS: u64 = 10_000;
 /// The length of the key in the address. Each letter has 5 bits.
-const KEY: usize = 20;
+const KEY_LENGTH: usize = 20;
 
 /// Prints the events of a run until no process executes it.
 pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
@@ -39,27 +34,20 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
         // Check this before reading the journal, because a process writes the last events before it ends.
         let alive = saved.is_alive();
         saved.read_again()?;
-        for (at, event) in saved.recorded.events.iter().skip(printed) {
-            let lines = reporter.event(&saved.stored.plan, *at, event);
-            if !lines.is_empty() {
-                console.result(&lines);
-            }
-        }
+        reporter.print(console, saved.plan(), saved.recorded.events.get(printed..).unwrap_or_default());
         printed = saved.recorded.events.len();
         if !alive {
-            for command in next_command::of_run(cli, &saved, &saved.scheduler(), alive) {
-                console.say(&format!("{CYAN}next{RESET}: {command}"));
-            }
+            next_command::print(cli, &saved);
             return Ok(Exit::Done);
         }
         // A long journal takes time to read. This must not slow down the run.
-        std::thread::sleep(PAUSE.max(start.elapsed() * 10));
+        std::thread::sleep(POLL_INTERVAL.max(start.elapsed() * 10));
     }
 }
 
 /// Serves the page of a run on this machine until the process ends. Without a port, uses a free one.
 pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Result<Exit, Error> {
-    let (console, saved, key) = (cli.console, SavedRun::open(cli, run)?, random_code(KEY)?);
+    let (console, saved, key) = (cli.console, SavedRun::open(cli, run)?, random_code(KEY_LENGTH)?);
     saved.must_be_here("watch")?;
     let cannot = |what: &str, e: &std::io::Error| Error::environment(format!("cannot {what}: {}", reason(e)));
     // One thread is enough for a few readers, and leaves the others to the run.
@@ -77,10 +65,10 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
         let cli = Cli { global: cli.global.clone(), console };
         // An earlier run can be large, so read it only once.
         let durations = Durations::before(&cli, &saved.folder);
-        let follower = Mutex::new(Follower { cli, saved, durations, length: 0 });
+        let served = Mutex::new(ServedRun { cli, saved, durations, length: 0 });
         let newest = move |seen: &str| {
-            let mut follower = follower.lock().unwrap_or_else(PoisonError::into_inner);
-            follower.newest(seen).map_err(|error| error.message)
+            let mut served = served.lock().unwrap_or_else(PoisonError::into_inner);
+            served.newest(seen).map_err(|error| error.message)
         };
         serve(listener, key, Arc::new(newest)).await;
         Ok(Exit::Done)
@@ -88,7 +76,7 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
 }
 
 /// A run whose page is served.
-struct Follower {
+struct ServedRun {
     cli: Cli,
     saved: SavedRun,
     /// The expected durations of its steps, as known at its start.
@@ -97,47 +85,28 @@ struct Follower {
     length: u64,
 }
 
-impl Follower {
+impl ServedRun {
     /// Returns the newest page, or `None` if the tag is still the newest.
     fn newest(&mut self, seen: &str) -> Result<Option<Page>, Error> {
         let alive = self.saved.is_alive();
-        let journal = self.saved.folder.path().join("journal.jsonl");
-        let length = fs::metadata(&journal).map(|file| file.len());
-        let length = length.map_err(|e| Error::of_file(Exit::Environment, "read", &journal, &e))?;
+        let journal = self.saved.folder.journal();
+        let length =
+            journal.metadata().map_err(|e| Error::of_file(Exit::Environment, "read", &journal, &e))?.len();
         if length != self.length {
             self.saved.read_again()?;
             self.length = length;
         }
-        let tag = format!("\"{length}-{alive}-{}\"", self.saved.now(alive) / UPDATE);
+        let tag = format!("\"{length}-{alive}-{}\"", self.saved.now(alive) / REFRESH_MS);
         Ok((tag != seen).then(|| Page { html: html(&self.cli, &self.saved, &self.durations), tag }))
     }
 }
 
 fn html(cli: &Cli, saved: &SavedRun, durations: &Durations) -> String {
-    let why = Why::new(saved);
-    let (scheduler, alive) = (why.scheduler(), why.is_alive());
-    let state = scheduler.state();
-    let state_word = match state.mode {
-        Mode::Going | Mode::Stopping | Mode::RollingBack if !alive => "interrupted",
-        Mode::Going | Mode::Stopping | Mode::RollingBack | Mode::Paused | Mode::Finished(_) => {
-            for_people(word(state.mode))
-        }
-    };
-    let command = |command: &str| {
-        let command = format!("kup {command} {}", saved.folder.run());
-        cli.global.of_run(&saved.folder).complete(&command)
-    };
-    let mut next = next_command::of_run(cli, saved, scheduler, alive);
+    let run = Snapshot::new(saved);
+    let mut next = next_command::for_run(cli, saved, run.alive);
     // An active run can wait for an approval, while its other steps continue.
-    if alive && next.is_empty() && !state.open_approvals.is_empty() {
-        next.push(command("approve"));
+    if run.alive && next.is_empty() && !saved.state().open_approvals.is_empty() {
+        next.push(saved.command("approve"));
     }
-    let live = Live {
-        scheduler,
-        alive,
-        now: saved.now(alive),
-        left: left(saved, scheduler, &saved.summary(), alive, || durations.clone()),
-        again: command("watch --web"),
-    };
-    live_page(saved, state_word, &why.run(), &next, &live)
+    page(&run, &next, Some(&Live { left: run.time_left(|| durations.clone()) }))
 }

@@ -22,7 +22,8 @@ use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
-use crate::record::saved_run::{Place, SavedRun};
+use crate::record::place::Place;
+use crate::record::saved_run::SavedRun;
 use crate::run::control_socket::{Request, without_effect};
 use crate::run::random_code::random_code;
 
@@ -30,9 +31,9 @@ use crate::run::random_code::random_code;
 const KUBECONFIG: &str = "KUP_JOURNAL_KUBECONFIG";
 
 /// How often a process looks for answers.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to wait until a process takes an answer and carries it out.
-const PATIENCE: Duration = Duration::from_secs(20);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The namespace with the Secrets of runs.
 #[derive(Clone)]
@@ -63,13 +64,13 @@ impl SecretStore {
         // The threads are needed until the process ends.
         std::mem::forget(threads);
         let chosen = std::env::var_os(KUBECONFIG).filter(|file| !file.is_empty()).map(PathBuf::from);
-        let (kubeconfig, context) = (cli.global.kubeconfig.clone(), cli.global.context.clone());
+        let own = cli.global.connection();
         let connected = run_on(&runtime, async move {
             if chosen.is_some() {
                 return live::connect(&Connect { kubeconfig: chosen, context: None }).await;
             }
             match live::connect_inside().await {
-                Err(ConnectError::Missing(_)) => live::connect(&Connect { kubeconfig, context }).await,
+                Err(ConnectError::Missing(_)) => live::connect(&own).await,
                 connected => connected,
             }
         });
@@ -149,13 +150,13 @@ impl Owner {
                             return left.unwrap_or_else(|error| ignored(console, &error.to_string()));
                         }
                     }
-                    Err(error) if !is_reported => {
+                    Err(_) if is_reported => {}
+                    Err(error) => {
                         is_reported = true;
                         ignored(console, &error.to_string());
                     }
-                    Err(_) => {}
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
     }
@@ -164,11 +165,7 @@ impl Owner {
     pub(crate) fn answers(&self, plan: &Plan) -> Result<Vec<Input>, Error> {
         let secrets = self.writer.secrets().clone();
         let answer = self.store.wait(async move { secrets.take_answer().await })?;
-        let inputs = answer.map_or(Ok(Vec::new()), |answer| read_answer(&answer, plan, true));
-        Ok(inputs.unwrap_or_else(|why| {
-            ignored(self.store.console, &why);
-            Vec::new()
-        }))
+        Ok(answer.map_or(Vec::new(), |answer| inputs_of(&answer, plan, true, self.store.console)))
     }
 
     /// Returns the number of this process, which is higher than those of all earlier processes of the run.
@@ -199,25 +196,21 @@ async fn carry_out(
     is_paused: bool,
     console: Console,
 ) -> bool {
-    match read_answer(answer, plan, is_paused) {
-        Ok(all) => {
-            for input in all {
-                if inputs.send(input).await.is_err() {
-                    return false;
-                }
-            }
+    for input in inputs_of(answer, plan, is_paused, console) {
+        if inputs.send(input).await.is_err() {
+            return false;
         }
-        Err(why) => ignored(console, &why),
     }
     true
 }
 
-/// Returns the inputs for a run that an answer contains.
-fn read_answer(answer: &str, plan: &Plan, is_paused: bool) -> Result<Vec<Input>, String> {
-    let requests: Vec<Request> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
-    let all: Result<Vec<_>, _> =
-        requests.into_iter().map(|request| request.inputs(plan, is_paused)).collect();
-    Ok(all?.into_iter().flatten().collect())
+/// Returns the inputs for a run that an answer contains. An invalid answer is reported, and has none.
+fn inputs_of(answer: &str, plan: &Plan, is_paused: bool, console: Console) -> Vec<Input> {
+    let read = || -> Result<Vec<Vec<Input>>, String> {
+        let requests: Vec<Request> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
+        requests.into_iter().map(|request| request.inputs(plan, is_paused)).collect()
+    };
+    read().inspect_err(|why| ignored(console, why)).unwrap_or_default().concat()
 }
 
 fn ignored(console: Console, why: &str) {
@@ -243,10 +236,10 @@ impl Elsewhere {
     /// Leaves requests for the process of the run, and waits until it takes them. If the run is active, also waits until its
     /// journal confirms them, because a run that ends or pauses at this moment loses them.
     pub(crate) fn leave(&self, saved: &SavedRun, requests: &[Request]) -> Result<(), Error> {
-        let refused = |why: String| Error::usage(why).see_status(saved.folder.run());
-        let (mut scheduler, now) = (saved.scheduler(), saved.now(false));
+        let refused = |why: String| Error::usage(why).see_status(saved.id());
+        let (mut scheduler, now) = (saved.scheduler().clone(), saved.now(false));
         for request in requests {
-            let inputs = request.clone().inputs(&saved.stored.plan, saved.is_stopped()).map_err(refused)?;
+            let inputs = request.clone().inputs(saved.plan(), saved.is_stopped()).map_err(refused)?;
             inputs.into_iter().for_each(|input| scheduler.handle(now, input));
         }
         if saved.is_stopped() && scheduler.poll_event().is_none() {
@@ -256,7 +249,7 @@ impl Elsewhere {
         let secrets = self.secrets.clone();
         self.store.wait(async move { secrets.leave_answer(&answer).await })?;
         let (start, mut is_alive) = (Instant::now(), self.is_alive);
-        while is_alive && start.elapsed() < PATIENCE {
+        while is_alive && start.elapsed() < ANSWER_TIMEOUT {
             std::thread::sleep(Duration::from_millis(500));
             if self.has_answer()? {
                 continue;
@@ -268,18 +261,14 @@ impl Elsewhere {
             let secrets = self.secrets.clone();
             let Some(copy) = self.store.wait(async move { secrets.read().await })? else { break };
             let recorded = copy.restore(&Store::new(&self.copy))?.read(&saved.stored)?;
-            let is_confirmed = |request: &Request| {
-                let mut new = recorded.events.iter().skip(saved.recorded.events.len());
-                new.any(|(_, event)| request.is_confirmed_by(&saved.stored.plan, event))
-            };
-            if requests.iter().all(is_confirmed) {
+            if requests.iter().all(|request| request.is_confirmed(saved, &recorded)) {
                 return Ok(());
             }
             is_alive = copy.is_alive();
         }
         // A process that has taken the requests too late leaves them again for the next one.
         if self.is_alive && !self.has_answer()? {
-            return Err(without_effect(saved.folder.run()));
+            return Err(without_effect(saved.id()));
         }
         self.store.console.say("no kup works on this run now: the next `kup run --key` carries this out");
         Ok(())
@@ -319,6 +308,7 @@ fn opened(cli: &Cli, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -
     let root = cli.store()?.root().join("copies").join(random_code(16)?);
     let elsewhere =
         Elsewhere { store: store.clone(), secrets, is_alive: copy.is_alive(), copy: root.clone() };
-    let saved = SavedRun::load(cli, copy.restore(&Store::new(root))?)?;
-    Ok(SavedRun { place: Place::Elsewhere(Arc::new(elsewhere)), ..saved })
+    let mut saved = SavedRun::load(cli, copy.restore(&Store::new(root))?)?;
+    saved.place = Place::Elsewhere(Arc::new(elsewhere));
+    Ok(saved)
 }

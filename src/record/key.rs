@@ -8,22 +8,22 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use engine::hash::Sha256;
 use engine::params::GivenValue;
 use engine::scheduler::Input;
 use runtime::journal::{Journal, JournalError, RunDir, Store, lock_alone};
 use runtime::pod;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::args::RunArgs;
-use crate::cli::compile::own_digest;
+use crate::cli::args::{RunArgs, RunCommand};
+use crate::cli::compile::{digest, own_digest};
 use crate::cli::config::{Cli, lock_owner};
 use crate::cli::error::Error;
 use crate::cli::escape::{one_line, shell_word};
 use crate::cli::exit::Exit;
 use crate::cli::loader;
 use crate::record::in_secrets::{self, Owner, SecretStore};
-use crate::record::saved_run::{Place, SavedRun, store_of};
+use crate::record::place::{Place, is_locked, store_of};
+use crate::record::saved_run::SavedRun;
 use crate::run::execute::Claim;
 use crate::run::random_code::random_code;
 use crate::run::request::RunRequest;
@@ -33,7 +33,7 @@ const FILE: &str = "key.json";
 
 /// The request for a run. The same key cannot be used for another request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Asked {
+struct KeyedRequest {
     key: String,
     /// The playbook, as it was written.
     playbook: String,
@@ -45,14 +45,14 @@ struct Asked {
 
 /// The content of the file of a key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Last {
+struct KeyFile {
     /// The ID of the run.
     run: String,
     /// The last process of this machine that has written the run to Secrets.
     writer: String,
 }
 
-impl Last {
+impl KeyFile {
     fn write(&self, mut file: &File) -> std::io::Result<()> {
         let text = serde_json::to_vec(self)?;
         // The file is never empty, so that a kill or a full disk does not lose the run.
@@ -65,10 +65,10 @@ impl Last {
 
 /// A key that only this process can use.
 pub(crate) struct RunKey {
-    asked: Asked,
+    asked: KeyedRequest,
     stays: bool,
     file: File,
-    last: Last,
+    last: KeyFile,
     /// The ID of the run, if it has begun.
     run: OnceLock<String>,
     secrets: Option<SecretStore>,
@@ -78,14 +78,12 @@ pub(crate) struct RunKey {
 }
 
 impl RunKey {
-    /// Reserves a key for this process. Fails if another process of this machine uses it. With `stays`, the process stays
-    /// while the run is paused.
+    /// Reserves a key for this process. Fails if another process of this machine uses it.
     pub(crate) fn take(
         cli: &Cli,
         key: &str,
-        stays: bool,
         request: &RunRequest,
-        args: &RunArgs,
+        command: &RunCommand,
     ) -> Result<RunKey, Error> {
         let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         let is_label = !key.starts_with('-') && !key.ends_with('-') && (1..=63).contains(&key.len());
@@ -103,14 +101,12 @@ impl RunKey {
         let locked = lock_alone(&file);
         // Read only after locking, because another process may have begun the run before.
         let last = last(&cli.store()?, key);
-        match locked {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
-                return Err(Error::new(Exit::Locked, format!("another kup works on the key `{key}`"))
-                    .hint(format!("wait for it, or look at it with `kup status {key}`")));
+        locked.map_err(|error| match error {
+            TryLockError::WouldBlock => {
+                busy(key).hint(format!("wait for it, or look at it with `kup status {key}`"))
             }
-            Err(TryLockError::Error(e)) => return Err(failed(e)),
-        }
+            TryLockError::Error(e) => failed(e),
+        })?;
         let namespace = cli.global.journal.as_deref();
         if namespace.is_some()
             && std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
@@ -123,9 +119,9 @@ impl RunKey {
         let owner = lock_owner();
         let me =
             format!("{}@{}, process {} ({})", owner.user, owner.host, std::process::id(), random_code(6)?);
-        let asked = Asked::new(key, request, args, namespace)?;
+        let asked = KeyedRequest::new(key, request, &command.args, namespace)?;
         let (run, owner) = (OnceLock::new(), OnceLock::new());
-        Ok(RunKey { asked, stays, file, last, run, secrets, me, owner })
+        Ok(RunKey { asked, stays: command.stay, file, last, run, secrets, me, owner })
     }
 
     /// Returns the run of the key, or `None` if it has not begun. Fails if another process works on it, or if it was asked to
@@ -153,17 +149,13 @@ impl RunKey {
     /// Reads the run, which must have begun.
     pub(crate) fn saved(&self, cli: &Cli) -> Result<SavedRun, Error> {
         let run = self.run.get().ok_or(JournalError::NoRuns)?;
-        let saved = SavedRun::load(cli, cli.store()?.open(Some(run))?)?;
-        Ok(SavedRun { place: self.place(), ..saved })
+        SavedRun::load(cli, cli.store()?.open(Some(run))?).map(|saved| self.owned(saved))
     }
 
-    fn place(&self) -> Place {
-        self.owner.get().map_or(Place::Here, |owner| Place::Owned(owner.clone()))
-    }
-
-    /// Returns whether this process stays while the run is paused.
-    pub(crate) fn stays(&self) -> bool {
-        self.stays
+    /// Marks a run in Secrets as the one of this process.
+    pub(crate) fn owned(&self, mut saved: SavedRun) -> SavedRun {
+        saved.place = self.owner.get().map_or(saved.place, |owner| Place::Owned(owner.clone()));
+        saved
     }
 
     /// Returns the options that give the same key to another `kup run`, such as ` --key dev-1 --stay`. They begin with a space.
@@ -196,10 +188,10 @@ impl RunKey {
         self.remember(folder.run())
     }
 
-    /// With `--journal`, stores a new run in Secrets before it starts. Returns where the run is kept.
-    pub(crate) fn publish(&self, folder: &RunDir, journal: &mut Journal) -> Result<Place, Error> {
-        let Some(secrets) = &self.secrets else { return Ok(Place::Here) };
-        let path = folder.path().join("journal.jsonl");
+    /// With `--journal`, stores a new run in Secrets before it starts.
+    pub(crate) fn publish(&self, folder: &RunDir, journal: &mut Journal) -> Result<(), Error> {
+        let Some(secrets) = &self.secrets else { return Ok(()) };
+        let path = folder.journal();
         let header = fs::read(&path).map_err(|e| Error::of_file(Exit::Environment, "read", &path, &e))?;
         let (all, report, me) = (secrets.run(&self.asked.key), secrets.report(), self.me.clone());
         let (run, files) = (folder.run().to_string(), folder.pack()?);
@@ -207,24 +199,22 @@ impl RunKey {
         let owner = Owner::new(secrets.clone(), secrets.wait(begun)?);
         owner.keep(journal);
         let _ = self.owner.set(owner);
-        Ok(self.place())
+        Ok(())
     }
 
     /// Writes the file of the key.
     fn remember(&self, run: &str) -> Result<(), Error> {
         let _ = self.run.set(run.to_string());
         let writer = if self.secrets.is_some() { self.me.clone() } else { String::new() };
-        let written = Last { run: run.to_string(), writer }.write(&self.file);
+        let written = KeyFile { run: run.to_string(), writer }.write(&self.file);
         written.map_err(|e| {
             Error::environment(format!("cannot write the file of the key `{}`: {e}", self.asked.key))
         })
     }
 
     fn must_be_same(&self, saved: &SavedRun) -> Result<(), Error> {
-        let run = saved.folder.run();
-        let failed = |e: std::io::Error| {
-            Error::of_file(Exit::Environment, "read", &saved.folder.path().join(FILE), &e)
-        };
+        let run = saved.id();
+        let failed = |e| Error::of_file(Exit::Environment, "read", &saved.folder.path().join(FILE), &e);
         let before = asked(&saved.folder).map_err(failed)?;
         let Some(difference) = self.asked.difference(&before) else { return Ok(()) };
         Err(Error::usage(format!("run {run} has the key `{}`, but {difference}", self.asked.key))
@@ -232,8 +222,13 @@ impl RunKey {
     }
 }
 
-impl Asked {
-    fn new(key: &str, request: &RunRequest, args: &RunArgs, journal: Option<&str>) -> Result<Asked, Error> {
+impl KeyedRequest {
+    fn new(
+        key: &str,
+        request: &RunRequest,
+        args: &RunArgs,
+        journal: Option<&str>,
+    ) -> Result<KeyedRequest, Error> {
         let args = args.clone().corrected();
         let value = |(name, given): (String, GivenValue)| {
             let param = request.program.params.iter().find(|param| param.name == name);
@@ -247,23 +242,20 @@ impl Asked {
         };
         // The same file can have another path on another machine.
         let hosts = args.hosts.as_deref().map(|path| loader::read(path, "hosts file")).transpose()?;
-        let hosts = hosts.map(|text| {
-            let mut hash = Sha256::default();
-            hash.update(text);
-            format!("a file with the hash {:.12}", hash.hex())
-        });
+        let hosts = hosts.map(|text| format!("a file with the hash {:.12}", digest(&text)));
         let options = [
             ("--without", names(args.without)),
             ("--only", names(args.only)),
             ("--hosts", hosts.unwrap_or_default()),
             ("--sim", args.sim.unwrap_or_default()),
-            ("--seed", if args.seed == 0 { String::new() } else { args.seed.to_string() }),
+            ("--seed", args.seed.filter(|seed| *seed != 0).map_or(String::new(), |seed| seed.to_string())),
             ("--fault", args.fault.join(", ")),
+            ("--answer", args.answer.join(", ")),
             ("--no-cluster", if args.no_cluster { "given".to_string() } else { String::new() }),
             ("--journal", journal.unwrap_or_default().to_string()),
         ];
         let options = options.into_iter().filter(|(_, value)| !value.is_empty());
-        Ok(Asked {
+        Ok(KeyedRequest {
             key: key.to_string(),
             playbook: args.file.map(|file| file.to_string_lossy().into_owned()).unwrap_or_default(),
             text: own_digest(&request.sources),
@@ -273,7 +265,7 @@ impl Asked {
     }
 
     /// Returns how an earlier request differs from this one, or `None` if it is the same.
-    fn difference(&self, before: &Asked) -> Option<String> {
+    fn difference(&self, before: &KeyedRequest) -> Option<String> {
         let (now, then) = (one_line(&self.playbook), one_line(&before.playbook));
         match (self.text == before.text, now == then) {
             // The same file can have another path on another machine.
@@ -297,12 +289,16 @@ impl Asked {
     }
 }
 
+fn busy(key: &str) -> Error {
+    Error::new(Exit::Locked, format!("another kup works on the key `{key}`"))
+}
+
 fn path(store: &Store, key: &str) -> PathBuf {
     store.root().join("keys").join(key)
 }
 
-fn last(store: &Store, key: &str) -> Last {
-    let Ok(text) = fs::read(path(store, key)) else { return Last::default() };
+fn last(store: &Store, key: &str) -> KeyFile {
+    let Ok(text) = fs::read(path(store, key)) else { return KeyFile::default() };
     // After a kill, the rest of a longer value can follow.
     let mut values = serde_json::Deserializer::from_slice(&text).into_iter();
     values.next().and_then(Result::ok).unwrap_or_else(|| {
@@ -311,13 +307,13 @@ fn last(store: &Store, key: &str) -> Last {
             |run: &String| store.get(run).and_then(|folder| key_of(&folder)).is_some_and(|own| own == key);
         let run =
             store.list().unwrap_or_default().into_iter().rfind(|run| has_key(run) && store.has_begun(run));
-        Last { run: run.unwrap_or_default(), ..Last::default() }
+        KeyFile { run: run.unwrap_or_default(), ..KeyFile::default() }
     })
 }
 
 /// Reads what a run was asked to do.
-fn asked(folder: &RunDir) -> std::io::Result<Asked> {
-    Ok(serde_json::from_slice(&fs::read(folder.path().join(FILE))?)?)
+fn asked(folder: &RunDir) -> std::io::Result<KeyedRequest> {
+    folder.read_json(FILE)
 }
 
 /// Returns the key of a run, if it has one.
@@ -325,10 +321,10 @@ pub(crate) fn key_of(folder: &RunDir) -> Option<String> {
     asked(folder).ok().map(|asked| asked.key)
 }
 
-/// Returns the key and the namespace of a run that is in Secrets, so that its folder is only a copy.
-pub(crate) fn kept_in(folder: &RunDir) -> Option<(String, String)> {
-    let mut asked = asked(folder).ok()?;
-    Some((asked.key, asked.options.remove("--journal")?))
+/// Returns where the run of a folder is kept.
+pub(super) fn place_of(folder: &RunDir) -> Place {
+    let Ok(KeyedRequest { key, mut options, .. }) = asked(folder) else { return Place::Here };
+    options.remove("--journal").map_or(Place::Here, |namespace| Place::Copy { key, namespace })
 }
 
 /// Returns whether a process of this machine keeps a run with a key, even if the run is paused.
@@ -336,9 +332,7 @@ pub(crate) fn has_process(folder: &RunDir) -> bool {
     let (Some(root), Ok(asked)) = (store_of(folder), asked(folder)) else { return false };
     let store = Store::new(root);
     // The key has another run if its Secrets were deleted.
-    last(&store, &asked.key).run == folder.run()
-        && File::open(path(&store, &asked.key))
-            .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    last(&store, &asked.key).run == folder.run() && is_locked(&path(&store, &asked.key))
 }
 
 /// Opens the run of a key, or returns `None` if it has not begun. With `--journal`, reads it from Secrets. Many threads can
@@ -354,8 +348,7 @@ pub(crate) fn open(cli: &Cli, key: &str) -> Result<Option<SavedRun>, Error> {
 /// Returns the path of the journal of the run on this machine with a key.
 pub(crate) fn journal(cli: &Cli, key: &str) -> Option<PathBuf> {
     let store = cli.store().ok()?;
-    let run = run_of(&store, key)?;
-    Some(store.root().join("runs").join(run).join("journal.jsonl"))
+    Some(store.get(&run_of(&store, key)?)?.journal())
 }
 
 /// Lets the next process with a key of this machine begin another run. The earlier run stays in the list.
@@ -364,10 +357,8 @@ pub(crate) fn release(cli: &Cli, key: &str) -> Result<(), Error> {
     let failed = |e: std::io::Error| Error::of_file(Exit::Environment, "write", &path, &e);
     let file = OpenOptions::new().write(true).open(&path).map_err(failed)?;
     match lock_alone(&file) {
-        Ok(()) => Last::default().write(&file).map_err(failed),
-        Err(TryLockError::WouldBlock) => {
-            Err(Error::new(Exit::Locked, format!("another kup works on the key `{key}`")))
-        }
+        Ok(()) => KeyFile::default().write(&file).map_err(failed),
+        Err(TryLockError::WouldBlock) => Err(busy(key)),
         Err(TryLockError::Error(e)) => Err(failed(e)),
     }
 }
@@ -394,7 +385,7 @@ mod tests {
 
     #[test]
     fn a_difference_is_named() {
-        let asked = |playbook: &str, text: &str, target: &str, without: &str| Asked {
+        let asked = |playbook: &str, text: &str, target: &str, without: &str| KeyedRequest {
             key: String::new(),
             playbook: playbook.into(),
             text: text.into(),
@@ -412,10 +403,11 @@ mod tests {
         assert_eq!(before("std/x", "", "v1.34.2", "w1"), differs("its playbook is `std/x`, not `up.kup`"));
         let target = "`target` was `v1.34.1` when it began, and is `v1.34.2` now";
         assert_eq!(before("up.kup", "a1", "v1.34.1", "w1"), differs(target));
-        let none = Asked { options: BTreeMap::new(), ..now.clone() };
+        let none = KeyedRequest { options: BTreeMap::new(), ..now.clone() };
         let without = "`--without` was not given when it began, and is `w1` now";
         assert_eq!(now.difference(&none), differs(without));
-        let (one, other) = (Asked { playbook: "std/a".into(), ..Asked::default() }, Asked::default());
+        let (one, other) =
+            (KeyedRequest { playbook: "std/a".into(), ..KeyedRequest::default() }, KeyedRequest::default());
         assert_eq!(one.difference(&one), None);
         assert!(one.difference(&other).is_some());
     }

@@ -2,4 +2,5 @@
 
 pub(crate) mod in_secrets;
 pub(crate) mod key;
+pub(crate) mod place;
 pub(crate) mod saved_run;

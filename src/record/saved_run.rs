@@ -1,29 +1,28 @@
-//! A stored run with its folder, its plan and its journal, for commands that show or continue it.
+//! The record of a run: its plan, its events, and the state and the summary that result from them. A command reads and
+//! replays the journal once, and then asks the record.
 
 use std::collections::BTreeSet;
-use std::fs::{File, TryLockError};
-use std::path::Path;
 use std::sync::Arc;
 
 use engine::event::{Event, Outcome};
 use engine::params::Origin;
-use engine::scheduler::{Mode, Scheduler};
-use runtime::journal::{Journal, JournalError, Records, RunDir, SecretsError, Store, StoredPlan};
+use engine::plan::Plan;
+use engine::scheduler::{Input, Mode, Scheduler, State};
+use runtime::journal::{Journal, JournalError, Records, RunDir, SecretsError, StoredPlan};
 use runtime::local_files;
 use runtime::lock::LockError;
 use serde::Serialize;
 
 use crate::cli::args::Global;
 use crate::cli::config::Cli;
-use crate::cli::console::{RESET, YELLOW};
 use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
+use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
-use crate::record::in_secrets::{self, Elsewhere, Owner};
 use crate::record::key;
+use crate::record::place::Place;
 use crate::report::RunSummary;
 
-/// A run on disk.
+/// The record of a run.
 pub(crate) struct SavedRun {
     /// The folder of the run.
     pub(crate) folder: RunDir,
@@ -35,191 +34,142 @@ pub(crate) struct SavedRun {
     pub(crate) place: Place,
     /// The options for proposed commands. The hints in the events have them already.
     pub(crate) options: Global,
-}
-
-/// Where a run is kept.
-#[derive(Clone)]
-pub(crate) enum Place {
-    /// In its folder.
-    Here,
-    /// In Secrets, and this process works on it. The folder is a copy.
-    Owned(Arc<Owner>),
-    /// In Secrets, and another process works on it. The folder is a copy.
-    Elsewhere(Arc<Elsewhere>),
+    scheduler: Scheduler,
+    summary: RunSummary,
 }
 
 impl SavedRun {
-    /// Opens a run by its key, its ID or a prefix of the ID. Without one, opens the latest run. With `--journal`, opens the run
-    /// with this key or ID of any machine.
-    pub(crate) fn open(cli: &Cli, run: Option<&str>) -> Result<SavedRun, Error> {
-        let store = cli.store()?;
-        let Some(name) = run else {
-            return match cli.global.journal {
-                Some(_) => {
-                    Err(Error::usage("with `--journal`, kup needs the name of the run").hint("give its key"))
-                }
-                None => SavedRun::open_last(cli, &store),
-            };
-        };
-        if let Some(folder) = store.get(name) {
-            let saved = SavedRun::load(cli, folder)?;
-            return match key::kept_in(&saved.folder) {
-                // Another machine may have continued the run since.
-                Some((key, _)) if cli.global.journal.is_some() && !key::has_process(&saved.folder) => {
-                    let newest = key::open(cli, &key)?.filter(|newest| newest.folder.run() == name);
-                    Ok(newest.unwrap_or(saved))
-                }
-                Some(_) | None => Ok(saved),
-            };
-        }
-        match (key::open(cli, name)?, &cli.global.journal) {
-            (Some(saved), _) => Ok(saved),
-            (None, Some(namespace)) => in_secrets::open_id(cli, namespace, name),
-            (None, None) => SavedRun::load(cli, store.open(run)?),
-        }
-    }
-
-    /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
-    fn open_last(cli: &Cli, store: &Store) -> Result<SavedRun, Error> {
-        match (store.open(None), store.last_without_header()?) {
-            (Err(JournalError::NoRuns), Some(damaged)) => SavedRun::load(cli, damaged),
-            (Ok(last), Some(damaged)) => {
-                let run = one_line(damaged.run());
-                cli.console.alarm(&format!(
-                    "{YELLOW}warning{RESET}: the newer run {run} has an empty or damaged journal, so kup uses the run before it"
-                ));
-                SavedRun::load(cli, last)
-            }
-            (last, _) => SavedRun::load(cli, last?),
-        }
-    }
-
     /// Reads a run from its folder.
     pub(crate) fn load(cli: &Cli, folder: RunDir) -> Result<SavedRun, Error> {
         let failed = |e: JournalError| Error::from(e).in_run(&folder);
         let stored = folder.load().map_err(failed)?;
         let recorded = folder.read(&stored).map_err(failed)?;
-        let options = cli.global.of_run(&folder);
-        let mut saved = SavedRun { folder, stored, recorded, place: Place::Here, options };
-        saved.complete_hints();
-        Ok(saved)
+        Ok(SavedRun::new(cli, folder, stored, recorded))
+    }
+
+    /// Replays the events of a run.
+    pub(crate) fn new(cli: &Cli, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> SavedRun {
+        let (place, options) = (key::place_of(&folder), cli.global.of_run(&folder));
+        let (scheduler, summary) = replay(&stored.plan, &mut recorded, &options);
+        SavedRun { folder, stored, recorded, place, options, scheduler, summary }
     }
 
     /// Reads the journal again, because another process may have written to it.
     pub(crate) fn read_again(&mut self) -> Result<(), JournalError> {
-        self.recorded = self.folder.read(&self.stored)?;
-        self.complete_hints();
-        Ok(())
+        self.folder.read(&self.stored).map(|recorded| self.replace_events(recorded))
     }
 
-    fn complete_hints(&mut self) {
-        self.recorded.events.iter_mut().for_each(|(_, event)| self.options.complete_event(event));
-    }
-
-    /// Opens a run to continue or change it. Without an ID, opens only the last one, as `kup status` does: an earlier one may wait
-    /// for a person, or the user may have forgotten it. To name the command for it, this needs the words of the command before
-    /// the ID, and its options.
-    pub(crate) fn open_unfinished(
-        cli: &Cli,
-        run: Option<&str>,
-        words: &str,
-        options: &[(&str, &str)],
-    ) -> Result<SavedRun, Error> {
-        // With `--journal`, the user means a run in Secrets, and not the last one of this machine.
-        if run.is_some() || cli.global.journal.is_some() {
-            return SavedRun::open(cli, run);
-        }
-        let last = SavedRun::open(cli, None)?;
-        if !last.has_ended() {
-            return Ok(last);
-        }
-        let name = last.folder.run();
-        for run in cli.store()?.begun()?.iter().rev().filter(|run| *run != name) {
-            // An unreadable run is an error and is not skipped, because it may be the run that the user means.
-            let earlier = SavedRun::open(cli, Some(run))?;
-            if !earlier.has_ended() {
-                let options = options.iter().filter(|(_, value)| !value.is_empty());
-                let options: String =
-                    options.map(|(option, value)| format!(" {option} {}", shell_word(value))).collect();
-                let command = earlier.options.complete(&format!("kup {words} {run}{options}"));
-                return Err(Error::usage(format!("the last run has already ended: {name}"))
-                    .hint(format!("for an earlier one, give its ID: `{command}`")));
-            }
-        }
-        // The command reports why it refuses this run.
-        if last.is_aborted() {
-            return Ok(last);
-        }
-        Err(Error::usage("no run can be continued")
-            .hint(format!("the last one has ended: look at it with `kup status {name}`")))
-    }
-
-    /// Returns whether the run was done, rolled back or ended for good, so that nothing can continue it.
-    fn has_ended(&self) -> bool {
-        let mode = self.scheduler().state().mode;
-        matches!(mode, Mode::Finished(Outcome::Done | Outcome::Compensated)) || self.is_aborted()
-    }
-
-    /// Opens a run to roll it back. Without an ID, opens the last one, as `kup status` does. An earlier one always needs its ID,
-    /// because it may be an upgrade that works.
-    pub(crate) fn open_for_rollback(cli: &Cli, run: Option<&str>) -> Result<SavedRun, Error> {
-        let saved = SavedRun::open(cli, run)?;
-        if run.is_some() {
-            return Ok(saved);
-        }
-        let scheduler = saved.scheduler();
-        let has_nothing = match scheduler.state().mode {
-            Mode::Finished(Outcome::Compensated) => true,
-            // If there is an earlier run, the user may mean that one.
-            Mode::Finished(Outcome::Done) => {
-                cli.store()?.begun()?.len() > 1
-                    && scheduler.point_of_no_return().is_none()
-                    && !scheduler.plan().ids().any(|id| scheduler.can_undo(id))
-            }
-            // `kup status` proposes to roll back such a run. The rollback ends it, even if no step has to be undone.
-            Mode::Finished(Outcome::Failed | Outcome::Paused)
-            | Mode::Going
-            | Mode::Paused
-            | Mode::Stopping
-            | Mode::RollingBack => false,
-        };
-        if has_nothing {
-            let (last, runs) = (saved.folder.run(), cli.global.complete("kup runs"));
-            return Err(Error::usage(format!("the last run has nothing to undo: {last}"))
-                .hint(format!("to undo an earlier one, give its ID: `{runs}` lists them")));
-        }
-        Ok(saved)
-    }
-
-    /// Opens the journal to append to it. Fails if another process is writing it.
-    pub(crate) fn open_journal(&self) -> Result<(Journal, Records), JournalError> {
-        let run = self.folder.run();
-        match (&self.place, key::kept_in(&self.folder)) {
-            (Place::Elsewhere(_), _) => return Err(JournalError::Busy(run.to_string())),
-            (Place::Here, Some((_, namespace))) => {
+    /// Opens the journal to append to it. Fails if another process is writing it. This reads the journal again under its
+    /// lock, because another process may have written to it before.
+    pub(crate) fn open_journal(&mut self) -> Result<Journal, JournalError> {
+        let run = self.id();
+        match &self.place {
+            Place::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
+            Place::Copy { namespace, .. } => {
                 return Err(JournalError::Content(format!(
                     "run {run} is in Secrets, and this machine has only a copy; add `--journal {namespace}`"
                 )));
             }
-            (Place::Here | Place::Owned(_), _) => {}
+            Place::Here | Place::Owned(_) => {}
         }
         // A simulated run can be lost when the power fails, so its journal is not synced to the disk.
         let (mut journal, recorded) = self.folder.resume(&self.stored, !self.is_simulated())?;
         if let Place::Owned(owner) = &self.place {
             owner.keep(&mut journal);
         }
-        Ok((journal, recorded))
+        self.replace_events(recorded);
+        Ok(journal)
+    }
+
+    fn replace_events(&mut self, mut recorded: Records) {
+        (self.scheduler, self.summary) = replay(self.plan(), &mut recorded, &self.options);
+        self.recorded = recorded;
+    }
+
+    /// Adds an event that this process has written to the journal. Returns it with complete hints.
+    pub(crate) fn add(&mut self, at: u64, mut event: Event) -> &Event {
+        self.scheduler.apply(at, &event);
+        self.options.complete_event(&mut event);
+        self.summary.add(&self.stored.plan, at, &event);
+        self.recorded.events.push((at, event));
+        &self.recorded.events[self.recorded.events.len() - 1].1
+    }
+
+    /// Writes a decision to the journal of an inactive run, which does not continue. `otherwise` explains why a decision
+    /// has no effect.
+    pub(crate) fn append(&mut self, input: Input, otherwise: &str) -> Result<(), Error> {
+        let mut journal = self.open_journal()?;
+        let (at, mut scheduler) = (journal.last_at(), self.scheduler.clone());
+        scheduler.handle(at, input);
+        let events = std::iter::from_fn(|| scheduler.poll_event());
+        // For a retry, the scheduler would also continue the run.
+        let events =
+            events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
+        let events: Vec<_> = events.map(|event| (at, event)).collect();
+        if events.is_empty() {
+            return Err(self.refusal(&format!("was not changed: {otherwise}")));
+        }
+        journal.append(&events)?;
+        for (at, event) in events {
+            self.add(at, event);
+        }
+        Ok(())
+    }
+
+    /// Returns the ID of the run.
+    pub(crate) fn id(&self) -> &str {
+        self.folder.run()
+    }
+
+    /// Returns the plan of the run.
+    pub(crate) fn plan(&self) -> &Plan {
+        &self.stored.plan
     }
 
     /// Returns the scheduler in the state that the journal describes.
-    pub(crate) fn scheduler(&self) -> Scheduler {
-        let plan = Arc::new(self.stored.plan.clone());
-        Scheduler::replay(plan, self.recorded.header.seed, self.recorded.events.iter().cloned())
+    pub(crate) fn scheduler(&self) -> &Scheduler {
+        &self.scheduler
     }
 
-    /// Summarizes the events of the run.
-    pub(crate) fn summary(&self) -> RunSummary {
-        RunSummary::of(&self.stored.plan, &self.recorded.events)
+    /// Returns the state that the journal describes.
+    pub(crate) fn state(&self) -> &State {
+        self.scheduler.state()
+    }
+
+    /// Returns the summary of the events.
+    pub(crate) fn summary(&self) -> &RunSummary {
+        &self.summary
+    }
+
+    /// Returns how the run has stopped, or `None` if it is active or was interrupted.
+    pub(crate) fn outcome(&self) -> Option<Outcome> {
+        match self.state().mode {
+            Mode::Finished(outcome) => Some(outcome),
+            Mode::Paused => Some(Outcome::Paused),
+            Mode::Going | Mode::Stopping | Mode::RollingBack => None,
+        }
+    }
+
+    /// Returns why the run is paused, if it is.
+    pub(crate) fn pause(&self) -> Option<&str> {
+        self.summary.pause().filter(|_| self.is_paused())
+    }
+
+    /// Returns the nodes that a user has left out, before the start of the run or later.
+    pub(crate) fn left_out(&self) -> Vec<String> {
+        let before = &self.stored.inventory.excluded;
+        let later = self.state().excluded_nodes.iter().filter(|node| !before.contains(node));
+        before.iter().chain(later).cloned().collect()
+    }
+
+    /// Returns a complete command for the run, such as `kup resume RUN --context blue`.
+    pub(crate) fn command(&self, verb: &str) -> String {
+        self.options.complete(&format!("kup {verb} {}", self.id()))
+    }
+
+    /// Returns the error for a command that does not fit the state of the run. `why` follows the name of the run.
+    pub(crate) fn refusal(&self, why: &str) -> Error {
+        Error::usage(format!("run {} {why}", self.id())).see_status(self.id())
     }
 
     /// Describes the run in a question to the user: the title of its playbook, and the parameters that were given.
@@ -242,13 +192,9 @@ impl SavedRun {
 
     /// Returns the local files of the steps that have failed. A person may repair them, also in a run with `--plan`.
     fn files_of_failed_steps(&self) -> BTreeSet<&str> {
-        let (plan, mut files) = (&self.stored.plan, BTreeSet::new());
-        for (_, event) in &self.recorded.events {
-            if let Event::StepFailed { step, .. } | Event::UndoFailed { step, .. } = event {
-                files.extend(local_files::of_step(&plan.files, plan.step(*step)));
-            }
-        }
-        files
+        let (plan, mut failed) = (self.plan(), self.summary.failed_attempts());
+        failed.retain(|(_, failed)| failed.attempt.is_last());
+        failed.iter().flat_map(|(id, _)| local_files::of_step(&plan.files, plan.step(*id))).collect()
     }
 
     /// Lets this process use the files of failed steps as they are now, because a person continues the run.
@@ -259,13 +205,13 @@ impl SavedRun {
     }
 
     /// Fails if the run was started with `--plan`, and a step that has not started would read a changed file.
-    pub(crate) fn must_have_same_files(&self, scheduler: &Scheduler) -> Result<(), Error> {
-        let (plan, run) = (&self.stored.plan, self.folder.run());
+    pub(crate) fn must_have_same_files(&self) -> Result<(), Error> {
+        let (plan, run) = (&self.stored.plan, self.id());
         if !plan.files.are_fixed {
             return Ok(());
         }
         let (changed, repaired) = (self.changed_files(), self.files_of_failed_steps());
-        let open = plan.ids().filter(|id| scheduler.may_still_start(*id));
+        let open = plan.ids().filter(|id| self.scheduler.may_still_start(*id));
         let mut needed = open.flat_map(|id| local_files::of_step(&plan.files, plan.step(id)));
         let Some(path) = needed.find(|path| changed.contains(path) && !repaired.contains(path)) else {
             return Ok(());
@@ -279,19 +225,27 @@ impl SavedRun {
 
     /// Returns whether the run is paused.
     pub(crate) fn is_paused(&self) -> bool {
-        matches!(self.scheduler().state().mode, Mode::Paused | Mode::Finished(Outcome::Paused))
+        self.outcome() == Some(Outcome::Paused)
     }
 
     /// Returns whether the run is paused or has ended.
     pub(crate) fn is_stopped(&self) -> bool {
-        matches!(self.scheduler().state().mode, Mode::Paused | Mode::Finished(_))
+        self.outcome().is_some()
+    }
+
+    /// Returns whether the run is done or was rolled back.
+    pub(crate) fn is_over(&self) -> bool {
+        matches!(self.outcome(), Some(Outcome::Done | Outcome::Compensated))
+    }
+
+    /// Returns whether the run is over or was ended for good, so that nothing can continue it.
+    pub(super) fn has_ended(&self) -> bool {
+        self.is_over() || self.is_aborted()
     }
 
     /// Returns whether a user has ended the run for good. It can only be rolled back.
-    fn is_aborted(&self) -> bool {
-        let scheduler = self.scheduler();
-        let state = scheduler.state();
-        state.mode == Mode::Finished(Outcome::Failed) && state.aborted && !state.rollback_started
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.outcome() == Some(Outcome::Failed) && self.state().aborted && !self.state().rollback_started
     }
 
     /// Fails if a user has ended the run for good.
@@ -299,7 +253,7 @@ impl SavedRun {
         if !self.is_aborted() {
             return Ok(());
         }
-        let name = self.folder.run();
+        let name = self.id();
         let error = Error::usage(format!("run {name} was ended for good"))
             .hint("start a new run: it checks each step again");
         Err(match self.scheduler().point_of_no_return() {
@@ -308,42 +262,16 @@ impl SavedRun {
         })
     }
 
-    /// Returns whether only another process can continue the run or change it, so that this one has to ask it.
-    pub(crate) fn has_other_process(&self) -> bool {
-        matches!(self.place, Place::Elsewhere(_)) || self.is_alive()
-    }
-
-    /// Fails if the run belongs to another machine, for commands that only work on its own one.
-    pub(crate) fn must_be_here(&self, verb: &str) -> Result<(), Error> {
-        match &self.place {
-            Place::Elsewhere(_) => Err(Error::usage(format!("`kup {verb}` does not work with `--journal`"))
-                .hint("look at the run with `kup status`; `kup run --key` continues it on this machine")),
-            Place::Here | Place::Owned(_) => Ok(()),
-        }
-    }
-
-    /// Returns whether a process is executing the run, or keeps it while it is paused. An executing process holds the lock of
-    /// the journal. One that stays holds the lock of the key.
-    pub(crate) fn is_alive(&self) -> bool {
-        if let Place::Elsewhere(elsewhere) = &self.place {
-            return elsewhere.is_alive;
-        }
-        let journal = File::open(self.folder.path().join("journal.jsonl"));
-        journal.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
-            || key::has_process(&self.folder)
-    }
-
     /// Returns the time since the start of the run in milliseconds. For an active run this is the current
     /// time.
     pub(crate) fn now(&self, alive: bool) -> u64 {
-        let last = self.recorded.events.last().map_or(0, |(at, _)| *at);
+        let last = self.summary.end;
         // A simulated run has its own time.
         if !alive || self.is_simulated() {
             return last;
         }
-        let journal = self.folder.path().join("journal.jsonl");
-        let age =
-            std::fs::metadata(journal).and_then(|meta| meta.modified()).ok().and_then(|at| at.elapsed().ok());
+        let written = self.folder.journal().metadata().and_then(|meta| meta.modified());
+        let age = written.ok().and_then(|at| at.elapsed().ok());
         last.saturating_add(age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
     }
 
@@ -353,21 +281,24 @@ impl SavedRun {
     }
 }
 
+/// Returns the state and the summary after the events of a run, and completes the hints in them.
+fn replay(plan: &Plan, recorded: &mut Records, options: &Global) -> (Scheduler, RunSummary) {
+    let mut scheduler = Scheduler::new(Arc::new(plan.clone()), recorded.header.seed);
+    for (at, event) in &mut recorded.events {
+        scheduler.apply(*at, event);
+        options.complete_event(event);
+    }
+    (scheduler, RunSummary::of(plan, &recorded.events))
+}
+
 /// The host name in the journal of a simulated run.
 pub(crate) const SIMULATED: &str = "simulated";
-
-/// Returns the folder that contains all runs and the cluster locks.
-pub(crate) fn store_of(folder: &RunDir) -> Option<&Path> {
-    folder.path().parent()?.parent()
-}
 
 /// Stores options in the folder of a run. They are only used to propose commands, so an error does not stop the
 /// run.
 pub(crate) fn save_for_proposals(folder: &RunDir, file: &str, options: &impl Serialize) {
-    let path = folder.path().join(file);
-    let text = serde_json::to_vec(options).map_err(std::io::Error::from);
-    if let Err(error) = text.and_then(|text| std::fs::write(&path, text)) {
-        tracing::warn!(path = %path.display(), %error, "the options of the run were not saved");
+    if let Err(error) = folder.write_json(file, options) {
+        tracing::warn!(file, %error, "the options of the run were not saved");
     }
 }
 

@@ -20,7 +20,7 @@ use super::{Build, End, obstacle};
 use crate::plan::planning::Planned;
 
 /// kup does not rehearse more steps, so that a plan stays fast.
-const MOST_STEPS: usize = 2000;
+const MAX_STEPS: usize = 2000;
 
 /// How many unknown commands and leftovers a plan names.
 const SHOWN: usize = 6;
@@ -84,7 +84,7 @@ fn restarts_at_once(plan: &Plan) -> Vec<String> {
             )
         })
     };
-    first_few(plan.steps.iter().filter(restarts).filter(|step| lines.insert(step.span)).filter_map(warning))
+    shortened(plan.steps.iter().filter(restarts).filter(|step| lines.insert(step.span)).filter_map(warning))
 }
 
 fn rehearse(
@@ -94,9 +94,9 @@ fn rehearse(
 ) -> Result<(Vec<Violation>, Rehearsed), String> {
     let model = Model::of(&planned.plan, &planned.session, given)?;
     let steps = || planned.plan.steps.iter().filter(|step| model.has(step));
-    if steps().count() > MOST_STEPS {
+    if steps().count() > MAX_STEPS {
         return Err(format!(
-            "it has more than {MOST_STEPS} different steps; `kup rehearse` has no such limit"
+            "it has more than {MAX_STEPS} different steps; `kup rehearse` has no such limit"
         ));
     }
     let actions = stdlib::actions();
@@ -124,17 +124,16 @@ fn rehearse(
             }
             let unknown = lock(&cluster.world).unknown_commands.clone();
             if has_commands && !unknown.is_empty() {
-                let names = first_few(unknown).join(", ");
-                rehearsed
-                    .notes
-                    .push(format!("the rehearsal does not know what these commands change: {names}"));
+                let names = shortened(unknown).join(", ");
+                let note = format!("the rehearsal does not know what these commands change: {names}");
+                rehearsed.notes.push(note);
             }
             match end {
                 _ if !violations.is_empty() => {}
                 End::Finished => {
                     let leftovers = stopped_nodes(&cluster).into_iter().chain(witness.leftovers());
                     rehearsed.warnings =
-                        first_few(leftovers.map(|text| format!("at the end of the rehearsal: {text}")));
+                        shortened(leftovers.map(|text| format!("at the end of the rehearsal: {text}")));
                 }
                 _ if has_commands => {
                     let place =
@@ -160,14 +159,12 @@ fn rehearse(
 fn stopped_nodes(cluster: &Cluster) -> Vec<String> {
     let world = lock(&cluster.world);
     let nodes = world.nodes.values().filter(|node| world.store.get("nodes", "", &node.name).is_some());
-    nodes
-        .filter(|node| !node.kubelet_active)
-        .map(|node| format!("the kubelet of {} does not run", node.name))
-        .collect()
+    let stopped = nodes.filter(|node| !node.kubelet_active);
+    stopped.map(|node| format!("the kubelet of {} does not run", node.name)).collect()
 }
 
 /// Returns the first texts of a list, and then how many others it has.
-fn first_few(texts: impl IntoIterator<Item = String>) -> Vec<String> {
+fn shortened(texts: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut texts = texts.into_iter();
     let first: Vec<String> = texts.by_ref().take(SHOWN).collect();
     let more = Some(texts.count()).filter(|more| *more > 0);

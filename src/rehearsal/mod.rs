@@ -46,10 +46,10 @@ use crate::run::request::RunRequest;
 use crate::run::simulation::Simulation;
 
 /// A run that takes longer is stuck. Every maintenance window opens once a week.
-const LONGEST: Duration = Duration::from_secs(8 * 24 * 3600);
+const STUCK_AFTER: Duration = Duration::from_secs(8 * 24 * 3600);
 
 /// The time until a person notices that the machine with kup has crashed.
-const UNNOTICED: Duration = Duration::from_secs(600);
+const CRASH_NOTICED_AFTER: Duration = Duration::from_secs(600);
 
 /// The data that all rehearsals of a playbook share.
 pub(crate) struct Rehearsals<'r> {
@@ -129,19 +129,32 @@ pub(crate) enum End {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reason {
     pub(crate) text: String,
+    /// The text without the causes at its end.
+    short: String,
     pub(crate) node: String,
 }
 
 impl Reason {
     fn new(text: impl Into<String>) -> Reason {
-        Reason { text: text.into(), node: String::new() }
+        let text = text.into();
+        Reason { short: text.clone(), text, node: String::new() }
     }
 
     fn of_step(plan: &Plan, id: StepId, failure: &Failure) -> Reason {
         let step = plan.step(id);
-        let message =
-            failure.findings.first().map_or_else(|| failure.message.clone(), |first| first.message());
-        Reason { text: format!("{}: {message}", step.action), node: step.node.clone().unwrap_or_default() }
+        let reason =
+            failure.findings.first().map_or_else(|| failure.reason(), |first| first.message().into());
+        let parts = reason.parts();
+        let [first, second] = [0, 1].map(|index| parts.get(index).copied().unwrap_or_default());
+        // A timeout alone says too little, so it keeps what the step has waited for.
+        let timeout = Failure::last(first).waiting_for(&second.into()).message;
+        let short =
+            format!("{}: {}", step.action, if reason.starts_with(&timeout) { &timeout } else { first });
+        Reason {
+            text: format!("{}: {reason}", step.action),
+            short,
+            node: step.node.clone().unwrap_or_default(),
+        }
     }
 }
 
@@ -245,7 +258,7 @@ impl Build {
             }
         };
         let driven = self.drive(plan, &session, seed, approvals, &cluster, &mut read);
-        let ended = tokio::time::timeout(LONGEST, driven).await;
+        let ended = tokio::time::timeout(STUCK_AFTER, driven).await;
         witness.settle().await;
         let end = match ended {
             Ok(Ok(Outcome::Done)) => return (End::Finished, Reason::default(), time),
@@ -285,12 +298,9 @@ impl Build {
         loop {
             let (people, inputs) = mpsc::channel(1);
             let (by, why) = (SIMULATED.to_string(), String::new());
+            let first = if is_rollback { Input::Rollback { by, why } } else { Input::StartRun { by, why } };
             // This cannot fail, because the new channel has enough capacity.
-            let _ = people.try_send(if is_rollback {
-                Input::Rollback { by, why }
-            } else {
-                Input::StartRun { by, why }
-            });
+            let _ = people.try_send(first);
             // Without people, the driver reports a run that waits for nothing.
             drop(people);
             let run = Run {
@@ -315,22 +325,26 @@ impl Build {
                 () = crash.notified() => {}
             }
             records = (self.journal)(plan, records);
-            tokio::time::sleep(UNNOTICED).await;
+            tokio::time::sleep(CRASH_NOTICED_AFTER).await;
         }
+    }
+}
+
+/// Returns the messages that say why there is no plan.
+fn messages(refusal: Refusal) -> Vec<String> {
+    match refusal {
+        Refusal::Inventory(error) => vec![error.to_string()],
+        Refusal::Accepted { message, .. } => vec![message],
+        Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
+        Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
+        Refusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
     }
 }
 
 /// Returns why there is no plan.
 pub(crate) fn of_refusal(refusal: Refusal) -> Reason {
-    let text = match refusal {
-        Refusal::Inventory(error) => error.to_string(),
-        Refusal::Accepted { message, .. } => message,
-        Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect::<Vec<_>>().join("; "),
-        Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect::<Vec<_>>().join("; "),
-        Refusal::Sudo(nodes) => format!("kup cannot become root on {} nodes", nodes.len()),
-    };
     // The other lines are hints.
-    Reason::new(text.lines().next().unwrap_or_default())
+    Reason::new(messages(refusal).join("; ").lines().next().unwrap_or_default())
 }
 
 /// Rehearses with each seed, on all processors. Returns the results in the order of the seeds.

@@ -22,7 +22,7 @@ use crate::cli::error::Error;
 use crate::plan::laws;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
 use crate::record::saved_run::SIMULATED;
-use crate::rehearsal::{Build, Witness, judge};
+use crate::rehearsal::{Build, Witness, judge, messages};
 use crate::report::count;
 use crate::run::simulation::{Simulation, with_path};
 
@@ -153,16 +153,10 @@ impl TestRun {
     /// Records why there is no plan.
     fn refuse(&mut self, refusal: Refusal) {
         self.outcome = Some(RunOutcome::Refused);
-        self.messages = match refusal {
-            Refusal::Inventory(e) => vec![e.to_string()],
-            Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
-            Refusal::Playbook(found) => {
-                self.codes = found.iter().map(|d| d.code).collect();
-                found.into_iter().map(|d| d.message).collect()
-            }
-            // A test accepts no findings, and kup is always root on simulated nodes.
-            Refusal::Accepted { .. } | Refusal::Sudo(_) => Vec::new(),
-        };
+        if let Refusal::Playbook(found) = &refusal {
+            self.codes = found.iter().map(|d| d.code).collect();
+        }
+        self.messages = messages(refusal);
     }
 
     /// Executes the plan, if an expectation needs that, no preflight check fails and no law is broken.
@@ -283,7 +277,7 @@ impl TestRun {
                 (self.outcome != Some(*end) || !is_said).then(|| self.summary())
             }
             Condition::Planned(steps) => self.require(steps).err(),
-            Condition::NoStep(steps, went) => {
+            Condition::NoStep(steps, outcome) => {
                 // If there is unexpectedly no run, this would always be true.
                 let has_run = !matches!(self.outcome, None | Some(RunOutcome::Refused));
                 let is_known = has_run || self.expects_refusal;
@@ -292,23 +286,19 @@ impl TestRun {
                 if found.is_empty() {
                     return self.mistake(steps);
                 }
-                if went.is_some() && !is_known {
+                if outcome.is_some() && !is_known {
                     return Some(self.summary());
                 }
-                found.retain(|id| went.is_none_or(|went| self.has_outcome(*id, went)));
+                found.retain(|id| outcome.is_none_or(|outcome| self.has_outcome(*id, outcome)));
                 (!found.is_empty()).then(|| list(plan, &found))
             }
-            Condition::StepOutcome(steps, went) => match self.require(steps) {
+            Condition::StepOutcome(steps, outcome) => match self.require(steps) {
                 Err(none) => Some(none),
                 Ok(found) => {
                     let (plan, _) = self.plan.as_ref()?;
-                    let other = found.iter().find(|id| !self.has_outcome(**id, *went))?;
-                    Some(format!(
-                        "{} {}; {}",
-                        step_name(plan, *other),
-                        self.outcome_of(*other),
-                        self.summary()
-                    ))
+                    let other = found.iter().find(|id| !self.has_outcome(**id, *outcome))?;
+                    let (name, outcome) = (step_name(plan, *other), self.outcome_of(*other));
+                    Some(format!("{name} {outcome}; {}", self.summary()))
                 }
             },
             Condition::Before(first, second) => self.order_violation(first, second),
@@ -326,10 +316,8 @@ impl TestRun {
             Some(RunOutcome::Refused) => "refused",
         };
         let coded = self.codes.first().map_or(String::new(), |code| format!(" {code}"));
-        match self.messages.iter().find(|said| !said.is_empty()) {
-            Some(said) => format!("{word}{coded}: {said}"),
-            None => format!("{word}{coded}"),
-        }
+        let said = self.messages.iter().find(|said| !said.is_empty());
+        format!("{word}{coded}{}", said.map_or(String::new(), |said| format!(": {said}")))
     }
 
     fn matching(&self, steps: &StepSelector) -> Vec<StepId> {
@@ -377,8 +365,8 @@ impl TestRun {
         self.matching(&StepSelector { verb, args, node: None, mistake: None })
     }
 
-    fn has_outcome(&self, id: StepId, went: StepOutcome) -> bool {
-        self.events.iter().any(|event| match (event, went) {
+    fn has_outcome(&self, id: StepId, outcome: StepOutcome) -> bool {
+        self.events.iter().any(|event| match (event, outcome) {
             (Event::WorkFound { step, .. }, StepOutcome::Ran) => *step == id,
             // A step that only reads never reports a change, so it counts as run when it is done.
             (Event::StepDone { step, changed, .. }, StepOutcome::Ran) => {
@@ -407,7 +395,7 @@ impl TestRun {
             (StepOutcome::Skipped, "skipped"),
         ]
         .into_iter()
-        .find(|(went, _)| self.has_outcome(id, *went))
+        .find(|(outcome, _)| self.has_outcome(id, *outcome))
         .map_or("did not begin", |(_, word)| word)
     }
 
@@ -419,26 +407,18 @@ impl TestRun {
             (Err(none), _) | (_, Err(none)) => return Some(none),
         };
         let (plan, _) = self.plan.as_ref()?;
-        let at = |id: StepId, is: fn(&Event) -> Option<StepId>| {
-            self.events.iter().position(|event| is(event) == Some(id))
-        };
-        let begin = |event: &Event| match event {
-            Event::AttemptStarted { step, attempt: 1 } => Some(*step),
-            _ => None,
-        };
-        let done = |event: &Event| match event {
-            Event::StepDone { step, .. } => Some(*step),
-            _ => None,
-        };
+        let position = |is: &dyn Fn(&Event) -> bool| self.events.iter().position(is);
+        let begin = |id| position(&|event| *event == Event::AttemptStarted { step: id, attempt: 1 });
+        let done = |id| position(&|event| matches!(event, Event::StepDone { step, .. } if *step == id));
         // Steps that did not run are ignored.
         let performed =
-            |ids: Vec<StepId>| ids.into_iter().filter(|id| at(*id, begin).is_some()).collect::<Vec<_>>();
+            |ids: Vec<StepId>| ids.into_iter().filter(|id| begin(*id).is_some()).collect::<Vec<_>>();
         let (first, second) = (performed(first), performed(second));
         if first.is_empty() || second.is_empty() {
             return Some(format!("they did not run; {}", self.summary()));
         }
         let pairs = first.iter().flat_map(|a| second.iter().map(move |b| (*a, *b)));
-        let mut early = pairs.filter(|(a, b)| at(*a, done).is_none_or(|done| Some(done) > at(*b, begin)));
+        let mut early = pairs.filter(|(a, b)| done(*a).is_none_or(|done| Some(done) > begin(*b)));
         let (a, b) = early.next()?;
         Some(format!("{} began before {} was done", step_name(plan, b), step_name(plan, a)))
     }

@@ -10,20 +10,17 @@ use sim::Shortage;
 use super::{End, Reason, Rehearsal};
 use crate::cli::console::{GREEN, RED, RESET};
 use crate::cli::escape::{one_line, printable};
-use crate::report::{EstimateLine, VERSION, took, without_node};
+use crate::report::{EstimateLine, took, without_node};
 
 /// How many reasons the text has. The JSON output has all of them.
-const REASONS: usize = 12;
+const SHOWN_REASONS: usize = 12;
 
 /// The maximum length of a reason, in characters.
-const LENGTH: usize = 110;
+const MAX_REASON: usize = 110;
 
 /// The summary of several rehearsals, as `kup rehearse --json` prints it.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
-    v: u32,
-    #[serde(rename = "type")]
-    kind: String,
     /// The number of rehearsals.
     rehearsals: usize,
     /// How many of them reached their end.
@@ -116,8 +113,6 @@ impl Summary {
         let moments = all.iter().filter_map(|one| Some((one.seed, one.worst.as_ref()?)));
         let worst = moments.max_by_key(|(seed, worst)| (worst.severity(), Reverse(*seed)));
         Summary {
-            v: VERSION,
-            kind: "rehearsal".to_string(),
             rehearsals: all.len(),
             finished: finished.len(),
             median_ms: finished.get(finished.len() / 2).map_or(0, |(time, _)| *time),
@@ -148,16 +143,16 @@ impl Summary {
             format!(": median {}, longest {} (seed {seed})", took(self.median_ms), took(*ms))
         });
         lines.push(format!("{:6} finished{longest}", self.finished));
-        for Stopped { end, reason, count, seed } in self.stopped.iter().take(REASONS) {
+        for Stopped { end, reason, count, seed } in self.stopped.iter().take(SHOWN_REASONS) {
             lines.push(format!("{count:6} {}: {} (seed {seed})", end.words(), printable(reason)));
         }
-        let rest: usize = self.stopped.iter().skip(REASONS).map(|group| group.count).sum();
+        let rest: usize = self.stopped.iter().skip(SHOWN_REASONS).map(|group| group.count).sum();
         if rest > 0 {
             lines.push(format!("{rest:6} stopped for other reasons; `--json` has all of them"));
         }
         let color = if self.is_good() { GREEN } else { RED };
         lines.push(format!("{color}{:6}{RESET} broke a law, lost data or got stuck", self.broken.len()));
-        for Broken { seed, faults, what } in self.broken.iter().take(REASONS) {
+        for Broken { seed, faults, what } in self.broken.iter().take(SHOWN_REASONS) {
             let faults = if faults.is_empty() { "no faults".to_string() } else { faults.join(", ") };
             lines.push(format!("       seed {seed} ({faults}): {}", one_line(&what.join("; "))));
         }
@@ -226,9 +221,9 @@ pub(crate) fn details(one: &Rehearsal) -> String {
 }
 
 /// Returns a reason without the details that are different in each run: the node, and all words with digits.
-fn general(Reason { text, node }: &Reason) -> String {
-    let text = without_node(text, node);
-    let end = ["; ", " <- ", "\n"].iter().filter_map(|mark| text.find(mark)).min();
+fn general(Reason { short, node, .. }: &Reason) -> String {
+    let text = without_node(short, node);
+    let end = ["; ", "\n"].iter().filter_map(|mark| text.find(mark)).min();
     let words = text[..end.unwrap_or(text.len())].split(' ').map(|word| {
         let mark = word.trim_start_matches(|c: char| !matches!(c, ':' | ','));
         match word.contains(|c: char| c.is_ascii_digit()) {
@@ -237,7 +232,7 @@ fn general(Reason { text, node }: &Reason) -> String {
         }
     });
     let text = words.collect::<Vec<_>>().join(" ");
-    match text.char_indices().nth(LENGTH) {
+    match text.char_indices().nth(MAX_REASON) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text,
     }
@@ -256,7 +251,7 @@ mod tests {
             seed,
             faults: if seed == 0 { Vec::new() } else { vec![Fault::parse("F26@w2").unwrap()] },
             end,
-            reason: Reason { text: text.to_string(), node: node.to_string() },
+            reason: Reason { node: node.to_string(), ..Reason::new(text) },
             time: seed * 60_000,
             broken: Vec::new(),
             worst: None,
@@ -266,7 +261,7 @@ mod tests {
     #[test]
     fn reasons_are_grouped_without_their_details() {
         let general =
-            |text: &str, node: &str| general(&Reason { text: text.to_string(), node: node.to_string() });
+            |text: &str, node: &str| general(&Reason { node: node.to_string(), ..Reason::new(text) });
         assert_eq!(
             general("drain: cannot reach web: ssh failed; try it", "web"),
             "drain: cannot reach *: ssh failed"
@@ -275,7 +270,7 @@ mod tests {
             general("wait healthy: web-7f9 on w2: is not ready", ""),
             "wait healthy: * on *: is not ready"
         );
-        assert_eq!(general(&"long ".repeat(50), "").len(), LENGTH + 3);
+        assert_eq!(general(&"long ".repeat(50), "").len(), MAX_REASON + 3);
     }
 
     #[test]

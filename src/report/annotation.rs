@@ -13,11 +13,15 @@ pub(crate) fn annotations(file: &str, sources: &Sources, found: &[Diagnostic]) -
     found.iter().map(|d| annotation(file, sources, d)).collect()
 }
 
-fn annotation(file: &str, sources: &Sources, d: &Diagnostic) -> String {
-    let level = match d.severity {
+/// Returns the word for a severity.
+pub(super) fn level(severity: Severity) -> &'static str {
+    match severity {
         Severity::Error => "error",
         Severity::Warning => "warning",
-    };
+    }
+}
+
+fn annotation(file: &str, sources: &Sources, d: &Diagnostic) -> String {
     let mut message = d.message.clone();
     d.hints.iter().for_each(|hint| message.push_str(&format!("\n{hint}")));
     let title = format!("title={}", property(d.code));
@@ -32,7 +36,7 @@ fn annotation(file: &str, sources: &Sources, d: &Diagnostic) -> String {
             )
         }
     };
-    format!("::{level} {at}::{}", data(&message))
+    format!("::{} {at}::{}", level(d.severity), data(&message))
 }
 
 /// Escapes a message. A line break must be escaped, because the next line could be interpreted as another

@@ -1,7 +1,7 @@
 //! The JSON output for plans, checked files and tests, with one object on each line. The types in this module
 //! define the format. `docs/json.md` documents them, and a test compares the examples there with the types.
 
-use dsl::diagnostic::{Diagnostic, Patch, Severity};
+use dsl::diagnostic::{Diagnostic, Patch};
 use dsl::program::Effect;
 use dsl::source::Sources;
 use dsl::span::Span;
@@ -13,14 +13,14 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use stdlib::drain_forecast::{BetterOrder, DrainForecast};
 
+use super::annotation::level;
 use super::finding::{AcceptedLine, FindingLine};
 use super::law::{AllowedLine, UnjudgedLine, ViolationLine};
-use crate::cli::diagnostics::place;
+use crate::cli::diagnostics::{errors, place};
 use crate::cli::fix::Change;
 use crate::plan::laws;
 use crate::plan::output::{Timetable, Verdict};
 use crate::plan::planning::Planned;
-use crate::report::why::Cause;
 
 /// The version of the format, which is part of every line. It increases when a field is removed or changes
 /// its meaning, but not for new fields and types.
@@ -35,16 +35,13 @@ pub(super) fn plain(value: &Value) -> serde_json::Value {
         Value::Nodes(names) => names.clone().into(),
         Value::List(items) => items.iter().map(plain).collect(),
         Value::Record(fields) => fields.iter().map(|(k, v)| (k.clone(), plain(v))).collect(),
-        other => other.into(),
+        other => other.to_string().into(),
     }
 }
 
 /// A plan, as printed by `kup plan --json`.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct PlanLine {
-    v: u32,
-    #[serde(rename = "type")]
-    kind: String,
+struct PlanLine {
     title: String,
     hash: String,
     params: IndexMap<String, serde_json::Value>,
@@ -155,62 +152,52 @@ struct StepLine {
     retries: u32,
 }
 
-impl PlanLine {
-    /// Converts a plan with its failed preflight checks, its broken laws and its estimated times.
-    pub(crate) fn new(
-        planned: &Planned,
-        sources: &Sources,
-        verdict: &Verdict,
-        times: Option<&Timetable>,
-    ) -> PlanLine {
-        let Planned { plan, blockers, fails_now, violations, session, .. } = planned;
-        let steps = plan.steps.iter().map(step_line).collect();
-        let failed = |(id, failure): &(StepId, Failure)| Blocker {
-            step: plan.step(*id).key.clone(),
-            text: plan.step(*id).text.clone(),
-            message: failure.message.clone(),
-            hint: failure.hint.clone(),
-            findings: failure.findings.iter().map(FindingLine::from).collect(),
-        };
-        let questions = plan.needed_approvals().into_iter();
-        let questions =
-            questions.map(|(gate, question)| Question { gate: plan.gate_key(gate).to_string(), question });
-        let windows = plan.needed_windows().into_iter();
-        let windows = windows.map(|(gate, window)| Waits { gate: plan.gate_key(gate).to_string(), window });
-        PlanLine {
-            v: VERSION,
-            kind: "plan".to_string(),
-            title: plan.title.clone(),
-            hash: planned.hash().to_string(),
-            params: plan.params.iter().map(|(k, v)| (k.clone(), plain(v))).collect(),
-            origins: plan.origins.clone(),
-            wanted: plan.steps.iter().filter(|s| s.work.is_wanted()).count(),
-            maybe: plan.steps.iter().filter(|s| s.maybe).count(),
-            blockers: blockers.iter().map(failed).collect(),
-            fails_now: fails_now.iter().map(failed).collect(),
-            accepted: plan.accepted.iter().map(AcceptedLine::from).collect(),
-            violations: violations.iter().map(|broken| ViolationLine::new(plan, sources, broken)).collect(),
-            allowed: laws::allowed(plan).into_iter().map(AllowedLine::from).collect(),
-            unjudged: law::unjudged(plan)
-                .into_iter()
-                .map(|id| UnjudgedLine::new(plan, sources, id))
-                .collect(),
-            left_out: session.inventory.excluded.clone(),
-            only: session.inventory.only.clone(),
-            questions: questions.collect(),
-            windows: windows.collect(),
-            verdict: verdict.word().to_string(),
-            estimate: times.map(EstimateLine::from),
-            drains: planned.drains.drains.clone(),
-            better_order: planned.drains.order.clone(),
-            steps,
-        }
-    }
-
-    /// Returns the line to print.
-    pub(crate) fn line(&self) -> String {
-        line(self)
-    }
+/// Returns the line for a plan with its failed preflight checks, its broken laws and its estimated times.
+pub(crate) fn plan_line(
+    planned: &Planned,
+    sources: &Sources,
+    verdict: &Verdict,
+    times: Option<&Timetable>,
+) -> String {
+    let Planned { plan, blockers, fails_now, violations, session, .. } = planned;
+    let steps = plan.steps.iter().map(step_line).collect();
+    let failed = |(id, failure): &(StepId, Failure)| Blocker {
+        step: plan.step(*id).key.clone(),
+        text: plan.step(*id).text.clone(),
+        message: failure.message.clone(),
+        hint: failure.hint.clone(),
+        findings: failure.findings.iter().map(FindingLine::from).collect(),
+    };
+    let unjudged = law::unjudged(plan).into_iter().map(|id| UnjudgedLine::new(plan, sources, id));
+    let questions = plan.needed_approvals().into_iter();
+    let questions =
+        questions.map(|(gate, question)| Question { gate: plan.gate_key(gate).to_string(), question });
+    let windows = plan.needed_windows().into_iter();
+    let windows = windows.map(|(gate, window)| Waits { gate: plan.gate_key(gate).to_string(), window });
+    let fields = PlanLine {
+        title: plan.title.clone(),
+        hash: planned.hash().to_string(),
+        params: plan.params.iter().map(|(k, v)| (k.clone(), plain(v))).collect(),
+        origins: plan.origins.clone(),
+        wanted: plan.steps.iter().filter(|s| s.work.is_wanted()).count(),
+        maybe: plan.steps.iter().filter(|s| s.maybe).count(),
+        blockers: blockers.iter().map(failed).collect(),
+        fails_now: fails_now.iter().map(failed).collect(),
+        accepted: plan.accepted.iter().map(AcceptedLine::from).collect(),
+        violations: violations.iter().map(|broken| ViolationLine::new(plan, sources, broken)).collect(),
+        allowed: laws::allowed(plan).into_iter().map(AllowedLine::from).collect(),
+        unjudged: unjudged.collect(),
+        left_out: session.inventory.excluded.clone(),
+        only: session.inventory.only.clone(),
+        questions: questions.collect(),
+        windows: windows.collect(),
+        verdict: verdict.word().to_string(),
+        estimate: times.map(EstimateLine::from),
+        drains: planned.drains.drains.clone(),
+        better_order: planned.drains.order.clone(),
+        steps,
+    };
+    typed_line("plan", &fields)
 }
 
 impl From<&Timetable> for EstimateLine {
@@ -255,34 +242,9 @@ fn step_line(step: &Step) -> StepLine {
     }
 }
 
-/// The reasons why a run or a node is waiting or has failed.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct WhyLine {
-    /// The version of the format.
-    pub(crate) v: u32,
-    /// Always `why`.
-    #[serde(rename = "type")]
-    pub(crate) kind: String,
-    /// The ID of the run.
-    pub(crate) run: String,
-    /// The state of the run.
-    pub(crate) state: String,
-    /// Whether a process is executing the run.
-    pub(crate) alive: bool,
-    /// The node that was requested.
-    pub(crate) node: Option<String>,
-    /// The causes of waits and failures.
-    pub(crate) causes: Vec<Cause>,
-    /// The next commands.
-    pub(crate) next: Vec<String>,
-}
-
 /// The result of `kup check --json`.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct CheckedLine {
-    v: u32,
-    #[serde(rename = "type")]
-    kind: String,
     file: String,
     ok: bool,
     diagnostics: Vec<Finding>,
@@ -325,7 +287,12 @@ struct Finding {
 }
 
 /// Returns the line for a checked file.
-pub(crate) fn diagnostics(file: &str, sources: &Sources, found: &[Diagnostic], fixed: &[Change]) -> String {
+pub(crate) fn diagnostics_line(
+    file: &str,
+    sources: &Sources,
+    found: &[Diagnostic],
+    fixed: &[Change],
+) -> String {
     let patched = |patch: &Patch| {
         let span = patch.span;
         let (from, to) = (place(sources, span), place(sources, Span { start: span.end, ..span }));
@@ -343,10 +310,7 @@ pub(crate) fn diagnostics(file: &str, sources: &Sources, found: &[Diagnostic], f
         let at = d.span.map(|span| place(sources, span));
         Finding {
             code: d.code.to_string(),
-            severity: match d.severity {
-                Severity::Warning => "warning".to_string(),
-                Severity::Error => "error".to_string(),
-            },
+            severity: level(d.severity).to_string(),
             message: d.message.clone(),
             label: d.label.clone(),
             hints: d.hints.clone(),
@@ -356,37 +320,25 @@ pub(crate) fn diagnostics(file: &str, sources: &Sources, found: &[Diagnostic], f
             patch: d.patch.as_deref().map(patched),
         }
     };
-    line(&CheckedLine {
-        v: VERSION,
-        kind: "checked".to_string(),
-        file: file.to_string(),
-        ok: found.iter().all(|d| d.severity != Severity::Error),
-        diagnostics: found.iter().map(finding).collect(),
-        fixed: fixed.iter().map(changed).collect(),
-    })
+    let (diagnostics, fixed) = (found.iter().map(finding).collect(), fixed.iter().map(changed).collect());
+    typed_line("checked", &CheckedLine { file: file.to_string(), ok: errors(found) == 0, diagnostics, fixed })
 }
 
 /// The result of `kup fmt` for a file.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct FormattedLine {
-    v: u32,
-    #[serde(rename = "type")]
-    kind: String,
     file: String,
     changes: bool,
 }
 
 /// Returns the line for a formatted file.
-pub(crate) fn formatted(file: &str, changes: bool) -> String {
-    line(&FormattedLine { v: VERSION, kind: "formatted".to_string(), file: file.to_string(), changes })
+pub(crate) fn formatted_line(file: &str, changes: bool) -> String {
+    typed_line("formatted", &FormattedLine { file: file.to_string(), changes })
 }
 
 /// The result of a test.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct TestedLine {
-    v: u32,
-    #[serde(rename = "type")]
-    kind: String,
     file: String,
     line: usize,
     test: String,
@@ -408,16 +360,24 @@ pub(crate) struct Miss {
 }
 
 /// Returns the line for a test.
-pub(crate) fn tested(file: &str, at: usize, test: &str, failed: &[Miss]) -> String {
-    line(&TestedLine {
-        v: VERSION,
-        kind: "tested".to_string(),
-        file: file.to_string(),
-        line: at,
-        test: test.to_string(),
-        ok: failed.is_empty(),
-        failed: failed.to_vec(),
-    })
+pub(crate) fn tested_line(file: &str, at: usize, test: &str, failed: &[Miss]) -> String {
+    let (file, test) = (file.to_string(), test.to_string());
+    typed_line("tested", &TestedLine { file, line: at, test, ok: failed.is_empty(), failed: failed.to_vec() })
+}
+
+/// The fields of an object after those that all objects have.
+#[derive(Serialize, Deserialize)]
+struct Typed<T> {
+    v: u32,
+    #[serde(rename = "type")]
+    kind: String,
+    #[serde(flatten)]
+    fields: T,
+}
+
+/// Returns the line for an object of a type.
+pub(crate) fn typed_line(kind: &str, fields: &impl Serialize) -> String {
+    line(&Typed { v: VERSION, kind: kind.to_string(), fields })
 }
 
 /// Serializes an object to one line. JSON escapes control characters. Invisible characters that change the
@@ -439,7 +399,7 @@ mod tests {
     use super::*;
     use crate::doc::{PageLine, Playbook, Verb, Word};
     use crate::rehearsal::Summary;
-    use crate::report::StatusLine;
+    use crate::report::status::{StatusLine, WhyLine};
 
     /// The types must be able to read every example in the documentation and write it again without changes.
     #[test]
@@ -450,17 +410,17 @@ mod tests {
             let json: serde_json::Value = serde_json::from_str(example).unwrap();
             let kind = json["type"].as_str().unwrap().to_string();
             let written = match kind.as_str() {
-                "plan" => line(&serde_json::from_str::<PlanLine>(example).unwrap()),
-                "checked" => line(&serde_json::from_str::<CheckedLine>(example).unwrap()),
-                "tested" => line(&serde_json::from_str::<TestedLine>(example).unwrap()),
+                "plan" => line(&serde_json::from_str::<Typed<PlanLine>>(example).unwrap()),
+                "checked" => line(&serde_json::from_str::<Typed<CheckedLine>>(example).unwrap()),
+                "tested" => line(&serde_json::from_str::<Typed<TestedLine>>(example).unwrap()),
                 "verb" => line(&serde_json::from_str::<Verb>(example).unwrap()),
                 "playbook" => line(&serde_json::from_str::<Playbook>(example).unwrap()),
                 "word" => line(&serde_json::from_str::<Word>(example).unwrap()),
                 "page" => line(&serde_json::from_str::<PageLine>(example).unwrap()),
-                "why" => line(&serde_json::from_str::<WhyLine>(example).unwrap()),
-                "status" => line(&serde_json::from_str::<StatusLine>(example).unwrap()),
-                "rehearsal" => line(&serde_json::from_str::<Summary>(example).unwrap()),
-                "formatted" => line(&serde_json::from_str::<FormattedLine>(example).unwrap()),
+                "why" => line(&serde_json::from_str::<Typed<WhyLine>>(example).unwrap()),
+                "status" => line(&serde_json::from_str::<Typed<StatusLine>>(example).unwrap()),
+                "rehearsal" => line(&serde_json::from_str::<Typed<Summary>>(example).unwrap()),
+                "formatted" => line(&serde_json::from_str::<Typed<FormattedLine>>(example).unwrap()),
                 // `json_events` compares the others.
                 _ => continue,
             };

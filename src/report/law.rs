@@ -21,9 +21,8 @@ pub(crate) struct ViolationLine {
     /// The schedule, with one step in each text.
     schedule: Vec<String>,
     hint: String,
-    file: String,
-    line: usize,
-    column: usize,
+    #[serde(flatten)]
+    place: Place,
 }
 
 /// A law that the playbook lifts with `allow`.
@@ -45,7 +44,6 @@ impl ViolationLine {
     /// Converts a broken law.
     pub(crate) fn new(plan: &Plan, sources: &Sources, violation: &Violation) -> ViolationLine {
         let Violation { law, step, text, schedule, fix } = violation;
-        let Place { file, line, column } = place(sources, plan.step(*step).span);
         ViolationLine {
             code: law.code().to_string(),
             law: law.name().to_string(),
@@ -54,9 +52,7 @@ impl ViolationLine {
             message: text.clone(),
             schedule: schedule.clone(),
             hint: fix.clone(),
-            file,
-            line,
-            column,
+            place: place(sources, plan.step(*step).span),
         }
     }
 }

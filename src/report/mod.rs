@@ -8,27 +8,26 @@ mod json_events;
 mod law;
 mod node_lines;
 mod page;
+mod snapshot;
 mod status;
 mod summary;
 mod text;
 pub(crate) mod why;
 
-use engine::event::Event;
-use engine::inventory::Inventory;
+use engine::event::{Event, Outcome};
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
 use engine::scheduler::{Mode, Scheduler, StepState};
 
 use crate::cli::console::{Console, Style};
 
 pub(crate) use annotation::annotations;
-pub(crate) use finding::AcceptedLine;
 pub(crate) use json::{
-    EstimateLine, Miss, PlanLine, VERSION, WhyLine, diagnostics as diagnostics_line,
-    formatted as formatted_line, line, tested as tested_line,
+    EstimateLine, Miss, VERSION, diagnostics_line, formatted_line, line, plan_line, tested_line, typed_line,
 };
 pub(crate) use node_lines::node_lines;
-pub(crate) use page::{Live, live_page, page};
-pub(crate) use status::{StatusLine, progress};
+pub(crate) use page::{Live, page};
+pub(crate) use snapshot::Snapshot;
+pub(crate) use status::{status_line, why_line};
 pub(crate) use summary::{Activity, Attempt, FailedAttempt, RunSummary, StepResult};
 
 /// Converts events to lines of text for stdout.
@@ -36,12 +35,18 @@ pub(crate) trait Report {
     /// Returns the lines to print for an event. `at` is the time since the start of the run in milliseconds.
     /// An empty string means that nothing is printed.
     fn event(&mut self, plan: &Plan, at: u64, event: &Event) -> String;
+
+    /// Prints the events of a journal.
+    fn print(&mut self, console: Console, plan: &Plan, events: &[(u64, Event)]) {
+        let lines = events.iter().map(|(at, event)| self.event(plan, *at, event));
+        lines.filter(|lines| !lines.is_empty()).for_each(|lines| console.result(&lines));
+    }
 }
 
 /// Returns the reporter for the output format.
 pub(crate) fn reporter(console: Console) -> Box<dyn Report + Send> {
     match console.style {
-        Style::Human => Box::new(text::Text::rows()),
+        Style::Human => Box::new(text::Text::default()),
         Style::Plain => Box::new(text::Text::log()),
         Style::Json => Box::new(json_events::JsonEvents),
     }
@@ -52,6 +57,19 @@ pub(crate) fn stage(plan: &Plan, scope: ScopeId) -> Option<&str> {
     match &plan.scope(scope).kind {
         ScopeKind::Stage(name) => Some(name),
         _ => None,
+    }
+}
+
+/// Returns the word for the state of a run in JSON.
+pub(crate) fn mode_word(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Going => "running",
+        Mode::Stopping => "stopping",
+        Mode::RollingBack => "rolling back",
+        Mode::Paused | Mode::Finished(Outcome::Paused) => "paused",
+        Mode::Finished(Outcome::Done) => "done",
+        Mode::Finished(Outcome::Compensated) => "compensated",
+        Mode::Finished(Outcome::Failed) => "failed",
     }
 }
 
@@ -74,12 +92,6 @@ pub(crate) fn step_state(scheduler: &Scheduler, id: StepId, alive: bool) -> Step
     if has_stopped && step.undo_state.is_none() { StepState::Waiting } else { step.state }
 }
 
-/// Returns the nodes that a user has left out, before the start of the run or later.
-pub(crate) fn left_out(inventory: &Inventory, scheduler: &Scheduler) -> Vec<String> {
-    let later = scheduler.state().excluded_nodes.iter().filter(|node| !inventory.excluded.contains(node));
-    inventory.excluded.iter().chain(later).cloned().collect()
-}
-
 /// Writes a count with its noun: `1 step`, `3 steps`.
 pub(crate) fn count(n: usize, noun: &str) -> String {
     if n == 1 { format!("1 {noun}") } else { format!("{n} {noun}s") }
@@ -98,13 +110,8 @@ pub(crate) fn without_node(text: &str, node: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for part in text.split_inclusive(|c: char| !is_word(c)) {
         let word = part.trim_end_matches(|c: char| !is_word(c));
-        match !node.is_empty() && word == node {
-            true => {
-                out.push('*');
-                out.push_str(&part[word.len()..]);
-            }
-            false => out.push_str(part),
-        }
+        out.push_str(if !node.is_empty() && word == node { "*" } else { word });
+        out.push_str(&part[word.len()..]);
     }
     out
 }

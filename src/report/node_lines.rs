@@ -10,10 +10,11 @@ use engine::law;
 use engine::plan::Step;
 use engine::scheduler::{Mode, Scheduler, StepState};
 
-use super::{RunSummary, count, first_of};
+use super::{count, first_of};
 use crate::cli::escape::one_line;
+use crate::record::saved_run::SavedRun;
 
-/// What a rollback has not undone.
+/// The changes that a rollback has not undone.
 #[derive(Default)]
 struct NotRolledBack {
     /// The nodes on which it has undone only a part, or has failed.
@@ -25,7 +26,8 @@ struct NotRolledBack {
 }
 
 /// Returns the lines for people. `alive` is true if a process executes the run.
-pub(crate) fn node_lines(scheduler: &Scheduler, summary: &RunSummary, alive: bool) -> Vec<String> {
+pub(crate) fn node_lines(saved: &SavedRun, alive: bool) -> Vec<String> {
+    let (scheduler, summary) = (saved.scheduler(), saved.summary());
     let left = not_rolled_back(scheduler);
     let names = |nodes: &BTreeSet<String>| nodes.iter().map(String::as_str).collect::<Vec<&str>>().join(", ");
     let mut lines = vec![

@@ -1,65 +1,77 @@
-//! The JSON format of `kup status`: the progress of a run, and why it waits.
+//! The JSON format of `kup status` and `kup why`: the progress of a run, and why it waits.
 
 use engine::plan::ScopeId;
-use engine::scheduler::{Scheduler, StepState};
+use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::finding::AcceptedLine;
-use super::{stage, step_state};
+use super::{Snapshot, mode_word, stage, typed_line};
 use crate::report::why::Cause;
 
 /// The status of a run.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StatusLine {
-    /// The version of the format.
-    pub(crate) v: u32,
-    /// Always `status`.
-    #[serde(rename = "type")]
-    pub(crate) kind: String,
+pub(super) struct StatusLine {
     /// The ID of the run.
-    pub(crate) run: String,
+    run: String,
     /// The title of the playbook.
-    pub(crate) title: String,
+    title: String,
     /// The state of the run.
-    pub(crate) state: String,
+    state: String,
     /// Whether a process is executing the run.
-    pub(crate) alive: bool,
+    alive: bool,
     /// When the run started, as RFC 3339.
-    pub(crate) started: String,
+    started: String,
     /// Who started it.
-    pub(crate) by: String,
+    by: String,
     /// The time since then, in milliseconds. Pauses do not count.
-    pub(crate) at: u64,
+    at: u64,
     /// The estimated time until the end, in milliseconds. `None` if it is unknown.
-    pub(crate) left: Option<u64>,
+    left: Option<u64>,
     /// The reason why the run paused. Empty if it did not.
-    pub(crate) paused: String,
+    paused: String,
     /// The steps of the run.
-    pub(crate) steps: StepCounts,
+    steps: StepCounts,
     /// The stages, in the order of the playbook.
-    pub(crate) stages: Vec<StageLine>,
+    stages: Vec<StageLine>,
     /// The findings that a person has accepted.
-    pub(crate) accepted: Vec<AcceptedLine>,
+    accepted: Vec<AcceptedLine>,
     /// The nodes that joined the cluster during the run, and have no steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) joined: Vec<String>,
+    joined: Vec<String>,
     /// The causes of waits and failures, as in `kup why --json`.
-    pub(crate) causes: Vec<Cause>,
+    causes: Vec<Cause>,
     /// The next commands.
-    pub(crate) next: Vec<String>,
+    next: Vec<String>,
+}
+
+/// The reasons why a run or a node is waiting or has failed.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct WhyLine {
+    /// The ID of the run.
+    run: String,
+    /// The state of the run.
+    state: String,
+    /// Whether a process is executing the run.
+    alive: bool,
+    /// The node that was requested.
+    node: Option<String>,
+    /// The causes of waits and failures.
+    causes: Vec<Cause>,
+    /// The next commands.
+    next: Vec<String>,
 }
 
 /// The progress of a stage.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StageLine {
+struct StageLine {
     stage: String,
     steps: StepCounts,
 }
 
 /// The number of steps in each state.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StepCounts {
+struct StepCounts {
     all: usize,
     waiting: usize,
     running: usize,
@@ -85,21 +97,61 @@ impl StepCounts {
     }
 }
 
-/// Counts the steps of the run, and of each of its stages. `alive` is true if a process executes the run.
-pub(crate) fn progress(scheduler: &Scheduler, alive: bool) -> (StepCounts, Vec<StageLine>) {
-    let plan = scheduler.plan();
+/// Returns the line of `kup status`.
+pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<String>) -> String {
+    let (saved, header, (steps, stages)) = (run.saved, &run.saved.recorded.header, progress(run));
+    let fields = StatusLine {
+        run: header.run.clone(),
+        title: saved.plan().title.clone(),
+        state: mode_word(saved.state().mode).to_string(),
+        alive: run.alive,
+        started: header.started.clone(),
+        by: format!("{}@{}", header.user, header.host),
+        at: run.now,
+        left,
+        paused: saved.pause().unwrap_or_default().to_string(),
+        steps,
+        stages,
+        accepted: saved
+            .plan()
+            .accepted
+            .iter()
+            .chain(&saved.state().accepted)
+            .map(AcceptedLine::from)
+            .collect(),
+        joined: saved.summary().joined.clone(),
+        causes: run.explain().causes,
+        next,
+    };
+    typed_line("status", &fields)
+}
+
+/// Returns the line of `kup why`. `roots` explain the node, or else the run.
+pub(crate) fn why_line(
+    of: &Snapshot<'_>,
+    node: Option<&str>,
+    roots: Vec<Cause>,
+    next: Vec<String>,
+) -> String {
+    let causes =
+        if node.is_some() { roots } else { roots.into_iter().flat_map(|root| root.causes).collect() };
+    let (run, state) = (of.saved.recorded.header.run.clone(), mode_word(of.saved.state().mode).to_string());
+    typed_line("why", &WhyLine { run, state, alive: of.alive, node: node.map(str::to_string), causes, next })
+}
+
+/// Counts the steps of the run, and of each of its stages.
+fn progress(of: &Snapshot<'_>) -> (StepCounts, Vec<StageLine>) {
+    let plan = of.saved.plan();
     let names = plan.scope_ids().filter_map(|id| Some((id, stage(plan, id)?)));
     let mut stages: IndexMap<ScopeId, StageLine> = names
         .map(|(id, name)| (id, StageLine { stage: name.to_string(), steps: StepCounts::default() }))
         .collect();
     let mut run = StepCounts::default();
     for id in plan.ids() {
-        let state = step_state(scheduler, id, alive);
+        let state = of.step_state(id);
         run.add(state);
         let around = plan.around(plan.step(id).scope).find(|scope| stages.contains_key(scope));
-        if let Some(around) = around
-            && let Some(stage) = stages.get_mut(&around)
-        {
+        if let Some(stage) = around.and_then(|around| stages.get_mut(&around)) {
             stage.steps.add(state);
         }
     }

@@ -7,8 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use engine::event::{Event, Failure};
 use engine::finding::Accepted;
 use engine::law;
-use engine::plan::Work;
-use engine::plan::{Gate, Plan, StepId};
+use engine::plan::{Gate, Plan, StepId, Work};
 use engine::reason::{Awaited, Note};
 use engine::scheduler::State;
 use indexmap::IndexMap;
@@ -29,6 +28,8 @@ pub(crate) struct RunSummary {
     pub(crate) windows: HashMap<Gate, u64>,
     /// The steps that a user decided to skip and did not retry later, with the user and the reason.
     pub(crate) waived: IndexMap<StepId, String>,
+    /// These steps, and those that kup skips itself.
+    pub(crate) to_skip: BTreeSet<StepId>,
     /// The nodes that joined the cluster during the run, and have no steps.
     pub(crate) joined: Vec<String>,
     /// The nodes that left the cluster during the run.
@@ -135,6 +136,13 @@ pub(crate) enum StepResult {
     NotUndone,
 }
 
+impl Attempt {
+    /// Returns whether no retry follows.
+    pub(crate) fn is_last(self) -> bool {
+        matches!(self, Attempt::Last(_) | Attempt::LastUndo)
+    }
+}
+
 impl Decision {
     fn of(plan: &Plan, at: u64, event: &Event) -> Option<Decision> {
         let decision = |what, about: &str, by: &str, why: &str| {
@@ -162,29 +170,8 @@ impl Decision {
                 decision("approved", plan.gate_key(*gate), by, if why.is_empty() { when } else { why })
             }
             Event::ApprovalRefused { gate, by, when } => decision("refused", plan.gate_key(*gate), by, when),
-            Event::RunStarted
-            | Event::ScopeOpened { .. }
-            | Event::ScopeClosed { .. }
-            | Event::WhenDecided { .. }
-            | Event::StepSkipped { .. }
-            | Event::AttemptStarted { .. }
-            | Event::WorkFound { .. }
-            | Event::WorkBegan { .. }
-            | Event::StepWaiting { .. }
-            | Event::StepSlow { .. }
-            | Event::AttemptFailed { .. }
-            | Event::StepDone { .. }
-            | Event::StepFailed { .. }
-            | Event::DrainGaveWay { .. }
-            | Event::UndoStarted { .. }
-            | Event::UndoRetried { .. }
-            | Event::UndoDone { .. }
-            | Event::UndoFailed { .. }
-            | Event::WindowAwaited { .. }
-            | Event::HookStarted { .. }
-            | Event::HookWaiting { .. }
-            | Event::HookEnded { .. }
-            | Event::RunFinished { .. } => None,
+            // `RunSummary::add` names all events.
+            _ => None,
         }
     }
 }
@@ -205,15 +192,11 @@ impl RunSummary {
         match event {
             Event::RunResumed { .. } => self.resumed.push(at),
             Event::NodesJoined { nodes } => self.joined.clone_from(nodes),
-            Event::StepWaived { step, by, why } => match &plan.step(*step).node {
-                // kup itself skips only the steps of a node that has left the cluster.
-                Some(node) if by == "kup" => {
-                    self.cordoned.remove(node);
-                    self.gone.insert(node.clone());
-                }
-                _ => drop(self.waived.insert(*step, said_by(by, why))),
-            },
-            Event::RetryAsked { step, .. } => drop(self.waived.shift_remove(step)),
+            Event::StepWaived { step, by, why } => self.skip(plan, *step, by, why),
+            Event::RetryAsked { step, .. } => {
+                self.to_skip.remove(step);
+                self.waived.shift_remove(step);
+            }
             Event::RollbackStarted { .. } => self.steps.values_mut().for_each(|step| step.first_start = None),
             // When a run ends, none of its steps is active any more.
             Event::RunFinished { .. } => self.steps.values_mut().for_each(|step| step.end_periods(at)),
@@ -259,16 +242,42 @@ impl RunSummary {
             Event::UndoRetried { step, attempt, failure, .. } => {
                 self.fail(*step, at, Attempt::UndoRetried(*attempt), failure);
             }
-            Event::UndoDone { step } => {
-                let step = self.end(*step, at, StepResult::Undone);
-                // After a failed undo, a user can undo the step by hand.
-                step.forget_failed_undos();
-            }
+            // After a failed undo, a user can undo the step by hand.
+            Event::UndoDone { step } => self.end(*step, at, StepResult::Undone).forget_failed_undos(),
             Event::UndoFailed { step, failure } => {
                 self.fail(*step, at, Attempt::LastUndo, failure);
                 self.end(*step, at, StepResult::NotUndone);
             }
-            _ => {}
+            Event::RunStarted
+            | Event::ScopeOpened { .. }
+            | Event::ScopeClosed { .. }
+            | Event::WhenDecided { .. }
+            | Event::WorkBegan { .. }
+            | Event::StepSlow { .. }
+            | Event::DrainGaveWay { .. }
+            | Event::NodeLeftOut { .. }
+            | Event::FindingAccepted(_)
+            | Event::RunAborted { .. }
+            | Event::LockTaken { .. }
+            | Event::ApprovalGiven { .. }
+            | Event::ApprovalRefused { .. }
+            | Event::HookStarted { .. }
+            | Event::HookWaiting { .. }
+            | Event::HookEnded { .. }
+            | Event::RunPaused { .. }
+            | Event::Stopping { .. } => {}
+        }
+    }
+
+    /// Records that a step is to be skipped.
+    fn skip(&mut self, plan: &Plan, step: StepId, by: &str, why: &str) {
+        self.to_skip.insert(step);
+        // kup itself skips only the steps of a node that has left the cluster.
+        if let Some(node) = plan.step(step).node.as_ref().filter(|_| by == "kup") {
+            self.cordoned.remove(node);
+            self.gone.insert(node.clone());
+        } else {
+            self.waived.insert(step, said_by(by, why));
         }
     }
 
@@ -351,7 +360,7 @@ impl RunSummary {
         self.failure_count += 1;
         let step = self.steps.entry(step).or_default();
         step.set_reason(at, &failure.message);
-        let is_current = matches!(attempt, Attempt::Last(_) | Attempt::LastUndo);
+        let is_current = attempt.is_last();
         let (failure, number) = (failure.clone(), self.failure_count);
         step.failures.push(FailedAttempt { at, attempt, failure, is_current, number });
         step
@@ -408,9 +417,7 @@ impl StepSummary {
 
     /// Returns the last failure after which kup retried the step or its undo.
     pub(crate) fn retried_failure(&self) -> Option<&Failure> {
-        let is_retried =
-            |failed: &&FailedAttempt| matches!(failed.attempt, Attempt::Retried(_) | Attempt::UndoRetried(_));
-        self.failures.iter().rev().find(is_retried).map(|failed| &failed.failure)
+        self.failures.iter().rfind(|failed| !failed.attempt.is_last()).map(|failed| &failed.failure)
     }
 
     /// Records that a failed undo is not the reason for the current state.

@@ -2,28 +2,24 @@
 //! each step that ended, waits or failed. Pipes and CI get one line for each event.
 
 use dsl::program::Effect;
-use engine::event::{Event, Failure, Fired, HookEnd, Outcome};
+use engine::event::{Event, Failure, Fired, HookEnd};
 use engine::finding::Accepted;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
+use engine::scheduler::Mode;
 
 use super::summary::{RunSummary, change};
-use super::{Report, clock, said_by, stage, took};
+use super::{Report, clock, for_people, mode_word, said_by, stage, took};
 use crate::cli::console::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
 use crate::cli::escape::{one_line, printable};
 
-/// The reporter for people and for logs.
-#[derive(Debug)]
+/// The reporter for people, which is the default, and for logs.
+#[derive(Debug, Default)]
 pub(super) struct Text {
     is_log: bool,
     summary: RunSummary,
 }
 
 impl Text {
-    /// Creates the reporter for a terminal.
-    pub(super) fn rows() -> Text {
-        Text { is_log: false, summary: RunSummary::default() }
-    }
-
     /// Creates the reporter for pipes and CI.
     pub(super) fn log() -> Text {
         Text { is_log: true, summary: RunSummary::default() }
@@ -48,9 +44,11 @@ impl Report for Text {
             let (row, text) = (joined(&name, "  ", row), joined(&name, ": ", text));
             entry(step.node.as_deref().unwrap_or("-"), mark, &row, word, &text)
         };
-        let of_hook = |fired: &Fired, mark: Mark, row: &str, word: &str, text: &str| {
-            let name = format!("on {}", one_line(&plan.hooks[fired.hook as usize].text));
-            let row = joined(&painted(DIM, &name), "  ", row);
+        let of_hook = |fired: &Fired, mark: Mark, prefix: &str, word: &str, text: &str| {
+            let (name, text) =
+                (format!("on {}", one_line(&plan.hooks[fired.hook as usize].text)), &one_line(text));
+            let row = if mark.0 == DIM { text.clone() } else { painted(mark.0, &format!("{prefix}{text}")) };
+            let row = joined(&painted(DIM, &name), "  ", &row);
             entry(node_of_hook(plan, fired).unwrap_or("-"), mark, &row, word, &joined(&name, ": ", text))
         };
         let of_gate = |gate: &Gate, mark: Mark, row: &str, word: &str, text: &str| {
@@ -64,7 +62,9 @@ impl Report for Text {
             true => line("-", word, &one_line(text)),
             false => painted(color, &printable(title)),
         };
-        let new_part = if is_log { "" } else { "\n" };
+        let new_part = |color: &str, title: &str, word: &str, text: &str| {
+            format!("{}{}", if is_log { "" } else { "\n" }, of_run(color, title, word, text))
+        };
         match event {
             Event::RunStarted => of_run(BOLD, &plan.title, "started", &plan.title),
             Event::RunResumed { by, why } => {
@@ -72,7 +72,7 @@ impl Report for Text {
                 of_run(BOLD, &format!("{} (resumed {said})", plan.title), "resumed", &said)
             }
             Event::ScopeOpened { scope } => match stage(plan, *scope) {
-                Some(name) => format!("{new_part}{}", of_run(BOLD, name, "stage", name)),
+                Some(name) => new_part(BOLD, name, "stage", name),
                 None => String::new(),
             },
             Event::WhenDecided { scope, reason, .. } => {
@@ -173,7 +173,7 @@ impl Report for Text {
             }
             Event::RunAborted { by, why } => {
                 let said = format!("by {by}: {why}");
-                format!("{new_part}{}", of_run(RED, &format!("ended for good {said}"), "aborted", &said))
+                new_part(RED, &format!("ended for good {said}"), "aborted", &said)
             }
             Event::LockTaken { by, from, why } => {
                 let title = format!("the lock of {from} was taken by {by}: {why}");
@@ -202,32 +202,18 @@ impl Report for Text {
                 of_gate(gate, (RED, "✗"), &format!("refused {said}"), "refused", &said)
             }
             Event::HookWaiting { fired, reason } => {
-                let reason = one_line(reason);
-                let row = painted(YELLOW, &format!("waits: {reason}"));
-                of_hook(fired, (YELLOW, "…"), &row, "hook-waits", &reason)
+                of_hook(fired, (YELLOW, "…"), "waits: ", "hook-waits", reason)
             }
             Event::HookEnded { fired, end } => match end {
-                HookEnd::Passed(text) => {
-                    let text = one_line(text);
-                    of_hook(fired, (DIM, "»"), &text, "hook", &text)
-                }
-                HookEnd::Stopped(text) => {
-                    let text = one_line(text);
-                    let row = painted(RED, &format!("says stop: {text}"));
-                    of_hook(fired, (RED, "✗"), &row, "hook-stops", &text)
-                }
-                HookEnd::Failed(text) => {
-                    let text = one_line(text);
-                    of_hook(fired, (YELLOW, "!"), &painted(YELLOW, &text), "hook-failed", &text)
-                }
+                HookEnd::Passed(text) => of_hook(fired, (DIM, "»"), "", "hook", text),
+                HookEnd::Stopped(text) => of_hook(fired, (RED, "✗"), "says stop: ", "hook-stops", text),
+                HookEnd::Failed(text) => of_hook(fired, (YELLOW, "!"), "", "hook-failed", text),
             },
-            Event::RunPaused { reason } => {
-                format!("{new_part}{}", of_run(YELLOW, &format!("paused: {reason}"), "paused", reason))
-            }
+            Event::RunPaused { reason } => new_part(YELLOW, &format!("paused: {reason}"), "paused", reason),
             Event::RollbackStarted { by, why } => {
                 let said = format!("asked by {}", said_by(by, why));
                 let title = format!("rolling back, {}", one_line(&said));
-                format!("{new_part}{}", of_run(YELLOW, &title, "rollback", &said))
+                new_part(YELLOW, &title, "rollback", &said)
             }
             Event::Stopping { by, why } => {
                 let said = format!("asked by {}", said_by(by, why));
@@ -237,10 +223,9 @@ impl Report for Text {
             }
             // At a terminal, the command prints the outcome itself.
             Event::RunFinished { .. } if !is_log => String::new(),
-            Event::RunFinished { outcome: Outcome::Done } => line("-", "finished", "done"),
-            Event::RunFinished { outcome: Outcome::Paused } => line("-", "finished", "paused"),
-            Event::RunFinished { outcome: Outcome::Compensated } => line("-", "finished", "rolled back"),
-            Event::RunFinished { outcome: Outcome::Failed } => line("-", "finished", "failed"),
+            Event::RunFinished { outcome } => {
+                line("-", "finished", for_people(mode_word(Mode::Finished(*outcome))))
+            }
         }
     }
 }

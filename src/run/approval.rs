@@ -3,19 +3,18 @@
 //! approvals. With `--approval-codes`, a program can only approve with a code that it got from a person.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::ErrorKind;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Mutex, PoisonError};
 
 use engine::event::Event;
-use engine::hash::Sha256;
 use engine::plan::{Gate, Plan};
 use engine::scheduler::Input;
 use runtime::journal::RunDir;
 use tokio::sync::mpsc;
 
-use crate::cli::config::whoami;
+use crate::cli::compile::digest;
+use crate::cli::config::{timestamp, whoami};
 use crate::cli::console::{Console, RESET, YELLOW};
 use crate::cli::environment::Environment;
 use crate::cli::error::Error;
@@ -27,11 +26,11 @@ use crate::run::signal::Interrupts;
 /// The way in which approvals are requested.
 pub(crate) enum Asker {
     /// There is no terminal, so the run pauses.
-    Nobody,
+    NoTerminal,
     /// The run is simulated, and its clock stops while a question is open.
-    AtOnce(Console, mpsc::Sender<Input>, Interrupts),
+    Simulated(Console, mpsc::Sender<Input>, Interrupts),
     /// Questions are asked one after another while the run continues.
-    Beside(Sender<(Gate, String)>),
+    Concurrent(Sender<(Gate, String)>),
 }
 
 impl Asker {
@@ -43,44 +42,43 @@ impl Asker {
         interrupts: Interrupts,
     ) -> Asker {
         if !console.can_ask() {
-            return Asker::Nobody;
+            return Asker::NoTerminal;
         }
         if !environment.is_real() {
-            return Asker::AtOnce(console, inputs, interrupts);
+            return Asker::Simulated(console, inputs, interrupts);
         }
         let (questions, asked) = channel::<(Gate, String)>();
         // This is not a task of the runtime, because the runtime would wait for the answer before the process
         // could exit.
         std::thread::spawn(move || {
             for (gate, question) in asked {
-                if !settle(console, gate, &question, &inputs, &interrupts) {
+                if !ask_and_send(console, gate, &question, &inputs, &interrupts) {
                     return;
                 }
             }
         });
-        Asker::Beside(questions)
+        Asker::Concurrent(questions)
     }
 
     /// Returns whether a person can answer.
     pub(crate) fn can_ask(&self) -> bool {
-        match self {
-            Asker::Nobody => false,
-            Asker::AtOnce(..) | Asker::Beside(_) => true,
-        }
+        !matches!(self, Asker::NoTerminal)
     }
 
     /// Asks for approval if the event is a request for one.
     pub(crate) fn hear(&self, event: &Event) {
         let Event::ApprovalAsked { gate, question } = event else { return };
         match self {
-            Asker::Nobody => {}
-            Asker::AtOnce(console, inputs, interrupts) => {
+            Asker::NoTerminal => {}
+            Asker::Simulated(console, inputs, interrupts) => {
                 let (console, inputs, interrupts) = (*console, inputs.clone(), interrupts.clone());
                 let (gate, question) = (*gate, question.clone());
                 // While a blocking task runs, tokio does not advance its paused clock.
-                tokio::task::spawn_blocking(move || settle(console, gate, &question, &inputs, &interrupts));
+                tokio::task::spawn_blocking(move || {
+                    ask_and_send(console, gate, &question, &inputs, &interrupts)
+                });
             }
-            Asker::Beside(questions) => {
+            Asker::Concurrent(questions) => {
                 // Sending fails only if the thread has ended, and then the run is over.
                 let _ = questions.send((*gate, question.clone()));
             }
@@ -90,7 +88,7 @@ impl Asker {
 
 /// Asks a question and sends the answer to the run. If the terminal is closed, there is no answer. Returns
 /// whether the run still accepts inputs.
-fn settle(
+fn ask_and_send(
     console: Console,
     gate: Gate,
     question: &str,
@@ -111,15 +109,14 @@ fn settle(
 
 /// Creates an approval or a rejection by the current user at the current time.
 pub(crate) fn answer(gate: Gate, yes: bool, why: String) -> Input {
-    let now = jiff::Timestamp::now().round(jiff::Unit::Second).unwrap_or_default();
-    Input::Approval { gate, yes, by: whoami(), when: now.to_string(), why }
+    Input::Approval { gate, yes, by: whoami(), when: timestamp(), why }
 }
 
 /// The file in the folder of a run with the hashes of its codes.
 const CODES: &str = "approval-codes.json";
 /// The length of a code. It prevents an approval by mistake, and not an attack: a user who can write into the folder of a
 /// run can change everything in it.
-const LENGTH: usize = 4;
+const CODE_LENGTH: usize = 4;
 
 /// The codes of a run, each for one approval.
 pub(crate) struct Codes {
@@ -133,30 +130,22 @@ impl Codes {
     pub(crate) fn create(console: Console, folder: &RunDir, plan: &Plan) -> Result<(), Error> {
         let mut codes = Codes { run: folder.run().to_string(), hashes: BTreeMap::new() };
         for (gate, question) in plan.needed_approvals() {
-            let (key, code) = (plan.gate_key(gate), random_code(LENGTH)?);
-            console.alarm(&format!(
-                "{YELLOW}code {code}{RESET} approves: {} ({})",
-                one_line(&question),
-                one_line(key)
-            ));
-            let hash = codes.hash(key, &code);
-            codes.hashes.insert(key.to_string(), hash);
+            let (key, code) = (plan.gate_key(gate), random_code(CODE_LENGTH)?);
+            let (question, shown) = (one_line(&question), one_line(key));
+            console.alarm(&format!("{YELLOW}code {code}{RESET} approves: {question} ({shown})"));
+            codes.hashes.insert(key.to_string(), codes.hash(key, &code));
         }
-        let path = folder.path().join(CODES);
-        let text = serde_json::to_vec(&codes.hashes).map_err(std::io::Error::from);
-        text.and_then(|text| fs::write(&path, text))
-            .map_err(|e| Error::of_file(Exit::Environment, "write", &path, &e))
+        let written = folder.write_json(CODES, &codes.hashes);
+        written.map_err(|e| Error::of_file(Exit::Environment, "write", &folder.path().join(CODES), &e))
     }
 
     /// Reads the codes of a run. Returns `None` if it was started without codes.
     pub(crate) fn read(folder: &RunDir) -> Result<Option<Codes>, Error> {
-        let path = folder.path().join(CODES);
-        let hashes = match fs::read(&path) {
-            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
-            text => text.and_then(|text| serde_json::from_slice(&text).map_err(std::io::Error::from)),
-        };
-        let hashes = hashes.map_err(|e| Error::of_file(Exit::Environment, "read", &path, &e))?;
-        Ok(Some(Codes { run: folder.run().to_string(), hashes }))
+        match folder.read_json(CODES) {
+            Ok(hashes) => Ok(Some(Codes { run: folder.run().to_string(), hashes })),
+            Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+            Err(e) => Err(Error::of_file(Exit::Environment, "read", &folder.path().join(CODES), &e)),
+        }
     }
 
     /// Returns whether a code gives the approval for which this step or scope waits.
@@ -165,9 +154,7 @@ impl Codes {
     }
 
     fn hash(&self, key: &str, code: &str) -> String {
-        let mut hash = Sha256::default();
-        hash.update(format!("{} {key} {code}", self.run));
-        hash.hex()
+        digest(&format!("{} {key} {code}", self.run))
     }
 }
 

@@ -14,7 +14,7 @@ use engine::plan::{Gate, Plan, StepId};
 use engine::scheduler::Input;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use runtime::journal::RunDir;
+use runtime::journal::Records;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader as AsyncReader};
 use tokio::net::{UnixListener, UnixStream as Connection};
@@ -23,7 +23,8 @@ use tokio::task::JoinHandle;
 
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
-use crate::record::saved_run::{Place, SavedRun};
+use crate::record::place::Place;
+use crate::record::saved_run::SavedRun;
 
 const SOCKET: &str = "control.sock";
 /// The error for a request to a run that has just ended or paused.
@@ -31,9 +32,9 @@ const OVER: &str = "the run is over";
 /// The error for a request to pause a paused run.
 const PAUSED: &str = "the run is paused already";
 /// The maximum length of a request in bytes.
-const LONGEST: usize = 64 * 1024;
+const MAX_REQUEST: usize = 64 * 1024;
 /// How long to wait for a run to carry out a request. A run handles requests between two events.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request to the process of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,8 +116,13 @@ impl Request {
         Ok(vec![input])
     }
 
-    /// Returns whether an event confirms that the request was carried out.
-    pub(crate) fn is_confirmed_by(&self, plan: &Plan, event: &Event) -> bool {
+    /// Returns whether a newer journal of a run confirms that the request was carried out.
+    pub(crate) fn is_confirmed(&self, saved: &SavedRun, newer: &Records) -> bool {
+        let mut new = newer.events.iter().skip(saved.recorded.events.len());
+        new.any(|(_, event)| self.is_confirmed_by(saved.plan(), event))
+    }
+
+    fn is_confirmed_by(&self, plan: &Plan, event: &Event) -> bool {
         let is = |id: &StepId, key: &String| plan.step(*id).key == *key;
         match (self, event) {
             (Request::Pause { by, .. } | Request::Rollback { by, .. }, Event::Stopping { by: who, .. }) => {
@@ -160,13 +166,8 @@ impl Drop for Control {
 
 /// Starts to accept requests for a run, which can be active or paused. Fails if the socket cannot be created, for example
 /// because the path is too long or the file system does not support sockets.
-pub(crate) fn listen(
-    folder: &RunDir,
-    plan: &Plan,
-    inputs: Sender<Input>,
-    is_paused: bool,
-) -> Result<Control, String> {
-    let path = folder.path().join(SOCKET);
+pub(crate) fn listen(saved: &SavedRun, inputs: Sender<Input>, is_paused: bool) -> Result<Control, String> {
+    let path = saved.folder.path().join(SOCKET);
     // Remove the socket of a kup process that was killed. This is safe, because we hold the lock of the
     // journal.
     let _ = std::fs::remove_file(&path);
@@ -175,7 +176,7 @@ pub(crate) fn listen(
         let _ = std::fs::remove_file(&path);
         return Err(e.to_string());
     }
-    let plan = plan.clone();
+    let plan = saved.scheduler().plan().clone();
     let accepting = tokio::spawn(async move {
         let mut connections = FuturesUnordered::new();
         loop {
@@ -195,7 +196,7 @@ pub(crate) fn listen(
 async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_paused: bool) {
     let (reader, mut writer) = connection.into_split();
     let mut line = String::new();
-    let mut reader = AsyncReader::new(tokio::io::AsyncReadExt::take(reader, LONGEST as u64));
+    let mut reader = AsyncReader::new(tokio::io::AsyncReadExt::take(reader, MAX_REQUEST as u64));
     if reader.read_line(&mut line).await.is_err() {
         return;
     }
@@ -214,8 +215,7 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
     if stays_paused {
         error = error.or(Some(PAUSED.to_string()));
     }
-    let reply = Reply { error, was_paused: is_paused };
-    let reply = serde_json::to_string(&reply).unwrap_or_default();
+    let reply = serde_json::to_string(&Reply { error, was_paused: is_paused }).unwrap_or_default();
     let _ = writer.write_all(format!("{reply}\n").as_bytes()).await;
 }
 
@@ -236,7 +236,7 @@ pub(crate) fn without_effect(run: &str) -> Error {
 /// Sends a request to a socket, and reads the reply.
 fn ask(path: &Path, request: &Request) -> std::io::Result<Reply> {
     let mut stream = UnixStream::connect(path)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes())?;
     let mut line = String::new();
     BufReader::new(&stream).read_line(&mut line)?;
@@ -244,41 +244,36 @@ fn ask(path: &Path, request: &Request) -> std::io::Result<Reply> {
 }
 
 fn send_one(saved: &SavedRun, request: &Request) -> Result<(), Error> {
-    let name = saved.folder.run();
-    let before = saved.recorded.events.len();
+    let name = saved.id();
     let path = saved.folder.path().join(SOCKET);
     let unheard = |why: String| {
-        Error::new(
-            Exit::Locked,
-            format!("run {name} is still running, but its control socket does not respond: {why}"),
-        )
-        .hint("press Ctrl-C where it runs to pause it, then repeat the command")
+        let message = format!("run {name} is still running, but its control socket does not respond: {why}");
+        Error::new(Exit::Locked, message)
+            .hint("press Ctrl-C where it runs to pause it, then repeat the command")
     };
     let start = Instant::now();
     let reply = loop {
         let reply = ask(&path, request);
         let is_over = reply.as_ref().map_or(true, |reply| reply.error.as_deref() == Some(OVER));
         // If the process of a paused run stays, it opens another socket.
-        let may_open = saved.is_paused() && saved.is_alive() && start.elapsed() < PATIENCE;
+        let may_open = saved.is_paused() && saved.is_alive() && start.elapsed() < TIMEOUT;
         if !is_over || !may_open {
             break reply.map_err(|e| unheard(e.to_string()))?;
         }
         std::thread::sleep(Duration::from_millis(100));
     };
     if let Some(error) = reply.error {
-        return Err(Error::usage(error).hint(format!("look at it with `kup status {name}`")));
+        return Err(Error::usage(error).see_status(name));
     }
     if reply.was_paused {
         return Ok(());
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         // Check this before reading the journal. A run that ends because of the request confirms it in its last
         // events.
         let is_late = Instant::now() > deadline || !saved.is_alive();
-        let recorded = saved.folder.read(&saved.stored)?;
-        let plan = &saved.stored.plan;
-        if recorded.events.iter().skip(before).any(|(_, event)| request.is_confirmed_by(plan, event)) {
+        if request.is_confirmed(saved, &saved.folder.read(&saved.stored)?) {
             return Ok(());
         }
         if is_late {

@@ -6,28 +6,12 @@ use std::sync::Arc;
 use engine::event::Event;
 use engine::plan::Plan;
 use runtime::action::Actions;
-use runtime::journal::RunDir;
 use runtime::port::Ports;
 
-use crate::cli::console::{Console, RESET, YELLOW};
-use crate::cli::escape::one_line;
+use crate::cli::console::Console;
+use crate::record::saved_run::SavedRun;
 use crate::run::notify::{Notify, Owners, Silences};
 use crate::run::telemetry::Telemetry;
-
-/// A run that this process starts or continues.
-pub(crate) struct FollowedRun<'r> {
-    pub(crate) folder: &'r RunDir,
-    /// The UID of the cluster; empty for plain hosts.
-    pub(crate) cluster: &'r str,
-    /// The context of the cluster, if the user has chosen one.
-    pub(crate) context: &'r str,
-    pub(crate) is_simulated: bool,
-    pub(crate) plan: &'r Plan,
-    /// The events before this process; empty for a new run.
-    pub(crate) earlier: &'r [(u64, Event)],
-    /// The time since the start of the run, in milliseconds.
-    pub(crate) start: u64,
-}
 
 /// The followers of a run.
 pub(crate) struct Followers {
@@ -39,23 +23,17 @@ pub(crate) struct Followers {
 
 impl Followers {
     /// Starts the followers that the user has set up. This must be called inside a tokio runtime.
-    pub(crate) fn start(
-        console: Console,
-        run: &FollowedRun<'_>,
-        notify: Option<Notify>,
-        ports: &Ports,
-    ) -> Followers {
-        let telemetry = Telemetry::start(run).unwrap_or_else(|why| {
-            warn(console, &why);
-            None
-        });
-        let Notify { alertmanager, owners } = notify.unwrap_or_default();
-        if run.is_simulated && (alertmanager.is_some() || !owners.is_empty()) {
+    pub(crate) fn start(console: Console, run: &SavedRun, notify: Notify, ports: &Ports) -> Followers {
+        let telemetry =
+            Telemetry::start(run).inspect_err(|why| console.warn(&format!("OpenTelemetry: {why}")));
+        let telemetry = telemetry.unwrap_or_default();
+        let Notify { alertmanager, owners } = notify;
+        if run.is_simulated() && (alertmanager.is_some() || !owners.is_empty()) {
             console.say("the cluster is simulated, so kup silences no alerts and notifies no owners");
         }
         let silences = alertmanager.and_then(|server| Silences::start(server, run, ports, console));
-        let has_owners = !run.is_simulated && !owners.is_empty();
-        let owners = has_owners.then(|| Arc::new(Owners::new(owners, run.folder, console)));
+        let has_owners = !run.is_simulated() && !owners.is_empty();
+        let owners = has_owners.then(|| Arc::new(Owners::new(owners, &run.folder, console)));
         Followers { console, telemetry, silences, owners }
     }
 
@@ -83,11 +61,7 @@ impl Followers {
             silences.finish().await;
         }
         if let Some(lost) = self.telemetry.and_then(Telemetry::finish) {
-            warn(self.console, &lost);
+            self.console.warn(&format!("OpenTelemetry: {lost}"));
         }
     }
-}
-
-fn warn(console: Console, why: &str) {
-    console.say(&format!("{YELLOW}warning{RESET}: OpenTelemetry: {}", one_line(why)));
 }

@@ -37,8 +37,7 @@ pub(crate) struct RunRequest {
     /// The folder in which the relative paths of the playbook start.
     pub(crate) playbook_dir: PathBuf,
     params: IndexMap<String, GivenValue>,
-    without: Vec<String>,
-    only: Vec<String>,
+    args: RunArgs,
     accepted: Vec<Accepted>,
     /// The options for the commands in hints.
     options: &'static Global,
@@ -69,19 +68,8 @@ impl RunRequest {
             true => absolute(Path::new("."))?,
             false => folder_of(file)?,
         };
-        let (sources, without, only) = (checked.sources, args.without, args.only);
-        let options = cli.console.options;
-        Ok(RunRequest {
-            program,
-            sources,
-            environment,
-            playbook_dir,
-            params,
-            without,
-            only,
-            accepted,
-            options,
-        })
+        let (sources, options) = (checked.sources, cli.console.options);
+        Ok(RunRequest { program, sources, environment, playbook_dir, params, args, accepted, options })
     }
 
     /// Makes the plan, and rehearses it. This must be called inside the runtime of the environment.
@@ -90,6 +78,9 @@ impl RunRequest {
         let ports = self.environment.connect(cli).await?;
         let planned = self.plan_with(&ports, &given).await;
         let mut planned = planned.map_err(|refusal| self.error(cli.console, refusal))?;
+        if let Some(simulation) = self.environment.simulation() {
+            simulation.warn_of_unused_answers(cli.console, &planned.plan);
+        }
         self.judge(&mut planned, &self.environment);
         Ok(planned)
     }
@@ -100,10 +91,8 @@ impl RunRequest {
         judge(planned, &self.program, environment.simulation().map(Simulation::shape));
         if laws::is_shipped(&self.sources) {
             let broken = planned.violations.drain(before..);
-            planned
-                .rehearsed
-                .warnings
-                .extend(broken.map(|broken| format!("{}: {}", broken.law.name(), broken.text)));
+            let warnings = broken.map(|broken| format!("{}: {}", broken.law.name(), broken.text));
+            planned.rehearsed.warnings.extend(warnings);
         }
     }
 
@@ -133,8 +122,8 @@ impl RunRequest {
             playbook_dir: self.playbook_dir.clone(),
             given,
             hosts: hosts.as_deref(),
-            without: &self.without,
-            only: &self.only,
+            without: &self.args.without,
+            only: &self.args.only,
             accepted: &self.accepted,
             needs_sudo: self.environment.is_real(),
         };

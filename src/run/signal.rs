@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::time::Duration;
 
 use engine::scheduler::Input;
+use futures::future::OptionFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::mpsc::error::TrySendError;
@@ -25,10 +26,10 @@ const HANG_UP: &str = "the terminal's hang-up";
 
 /// Process managers send SIGKILL some time after SIGTERM; Kubernetes does so after 30 seconds. After a
 /// SIGTERM, kup therefore acts as if it received another one each time this period ends.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SIGTERM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long the run has to record its end after the last signal.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const EXIT_DELAY: Duration = Duration::from_secs(2);
 
 /// The number of the part of kup that handles signals now. Earlier parts ignore them.
 static HANDLER: AtomicU32 = AtomicU32::new(0);
@@ -41,14 +42,33 @@ pub(crate) fn is_signal(by: &str) -> bool {
 /// Waits for a signal that asks kup to end, while no run is active.
 pub(crate) async fn wait() -> std::io::Result<()> {
     HANDLER.fetch_add(1, Ordering::Relaxed);
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let mut hang_up = if ignores_hang_up() { None } else { signal(SignalKind::hangup()).ok() };
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-        () = hung_up(&mut hang_up) => {}
-    }
+    Signals::new()?.next().await;
     Ok(())
+}
+
+/// The signals that ask kup to end.
+struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+    hang_up: Option<Signal>,
+}
+
+impl Signals {
+    fn new() -> std::io::Result<Signals> {
+        let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        // With `nohup`, the run must continue after the terminal is closed. A handler would prevent that.
+        let hang_up = if ignores_hang_up() { None } else { signal(SignalKind::hangup()).ok() };
+        Ok(Signals { interrupt, terminate, hang_up })
+    }
+
+    /// Waits for a signal, and returns its name.
+    async fn next(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.interrupt.recv() => CTRL_C,
+            _ = self.terminate.recv() => SIGTERM,
+            Some(_) = OptionFuture::from(self.hang_up.as_mut().map(Signal::recv)) => HANG_UP,
+        }
+    }
 }
 
 /// Passes signals to the run and explains their effect to the user.
@@ -83,16 +103,9 @@ impl Interrupts {
             let Ok(runtime) = runtime else { return };
             runtime.block_on(async {
                 // Without the handlers, a signal ends kup immediately. The journal is also safe in this case.
-                let (Ok(interrupt), Ok(terminate)) =
-                    (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
-                else {
-                    return;
-                };
-                // With `nohup`, the run must continue after the terminal is closed. A handler would prevent
-                // that.
-                let hang_up = if ignores_hang_up() { None } else { signal(SignalKind::hangup()).ok() };
+                let Ok(signals) = Signals::new() else { return };
                 let _ = ready.send(());
-                this.take(handler, interrupt, terminate, hang_up).await;
+                this.take(handler, signals).await;
             });
         });
         if listens.recv().is_err() {
@@ -100,20 +113,12 @@ impl Interrupts {
         }
     }
 
-    async fn take(
-        &self,
-        handler: u32,
-        mut interrupt: Signal,
-        mut terminate: Signal,
-        mut hang_up: Option<Signal>,
-    ) {
+    async fn take(&self, handler: u32, mut signals: Signals) {
         let mut terminated = false;
         loop {
             let by = tokio::select! {
-                _ = interrupt.recv() => CTRL_C,
-                _ = terminate.recv() => SIGTERM,
-                () = tokio::time::sleep(PATIENCE), if terminated => SIGTERM,
-                () = hung_up(&mut hang_up) => HANG_UP,
+                by = signals.next() => by,
+                () = tokio::time::sleep(SIGTERM_INTERVAL), if terminated => SIGTERM,
             };
             if HANDLER.load(Ordering::Relaxed) != handler {
                 return;
@@ -128,7 +133,7 @@ impl Interrupts {
             if before >= 2 {
                 let code = self.exit.clone();
                 std::thread::spawn(move || {
-                    std::thread::sleep(LAST_WORDS);
+                    std::thread::sleep(EXIT_DELAY);
                     exit(i32::from(code.load(Ordering::Relaxed)));
                 });
             }
@@ -166,13 +171,6 @@ impl Interrupts {
             // The run is over, and kup only has to release its lock.
             Err(TrySendError::Closed(_)) => exit(i32::from(self.exit.load(Ordering::Relaxed))),
         }
-    }
-}
-
-async fn hung_up(signal: &mut Option<Signal>) {
-    match signal {
-        Some(signal) => drop(signal.recv().await),
-        None => std::future::pending().await,
     }
 }
 

@@ -7,7 +7,10 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
+use dsl::value::Value;
+use engine::plan::Plan;
 use engine::scheduler::{Mode, Scheduler};
 use runtime::driver;
 use runtime::journal::{JournalError, RunDir};
@@ -89,6 +92,33 @@ impl Simulation {
         Ok(Simulation { shape, ..self })
     }
 
+    /// Adds the answers of `--answer LINE=TEXT`. The last `=` ends the line, because options of commands often have one.
+    pub(crate) fn with_answers(mut self, pairs: &[String]) -> Result<Simulation, Error> {
+        for pair in pairs {
+            let wrong =
+                || Error::usage(format!("`--answer {pair}` has no `=`")).hint("write `--answer 'LINE=TEXT'`");
+            let (line, output) = pair.rsplit_once('=').ok_or_else(wrong)?;
+            let (line, output, after) = (line.to_string(), output.to_string(), Duration::ZERO);
+            self.shape.answers.push(sim::Answer { line, node: None, output, code: 0, after });
+        }
+        Ok(self)
+    }
+
+    /// Warns of each answer that fits no command of a plan. An answer can be for a line of a script file, which the plan
+    /// does not have.
+    pub(crate) fn warn_of_unused_answers(&self, console: Console, plan: &Plan) {
+        let undos = plan.steps.iter().flat_map(|step| step.undo.steps());
+        let others =
+            undos.chain(plan.hooks.iter().flat_map(|hook| &hook.steps)).flat_map(|step| step.args.values());
+        let args = plan.steps.iter().flat_map(|step| step.args.values()).chain(others);
+        let lines = args.filter_map(Value::as_text).flat_map(|text| text.lines().chain([text]));
+        for answer in self.shape.answers.iter().filter(|_| plan.files.hashes.is_empty()) {
+            if !lines.clone().any(|line| line.trim() == answer.line.trim()) {
+                console.warn(&format!("the answer for `{}` fits no command of the plan", answer.line));
+            }
+        }
+    }
+
     /// Starts the cluster. This must be called inside the runtime of a simulation.
     pub(crate) fn start(&self) -> sim::Cluster {
         let cluster = self.cluster(self.seed, self.faults.clone());
@@ -109,11 +139,6 @@ impl Simulation {
             std::process::exit(i32::from(Exit::Paused.code()));
         });
         cluster.ports()
-    }
-
-    /// Returns a sentence for each fault that has not occurred in the run.
-    pub(crate) fn missed_faults(&self) -> Vec<String> {
-        self.started().map(sim::Cluster::missed_faults).unwrap_or_default()
     }
 
     /// Returns the cluster of the run, after its start.
@@ -230,7 +255,7 @@ impl Simulation {
                  playbook from the start"
             ));
         }
-        match saved.scheduler().state().mode {
+        match saved.state().mode {
             Mode::Finished(_) => lock.release().await,
             // kup was killed, so the lock was not released.
             Mode::Going | Mode::Paused | Mode::Stopping | Mode::RollingBack => drop(lock),
@@ -271,11 +296,8 @@ fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
     let others = [shape.control_plane, etcd, shape.hosts.len(), shape.joins.len()];
     let nodes = sum(&mut shape.pools.iter().map(|pool| pool.count).chain(others));
     if nodes > MAX_NODES {
-        return Some((
-            nodes,
-            "nodes",
-            format!("a cluster has at most {MAX_NODES} nodes, a simulated one too"),
-        ));
+        let hint = format!("a cluster has at most {MAX_NODES} nodes, a simulated one too");
+        return Some((nodes, "nodes", hint));
     }
     for (count, what) in [(shape.control_plane, "control plane nodes"), (etcd, "etcd hosts")] {
         if count > MAX_MEMBERS {
@@ -301,16 +323,16 @@ fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
 }
 
 fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault, Error> {
-    let fault = sim::Fault::parse(text).map_err(|e| {
-        Error::usage(format!("`--fault {text}`: {e}")).hint("a fault looks like `F26@w2`: number and node")
-    })?;
+    let wrong = |why: String| Error::usage(format!("`--fault {text}`: {why}"));
+    let fault =
+        sim::Fault::parse(text).map_err(|e| wrong(e).hint("a fault looks like `F26@w2`: number and node"))?;
     if shape.has_node(&fault.node) {
         let fits = if shape.has_cluster() { Ok(()) } else { fault.check_host() };
-        return fits.map(|()| fault).map_err(|why| Error::usage(format!("`--fault {text}`: {why}")));
+        return fits.map(|()| fault).map_err(wrong);
     }
     if !shape.has_cluster() {
-        return Err(Error::usage(format!("`--fault {text}`: there is no host `{}`", fault.node))
-            .hint(format!("the hosts are `{}`", shape.hosts.join("`, `"))));
+        let hint = format!("the hosts are `{}`", shape.hosts.join("`, `"));
+        return Err(wrong(format!("there is no host `{}`", fault.node)).hint(hint));
     }
     let groups = [shape.control_plane_names(), shape.etcd_hosts()].into_iter();
     let range = |names: Vec<String>| match names.as_slice() {
@@ -320,7 +342,7 @@ fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault, Error> {
     };
     let nodes: Vec<String> =
         groups.chain(shape.pools.iter().map(sim::Pool::names)).filter_map(range).collect();
-    Err(Error::usage(format!("`--fault {text}`: the cluster has no node `{}`", fault.node))
+    Err(wrong(format!("the cluster has no node `{}`", fault.node))
         .hint(format!("its nodes are {}", nodes.join(", "))))
 }
 

@@ -4,25 +4,25 @@
 use std::time::Duration;
 
 use engine::event::{Event, Outcome};
-use engine::scheduler::{Input, Mode, StepState};
+use engine::scheduler::{Input, StepState};
 use tokio::sync::mpsc;
 
 use crate::cli::config::Cli;
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
-use crate::commands::control::append;
 use crate::record::key::RunKey;
-use crate::record::saved_run::{Place, SavedRun};
+use crate::record::place::Place;
+use crate::record::saved_run::SavedRun;
 use crate::report::step_state;
 use crate::run::control_socket;
 use crate::run::execute;
 use crate::run::signal;
 
 /// How long to wait for more answers. `kup approve` can give several ones.
-const MORE: Duration = Duration::from_secs(1);
+const MORE_ANSWERS: Duration = Duration::from_secs(1);
 /// How often to check whether another process has taken over the run.
-const LOOK: Duration = Duration::from_secs(15);
+const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Continues a run each time a person answers, until it ends. `exit` is the exit code so far. Returns early if a signal asks
 /// kup to end.
@@ -34,12 +34,10 @@ pub(crate) fn stay(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit, Erro
         }
         cli.console.say("kup waits for a command such as `kup approve`, and then continues the run");
         let Some(inputs) = answers(cli, &saved)? else { break };
-        let carried_out = carry_out(cli, key, &saved, inputs);
-        let is_paused = key.saved(cli)?.is_paused();
-        exit = match carried_out {
+        exit = match carry_out(cli, key, saved, inputs) {
             Ok(exit) => exit,
             // Nothing has happened, for example because a node does not answer.
-            Err(error) if is_paused => {
+            Err(error) if key.saved(cli)?.is_paused() => {
                 cli.console.error(&error);
                 Exit::Paused
             }
@@ -52,14 +50,13 @@ pub(crate) fn stay(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit, Erro
 /// Returns whether a paused run needs the answer of a person. If a signal has paused it, or if it only waits for a time, the
 /// next process continues it.
 pub(crate) fn waits_for_a_person(saved: &SavedRun) -> bool {
-    let scheduler = saved.scheduler();
-    let is_running = |id| matches!(step_state(&scheduler, id, false), StepState::Running { .. });
+    let is_running = |id| matches!(step_state(saved.scheduler(), id, false), StepState::Running { .. });
     let events = saved.recorded.events.iter().rev().map(|(_, event)| event);
     let mut since_start =
         events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
     let is_interrupted =
         since_start.any(|event| matches!(event, Event::Stopping { by, .. } if signal::is_signal(by)));
-    saved.is_paused() && !is_interrupted && !saved.stored.plan.ids().any(is_running)
+    saved.is_paused() && !is_interrupted && !saved.plan().ids().any(is_running)
 }
 
 /// Waits for the answer of a person. Returns `None` if a signal arrives first.
@@ -68,18 +65,17 @@ fn answers(cli: &Cli, saved: &SavedRun) -> Result<Option<Vec<Input>>, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
     runtime.block_on(async {
         let (sender, mut receiver) = mpsc::channel(64);
-        let plan = std::sync::Arc::new(saved.stored.plan.clone());
-        let _control = control_socket::listen(&saved.folder, &plan, sender.clone(), true)
+        let _control = control_socket::listen(saved, sender.clone(), true)
             .inspect_err(|why| cli.console.say(&format!("other commands cannot reach this process: {why}")))
             .ok();
         if let Place::Owned(owner) = &saved.place {
-            owner.listen(plan, sender.clone(), true, std::sync::Arc::default());
+            owner.listen(saved.scheduler().plan().clone(), sender.clone(), true, std::sync::Arc::default());
         }
         let mut ended = std::pin::pin!(signal::wait());
         let mut given: Vec<Input> = Vec::new();
         // kup carries out such a decision at once, so that the next command finds the new state of the run.
         while !given.last().is_some_and(replaces_earlier) {
-            let pause = if given.is_empty() { LOOK } else { MORE };
+            let pause = if given.is_empty() { OWNER_CHECK_INTERVAL } else { MORE_ANSWERS };
             tokio::select! {
                 // This cannot be `None`, because `sender` exists.
                 input = receiver.recv() => given.extend(input),
@@ -91,7 +87,7 @@ fn answers(cli: &Cli, saved: &SavedRun) -> Result<Option<Vec<Input>>, Error> {
                 () = tokio::time::sleep(pause) => match &saved.place {
                     _ if !given.is_empty() => break,
                     Place::Owned(owner) => owner.must_own()?,
-                    Place::Here | Place::Elsewhere(_) => {}
+                    Place::Here | Place::Copy { .. } | Place::Elsewhere(_) => {}
                 },
             }
         }
@@ -114,7 +110,7 @@ fn replaces_earlier(input: &Input) -> bool {
 pub(crate) fn carry_out(
     cli: &Cli,
     key: &RunKey,
-    saved: &SavedRun,
+    mut saved: SavedRun,
     inputs: Vec<Input>,
 ) -> Result<Exit, Error> {
     let report = |done: Result<(), Error>| match done {
@@ -126,7 +122,7 @@ pub(crate) fn carry_out(
         done => done,
     };
     // Writes a decision to the journal without continuing the run.
-    let record = |input: Input| report(append(saved, input, "it is too late for this decision"));
+    let mut record = |input: Input| report(saved.append(input, "it is too late for this decision"));
     let continues = |input: &Input| {
         matches!(input, Input::StartRun { .. } | Input::Rollback { .. } | Input::Retry { .. })
     };
@@ -138,14 +134,14 @@ pub(crate) fn carry_out(
         match input {
             Input::Skip { .. } | Input::ExcludeNode { .. } => record(input)?,
             // The run does not continue, but the approvals before this decision stay valid.
-            Input::Interrupt { .. } => rest.drain(..).try_for_each(record)?,
-            Input::Abort { .. } => rest.drain(..).chain([input]).try_for_each(record)?,
+            Input::Interrupt { .. } => rest.drain(..).try_for_each(&mut record)?,
+            Input::Abort { .. } => rest.drain(..).chain([input]).try_for_each(&mut record)?,
             input => rest.push(input),
         }
     }
     // `kup resume` also retries these steps. After it, the scheduler would ignore the retries, because the steps are running.
     if rest.iter().any(|input| matches!(input, Input::StartRun { .. })) {
-        rest.extract_if(.., |input| matches!(input, Input::Retry { .. })).try_for_each(record)?;
+        rest.extract_if(.., |input| matches!(input, Input::Retry { .. })).try_for_each(&mut record)?;
     }
     // A run that continues asks again for the approvals that it does not have.
     rest.sort_by_key(continues);
@@ -166,12 +162,5 @@ pub(crate) fn carry_out(
 
 /// Returns the exit code of a run that has ended, or `None` if it can continue.
 pub(crate) fn ended(saved: &SavedRun) -> Option<Exit> {
-    match saved.scheduler().state().mode {
-        Mode::Finished(outcome @ (Outcome::Done | Outcome::Compensated | Outcome::Failed)) => {
-            Some(Exit::of(outcome, false))
-        }
-        Mode::Finished(Outcome::Paused) | Mode::Going | Mode::Paused | Mode::Stopping | Mode::RollingBack => {
-            None
-        }
-    }
+    saved.outcome().filter(|outcome| *outcome != Outcome::Paused).map(|outcome| Exit::of(outcome, false))
 }

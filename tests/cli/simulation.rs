@@ -514,3 +514,14 @@ on stage done { notify slack "done" webhook=env("SLACK_WEBHOOK") }
     kup.run("resume --yes").exits(3).prints("asks one");
     kup.run(&format!("approve {name}")).exits(0);
 }
+
+#[test]
+fn an_option_gives_the_answer_of_a_command_and_an_unused_answer_gets_a_warning() {
+    let kup = Kup::new()
+        .with("p.kup", "playbook \"p\"\nstage s { read command \"app --show=version\" on=local }\n");
+    let run = |answer| kup.run_args(&["run", "p.kup", "--yes", "--sim", "1+1", "--answer", answer]);
+    let ran = run("app --show=version=2.3.0").exits(0).prints("2.3.0");
+    assert!(!ran.stderr.contains("fits no command"), "{}", ran.stderr);
+    assert_ne!(run("app=2.3.0").says("the answer for `app` fits no command of the plan").code, 0);
+    run("app").exits(2).says("`--answer app` has no `=`");
+}

@@ -4,13 +4,13 @@
 use crate::report::RunSummary;
 
 /// A period without any active step is shortened if it is longer than this, in milliseconds...
-const LONG: u64 = 60_000;
+const MIN_IDLE_MS: u64 = 60_000;
 /// ...and longer than the total working time divided by this number.
-const PART: u64 = 4;
+const IDLE_DIVISOR: u64 = 4;
 /// A period in which all steps stay as they are is shortened if it is longer than this, in milliseconds...
-const STILL: u64 = 3_600_000;
+const MIN_STILL_MS: u64 = 3_600_000;
 /// ...and longer than the rest of the run multiplied by this number.
-const TIMES: u64 = 4;
+const STILL_FACTOR: u64 = 4;
 /// The width of a shortened period, as a fraction of the total working time.
 const NARROW: f64 = 0.04;
 
@@ -50,11 +50,11 @@ impl Axis {
             reached = reached.max(to);
         }
         let busy = end - quiet.iter().map(|(from, to)| to - from).sum::<u64>().min(end);
-        quiet.retain(|(from, to)| to - from > LONG.max(busy / PART));
+        quiet.retain(|(from, to)| to - from > MIN_IDLE_MS.max(busy / IDLE_DIVISOR));
         let still = changes.windows(2).map(|pair| (pair[0], pair[1]));
-        let still: Vec<(u64, u64)> = still.filter(|(from, to)| to - from > STILL).collect();
+        let still: Vec<(u64, u64)> = still.filter(|(from, to)| to - from > MIN_STILL_MS).collect();
         let rest = end - still.iter().map(|(from, to)| to - from).sum::<u64>();
-        quiet.extend(still.into_iter().filter(|(from, to)| (1..(to - from) / TIMES).contains(&rest)));
+        quiet.extend(still.into_iter().filter(|(from, to)| (1..(to - from) / STILL_FACTOR).contains(&rest)));
         quiet.sort_unstable();
         quiet.dedup();
         let shown = end - quiet.iter().map(|(from, to)| to - from).sum::<u64>();
@@ -80,7 +80,7 @@ impl Axis {
     }
 
     /// Returns the position of a time.
-    pub(super) fn place(&self, at: u64) -> f64 {
+    pub(super) fn position(&self, at: u64) -> f64 {
         let next = self.pieces.partition_point(|piece| piece.to < at).min(self.pieces.len() - 1);
         let piece = &self.pieces[next];
         let part = at.clamp(piece.from, piece.to) - piece.from;
@@ -102,8 +102,8 @@ impl Axis {
         // Remove labels that would overlap.
         let mut last = f64::NEG_INFINITY;
         ticks.retain(|at| {
-            let is_free = self.place(*at) - last >= 10.0;
-            last = if is_free { self.place(*at) } else { last };
+            let is_free = self.position(*at) - last >= 10.0;
+            last = if is_free { self.position(*at) } else { last };
             is_free
         });
         ticks
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn a_run_without_long_waits_has_one_scale() {
         let axis = Axis::new(vec![(0, 40), (50, 100)], 100);
-        assert_eq!(axis.place(25), 25.0);
+        assert_eq!(axis.position(25), 25.0);
         assert_eq!(axis.ticks(), [0, 25, 50, 75, 100]);
         assert_eq!(axis.short().count(), 0);
     }
@@ -128,9 +128,9 @@ mod tests {
     fn a_wait_of_days_leaves_the_work_wide() {
         let axis = Axis::new(vec![(0, HOUR), (70 * HOUR, 71 * HOUR)], 71 * HOUR);
         assert_eq!(axis.short().collect::<Vec<_>>(), [(HOUR, 70 * HOUR)]);
-        assert!((48.0..49.0).contains(&axis.place(HOUR)), "{}", axis.place(HOUR));
-        assert!((51.0..52.0).contains(&axis.place(70 * HOUR)), "{}", axis.place(70 * HOUR));
-        assert_eq!(axis.place(71 * HOUR).round(), 100.0);
+        assert!((48.0..49.0).contains(&axis.position(HOUR)), "{}", axis.position(HOUR));
+        assert!((51.0..52.0).contains(&axis.position(70 * HOUR)), "{}", axis.position(70 * HOUR));
+        assert_eq!(axis.position(71 * HOUR).round(), 100.0);
     }
 
     #[test]
@@ -139,16 +139,16 @@ mod tests {
         let work = vec![(0, half), (half, 70 * HOUR), (70 * HOUR, 70 * HOUR + half)];
         let axis = Axis::new(work, 70 * HOUR + half);
         assert_eq!(axis.short().collect::<Vec<_>>(), [(half, 70 * HOUR)]);
-        assert!((48.0..49.0).contains(&axis.place(half)), "{}", axis.place(half));
+        assert!((48.0..49.0).contains(&axis.position(half)), "{}", axis.position(half));
         // One of several hours keeps its length, because the others are long, too.
         let axis = Axis::new(vec![(0, HOUR), (HOUR, 4 * HOUR)], 4 * HOUR);
-        assert_eq!((axis.short().count(), axis.place(HOUR)), (0, 25.0));
+        assert_eq!((axis.short().count(), axis.position(HOUR)), (0, 25.0));
     }
 
     #[test]
     fn a_run_that_only_waited_has_an_axis() {
         let axis = Axis::new(vec![], 5 * HOUR);
-        assert!((0.0..=100.0).contains(&axis.place(HOUR)));
+        assert!((0.0..=100.0).contains(&axis.position(HOUR)));
         assert!(axis.ticks().is_empty());
     }
 }

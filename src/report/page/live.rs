@@ -2,36 +2,27 @@
 
 use std::fmt::Write;
 
-use engine::plan::{Plan, StepId};
-use engine::scheduler::{Scheduler, StepState};
+use engine::plan::StepId;
+use engine::scheduler::StepState;
 
 use super::{count, line, text, took};
 use crate::plan::estimate::about;
-use crate::report::{RunSummary, step_state};
+use crate::report::Snapshot;
 
 /// The number of listed steps and events.
 const SHOWN: usize = 8;
 
-/// The present state of a run.
-pub(crate) struct Live<'a> {
-    /// The scheduler in the state that the journal describes.
-    pub(crate) scheduler: &'a Scheduler,
-    /// Whether a process is executing the run.
-    pub(crate) alive: bool,
-    /// The time since the start of the run, in milliseconds.
-    pub(crate) now: u64,
+/// The data that only the page of `kup watch` has.
+pub(crate) struct Live {
     /// The estimated time until the end, in milliseconds. `None` if it is unknown.
     pub(crate) left: Option<u64>,
-    /// The command that serves the page again.
-    pub(crate) again: String,
 }
 
-impl Live<'_> {
+impl Live {
     /// Writes how many steps are done. The script shows the first paragraph when the server does not answer.
-    pub(super) fn progress(&self, out: &mut String, plan: &Plan) {
-        let is_done = |id: &StepId| {
-            matches!(self.scheduler.state().step(*id).state, StepState::Done | StepState::Skipped)
-        };
+    pub(super) fn progress(&self, out: &mut String, run: &Snapshot<'_>) {
+        let (plan, state) = (run.saved.plan(), run.saved.state());
+        let is_done = |id: &StepId| matches!(state.step(*id).state, StepState::Done | StepState::Skipped);
         let (done, all) = (plan.ids().filter(is_done).count(), plan.steps.len());
         let left = self.left.map_or(String::new(), |left| format!(", {} left", about(left)));
         let _ = writeln!(
@@ -39,40 +30,38 @@ impl Live<'_> {
             "<p class=\"lost\" hidden>This page may be old, because kup does not answer. Serve it again: \
              <code>{}</code></p>\n<div class=\"progress\"><i style=\"width:{}%\"></i></div>\n\
              <p>{done} of {} done{left}</p>",
-            text(&self.again),
+            text(&run.saved.command("watch --web")),
             100 * done / all.max(1),
             count(all, "step"),
         );
     }
+}
 
-    /// Writes the steps that are under way, except those that wait, which have a cause. Then writes the newest events.
-    pub(super) fn activity(&self, out: &mut String, plan: &Plan, run: &RunSummary, log: &str) {
-        let active = run.steps.iter().filter(|(id, step)| {
-            self.alive
-                && step_state(self.scheduler, **id, true) != StepState::Waiting
-                && step.waits_for.as_ref().is_none_or(|(reason, _)| reason.is_empty())
-        });
-        let active: Vec<(StepId, u64)> =
-            active.filter_map(|(id, step)| Some((*id, step.active_since?))).collect();
-        if !active.is_empty() {
-            out.push_str("<section>\n<h2>Under way</h2>\n<ul>\n");
-            for (id, since) in active.iter().take(SHOWN) {
-                let (step, time) = (plan.step(*id), took(self.now.saturating_sub(*since)));
-                let node = step.node.as_deref().map_or(String::new(), |node| format!("{node}: "));
-                let name = line(&format!("{node}{}", step.text));
-                let _ = writeln!(out, "<li>{name} <span class=\"hint\">since {time}</span></li>");
-            }
-            let more = active.len().saturating_sub(SHOWN);
-            if more > 0 {
-                let _ = writeln!(out, "<li>and {more} more</li>");
-            }
-            out.push_str("</ul>\n</section>\n");
+/// Writes the steps that are under way, except those that wait, which have a cause. Then writes the newest events.
+pub(super) fn activity(out: &mut String, run: &Snapshot<'_>, log: &str) {
+    let active = run.saved.summary().steps.iter().filter(|(id, step)| {
+        run.alive
+            && run.step_state(**id) != StepState::Waiting
+            && step.waits_for.as_ref().is_none_or(|(reason, _)| reason.is_empty())
+    });
+    let active: Vec<(StepId, u64)> =
+        active.filter_map(|(id, step)| Some((*id, step.active_since?))).collect();
+    if !active.is_empty() {
+        out.push_str("<section>\n<h2>Under way</h2>\n<ul>\n");
+        for (id, since) in active.iter().take(SHOWN) {
+            let (step, time) = (run.saved.plan().step(*id), took(run.now.saturating_sub(*since)));
+            let node = step.node.as_deref().map_or(String::new(), |node| format!("{node}: "));
+            let name = line(&format!("{node}{}", step.text));
+            let _ = writeln!(out, "<li>{name} <span class=\"hint\">since {time}</span></li>");
         }
-        let lines: Vec<&str> = log.lines().collect();
-        let newest = lines[lines.len().saturating_sub(SHOWN)..].join("\n");
-        let _ = writeln!(
-            out,
-            "<section>\n<h2>Latest events</h2>\n<pre class=\"latest\">{newest}</pre>\n</section>"
-        );
+        let more = active.len().saturating_sub(SHOWN);
+        if more > 0 {
+            let _ = writeln!(out, "<li>and {more} more</li>");
+        }
+        out.push_str("</ul>\n</section>\n");
     }
+    let lines: Vec<&str> = log.lines().collect();
+    let newest = lines[lines.len().saturating_sub(SHOWN)..].join("\n");
+    let _ =
+        writeln!(out, "<section>\n<h2>Latest events</h2>\n<pre class=\"latest\">{newest}</pre>\n</section>");
 }

@@ -8,7 +8,7 @@ mod live;
 use std::fmt::Write;
 
 use engine::plan::{Plan, StepId};
-use engine::scheduler::{Scheduler, StepState};
+use engine::scheduler::StepState;
 use indexmap::IndexMap;
 
 use self::axis::Axis;
@@ -17,7 +17,7 @@ use super::summary::{
     Activity, Attempt, Decision, FailedAttempt, Period, RunSummary, StepResult, StepSummary,
 };
 use super::text::Text;
-use super::{Report, clock, count, step_state, took};
+use super::{Report, Snapshot, clock, count, for_people, mode_word, took};
 use crate::cli::escape::{one_line, printable};
 use crate::plan::laws;
 use crate::record::saved_run::SavedRun;
@@ -25,42 +25,17 @@ use crate::report::why::Cause;
 
 const STYLE: &str = include_str!("page.css");
 /// The maximum number of rows in the timeline. The table contains all nodes.
-const ROWS: usize = 300;
+const MAX_ROWS: usize = 300;
 /// The minimum duration of a listed wait, in milliseconds.
-const SHORT: u64 = 5000;
+const MIN_WAIT_MS: u64 = 5000;
 
-/// Renders the page of a run. `scheduler` and `state` are the state of the run, `why` is the reason for it, and `next` are the
-/// commands to continue.
-pub(crate) fn page(
-    saved: &SavedRun,
-    scheduler: &Scheduler,
-    state: &str,
-    why: &Cause,
-    next: &[String],
-) -> String {
-    render(saved, scheduler, state, why, next, None)
-}
-
-/// Renders the page that `kup watch` serves. Its script replaces the content when the run changes.
-pub(crate) fn live_page(
-    saved: &SavedRun,
-    state: &str,
-    why: &Cause,
-    next: &[String],
-    live: &Live<'_>,
-) -> String {
-    render(saved, live.scheduler, state, why, next, Some(live))
-}
-
-fn render(
-    saved: &SavedRun,
-    scheduler: &Scheduler,
-    state: &str,
-    why: &Cause,
-    next: &[String],
-    live: Option<&Live<'_>>,
-) -> String {
-    let (plan, run, log) = (&saved.stored.plan, &saved.summary(), log(saved));
+/// Renders the page of a run. `next` are the commands to continue it. With `live`, this is the page that `kup watch` serves,
+/// whose script replaces the content when the run changes.
+pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>) -> String {
+    let (saved, why) = (snapshot.saved, snapshot.explain());
+    let (plan, run, log) = (saved.plan(), saved.summary(), log(saved));
+    let is_interrupted = live.is_some() && !snapshot.alive && !saved.is_stopped();
+    let state = if is_interrupted { "interrupted" } else { for_people(mode_word(saved.state().mode)) };
     let mut out = String::new();
     let title = text(&plan.title);
     // The content security policy prevents the page from loading or running anything else, even if a text from
@@ -85,7 +60,7 @@ fn render(
     if live.is_some() || !why.causes.is_empty() || !next.is_empty() {
         out.push_str("<section>\n<h2>State</h2>\n");
         if let Some(live) = live {
-            live.progress(&mut out, plan);
+            live.progress(&mut out, snapshot);
         }
         let _ = writeln!(out, "<div class=\"why\"><p>{}</p>", text(&why.text));
         causes(&mut out, &why.causes);
@@ -93,18 +68,16 @@ fn render(
         for command in next {
             let _ = writeln!(out, "<p class=\"next\">next: <code>{}</code></p>", text(command));
         }
-        if next.is_empty() && live.is_some_and(|live| live.alive) {
+        if next.is_empty() && live.is_some() && snapshot.alive {
             out.push_str("<p class=\"next\">next: nothing to do, because kup is working on the run</p>\n");
         }
         out.push_str("</section>\n");
     }
-    if let Some(live) = live {
-        live.activity(&mut out, plan, run, &log);
+    if live.is_some() {
+        live::activity(&mut out, snapshot, &log);
     }
     timeline(&mut out, plan, run);
-    let alive = live.map_or_else(|| saved.is_alive(), |live| live.alive);
-    let has_started = |id| step_state(scheduler, id, alive) != StepState::Waiting;
-    steps(&mut out, plan, run, has_started);
+    steps(&mut out, plan, run, |id| snapshot.step_state(id) != StepState::Waiting);
     waits(&mut out, plan, run);
     failures(&mut out, plan, run);
     decisions(&mut out, run);
@@ -126,18 +99,8 @@ fn render(
 
 /// Escapes text from other sources for HTML.
 fn text(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 16);
-    for c in printable(text).chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            c => out.push(c),
-        }
-    }
-    out
+    let entities = [('&', "&amp;"), ('<', "&lt;"), ('>', "&gt;"), ('"', "&quot;"), ('\'', "&#39;")];
+    entities.iter().fold(printable(text).into_owned(), |text, (c, entity)| text.replace(*c, entity))
 }
 
 fn line(of: &str) -> String {
@@ -172,21 +135,13 @@ fn facts(out: &mut String, saved: &SavedRun, run: &RunSummary) {
         ("cluster", format!("{cluster}, {}", count(saved.stored.inventory.nodes.len(), "node"))),
         ("steps", format!("{} in the plan: {}", plan.steps.len(), tally.join(", "))),
     ];
-    let params: Vec<String> = params.collect();
-    if !params.is_empty() {
-        rows.push(("parameters", params.join("; ")));
-    }
-    let accepted = plan.accepted.iter();
-    let accepted: Vec<String> =
-        accepted.map(|one| format!("{} by {}: {}", one.finding, one.by, one.why)).collect();
-    if !accepted.is_empty() {
-        rows.push(("accepted", accepted.join("; ")));
-    }
-    let allowed: Vec<String> =
-        laws::allowed(plan).into_iter().map(|(law, why)| format!("{law}: {why}")).collect();
-    if !allowed.is_empty() {
-        rows.push(("allowed", allowed.join("; ")));
-    }
+    let accepted = plan.accepted.iter().map(|one| format!("{} by {}: {}", one.finding, one.by, one.why));
+    let allowed = laws::allowed(plan).into_iter().map(|(law, why)| format!("{law}: {why}"));
+    let lists: [(_, Vec<String>); 3] =
+        [("parameters", params.collect()), ("accepted", accepted.collect()), ("allowed", allowed.collect())];
+    rows.extend(
+        lists.into_iter().filter(|(_, all)| !all.is_empty()).map(|(name, all)| (name, all.join("; "))),
+    );
     out.push_str("<dl>\n");
     for (name, value) in rows {
         let _ = writeln!(out, "<dt>{name}</dt><dd>{}</dd>", line(&value));
@@ -238,21 +193,21 @@ fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
     }
     out.push_str("</p>\n<div class=\"timeline\">\n<div class=\"row axis\"><b></b><div>");
     for at in axis.ticks() {
-        let _ = write!(out, "<span style=\"left:{:.2}%\">{}</span>", axis.place(at), clock(at));
+        let _ = write!(out, "<span style=\"left:{:.2}%\">{}</span>", axis.position(at), clock(at));
     }
     out.push_str("</div></div>\n");
-    for (node, steps) in rows.iter().take(ROWS) {
+    for (node, steps) in rows.iter().take(MAX_ROWS) {
         let _ = write!(out, "<div class=\"row\"><b>{}</b><div>", line(node));
         for (from, to) in axis.short() {
-            let (left, told) = (axis.place(from), took(to - from));
-            let width = axis.place(to) - left;
+            let (left, told) = (axis.position(from), took(to - from));
+            let width = axis.position(to) - left;
             let _ = write!(
                 out,
                 "<i class=\"quiet\" style=\"left:{left:.2}%;width:{width:.2}%\" title=\"{told} without a change\"></i>"
             );
         }
         for at in &run.resumed {
-            let _ = write!(out, "<i class=\"resumed\" style=\"left:{:.2}%\"></i>", axis.place(*at));
+            let _ = write!(out, "<i class=\"resumed\" style=\"left:{:.2}%\"></i>", axis.position(*at));
         }
         // Draw waits last, so that they are on top of the running steps.
         let mut bars: Vec<_> = steps
@@ -266,8 +221,8 @@ fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
         out.push_str("</div></div>\n");
     }
     out.push_str("</div>\n");
-    if rows.len() > ROWS {
-        let _ = writeln!(out, "<p>{} more nodes are in the table.</p>", rows.len() - ROWS);
+    if rows.len() > MAX_ROWS {
+        let _ = writeln!(out, "<p>{} more nodes are in the table.</p>", rows.len() - MAX_ROWS);
     }
     out.push_str("</section>\n");
 }
@@ -281,11 +236,11 @@ fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, end: u
         Activity::BackingOff => ("backs-off", format!(" failed: {}", period.reason)),
         Activity::Undoing => ("takes-back", " is being undone".to_string()),
     };
-    let left = axis.place(from);
+    let left = axis.position(from);
     let _ = write!(
         out,
         "<i class=\"{class}\" style=\"left:{left:.3}%;width:{:.3}%\" title=\"{}\"></i>",
-        axis.place(to) - left,
+        axis.position(to) - left,
         line(&format!("{name}{what} ({} from {})", took(to - from), clock(from)))
     );
 }
@@ -310,16 +265,9 @@ fn table(out: &mut String, title: &str, heads: &[&str], rows: &[Vec<String>]) {
     }
     // A browser repeats the head of a table on each printed page.
     let _ = write!(out, "<section>\n<h2>{title}</h2>\n<div class=\"scroll\"><table>\n<thead><tr>");
-    for head in heads {
-        let _ = write!(out, "<th>{head}</th>");
-    }
-    out.push_str("</tr></thead>\n<tbody>\n");
+    let _ = writeln!(out, "<th>{}</th></tr></thead>\n<tbody>", heads.join("</th><th>"));
     for row in rows {
-        out.push_str("<tr>");
-        for cell in row {
-            let _ = write!(out, "<td>{cell}</td>");
-        }
-        out.push_str("</tr>\n");
+        let _ = writeln!(out, "<tr><td>{}</td></tr>", row.join("</td><td>"));
     }
     out.push_str("</tbody></table></div>\n</section>\n");
 }
@@ -353,7 +301,7 @@ fn waits(out: &mut String, plan: &Plan, run: &RunSummary) {
     for (id, step) in &run.steps {
         for wait in step.periods.iter().filter(|period| period.activity == Activity::Waiting) {
             let time = wait.to.unwrap_or(run.end).saturating_sub(wait.from);
-            if time >= SHORT {
+            if time >= MIN_WAIT_MS {
                 let name = line(&plan.step(*id).text);
                 rows.push(vec![clock(wait.from), took(time), node(plan, *id), name, line(&wait.reason)]);
             }
@@ -391,7 +339,7 @@ fn decisions(out: &mut String, run: &RunSummary) {
 fn log(saved: &SavedRun) -> String {
     let (mut reporter, mut out) = (Text::log(), String::new());
     for (at, event) in &saved.recorded.events {
-        let lines = reporter.event(&saved.stored.plan, *at, event);
+        let lines = reporter.event(saved.plan(), *at, event);
         if !lines.is_empty() {
             let _ = writeln!(out, "{}", text(&lines));
         }

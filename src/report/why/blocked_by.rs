@@ -6,18 +6,18 @@ use std::collections::HashSet;
 use engine::plan::{Gate, Lanes, ScopeId, ScopeKind, StepId, Vertex};
 use engine::scheduler::{Mode, StepState};
 
-use super::{Cause, Kind, Why};
-use crate::report::took;
+use super::{Cause, Kind, shortened};
+use crate::report::{Snapshot, took};
 
 /// The maximum number of causes to show for a step.
-const BEFORE: usize = 5;
+const SHOWN: usize = 5;
 
-impl Why<'_> {
+impl Snapshot<'_> {
     /// Explains why a waiting step has not started.
     pub(super) fn blocked_by(&self, id: StepId) -> Vec<Cause> {
         let around: Vec<ScopeId> = self.plan().around(self.plan().step(id).scope).collect();
-        if !self.alive || self.scheduler.state().mode != Mode::Going {
-            return vec![self.run()];
+        if !self.alive || self.saved.state().mode != Mode::Going {
+            return vec![self.explain()];
         }
         let mut causes = self.questions(|gate| self.is_before(*gate, id));
         causes.extend(self.windows(|gate| self.is_before(*gate, id)));
@@ -25,12 +25,7 @@ impl Why<'_> {
         if causes.is_empty() {
             causes = self.before(id, &around);
         }
-        let more = causes.len().saturating_sub(BEFORE);
-        if more > 0 {
-            causes.truncate(BEFORE);
-            causes.push(Cause::new(Kind::Reason, format!("and {more} more"), Vec::new()));
-        }
-        causes
+        shortened(causes, SHOWN)
     }
 
     /// Returns whether a step waits for an approval or a maintenance window.
@@ -57,7 +52,7 @@ impl Why<'_> {
                     Vertex::Step(id) => self.active_or_failed(id),
                     // Other lanes are represented by their own steps.
                     Vertex::Open(scope) => match self.lanes_of(scope) {
-                        Some((each, lanes)) if self.scheduler.state().scope(each).opened => {
+                        Some((each, lanes)) if self.saved.state().scope(each).opened => {
                             if around.contains(&scope) {
                                 found.push(self.lanes_first(each, lanes));
                             }
@@ -75,19 +70,16 @@ impl Why<'_> {
 
     /// Describes an active or failed step. Returns nothing for a step that is itself waiting to start.
     fn active_or_failed(&self, id: StepId) -> Vec<Cause> {
-        match self.step(id) {
-            Some(cause) => vec![cause],
-            None => self.failures(|failed| failed == id),
-        }
+        self.step(id).map_or_else(|| self.failures(|failed| failed == id), |cause| vec![cause])
     }
 
     /// Explains which lanes come before a lane that has not started.
     fn lanes_first(&self, each: ScopeId, lanes: &Lanes) -> Cause {
-        let state = self.scheduler.state();
+        let state = self.saved.state();
         let record = *state.scope(each);
         let is_open = |lane: &ScopeId| state.scope(*lane).opened && !state.scope(*lane).closed;
         let front: Vec<ScopeId> = lanes.lanes.iter().copied().filter(is_open).collect();
-        let names: Vec<&str> = front.iter().filter_map(|lane| self.lane_name(*lane)).take(BEFORE).collect();
+        let names: Vec<&str> = front.iter().filter_map(|lane| self.lane_name(*lane)).take(SHOWN).collect();
         let more = front.len().saturating_sub(names.len());
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let names = format!("{}{more}", names.join(", "));
@@ -104,27 +96,23 @@ impl Why<'_> {
         let inside =
             |id: &StepId| self.plan().around(self.plan().step(*id).scope).any(|scope| front.contains(&scope));
         let causes: Vec<Cause> =
-            ids.filter(inside).flat_map(|id| self.active_or_failed(id)).take(BEFORE).collect();
+            ids.filter(inside).flat_map(|id| self.active_or_failed(id)).take(SHOWN).collect();
         Cause::new(Kind::Turn, text, causes)
     }
 
     fn lanes_of(&self, scope: ScopeId) -> Option<(ScopeId, &Lanes)> {
         let each = self.plan().each_of(scope)?;
-        match &self.plan().scope(each).kind {
-            ScopeKind::Each(lanes) => Some((each, lanes)),
-            _ => None,
-        }
+        let ScopeKind::Each(lanes) = &self.plan().scope(each).kind else { return None };
+        Some((each, lanes))
     }
 
     fn lane_name(&self, lane: ScopeId) -> Option<&str> {
-        match &self.plan().scope(lane).kind {
-            ScopeKind::Lane { of, .. } => Some(of),
-            _ => None,
-        }
+        let ScopeKind::Lane { of, .. } = &self.plan().scope(lane).kind else { return None };
+        Some(of)
     }
 
     fn is_complete(&self, vertex: Vertex) -> bool {
-        let state = self.scheduler.state();
+        let state = self.saved.state();
         match vertex {
             Vertex::Step(id) => matches!(state.step(id).state, StepState::Done | StepState::Skipped),
             Vertex::Open(scope) => state.scope(scope).opened,

@@ -7,12 +7,12 @@ mod blocked_by;
 use engine::event::{Failure, Outcome};
 use engine::plan::{Gate, Plan, StepId};
 use engine::reason::Reason;
-use engine::scheduler::{Mode, OpenHook, Scheduler, StepState};
+use engine::scheduler::{Mode, OpenHook, StepState};
 use runtime::lock;
 use serde::{Deserialize, Serialize};
 
-use crate::record::saved_run::{SavedRun, store_of};
-use crate::report::{Attempt, FailedAttempt, RunSummary, said_by, step_state, took};
+use crate::record::place::store_of;
+use crate::report::{Attempt, FailedAttempt, Snapshot, said_by, took};
 
 /// The maximum number of causes to show. The others are only counted.
 const SHOWN: usize = 20;
@@ -63,75 +63,41 @@ impl Cause {
         Cause { kind, text: text.into(), step: None, node: None, hint: String::new(), causes }
     }
 
-    /// Nests the parts of a reason. `behind` are the causes of the last one.
-    fn chain(reason: &Reason, behind: Vec<Cause>) -> Vec<Cause> {
+    /// Nests the parts of a reason. `last_causes` are the causes of the last one.
+    fn chain(reason: &Reason, last_causes: Vec<Cause>) -> Vec<Cause> {
         let nest = |causes, part: &str| vec![Cause::new(Kind::Reason, part, causes)];
-        reason.parts().into_iter().rev().filter(|part| !part.trim().is_empty()).fold(behind, nest)
+        reason.parts().into_iter().rev().filter(|part| !part.trim().is_empty()).fold(last_causes, nest)
     }
 }
 
-/// Finds the causes for a run.
-pub(crate) struct Why<'a> {
-    saved: &'a SavedRun,
-    summary: RunSummary,
-    scheduler: Scheduler,
-    alive: bool,
-    /// The time since the start of the run, in milliseconds.
-    now: u64,
-}
-
-impl<'a> Why<'a> {
-    /// Reads a run.
-    pub(crate) fn new(saved: &'a SavedRun) -> Why<'a> {
-        let alive = saved.is_alive();
-        Why { summary: saved.summary(), scheduler: saved.scheduler(), alive, now: saved.now(alive), saved }
-    }
-
-    /// Returns whether a process is executing the run.
-    pub(crate) fn is_alive(&self) -> bool {
-        self.alive
-    }
-
-    /// Returns the scheduler in the state that the journal describes.
-    pub(crate) fn scheduler(&self) -> &Scheduler {
-        &self.scheduler
-    }
-
-    fn plan(&self) -> &'a Plan {
-        &self.saved.stored.plan
-    }
-
-    fn state(&self, id: StepId) -> StepState {
-        step_state(&self.scheduler, id, self.alive)
+impl Snapshot<'_> {
+    fn plan(&self) -> &Plan {
+        self.saved.plan()
     }
 
     /// Explains the state of the run.
-    pub(crate) fn run(&self) -> Cause {
+    pub(crate) fn explain(&self) -> Cause {
         let mut causes = self.questions(|_| true);
         causes.extend(self.windows(|_| true));
         causes.extend(self.hooks(|_| true));
         causes.extend(self.failures(|_| true));
-        let open = self.plan().ids().filter(|id| self.is_held(*id));
-        causes.extend(open.filter_map(|id| self.step(id)));
-        let more = causes.len().saturating_sub(SHOWN);
-        if more > 0 {
-            causes.truncate(SHOWN);
-            causes.push(Cause::new(Kind::Reason, format!("and {more} more"), Vec::new()));
-        }
+        let makes_progress = |id: StepId| {
+            let is_running = matches!(self.step_state(id), StepState::Running { .. });
+            is_running && self.alive && self.saved.state().step(id).reason.is_empty()
+        };
+        causes.extend(self.plan().ids().filter(|id| !makes_progress(*id)).filter_map(|id| self.step(id)));
+        let mut causes = shortened(causes, SHOWN);
         causes.extend(self.lock());
-        let state = self.scheduler.state();
-        let mode = state.mode;
-        if let (true, Mode::Paused | Mode::Finished(Outcome::Paused), Some(text)) =
-            (causes.is_empty(), mode, self.summary.pause())
-        {
+        let state = self.saved.state();
+        if let Some(text) = self.saved.pause().filter(|_| causes.is_empty()) {
             causes = Cause::chain(&text.into(), Vec::new());
         }
-        let mut decisions = self.summary.decisions_about_run();
+        let mut decisions = self.saved.summary().decisions_about_run();
         let by = decisions.find(|decision| decision.what != "resumed");
         let by = by.map_or(String::new(), |end| format!(", asked by {}", said_by(&end.by, &end.why)));
-        let how = match mode {
+        let how = match state.mode {
             Mode::Finished(Outcome::Done) => "is done: nothing waits".to_string(),
-            Mode::Finished(Outcome::Compensated) if !self.summary.has_failed() => {
+            Mode::Finished(Outcome::Compensated) if !self.saved.summary().has_failed() => {
                 "was rolled back".to_string()
             }
             Mode::Finished(Outcome::Compensated) => "failed, and was rolled back".to_string(),
@@ -149,10 +115,10 @@ impl<'a> Why<'a> {
     }
 
     /// Explains the state of a node. Returns `None` if the run has no steps on this node.
-    pub(crate) fn node(&self, node: &str) -> Option<Vec<Cause>> {
+    pub(crate) fn explain_node(&self, node: &str) -> Option<Vec<Cause>> {
         let steps: Vec<StepId> =
             self.plan().ids().filter(|id| self.plan().step(*id).node.as_deref() == Some(node)).collect();
-        let state = |id: &StepId| self.state(*id);
+        let state = |id: &StepId| self.step_state(*id);
         if steps.is_empty() {
             return None;
         }
@@ -160,49 +126,50 @@ impl<'a> Why<'a> {
         let mut causes = self.questions(is_its);
         causes.extend(self.windows(is_its));
         // A step on another node may have failed because of this node.
-        let failures = self.summary.failures();
-        let blamed: Vec<StepId> =
-            failures.into_iter().filter(|(_, f)| names(&f.failure, node)).map(|(step, _)| step).collect();
+        let failures = self.saved.summary().failures();
+        let blamed: Vec<StepId> = failures
+            .into_iter()
+            .filter(|(_, f)| words(&f.failure).any(|word| word == node))
+            .map(|(step, _)| step)
+            .collect();
         causes.extend(self.failures(|id| steps.contains(&id) || blamed.contains(&id)));
         causes.extend(steps.iter().filter_map(|id| self.step(*id)));
         if !causes.is_empty() {
             return Some(causes);
         }
-        let is_excluded = self.scheduler.state().excluded_nodes.iter().any(|excluded| excluded == node);
-        if self.summary.gone.contains(node) || is_excluded {
+        let turn = |how: &str, causes| Some(vec![Cause::new(Kind::Turn, format!("{node} {how}"), causes)]);
+        let is_excluded = self.saved.state().excluded_nodes.iter().any(|excluded| excluded == node);
+        if self.saved.summary().gone.contains(node) || is_excluded {
             let how = if is_excluded { "was left out of the run" } else { "has left the cluster" };
-            return Some(vec![Cause::new(Kind::Turn, format!("{node} {how}"), Vec::new())]);
+            return turn(how, Vec::new());
         }
-        if self.scheduler.state().rollback_started && steps.iter().any(|id| self.scheduler.can_undo(*id)) {
+        if self.saved.state().rollback_started && steps.iter().any(|id| self.saved.scheduler().can_undo(*id))
+        {
             // Until the rollback ends, the node may only wait for its turn.
-            let is_over = self.scheduler.state().mode == Mode::Finished(Outcome::Failed);
+            let is_over = self.saved.state().mode == Mode::Finished(Outcome::Failed);
             let failed = self.failures(|id| is_over && state(&id) == StepState::UndoFailed);
-            return Some(vec![Cause::new(Kind::Turn, format!("{node} is not rolled back yet"), failed)]);
+            return turn("is not rolled back yet", failed);
         }
         let back = steps.iter().any(|id| state(id) == StepState::Undone);
-        let is_rolled_back = back && self.scheduler.state().rollback_started;
+        let is_rolled_back = back && self.saved.state().rollback_started;
         let waits = steps.iter().find(|id| state(id) == StepState::Waiting && !is_rolled_back);
         let Some(first) = waits else {
             let how = if back { "was undone" } else { "is done: nothing waits" };
-            return Some(vec![Cause::new(Kind::Turn, format!("{node} {how}"), Vec::new())]);
+            return turn(how, Vec::new());
         };
         let begun = steps.iter().any(|id| state(id) == StepState::Done);
         let step = &self.plan().step(*first).text;
-        let text = if begun {
-            format!("{node} waits for the turn of `{step}`")
-        } else {
-            format!("{node} has not begun")
-        };
-        Some(vec![Cause::new(Kind::Turn, text, self.blocked_by(*first))])
+        let how = if begun { &format!("waits for the turn of `{step}`") } else { "has not begun" };
+        turn(how, self.blocked_by(*first))
     }
 
     /// Describes an active step and its causes. Returns `None` for any other step.
     fn step(&self, id: StepId) -> Option<Cause> {
-        let record = self.scheduler.state().step(id);
-        let summary = self.summary.steps.get(&id);
+        let record = self.saved.state().step(id);
+        let summary = self.saved.summary().steps.get(&id);
         let failure = summary.and_then(|step| step.retried_failure());
         let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&failure.reason(), Vec::new()));
-        let (what, causes) = match self.state(id) {
+        let (what, causes) = match self.step_state(id) {
             StepState::Running { .. } => {
                 let what = match (&*record.reason, self.alive) {
                     ("", true) => "is under way".to_string(),
@@ -216,7 +183,7 @@ impl<'a> Why<'a> {
                 (what, Cause::chain(&record.reason, Vec::new()))
             }
             StepState::BackingOff { until, .. } => {
-                let what = match self.alive && self.scheduler.state().mode == Mode::Going {
+                let what = match self.alive && self.saved.state().mode == Mode::Going {
                     true => format!("tries again in {}", took(until.saturating_sub(self.now))),
                     false => "is to be tried again".to_string(),
                 };
@@ -234,51 +201,35 @@ impl<'a> Why<'a> {
         Some(self.named(Kind::Step, id, &what, causes))
     }
 
-    /// Returns whether a step is active but makes no progress.
-    fn is_held(&self, id: StepId) -> bool {
-        match self.state(id) {
-            StepState::Running { .. } => !self.alive || !self.scheduler.state().step(id).reason.is_empty(),
-            StepState::BackingOff { .. } | StepState::Undoing => true,
-            StepState::Waiting
-            | StepState::Done
-            | StepState::Failed
-            | StepState::Skipped
-            | StepState::Undone
-            | StepState::UndoFailed => false,
-        }
-    }
-
     fn failures(&self, wanted: impl Fn(StepId) -> bool) -> Vec<Cause> {
-        let failures = self.summary.failures().into_iter().filter(|(step, _)| wanted(*step));
+        let failures = self.saved.summary().failures().into_iter().filter(|(step, _)| wanted(*step));
         let cause = |(step, failed): (StepId, &FailedAttempt)| {
-            let what = match (failed.attempt, self.scheduler.state().step(step).state) {
+            let what = match (failed.attempt, self.saved.state().step(step).state) {
                 (Attempt::LastUndo, _) => "cannot be undone",
                 (_, StepState::Undone) => "failed, and was undone",
                 _ => "failed",
             };
             let failure = &failed.failure;
             let causes = Cause::chain(&failure.reason(), output(failure));
-            let hint = failed.hint(self.scheduler.state()).to_string();
+            let hint = failed.hint(self.saved.state()).to_string();
             Cause { hint, ..self.named(Kind::Failure, step, what, causes) }
         };
         failures.map(cause).collect()
     }
 
     fn questions(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
-        let asked = self.scheduler.state().open_approvals.iter().filter(|gate| wanted(gate));
+        let asked = self.saved.state().open_approvals.iter().filter(|gate| wanted(gate));
         let cause = |gate: &Gate| {
             let question = self.plan().approvals.get(gate).map_or("", String::as_str);
             let text = format!("{} waits for an answer", self.plan().gate_key(*gate));
-            let mut cause = Cause::new(Kind::Question, text, Cause::chain(&question.into(), Vec::new()));
-            let run = &self.saved.recorded.header.run;
-            cause.hint = self.saved.options.complete(&format!("kup approve {run}"));
-            cause
+            let causes = Cause::chain(&question.into(), Vec::new());
+            Cause { hint: self.saved.command("approve"), ..Cause::new(Kind::Question, text, causes) }
         };
         asked.map(cause).collect()
     }
 
     fn windows(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
-        let held = self.scheduler.state().awaited_windows.iter().filter(|(gate, _)| wanted(gate));
+        let held = self.saved.state().awaited_windows.iter().filter(|(gate, _)| wanted(gate));
         let cause = |(gate, opens): (&Gate, &String)| {
             let window = self.plan().windows.get(gate).map_or("", String::as_str);
             let text = format!("{} waits for its window", self.plan().gate_key(*gate));
@@ -289,7 +240,7 @@ impl<'a> Why<'a> {
     }
 
     fn hooks(&self, wanted: impl Fn(&OpenHook) -> bool) -> Vec<Cause> {
-        let open = self.scheduler.state().open_hooks().filter(|open| wanted(open));
+        let open = self.saved.state().open_hooks().filter(|open| wanted(open));
         let cause = |open: &OpenHook| {
             let event = &self.plan().hooks[open.fired.hook as usize].text;
             let how = match (open.stopped, self.alive) {
@@ -297,11 +248,8 @@ impl<'a> Why<'a> {
                 (false, true) => "has not allowed the run to continue",
                 (false, false) => "had not allowed the run to continue when kup ended",
             };
-            Cause::new(
-                Kind::Hook,
-                format!("on {event} {how}"),
-                Cause::chain(&open.waits.as_str().into(), Vec::new()),
-            )
+            let causes = Cause::chain(&open.waits.as_str().into(), Vec::new());
+            Cause::new(Kind::Hook, format!("on {event} {how}"), causes)
         };
         open.map(cause).collect()
     }
@@ -309,20 +257,18 @@ impl<'a> Why<'a> {
     /// Returns the run that holds the local lock of the cluster, if this prevents the current run from
     /// continuing.
     fn lock(&self) -> Option<Cause> {
-        let over = matches!(
-            self.scheduler.state().mode,
-            Mode::Finished(Outcome::Done | Outcome::Compensated | Outcome::Failed)
-        );
+        let over = self.saved.is_stopped() && !self.saved.is_paused();
         if self.alive || over || self.saved.is_simulated() {
             return None;
         }
         let root = store_of(&self.saved.folder)?;
         let holder = lock::holder(root, &self.saved.stored.inventory.cluster)?;
         let text = format!("run {} has the lock of the cluster since {}", holder.run, holder.since);
-        let mut cause = Cause::new(Kind::Lock, text, Vec::new());
         let status = self.saved.options.complete(&format!("kup status {}", holder.run));
-        cause.hint = format!("wait for its end: {status}");
-        Some(cause)
+        Some(Cause {
+            hint: format!("wait for its end: {status}"),
+            ..Cause::new(Kind::Lock, text, Vec::new())
+        })
     }
 
     /// Describes a step. If it has a node, the node comes first.
@@ -340,9 +286,12 @@ impl<'a> Why<'a> {
     }
 }
 
-/// Returns whether a failure mentions a node.
-fn names(failure: &Failure, node: &str) -> bool {
-    words(failure).any(|word| word == node)
+/// Replaces the causes after the first ones by their number.
+fn shortened(mut causes: Vec<Cause>, shown: usize) -> Vec<Cause> {
+    let more = causes.len().saturating_sub(shown);
+    causes.truncate(shown);
+    causes.extend((more > 0).then(|| Cause::new(Kind::Reason, format!("and {more} more"), Vec::new())));
+    causes
 }
 
 /// Returns the words of a failure that may be names of nodes.

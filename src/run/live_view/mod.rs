@@ -12,7 +12,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anstream::ColorChoice;
 use engine::event::Event;
 use engine::inventory::Inventory;
-use engine::scheduler::Scheduler;
 use ratatui::backend::{Backend, CrosstermBackend};
 use ratatui::layout::{Position, Size};
 use ratatui::text::Line;
@@ -20,27 +19,25 @@ use ratatui::{Terminal, TerminalOptions, Viewport};
 
 use self::progress::Progress;
 use crate::plan::estimate::Durations;
+use crate::record::saved_run::SavedRun;
 
 /// The minimum size of the terminal.
-const SMALLEST: Size = Size { width: 30, height: 8 };
+const MIN_SIZE: Size = Size { width: 30, height: 8 };
 
 /// The maximum height of the view.
-const HIGHEST: u16 = 16;
+const MAX_HEIGHT: u16 = 16;
 
 /// The minimum time between two frames when events arrive, and the time between frames when there are none.
 const FRAME: Duration = Duration::from_millis(50);
 const TICK: Duration = Duration::from_millis(250);
 
 /// The minimum time between two estimates of the remaining time, which the view shows in minutes.
-const ESTIMATE: Duration = Duration::from_secs(10);
+const ESTIMATE_INTERVAL: Duration = Duration::from_secs(10);
 /// How many times longer this time is than an estimate takes. For a large run, an estimate takes a while.
-const REST: u32 = 100;
+const ESTIMATE_FACTOR: u32 = 100;
 
 /// The maximum number of lines to insert above the view at once.
-const PIECE: usize = 200;
-
-/// The live view is global, because there is only one terminal.
-static SCREEN: Mutex<Option<Screen>> = Mutex::new(None);
+const MAX_INSERT: usize = 200;
 
 struct Screen {
     terminal: Terminal<CrosstermBackend<Stdout>>,
@@ -49,7 +46,7 @@ struct Screen {
     at: u64,
     heard: Instant,
     /// Whether the time continues between events. In a simulated run it does not.
-    goes_on: bool,
+    is_real: bool,
     drawn: Option<Instant>,
     /// The estimated end of the run in milliseconds of the run, and when it is estimated again.
     end: Option<u64>,
@@ -58,56 +55,76 @@ struct Screen {
     hidden: bool,
 }
 
-/// Closes the view when it is dropped.
-pub(crate) struct LiveView;
+/// The lines at the bottom of a terminal. They are empty unless a run is open.
+#[derive(Default)]
+pub(crate) struct LiveView(Mutex<Option<Screen>>);
 
-impl Drop for LiveView {
-    fn drop(&mut self) {
-        if let Some(mut screen) = screen().take()
-            && !screen.hidden
-        {
-            screen.leave();
+impl LiveView {
+    /// Opens the view of a run, if stdout is a suitable terminal. `durations` returns what is known about the durations of
+    /// steps.
+    pub(crate) fn open(
+        &'static self,
+        run: &SavedRun,
+        nodes: &Arc<Inventory>,
+        durations: impl FnOnce() -> Durations,
+    ) {
+        if !io::stdout().is_terminal() || std::env::var_os("TERM").is_none_or(|term| term == "dumb") {
+            return;
+        }
+        let Some(terminal) = terminal() else { return };
+        let view = Progress::new(run.scheduler().clone(), nodes.clone(), durations());
+        let (at, heard, is_real) = (run.summary().end, Instant::now(), !run.is_simulated());
+        let (drawn, end, next_estimate) = (None, None, heard);
+        *self.screen() =
+            Some(Screen { terminal, view, at, heard, is_real, drawn, end, next_estimate, hidden: false });
+        if is_real {
+            std::thread::spawn(|| {
+                loop {
+                    std::thread::sleep(TICK);
+                    let Some(screen) = &mut *self.screen() else { return };
+                    screen.draw(TICK);
+                }
+            });
         }
     }
-}
 
-/// Opens the view of a run, if stdout is a suitable terminal. `durations` returns what is known about the durations of
-/// steps.
-pub(crate) fn open(
-    scheduler: &Scheduler,
-    inventory: &Arc<Inventory>,
-    durations: impl FnOnce() -> Durations,
-    at: u64,
-    simulated: bool,
-) -> Option<LiveView> {
-    if !io::stdout().is_terminal() || std::env::var_os("TERM").is_none_or(|term| term == "dumb") {
-        return None;
+    /// Updates the view with an event.
+    pub(crate) fn event(&self, at: u64, event: &Event) {
+        if let Some(screen) = &mut *self.screen() {
+            screen.view.add(at, event);
+            (screen.at, screen.heard) = (at, Instant::now());
+            screen.draw(FRAME);
+        }
     }
-    let terminal = terminal()?;
-    let opened = Screen {
-        terminal,
-        view: Progress::new(scheduler.clone(), inventory.clone(), durations()),
-        at,
-        heard: Instant::now(),
-        goes_on: !simulated,
-        drawn: None,
-        end: None,
-        next_estimate: Instant::now(),
-        hidden: false,
-    };
-    *screen() = Some(opened);
-    if !simulated {
-        std::thread::spawn(|| {
-            loop {
-                std::thread::sleep(TICK);
-                match &mut *screen() {
-                    Some(screen) => screen.draw(TICK),
-                    None => return,
-                }
-            }
-        });
+
+    /// Prints a text above the view. Returns `false` if there is no view, and the caller must print the text itself.
+    pub(crate) fn print_above(&self, text: &str) -> bool {
+        self.screen()
+            .as_mut()
+            .is_some_and(|screen| !screen.hidden && is_in_front() && screen.insert(text).is_ok())
     }
-    Some(LiveView)
+
+    /// Hides the view while a question is open.
+    pub(crate) fn hide(&self) {
+        self.screen().iter_mut().for_each(Screen::hide);
+    }
+
+    /// Shows the view again after a question.
+    pub(crate) fn show(&self) {
+        let mut screen = self.screen();
+        *screen = screen
+            .take()
+            .and_then(|old| Some(Screen { terminal: terminal()?, hidden: false, drawn: None, ..old }));
+    }
+
+    /// Removes the view at the end of a run.
+    pub(crate) fn close(&self) {
+        self.screen().take().iter_mut().for_each(Screen::hide);
+    }
+
+    fn screen(&self) -> MutexGuard<'_, Option<Screen>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Reserves space for the view at the cursor. Returns `None` if that is not possible.
@@ -115,53 +132,11 @@ fn terminal() -> Option<Terminal<CrosstermBackend<Stdout>>> {
     let backend = CrosstermBackend::new(io::stdout());
     let size = backend.size().ok()?;
     // A background process that reads from the terminal would be stopped.
-    if size.width < SMALLEST.width || size.height < SMALLEST.height || !is_in_front() {
+    if size.width < MIN_SIZE.width || size.height < MIN_SIZE.height || !is_in_front() {
         return None;
     }
-    let viewport = Viewport::Inline((size.height / 3).min(HIGHEST));
+    let viewport = Viewport::Inline((size.height / 3).min(MAX_HEIGHT));
     Terminal::with_options(backend, TerminalOptions { viewport }).ok()
-}
-
-/// Updates the view with an event.
-pub(crate) fn add(at: u64, event: &Event) {
-    if let Some(screen) = &mut *screen() {
-        screen.view.add(at, event);
-        (screen.at, screen.heard) = (at, Instant::now());
-        screen.draw(FRAME);
-    }
-}
-
-/// Prints a text above the view. Returns `false` if there is no view, and the caller must print the text
-/// itself.
-pub(crate) fn print_above(text: &str) -> bool {
-    match &mut *screen() {
-        Some(screen) if !screen.hidden && is_in_front() => screen.insert(text).is_ok(),
-        _ => false,
-    }
-}
-
-/// Hides the view while a question is open.
-pub(crate) fn hide() {
-    if let Some(screen) = &mut *screen()
-        && !screen.hidden
-    {
-        screen.hidden = true;
-        screen.leave();
-    }
-}
-
-/// Shows the view again after a question.
-pub(crate) fn show() {
-    let mut screen = screen();
-    let Some(shown) = &mut *screen else { return };
-    match terminal() {
-        Some(terminal) => (shown.terminal, shown.hidden, shown.drawn) = (terminal, false, None),
-        None => *screen = None,
-    }
-}
-
-fn screen() -> MutexGuard<'static, Option<Screen>> {
-    SCREEN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Screen {
@@ -171,8 +146,8 @@ impl Screen {
             return;
         }
         self.drawn = Some(Instant::now());
-        let gone = if self.goes_on { self.heard.elapsed().as_millis() } else { 0 };
-        let now = self.at.saturating_add(u64::try_from(gone).unwrap_or(u64::MAX));
+        let elapsed = if self.is_real { self.heard.elapsed().as_millis() } else { 0 };
+        let now = self.at.saturating_add(u64::try_from(elapsed).unwrap_or(u64::MAX));
         self.estimate(now);
         let (view, end) = (&self.view, self.end);
         // Errors are ignored, because the next frame follows soon.
@@ -195,13 +170,16 @@ impl Screen {
             return;
         }
         // Maintenance windows of a simulated run take no time.
-        let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| self.goes_on);
+        let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| self.is_real);
         self.end = self.view.estimate(now, time_of_day);
-        self.next_estimate = Instant::now() + (start.elapsed() * REST).max(ESTIMATE);
+        self.next_estimate = Instant::now() + (start.elapsed() * ESTIMATE_FACTOR).max(ESTIMATE_INTERVAL);
     }
 
     /// Removes the view. The next output starts at its first line.
-    fn leave(&mut self) {
+    fn hide(&mut self) {
+        if std::mem::replace(&mut self.hidden, true) {
+            return;
+        }
         let top = Position { x: 0, y: self.terminal.get_frame().area().y };
         // Errors are ignored, because the terminal may be closed.
         let _ = self.terminal.clear().and_then(|()| self.terminal.set_cursor_position(top));
@@ -209,7 +187,7 @@ impl Screen {
 
     fn insert(&mut self, text: &str) -> io::Result<()> {
         let width = self.terminal.size()?.width;
-        for rows in styled_text::rows(text, width, is_colored()).chunks(PIECE) {
+        for rows in styled_text::rows(text, width, is_colored()).chunks(MAX_INSERT) {
             self.terminal.insert_before(rows.len() as u16, |buffer| {
                 for (row, line) in rows.iter().enumerate() {
                     buffer.set_line(0, row as u16, line, width);

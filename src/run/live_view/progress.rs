@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use engine::event::Event;
 use engine::inventory::Inventory;
-use engine::plan::{Gate, Plan, ScopeId, ScopeKind, Step, StepId};
+use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
 use engine::scheduler::{Mode, Scheduler, StepState};
-use ratatui::style::{Color, Modifier, Style};
+use ratatui::style::{Color, Stylize};
 use ratatui::text::{Line, Span};
 
 use crate::cli::escape::one_line;
@@ -17,7 +17,7 @@ use crate::plan::estimate::{Durations, about, time_left};
 use crate::report::{self, RunSummary, clock, took, without_node};
 
 /// A run that has only been waiting for longer than this is no longer shown as going well.
-const PATIENCE: u64 = 60_000;
+const LONG_WAIT_MS: u64 = 60_000;
 
 /// The state of the live view.
 pub(super) struct Progress {
@@ -42,10 +42,6 @@ impl Progress {
         self.summary.add(self.scheduler.plan(), at, event);
     }
 
-    fn active_since(&self, step: StepId) -> Option<u64> {
-        self.summary.steps.get(&step)?.active_since
-    }
-
     /// Returns what a step waits for, and since when.
     fn waits_for(&self, step: StepId) -> Option<&(String, u64)> {
         self.summary.steps.get(&step)?.waits_for.as_ref()
@@ -66,7 +62,7 @@ impl Progress {
         let more = body.len() - cut;
         lines.extend(body.into_iter().take(cut));
         if more > 0 && room > 0 {
-            lines.push(Line::styled(format!("  and {more} more"), dim()));
+            lines.push(Line::from(format!("  and {more} more")).dim());
         }
         lines
     }
@@ -75,18 +71,18 @@ impl Progress {
     fn header(&self, now: u64, end: Option<u64>) -> Line<'static> {
         let state = self.scheduler.state();
         let plan = self.scheduler.plan();
-        let settled = plan.ids().filter(|id| is_settled(state.step(*id).state)).count();
+        let is_open = |id: &StepId| {
+            let step = state.step(*id).state;
+            step == StepState::Waiting || mark(step).is_some()
+        };
+        let settled = plan.steps.len() - plan.ids().filter(is_open).count();
         let percent = settled * 100 / plan.steps.len().max(1);
         let (word, color) = self.assessment(now);
         let mut text = format!("  {percent}%  {}", clock(now));
         if let Some(end) = end.filter(|_| state.mode == Mode::Going) {
             text.push_str(&format!("  {} left", about(end.saturating_sub(now))));
         }
-        Line::from(vec![
-            Span::styled(word, Style::new().fg(color).add_modifier(Modifier::BOLD)),
-            Span::raw(text),
-            Span::styled(format!("  {}", one_line(&plan.title)), dim()),
-        ])
+        Line::from(vec![word.fg(color).bold(), Span::raw(text), format!("  {}", one_line(&plan.title)).dim()])
     }
 
     fn assessment(&self, now: u64) -> (&'static str, Color) {
@@ -99,8 +95,10 @@ impl Progress {
             Mode::Finished(_) => return ("over", Color::Reset),
         }
         let failed = self.scheduler.plan().ids().any(|id| state.step(id).state == StepState::Failed);
+        let is_running = |id: &StepId| matches!(state.step(*id).state, StepState::Running { .. });
+        let mut running = self.scheduler.plan().ids().filter(is_running);
         let waits = state.running > 0
-            && self.under_way().all(|id| self.waits_for(id).is_some_and(|(_, at)| now > at + PATIENCE));
+            && running.all(|id| self.waits_for(id).is_some_and(|(_, at)| now > at + LONG_WAIT_MS));
         match () {
             () if failed => ("something failed", Color::Red),
             () if !state.open_approvals.is_empty() => ("asks you", Color::Yellow),
@@ -113,14 +111,6 @@ impl Progress {
         }
     }
 
-    fn under_way(&self) -> impl Iterator<Item = StepId> {
-        let state = self.scheduler.state();
-        self.scheduler
-            .plan()
-            .ids()
-            .filter(move |id| matches!(state.step(*id).state, StepState::Running { .. }))
-    }
-
     /// Returns the active stages. Each one lists the waiting steps first, and then the running ones.
     fn body(&self, now: u64) -> Vec<Line<'static>> {
         let (plan, state) = (self.scheduler.plan(), self.scheduler.state());
@@ -129,47 +119,27 @@ impl Progress {
             Gate::Step(step) => plan.step(step).scope,
             Gate::Scope(scope) => scope,
         };
+        let mut wait = |scope, mark, text: &str, why, since: Option<&u64>| {
+            let row =
+                Row { mark, text: text.to_string(), why, nodes: Vec::new(), since: *since.unwrap_or(&now) };
+            Open::of(&mut stages, plan, scope).waiting.push(row);
+        };
         for (gate, opens) in &state.awaited_windows {
-            let row = Row {
-                mark: '…',
-                text: plan.gate_key(*gate).to_string(),
-                why: format!("waits for its window, which opens {opens}"),
-                nodes: Vec::new(),
-                since: self.summary.windows.get(gate).copied().unwrap_or(now),
-            };
-            Open::of(&mut stages, plan, scope_of(gate)).waiting.push(row);
+            let (why, since) =
+                (format!("waits for its window, which opens {opens}"), self.summary.windows.get(gate));
+            wait(scope_of(gate), '…', plan.gate_key(*gate), why, since);
         }
         for gate in &state.open_approvals {
-            let scope = scope_of(gate);
-            let question = plan.approvals.get(gate).map_or("may it go on?", String::as_str);
-            let row = Row {
-                mark: '?',
-                text: plan.gate_key(*gate).to_string(),
-                why: format!("asks: {question}"),
-                nodes: Vec::new(),
-                since: self.summary.approvals.get(gate).copied().unwrap_or(now),
-            };
-            Open::of(&mut stages, plan, scope).waiting.push(row);
+            let why = format!("asks: {}", plan.approvals.get(gate).map_or("may it go on?", String::as_str));
+            wait(scope_of(gate), '?', plan.gate_key(*gate), why, self.summary.approvals.get(gate));
         }
         for hook in state.open_hooks().filter(|hook| !hook.waits.is_empty()) {
-            let row = Row {
-                mark: '…',
-                text: plan.hooks[hook.fired.hook as usize].text.clone(),
-                why: hook.waits.clone(),
-                nodes: Vec::new(),
-                since: now,
-            };
-            Open::of(&mut stages, plan, hook.fired.scope).waiting.push(row);
+            wait(hook.fired.scope, '…', &plan.hooks[hook.fired.hook as usize].text, hook.waits.clone(), None);
         }
         for id in plan.ids() {
             let (step, shown) = (plan.step(id), report::step_state(&self.scheduler, id, true));
-            let mark = match shown {
-                StepState::Running { .. } => '▸',
-                StepState::BackingOff { .. } => '!',
-                StepState::Undoing => '↩',
-                _ => continue,
-            };
-            let began = self.active_since(id).unwrap_or(now);
+            let Some(mark) = mark(shown) else { continue };
+            let began = self.summary.steps.get(&id).and_then(|step| step.active_since).unwrap_or(now);
             let (why, since) = self.waits_for(id).cloned().unwrap_or((String::new(), began));
             let why = match shown {
                 StepState::BackingOff { until, .. } => {
@@ -178,7 +148,7 @@ impl Progress {
                 _ => why,
             };
             let node = step.node.clone().unwrap_or_default();
-            let folded = (of_any_node(step), without_node(&why, &node));
+            let folded = (without_node(&step.text, &node), without_node(&why, &node));
             let open = Open::of(&mut stages, plan, step.scope);
             let rows = if why.is_empty() { &mut open.running } else { &mut open.waiting };
             let text = step.text.clone();
@@ -200,9 +170,7 @@ impl Progress {
         }
         let mut lines = Vec::new();
         for open in stages {
-            if let Some(id) = open.stage {
-                lines.push(self.stage(id));
-            }
+            lines.extend(open.stage.map(|id| self.stage(id)));
             lines.extend(open.waiting.iter().chain(&open.running).map(|row| row.line(now)));
         }
         lines
@@ -212,9 +180,8 @@ impl Progress {
     fn stage(&self, stage: ScopeId) -> Line<'static> {
         let (plan, state) = (self.scheduler.plan(), self.scheduler.state());
         let (mut all, mut done) = (0, 0);
-        for (at, scope) in plan.scopes.iter().enumerate() {
-            let id = ScopeId(at as u32);
-            let is_lane = matches!(scope.kind, ScopeKind::Lane { is_node: true, .. });
+        for id in plan.scope_ids() {
+            let is_lane = matches!(plan.scope(id).kind, ScopeKind::Lane { is_node: true, .. });
             if is_lane && stage_of(plan, id) == Some(stage) {
                 all += 1;
                 done += usize::from(state.scope(id).closed);
@@ -222,10 +189,7 @@ impl Progress {
         }
         let name = report::stage(plan, stage).map(one_line).unwrap_or_default();
         let count = if all > 1 { format!("  {done} of {all} nodes done") } else { String::new() };
-        Line::from(vec![
-            Span::styled(name, Style::new().add_modifier(Modifier::BOLD)),
-            Span::styled(count, dim()),
-        ])
+        Line::from(vec![name.bold(), count.dim()])
     }
 }
 
@@ -253,13 +217,13 @@ impl Row {
         let age = took(now.saturating_sub(self.since) / 1000 * 1000);
         let color = if self.why.is_empty() { Color::Reset } else { Color::Yellow };
         let mut spans = vec![
-            Span::styled(format!("  {} ", self.mark), Style::new().fg(color)),
+            format!("  {} ", self.mark).fg(color),
             Span::raw(format!("{nodes:<12} ")),
-            Span::styled(format!("{age:>6}"), dim()),
+            format!("{age:>6}").dim(),
             Span::raw(format!("  {text}")),
         ];
         if !self.why.is_empty() {
-            spans.push(Span::styled(format!("  {}", one_line(&self.why)), Style::new().fg(color)));
+            spans.push(format!("  {}", one_line(&self.why)).fg(color));
         }
         Line::from(spans)
     }
@@ -288,25 +252,12 @@ fn stage_of(plan: &Plan, scope: ScopeId) -> Option<ScopeId> {
     plan.around(scope).find(|id| report::stage(plan, *id).is_some())
 }
 
-/// Returns the text of a step without its node.
-fn of_any_node(step: &Step) -> String {
-    without_node(&step.text, step.node.as_deref().unwrap_or_default())
-}
-
-fn is_settled(state: StepState) -> bool {
+/// Returns the character before an active step, or `None` for any other step.
+fn mark(state: StepState) -> Option<char> {
     match state {
-        StepState::Done
-        | StepState::Failed
-        | StepState::Skipped
-        | StepState::Undone
-        | StepState::UndoFailed => true,
-        StepState::Waiting
-        | StepState::Running { .. }
-        | StepState::BackingOff { .. }
-        | StepState::Undoing => false,
+        StepState::Running { .. } => Some('▸'),
+        StepState::BackingOff { .. } => Some('!'),
+        StepState::Undoing => Some('↩'),
+        _ => None,
     }
-}
-
-fn dim() -> Style {
-    Style::new().add_modifier(Modifier::DIM)
 }

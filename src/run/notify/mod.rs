@@ -21,13 +21,13 @@ use crate::cli::loader;
 pub(crate) use self::owners::Owners;
 pub(crate) use self::silences::Silences;
 
-const LOOKS: &str = "`kup doc monitoring` has an example";
+const SEE_EXAMPLE: &str = "`kup doc monitoring` has an example";
 
 /// The file that switches the silences and messages off.
-const NONE: &str = "/dev/null";
+const NO_FILE: &str = "/dev/null";
 
 /// A hint for a run that continues on another machine, or in another shell.
-const WITHOUT: &str = "to continue without silences and messages, add `--notify /dev/null`";
+const HOW_TO_SWITCH_OFF: &str = "to continue without silences and messages, add `--notify /dev/null`";
 
 /// The content of the file, with the content of its secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,37 +64,30 @@ struct Entry {
     authorization: Option<toml::Value>,
 }
 
-/// A value in the file, or the place of a secret.
-enum Text {
-    Plain(String),
-    Secret(Secret),
-}
-
 impl Notify {
     /// Reads a file. Without `secrets`, the file is only checked: a simulated run sends nothing.
     pub(crate) async fn read(path: &Path, secrets: Option<&Secrets>) -> Result<Notify, Error> {
-        if path == Path::new(NONE) {
+        if path == Path::new(NO_FILE) {
             return Ok(Notify::default());
         }
-        let text = loader::read(path, "notify file").map_err(|error| error.hint(WITHOUT))?;
-        let wrong = |why: &str| Error::usage(format!("`{}`: {why}", path.display())).hint(LOOKS);
-        let file: File = loader::toml(path, &text).map_err(|error| error.hint(LOOKS))?;
+        let text = loader::read(path, "notify file").map_err(|error| error.hint(HOW_TO_SWITCH_OFF))?;
+        let wrong = |why: &str| Error::usage(format!("`{}`: {why}", path.display())).hint(SEE_EXAMPLE);
+        let file: File = loader::toml(path, &text).map_err(|error| error.hint(SEE_EXAMPLE))?;
         // As in a hosts file, relative paths start at the folder of the file.
         let folder = folder_of(path)?;
-        let reveal = async |name: &str, value: toml::Value| match place(value) {
-            None => {
-                Err(wrong(&format!("`{name}` is neither a text nor a place such as `{{ env = \"NAME\" }}`")))
+        let reveal = async |name: &str, value: toml::Value| {
+            if let toml::Value::String(text) = value {
+                return Ok(text);
             }
-            Some(Text::Plain(text)) => Ok(text),
-            Some(Text::Secret(mut secret)) => {
-                if let Secret::File(file) = &mut secret {
-                    *file = folder.join(&*file).to_string_lossy().into_owned();
-                }
-                let Some(secrets) = secrets else { return Ok(String::new()) };
-                let read = secrets.reveal(&secret).await;
-                let failed = |why: &str| Error::environment(format!("`{name}`: {why}")).hint(WITHOUT);
-                read.map_err(|failure| failed(&failure.message))
+            // A secret is written as in a values file.
+            let neither = format!("`{name}` is neither a text nor a place such as `{{ env = \"NAME\" }}`");
+            let mut secret = stdlib::hosts::place(value).ok_or_else(|| wrong(&neither))?;
+            if let Secret::File(file) = &mut secret {
+                *file = folder.join(&*file).to_string_lossy().into_owned();
             }
+            let Some(secrets) = secrets else { return Ok(String::new()) };
+            let failed = |why: &str| Error::environment(format!("`{name}`: {why}")).hint(HOW_TO_SWITCH_OFF);
+            secrets.reveal(&secret).await.map_err(|failure| failed(&failure.message))
         };
         let mut notify = Notify::default();
         if let Some(Entry { url, label, authorization }) = file.alertmanager {
@@ -124,14 +117,6 @@ impl Notify {
             notify.owners.insert(name, address);
         }
         Ok(notify)
-    }
-}
-
-/// Reads a value of the file. A secret is written as in a values file.
-fn place(value: toml::Value) -> Option<Text> {
-    match value {
-        toml::Value::String(text) => Some(Text::Plain(text)),
-        other => stdlib::hosts::place(other).map(Text::Secret),
     }
 }
 
@@ -181,7 +166,7 @@ mod tests {
         let text = "[owners]\npay = { env = \"KUP_NO_SUCH_VARIABLE\" }\n";
         let error = read(text, true).unwrap_err();
         assert!(error.message.contains("$KUP_NO_SUCH_VARIABLE is not set"), "{error:?}");
-        assert!(error.hints[0].contains(&format!("--notify {NONE}")), "{error:?}");
+        assert!(error.hints[0].contains(&format!("--notify {NO_FILE}")), "{error:?}");
         assert!(read(text, false).is_ok());
         assert!(read("[owners]\nshop = \"hooks\"", false).is_err());
     }

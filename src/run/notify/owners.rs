@@ -1,8 +1,6 @@
 //! Notifies the owners of a namespace before the run moves its pods for the first time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,8 +15,7 @@ use serde_json::json;
 use stdlib::drain_forecast::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
 use tokio::time::timeout;
 
-use crate::cli::console::{Console, RESET, YELLOW};
-use crate::cli::escape::one_line;
+use crate::cli::console::Console;
 use crate::plan::estimate::about;
 use crate::report::count;
 
@@ -26,20 +23,19 @@ use crate::report::count;
 const NOTIFIED: &str = "notified.json";
 
 /// How long a drain waits for the list of its namespaces, for its forecast, and for the servers of the owners.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The owners of namespaces.
 pub(crate) struct Owners {
     /// The addresses of webhooks, by the name that the annotation of a namespace has.
     addresses: BTreeMap<String, String>,
-    run: String,
     messages: Arc<Messages>,
 }
 
 /// The messages of a run.
 struct Messages {
     console: Console,
-    path: PathBuf,
+    folder: RunDir,
     namespaces: Mutex<Namespaces>,
 }
 
@@ -53,12 +49,9 @@ struct Namespaces {
 impl Owners {
     /// Creates the owners for a run.
     pub(crate) fn new(addresses: BTreeMap<String, String>, folder: &RunDir, console: Console) -> Owners {
-        let path = folder.path().join(NOTIFIED);
-        let notified: BTreeSet<String> =
-            fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        let notified: BTreeSet<String> = folder.read_json(NOTIFIED).unwrap_or_default();
         let namespaces = Mutex::new(Namespaces { settled: notified.clone(), notified });
-        let messages = Arc::new(Messages { console, path, namespaces });
-        Owners { addresses, run: folder.run().to_string(), messages }
+        Owners { addresses, messages: Arc::new(Messages { console, folder: folder.clone(), namespaces }) }
     }
 
     /// Returns the address for a namespace, if its owners want a message.
@@ -67,7 +60,9 @@ impl Owners {
         let address = self.addresses.get(name);
         if address.is_none() {
             let text = format!("`{OWNERS}` of namespace {} is `{name}`", namespace.name);
-            self.messages.warn(&format!("{text}, but the file of `--notify` has no such owner"));
+            self.messages
+                .console
+                .warn_always(&format!("{text}, but the file of `--notify` has no such owner"));
         }
         address
     }
@@ -76,10 +71,6 @@ impl Owners {
 impl Messages {
     fn namespaces(&self) -> MutexGuard<'_, Namespaces> {
         self.namespaces.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn warn(&self, text: &str) {
-        self.console.alarm(&format!("{YELLOW}warning{RESET}: {}", one_line(text)));
     }
 
     /// Sends a message, and remembers that it has arrived.
@@ -102,13 +93,13 @@ impl Messages {
             // The next drain with pods of this namespace tries it again.
             namespaces.settled.remove(&namespace);
             drop(namespaces);
-            self.warn(&format!("the owners of namespace {namespace} were not notified: {why}"));
+            self.console
+                .warn_always(&format!("the owners of namespace {namespace} were not notified: {why}"));
             return;
         }
         namespaces.notified.insert(namespace);
-        let written = serde_json::to_vec(&namespaces.notified).map_err(std::io::Error::from);
-        if let Err(error) = written.and_then(|text| fs::write(&self.path, text)) {
-            tracing::warn!(path = %self.path.display(), %error, "a resumed run will notify the owners again");
+        if let Err(error) = self.folder.write_json(NOTIFIED, &namespaces.notified) {
+            tracing::warn!(%error, "a resumed run will notify the owners again");
         }
     }
 }
@@ -118,12 +109,12 @@ impl Announcer for Owners {
     async fn announce(&self, ports: &Ports, plan: &Plan, step: StepId) {
         let (Some(http), Some(node)) = (&ports.http, drained_node(plan, step)) else { return };
         let settled = self.messages.namespaces().settled.clone();
-        let moved = timeout(PATIENCE, moved_namespaces(ports, &node, &settled)).await;
+        let moved = timeout(TIMEOUT, moved_namespaces(ports, &node, &settled)).await;
         let mut moved = match moved.unwrap_or_else(|_| Err(Failure::transient("the API is too slow"))) {
             Ok(moved) => moved,
             Err(failure) => {
                 let text = format!("the owners of the pods on {node} were not notified: {}", failure.message);
-                return self.messages.warn(&text);
+                return self.messages.console.warn_always(&text);
             }
         };
         // Several nodes can be drained at the same time.
@@ -132,20 +123,20 @@ impl Announcer for Owners {
         if wanted.is_empty() {
             return;
         }
-        let time = timeout(PATIENCE, drain_time(ports, plan, step)).await.ok().flatten();
+        let time = timeout(TIMEOUT, drain_time(ports, plan, step)).await.ok().flatten();
         let time = time.map_or(String::new(), |ms| format!(" This takes {}.", about(ms)));
         let sent = wanted.into_iter().map(|(MovedNamespace { name, pods, .. }, address)| {
             let text = format!(
                 "kup drains node {node} now, which moves {} of namespace {name} to other nodes.{time} Later, the run can \
                  drain other nodes with pods of this namespace. Run {}: {}",
                 count(*pods, "pod"),
-                self.run,
+                self.messages.folder.run(),
                 plan.title
             );
             self.messages.clone().send(http.clone(), address.clone(), name.clone(), text)
         });
         // The requests continue if a server is too slow.
-        let _ = timeout(PATIENCE, tokio::spawn(join_all(sent))).await;
+        let _ = timeout(TIMEOUT, tokio::spawn(join_all(sent))).await;
     }
 }
 
@@ -247,7 +238,7 @@ mod tests {
             let addresses = BTreeMap::from([("shop-team".to_string(), "http://hooks/a".to_string())]);
             let (ports, start) = (Ports { http: Some(Arc::new(Slow)), ..ports }, tokio::time::Instant::now());
             Owners::new(addresses, &folder, console).announce(&ports, &plan, drains[0]).await;
-            assert!(start.elapsed() < 3 * PATIENCE, "{:?}", start.elapsed());
+            assert!(start.elapsed() < 3 * TIMEOUT, "{:?}", start.elapsed());
         });
     }
 }

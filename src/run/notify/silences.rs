@@ -18,18 +18,17 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::Alertmanager;
-use crate::cli::console::{Console, RESET, YELLOW};
-use crate::cli::escape::one_line;
-use crate::run::followers::FollowedRun;
+use crate::cli::console::Console;
+use crate::record::saved_run::SavedRun;
 
 /// How long a silence lasts if kup does not renew it.
 const LIFETIME: Duration = Duration::from_secs(5 * 60);
 /// The time between two renewals.
-const RENEWAL: Duration = Duration::from_secs(60);
+const RENEW_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum length of an error of the server, in characters.
-const LONGEST: usize = 200;
+const MAX_ERROR: usize = 200;
 /// How long the process waits at its end until the last silences are removed.
-const PATIENCE: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Silences the alerts of the nodes that are out of service.
 pub(crate) struct Silences {
@@ -43,17 +42,16 @@ impl Silences {
     /// Starts to keep the silences of a run. This must be called inside a tokio runtime. Returns `None` in a simulation.
     pub(crate) fn start(
         alertmanager: Alertmanager,
-        run: &FollowedRun<'_>,
+        run: &SavedRun,
         ports: &Ports,
         console: Console,
     ) -> Option<Silences> {
         let (http, clock) = (ports.http.clone()?, ports.clock.clone());
-        let out = OutOfService::of(run.plan, run.earlier);
+        let out = OutOfService::of(run.plan(), &run.recorded.events);
         let (nodes, wanted) = watch::channel(names(&out));
         let server = Server { alertmanager, run: run.folder.run().to_string(), http, clock };
         let problem = move |node: &str, why: &str| {
-            let why = one_line(why);
-            console.alarm(&format!("{YELLOW}warning{RESET}: the alerts of {node} are not silenced: {why}"));
+            console.warn_always(&format!("the alerts of {node} are not silenced: {why}"));
         };
         Some(Silences { out, nodes, task: tokio::spawn(keep(server, wanted, problem)) })
     }
@@ -62,18 +60,14 @@ impl Silences {
     pub(crate) fn event(&mut self, plan: &Plan, at: u64, event: &Event) {
         self.out.add(plan, at, event);
         let nodes = names(&self.out);
-        self.nodes.send_if_modified(|known| {
-            let is_new = *known != nodes;
-            *known = nodes;
-            is_new
-        });
+        self.nodes.send_if_modified(|known| std::mem::replace(known, nodes) != *known);
     }
 
     /// Removes the silences of the nodes that have returned. The others end by themselves.
     pub(crate) async fn finish(self) {
         drop(self.nodes);
         // If this takes too long, these silences end by themselves too.
-        let _ = tokio::time::timeout(PATIENCE, self.task).await;
+        let _ = tokio::time::timeout(EXIT_TIMEOUT, self.task).await;
     }
 }
 
@@ -106,7 +100,7 @@ async fn keep(
         silenced = nodes;
         tokio::select! {
             changed = wanted.changed() => if changed.is_err() { return },
-            () = server.clock.sleep(RENEWAL), if !silenced.is_empty() => {}
+            () = server.clock.sleep(RENEW_INTERVAL), if !silenced.is_empty() => {}
         }
     }
 }
@@ -179,7 +173,7 @@ impl Server {
             0 => Err(answer.error),
             status => {
                 // The server may repeat the authorization.
-                let text: String = without_secrets(answer.body.trim()).chars().take(LONGEST).collect();
+                let text: String = without_secrets(answer.body.trim()).chars().take(MAX_ERROR).collect();
                 Err(format!("the status is {status}: {text}"))
             }
         }

@@ -20,16 +20,16 @@ use super::settings::{Endpoint, Settings};
 use super::spans::{Span, attribute};
 
 /// The maximum number of spans that wait to be sent.
-const QUEUE: usize = 16_384;
+const MAX_QUEUE: usize = 16_384;
 /// The maximum number of spans in a request, and how long a span waits for others.
-const BATCH: usize = 512;
-const DELAY: Duration = Duration::from_secs(5);
+const MAX_BATCH: usize = 512;
+const BATCH_DELAY: Duration = Duration::from_secs(5);
 /// The time between two requests with metrics.
-const INTERVAL: Duration = Duration::from_secs(60);
+const METRICS_INTERVAL: Duration = Duration::from_secs(60);
 /// How long to wait before each attempt to send a request. The last requests of a process have only two attempts.
 const PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(500), Duration::from_secs(1)];
 /// How long the process waits at its end for the last requests.
-const PATIENCE: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The source of the spans and metrics.
 pub(super) struct Source {
@@ -71,15 +71,13 @@ impl Exporter {
         source: Source,
         metrics: Arc<Mutex<Metrics>>,
     ) -> std::io::Result<Exporter> {
-        let (spans, receiver) = sync_channel(QUEUE);
+        let (spans, receiver) = sync_channel(MAX_QUEUE);
         let (alive, end) = channel();
         let (sent, has_metrics) = (Arc::new(Mutex::new(Sent::default())), settings.metrics.is_some());
-        let servers = {
-            let endpoints = [&settings.traces, &settings.metrics].into_iter().flatten();
-            let mut servers: Vec<&str> = endpoints.map(Endpoint::server).collect();
-            servers.dedup();
-            servers.join(" and ")
-        };
+        let endpoints = [&settings.traces, &settings.metrics].into_iter().flatten();
+        let mut servers: Vec<&str> = endpoints.map(Endpoint::server).collect();
+        servers.dedup();
+        let servers = servers.join(" and ");
         let not_before = Cell::new(Instant::now());
         let worker =
             Worker { settings, source, metrics, sent: sent.clone(), http: http_client(), not_before };
@@ -100,7 +98,7 @@ impl Exporter {
     pub(super) fn finish(self) -> Option<String> {
         let Exporter { spans, servers, count, has_metrics, sent, end } = self;
         drop(spans);
-        let is_late = end.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout);
+        let is_late = end.recv_timeout(EXIT_TIMEOUT) == Err(RecvTimeoutError::Timeout);
         let sent = lock(&sent);
         let mut lost = Vec::new();
         if sent.spans < count {
@@ -109,10 +107,7 @@ impl Exporter {
         if sent.lacks_metrics || (has_metrics && is_late) {
             lost.push("the last metrics".to_string());
         }
-        let why = match sent.why.as_str() {
-            "" => "the server is too slow",
-            why => why,
-        };
+        let why = if sent.why.is_empty() { "the server is too slow" } else { &sent.why };
         (!lost.is_empty()).then(|| format!("{} were not sent to {servers}: {why}", lost.join(" and ")))
     }
 }
@@ -137,24 +132,21 @@ impl Worker {
                 return;
             }
         };
-        let (mut batch, mut next_batch) = (Vec::new(), Instant::now() + DELAY);
-        let mut next_metrics = Instant::now() + INTERVAL;
+        let (mut batch, mut next_batch) = (Vec::new(), Instant::now() + BATCH_DELAY);
+        let mut next_metrics = Instant::now() + METRICS_INTERVAL;
         loop {
             let rest = next_batch.min(next_metrics).saturating_duration_since(Instant::now());
-            let mut is_closed = false;
-            match spans.recv_timeout(rest) {
-                Ok(span) => batch.push(span),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => is_closed = true,
-            }
+            let received = spans.recv_timeout(rest);
+            let is_closed = matches!(received, Err(RecvTimeoutError::Disconnected));
+            batch.extend(received);
             let pauses = if is_closed { &PAUSES[..2] } else { &PAUSES[..] };
-            if is_closed || batch.len() >= BATCH || Instant::now() >= next_batch {
+            if is_closed || batch.len() >= MAX_BATCH || Instant::now() >= next_batch {
                 self.send_spans(&runtime, pauses, &std::mem::take(&mut batch));
-                next_batch = Instant::now() + DELAY;
+                next_batch = Instant::now() + BATCH_DELAY;
             }
             if is_closed || Instant::now() >= next_metrics {
                 self.send_metrics(&runtime, pauses);
-                next_metrics = Instant::now() + INTERVAL;
+                next_metrics = Instant::now() + METRICS_INTERVAL;
             }
             if is_closed {
                 return;

@@ -18,13 +18,14 @@ const BUCKETS: [u64; 7] = [1, 5, 15, 60, 300, 900, 3600];
 const CUMULATIVE: u8 = 2;
 
 /// The current values.
+#[derive(Default)]
 pub(super) struct Metrics {
     /// The start of the run, in milliseconds since the Unix epoch.
     begin: u64,
     /// Whether the cluster is simulated. Its time only continues with its events.
     is_simulated: bool,
     /// The time of the last event in milliseconds since the start of the run, and when it was received.
-    last: (u64, Instant),
+    last: Option<(u64, Instant)>,
     done: u64,
     failed: u64,
     retried: u64,
@@ -53,35 +54,17 @@ struct Histogram {
 impl Metrics {
     /// Creates the metrics of a run from its events so far.
     pub(super) fn new(plan: &Plan, earlier: &[(u64, Event)], begin: u64, is_simulated: bool) -> Metrics {
-        let mut nodes = BTreeMap::new();
-        for step in plan.steps.iter().filter(|step| step.changes()) {
-            if let Some(node) = &step.node {
-                *nodes.entry(node.clone()).or_default() += 1;
-            }
+        let mut metrics = Metrics { begin, is_simulated, ..Metrics::default() };
+        for node in plan.steps.iter().filter(|step| step.changes()).filter_map(|step| step.node.clone()) {
+            *metrics.nodes.entry(node).or_default() += 1;
         }
-        let mut metrics = Metrics {
-            begin,
-            is_simulated,
-            last: (0, Instant::now()),
-            done: 0,
-            failed: 0,
-            retried: 0,
-            started: HashMap::new(),
-            durations: BTreeMap::new(),
-            ended: HashSet::new(),
-            nodes,
-            out_of_service: OutOfService::default(),
-            approvals: BTreeSet::new(),
-            is_stopped: false,
-            is_aborted: false,
-        };
         earlier.iter().for_each(|(at, event)| metrics.add(plan, *at, event));
         metrics
     }
 
     /// Adds an event.
     pub(super) fn add(&mut self, plan: &Plan, at: u64, event: &Event) {
-        self.last = (at, Instant::now());
+        self.last = Some((at, Instant::now()));
         self.out_of_service.add(plan, at, event);
         match event {
             Event::AttemptStarted { step, .. } => drop(self.started.entry(*step).or_insert(at)),
@@ -125,7 +108,28 @@ impl Metrics {
                     self.nodes.retain(|_, left| *left == 0);
                 }
             }
-            _ => {}
+            Event::RunStarted
+            | Event::ScopeOpened { .. }
+            | Event::ScopeClosed { .. }
+            | Event::WhenDecided { .. }
+            | Event::WorkFound { .. }
+            | Event::WorkBegan { .. }
+            | Event::StepWaiting { .. }
+            | Event::StepSlow { .. }
+            | Event::DrainGaveWay { .. }
+            | Event::UndoStarted { .. }
+            | Event::UndoRetried { .. }
+            | Event::UndoFailed { .. }
+            | Event::StepWaived { .. }
+            | Event::RetryAsked { .. }
+            | Event::FindingAccepted(_)
+            | Event::LockTaken { .. }
+            | Event::NodesJoined { .. }
+            | Event::WindowAwaited { .. }
+            | Event::HookStarted { .. }
+            | Event::HookWaiting { .. }
+            | Event::HookEnded { .. }
+            | Event::Stopping { .. } => {}
         }
     }
 
@@ -151,7 +155,7 @@ impl Metrics {
 
     /// Returns the metrics as the protocol has them.
     pub(super) fn json(&self) -> Json {
-        let (last, heard) = self.last;
+        let (last, heard) = self.last.unwrap_or_else(|| (0, Instant::now()));
         let waited = if self.is_simulated { 0 } else { heard.elapsed().as_millis() as u64 };
         let at = last + waited;
         // The server would refuse other times. That of the run is virtual in a simulation, and stops while a computer sleeps.
@@ -195,18 +199,14 @@ impl Metrics {
         let nodes_done = self.nodes.values().filter(|left| **left == 0).count();
         let waits = self.is_stopped || !self.approvals.is_empty();
         let count = |value: usize| vec![number(value as u64, &[])];
+        let nodes_left = count(self.nodes.len() - nodes_done);
         let run_time = vec![seconds(at, &[])];
         json!([
             counter("kup.steps.done", "The steps that have succeeded", self.done),
             counter("kup.steps.failed", "The steps that have failed for good", self.failed),
             counter("kup.steps.retried", "The failed attempts after which another one follows", self.retried),
             gauge("kup.nodes.done", "The nodes on which all changes are done", "{node}", count(nodes_done)),
-            gauge(
-                "kup.nodes.left",
-                "The nodes on which changes are left",
-                "{node}",
-                count(self.nodes.len() - nodes_done)
-            ),
+            gauge("kup.nodes.left", "The nodes on which changes are left", "{node}", nodes_left),
             gauge("kup.run.duration", "The time since the start of the run, without pauses", "s", run_time),
             gauge(
                 "kup.run.waits_for_person",

@@ -18,16 +18,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use engine::event::Event;
-use engine::hash::Sha256;
 use engine::plan::Plan;
-use jiff::Timestamp;
-use runtime::journal::RunDir;
+use runtime::journal::{RunDir, start_of};
 
 use self::exporter::{Exporter, Source, lock, resource};
 use self::metrics::Metrics;
 use self::settings::{Settings, TraceParent};
 use self::spans::{Span, Spans};
-use crate::run::followers::FollowedRun;
+use crate::cli::compile::digest;
+use crate::record::saved_run::SavedRun;
 
 /// The file in the folder of a run with the span of the program that has started it.
 const PARENT: &str = "traceparent";
@@ -44,9 +43,11 @@ pub(crate) struct Telemetry {
 
 impl Telemetry {
     /// Starts to follow a run. Returns `None` if the user wants no telemetry, and the reason if it does not work.
-    pub(crate) fn start(run: &FollowedRun<'_>) -> Result<Option<Telemetry>, String> {
+    pub(crate) fn start(run: &SavedRun) -> Result<Option<Telemetry>, String> {
         let Some(mut settings) = Settings::read(&variable)? else { return Ok(None) };
-        let FollowedRun { folder, cluster, context, is_simulated, plan, earlier, start } = *run;
+        let (folder, plan, earlier, start) =
+            (&run.folder, run.plan(), &run.recorded.events, run.summary().end);
+        let cluster = run.stored.inventory.cluster.as_str();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let begin = u64::try_from(now.as_millis()).unwrap_or_default().saturating_sub(start);
         let parent = parent(folder, earlier.is_empty());
@@ -58,7 +59,7 @@ impl Telemetry {
             ("service.version", env!("CARGO_PKG_VERSION")),
             ("service.instance.id", folder.run()),
             ("k8s.cluster.uid", cluster),
-            ("k8s.cluster.name", context),
+            ("k8s.cluster.name", run.options.context.as_deref().unwrap_or_default()),
         ] {
             if !value.is_empty() {
                 settings.resource.entry(key.to_string()).or_insert_with(|| value.to_string());
@@ -66,13 +67,11 @@ impl Telemetry {
         }
         // Each process has its own spans, so their IDs differ.
         let seed = format!("{trace} {}", now.as_nanos());
-        let new_spans = || {
-            let (run, has_cluster) = (folder.run(), !cluster.is_empty());
-            Spans::new(plan, run, parent.as_ref(), seed, has_cluster, (start, earlier))
-        };
+        let new_spans =
+            || Spans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (start, earlier));
         let spans = settings.traces.is_some().then(new_spans);
         let started = started(folder.run()).unwrap_or(begin);
-        let metrics = Arc::new(Mutex::new(Metrics::new(plan, earlier, started, is_simulated)));
+        let metrics = Arc::new(Mutex::new(Metrics::new(plan, earlier, started, run.is_simulated())));
         let source = Source { resource: resource(&settings.resource), trace, begin };
         let exporter = Exporter::start(settings, source, metrics.clone()).map_err(|e| e.to_string())?;
         Ok(Some(Telemetry { spans, metrics, exporter, last: start }))
@@ -103,18 +102,12 @@ fn variable(name: &str) -> Option<String> {
 /// Returns the start of a run in milliseconds since the Unix epoch. All processes of the run find the same time in its ID.
 /// Otherwise, a server would add the steps of the earlier ones again.
 fn started(run: &str) -> Option<u64> {
-    let (time, _) = run.rsplit_once('-')?;
-    let start = Timestamp::strptime("%Y%m%d-%H%M%S%z", format!("{time}+0000")).ok()?;
-    u64::try_from(start.as_millisecond()).ok()
+    u64::try_from(start_of(run)?.as_millisecond()).ok()
 }
 
 /// Returns the ID of the trace of a run that no other program has started: 16 bytes in hex.
 fn own_trace(cluster: &str, run: &str) -> String {
-    let mut hash = Sha256::default();
-    hash.update(format!("kup trace {cluster} {run}"));
-    let mut id = hash.hex();
-    id.truncate(32);
-    id
+    digest(&format!("kup trace {cluster} {run}"))[..32].to_string()
 }
 
 /// Returns the span of the program that has started the run. A process that continues the run has another parent, but

@@ -5,12 +5,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use engine::event::{Class, Event, Failure, Outcome};
-use engine::hash::Sha256;
+use engine::event::{Event, Failure, Outcome};
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
 use serde_json::{Value as Json, json};
 
 use super::settings::TraceParent;
+use crate::cli::compile::digest;
 
 // The kinds of spans, and the status of one with an error.
 const INTERNAL: u8 = 1;
@@ -18,7 +18,7 @@ const SERVER: u8 = 2;
 const ERROR: u8 = 2;
 
 /// A span. Its times are in milliseconds since the start of the run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Span {
     id: String,
     parent: String,
@@ -56,13 +56,8 @@ impl Span {
     }
 
     fn failed(mut self, failure: &Failure) -> Span {
-        let class = match failure.class {
-            Class::Transient => "transient",
-            Class::Unknown => "unknown",
-            Class::Final => "final",
-        };
         self.error = Some(failure.message.clone());
-        self.with("error.type", class)
+        self.with("error.type", json!(failure.class))
     }
 }
 
@@ -82,6 +77,7 @@ pub(super) fn attribute(key: &str, value: impl Into<Json>) -> Json {
 }
 
 /// The spans that have not ended.
+#[derive(Default)]
 pub(super) struct Spans {
     /// The text from which the IDs are derived.
     seed: String,
@@ -112,42 +108,21 @@ impl Spans {
         has_cluster: bool,
         (begin, earlier): (u64, &[(u64, Event)]),
     ) -> Spans {
-        let root = Span {
-            id: id(&seed, 0),
-            parent: parent.map_or(String::new(), |parent| parent.span.clone()),
-            kind: SERVER,
-            name: format!("RUN {}", plan.title),
-            start: begin,
-            end: begin,
-            attributes: Vec::new(),
-            error: None,
-        };
-        let root = root.with("cicd.pipeline.name", plan.title.as_str()).with("cicd.pipeline.run.id", run);
-        let closed = earlier.iter().filter_map(|(_, event)| match event {
-            Event::ScopeClosed { scope } => Some(*scope),
-            _ => None,
-        });
-        Spans {
-            seed,
-            count: 0,
-            has_cluster,
-            begin,
-            run: root,
-            scopes: HashMap::new(),
-            closed: closed.collect(),
-            steps: HashMap::new(),
-            attempts: HashMap::new(),
-            failure: None,
+        let mut spans = Spans { seed, has_cluster, begin, ..Spans::default() };
+        let parent = parent.map_or(String::new(), |parent| parent.span.clone());
+        let root = Span { kind: SERVER, ..spans.span(parent, &format!("RUN {}", plan.title), begin) };
+        spans.run = root.with("cicd.pipeline.name", plan.title.as_str()).with("cicd.pipeline.run.id", run);
+        for (_, event) in earlier {
+            if let Event::ScopeClosed { scope } = event {
+                spans.closed.insert(*scope);
+            }
         }
+        spans
     }
 
     /// Adds an event, and passes the spans that end with it to `ended`.
     pub(super) fn add(&mut self, plan: &Plan, at: u64, event: &Event, ended: &mut dyn FnMut(Span)) {
-        let mut end = |span: Option<Span>| {
-            if let Some(span) = span {
-                ended(Span { end: at, ..span });
-            }
-        };
+        let mut end = |span: Option<Span>| span.into_iter().for_each(|span| ended(Span { end: at, ..span }));
         match event {
             Event::ScopeOpened { scope } if is_span(plan, *scope) => drop(self.scope(plan, at, *scope)),
             Event::ScopeClosed { scope } => {
@@ -197,7 +172,32 @@ impl Spans {
                     self.run = self.run.clone().failed(&failure);
                 }
             }
-            _ => {}
+            Event::RunStarted
+            | Event::RunResumed { .. }
+            | Event::ScopeOpened { .. }
+            | Event::WhenDecided { .. }
+            | Event::WorkFound { .. }
+            | Event::WorkBegan { .. }
+            | Event::StepWaiting { .. }
+            | Event::StepSlow { .. }
+            | Event::DrainGaveWay { .. }
+            | Event::StepWaived { .. }
+            | Event::NodeLeftOut { .. }
+            | Event::RetryAsked { .. }
+            | Event::FindingAccepted(_)
+            | Event::RunAborted { .. }
+            | Event::LockTaken { .. }
+            | Event::NodesJoined { .. }
+            | Event::WindowAwaited { .. }
+            | Event::ApprovalAsked { .. }
+            | Event::ApprovalGiven { .. }
+            | Event::ApprovalRefused { .. }
+            | Event::HookStarted { .. }
+            | Event::HookWaiting { .. }
+            | Event::HookEnded { .. }
+            | Event::RunPaused { .. }
+            | Event::RollbackStarted { .. }
+            | Event::Stopping { .. } => {}
         }
     }
 
@@ -266,16 +266,9 @@ impl Spans {
 
     fn span(&mut self, parent: String, name: &str, at: u64) -> Span {
         self.count += 1;
-        Span {
-            id: id(&self.seed, self.count),
-            parent,
-            kind: INTERNAL,
-            name: name.to_string(),
-            start: at,
-            end: at,
-            attributes: Vec::new(),
-            error: None,
-        }
+        // The ID of a span has 8 bytes, in hex.
+        let id = digest(&format!("{} {}", self.seed, self.count))[..16].to_string();
+        Span { id, parent, kind: INTERNAL, name: name.to_string(), start: at, end: at, ..Span::default() }
     }
 
     fn of_step(&self, plan: &Plan, id: StepId, span: Span) -> Span {
@@ -301,15 +294,6 @@ const RESULT: &str = "cicd.pipeline.task.run.result";
 /// Returns whether a scope has a span: stages and nodes have one.
 fn is_span(plan: &Plan, scope: ScopeId) -> bool {
     matches!(plan.scope(scope).kind, ScopeKind::Stage(_) | ScopeKind::Lane { .. })
-}
-
-/// Returns the ID of a span: 8 bytes in hex.
-fn id(seed: &str, count: u64) -> String {
-    let mut hash = Sha256::default();
-    hash.update(format!("{seed} {count}"));
-    let mut id = hash.hex();
-    id.truncate(16);
-    id
 }
 
 #[cfg(test)]

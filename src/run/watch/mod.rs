@@ -27,8 +27,7 @@ pub(crate) type Newest = dyn Fn(&str) -> Result<Option<Page>, String> + Send + S
 pub(crate) async fn serve(listener: TcpListener, key: String, newest: Arc<Newest>) {
     let router =
         Router::new().fallback(move |request: Request| ready(answer(&key, newest.as_ref(), &request)));
-    let served = axum::serve(listener, router).await;
-    drop(served);
+    drop(axum::serve(listener, router).await);
 }
 
 fn answer(key: &str, newest: &Newest, request: &Request) -> Response {

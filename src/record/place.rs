@@ -1,0 +1,162 @@
+//! Finds a run by the name that a user gives, and says where it is kept and whether a process works on it.
+
+use std::fs::{File, TryLockError};
+use std::path::Path;
+use std::sync::Arc;
+
+use engine::event::Outcome;
+use runtime::journal::{JournalError, RunDir, Store};
+
+use crate::cli::config::Cli;
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, shell_word};
+use crate::record::in_secrets::{self, Elsewhere, Owner};
+use crate::record::key;
+use crate::record::saved_run::SavedRun;
+
+/// Where a run is kept.
+#[derive(Clone)]
+pub(crate) enum Place {
+    /// In its folder.
+    Here,
+    /// In Secrets, which this process has not read. The folder is a copy that may be old.
+    Copy { key: String, namespace: String },
+    /// In Secrets, and this process works on it. The folder is a copy.
+    Owned(Arc<Owner>),
+    /// In Secrets, and another process works on it. The folder is a copy.
+    Elsewhere(Arc<Elsewhere>),
+}
+
+impl SavedRun {
+    /// Opens a run by its key, its ID or a prefix of the ID. Without one, opens the latest run. With `--journal`, opens the run
+    /// with this key or ID of any machine.
+    pub(crate) fn open(cli: &Cli, run: Option<&str>) -> Result<SavedRun, Error> {
+        let store = cli.store()?;
+        let Some(name) = run else { return SavedRun::open_last(cli, &store) };
+        if let Some(folder) = store.get(name) {
+            let saved = SavedRun::load(cli, folder)?;
+            // Another machine may have continued the run since.
+            if let Place::Copy { key, .. } = &saved.place
+                && cli.global.journal.is_some()
+                && !key::has_process(&saved.folder)
+            {
+                return Ok(key::open(cli, key)?.filter(|newest| newest.id() == name).unwrap_or(saved));
+            }
+            return Ok(saved);
+        }
+        match (key::open(cli, name)?, &cli.global.journal) {
+            (Some(saved), _) => Ok(saved),
+            (None, Some(namespace)) => in_secrets::open_id(cli, namespace, name),
+            (None, None) => SavedRun::load(cli, store.open(run)?),
+        }
+    }
+
+    /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
+    fn open_last(cli: &Cli, store: &Store) -> Result<SavedRun, Error> {
+        if cli.global.journal.is_some() {
+            return Err(Error::usage("with `--journal`, kup needs the name of the run").hint("give its key"));
+        }
+        match (store.open(None), store.last_without_header()?) {
+            (Err(JournalError::NoRuns), Some(damaged)) => SavedRun::load(cli, damaged),
+            (Ok(last), Some(damaged)) => {
+                let run = one_line(damaged.run());
+                let text = format!("the newer run {run} has an empty or damaged journal");
+                cli.console.warn_always(&format!("{text}, so kup uses the run before it"));
+                SavedRun::load(cli, last)
+            }
+            (last, _) => SavedRun::load(cli, last?),
+        }
+    }
+
+    /// Opens a run to continue or change it. Without an ID, opens only the last one, as `kup status` does: an earlier one may wait
+    /// for a person, or the user may have forgotten it. To name the command for it, this needs the words of the command before
+    /// the ID, and its options.
+    pub(crate) fn open_unfinished(
+        cli: &Cli,
+        run: Option<&str>,
+        words: &str,
+        options: &[(&str, &str)],
+    ) -> Result<SavedRun, Error> {
+        let last = SavedRun::open(cli, run)?;
+        if run.is_some() || !last.has_ended() {
+            return Ok(last);
+        }
+        let name = last.id();
+        for run in cli.store()?.begun()?.iter().rev().filter(|run| *run != name) {
+            // An unreadable run is an error and is not skipped, because it may be the run that the user means.
+            let earlier = SavedRun::open(cli, Some(run))?;
+            if !earlier.has_ended() {
+                let options = options.iter().filter(|(_, value)| !value.is_empty());
+                let options: String =
+                    options.map(|(option, value)| format!(" {option} {}", shell_word(value))).collect();
+                let command = earlier.options.complete(&format!("kup {words} {run}{options}"));
+                return Err(Error::usage(format!("the last run has already ended: {name}"))
+                    .hint(format!("for an earlier one, give its ID: `{command}`")));
+            }
+        }
+        // The command reports why it refuses this run.
+        if last.is_aborted() {
+            return Ok(last);
+        }
+        Err(Error::usage("no run can be continued")
+            .hint(format!("the last one has ended: look at it with `kup status {name}`")))
+    }
+
+    /// Opens a run to roll it back. Without an ID, opens the last one, as `kup status` does. An earlier one always needs its ID,
+    /// because it may be an upgrade that works.
+    pub(crate) fn open_for_rollback(cli: &Cli, run: Option<&str>) -> Result<SavedRun, Error> {
+        let saved = SavedRun::open(cli, run)?;
+        let scheduler = saved.scheduler();
+        let has_nothing = match saved.outcome() {
+            _ if run.is_some() => false,
+            Some(Outcome::Compensated) => true,
+            // If there is an earlier run, the user may mean that one.
+            Some(Outcome::Done) => {
+                cli.store()?.begun()?.len() > 1
+                    && scheduler.point_of_no_return().is_none()
+                    && !saved.plan().ids().any(|id| scheduler.can_undo(id))
+            }
+            // `kup status` proposes to roll back such a run. The rollback ends it, even if no step has to be undone.
+            Some(Outcome::Failed | Outcome::Paused) | None => false,
+        };
+        if has_nothing {
+            let (last, runs) = (saved.id(), cli.global.complete("kup runs"));
+            return Err(Error::usage(format!("the last run has nothing to undo: {last}"))
+                .hint(format!("to undo an earlier one, give its ID: `{runs}` lists them")));
+        }
+        Ok(saved)
+    }
+
+    /// Returns whether only another process can continue the run or change it, so that this one has to ask it.
+    pub(crate) fn has_other_process(&self) -> bool {
+        matches!(self.place, Place::Elsewhere(_)) || self.is_alive()
+    }
+
+    /// Fails if the run belongs to another machine, for commands that only work on its own one.
+    pub(crate) fn must_be_here(&self, verb: &str) -> Result<(), Error> {
+        match &self.place {
+            Place::Elsewhere(_) => Err(Error::usage(format!("`kup {verb}` does not work with `--journal`"))
+                .hint("look at the run with `kup status`; `kup run --key` continues it on this machine")),
+            Place::Here | Place::Copy { .. } | Place::Owned(_) => Ok(()),
+        }
+    }
+
+    /// Returns whether a process is executing the run, or keeps it while it is paused. An executing process holds the lock of
+    /// the journal. One that stays holds the lock of the key.
+    pub(crate) fn is_alive(&self) -> bool {
+        if let Place::Elsewhere(elsewhere) = &self.place {
+            return elsewhere.is_alive;
+        }
+        is_locked(&self.folder.journal()) || key::has_process(&self.folder)
+    }
+}
+
+/// Returns whether another process has locked a file.
+pub(super) fn is_locked(path: &Path) -> bool {
+    File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+/// Returns the folder that contains all runs and the cluster locks.
+pub(crate) fn store_of(folder: &RunDir) -> Option<&Path> {
+    folder.path().parent()?.parent()
+}

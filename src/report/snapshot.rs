@@ -1,0 +1,56 @@
+//! A run at one moment. The answer to whether a process works on it stays the same for a whole report.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use engine::plan::StepId;
+use engine::scheduler::{Mode, StepState};
+
+use super::step_state;
+use crate::plan::estimate::{Durations, time_left};
+use crate::record::saved_run::SavedRun;
+
+/// A run at one moment.
+pub(crate) struct Snapshot<'a> {
+    /// The record of the run.
+    pub(crate) saved: &'a SavedRun,
+    /// Whether a process is executing the run.
+    pub(crate) alive: bool,
+    /// The time since the start of the run, in milliseconds.
+    pub(super) now: u64,
+}
+
+impl Snapshot<'_> {
+    /// Looks at a run now.
+    pub(crate) fn new(saved: &SavedRun) -> Snapshot<'_> {
+        let alive = saved.is_alive();
+        Snapshot { saved, alive, now: saved.now(alive) }
+    }
+
+    /// Returns the state of a step for people.
+    pub(crate) fn step_state(&self, id: StepId) -> StepState {
+        step_state(self.saved.scheduler(), id, self.alive)
+    }
+
+    /// Returns whether no kup process will ask for the results of the steps that were running.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        !self.alive && !self.saved.state().can_go_forward()
+    }
+
+    /// Estimates how long the run still takes, in milliseconds. For a paused run, this is the time after it is resumed.
+    /// `durations` returns what was known about its steps when it started.
+    pub(crate) fn time_left(&self, durations: impl FnOnce() -> Durations) -> Option<u64> {
+        let saved = self.saved;
+        if saved.state().mode != Mode::Going && !saved.is_paused() {
+            return None;
+        }
+        let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| !saved.is_simulated());
+        time_left(
+            saved.scheduler(),
+            saved.summary(),
+            &saved.stored.inventory,
+            durations(),
+            self.now,
+            time_of_day,
+        )
+    }
+}
