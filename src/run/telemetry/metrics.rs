@@ -167,7 +167,7 @@ impl Metrics {
         };
         let number = |value: u64, attributes: &[Json]| {
             let mut point = point(attributes);
-            point["asInt"] = value.into();
+            point["asInt"] = value.to_string().into();
             point
         };
         let seconds = |ms: u64, attributes: &[Json]| {
@@ -187,7 +187,7 @@ impl Metrics {
         };
         let durations = self.durations.iter().map(|(verb, histogram)| {
             let mut point = point(&[attribute("kup.verb", verb.as_str())]);
-            point["count"] = histogram.counts.iter().sum::<u64>().into();
+            point["count"] = histogram.counts.iter().sum::<u64>().to_string().into();
             point["sum"] = (histogram.sum as f64 / 1000.0).into();
             point["bucketCounts"] = histogram.counts.iter().map(u64::to_string).collect();
             point["explicitBounds"] = BUCKETS.to_vec().into();
