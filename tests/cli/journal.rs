@@ -101,7 +101,7 @@ fn an_empty_journal_or_plan_is_reported_and_other_runs_are_still_listed() {
 fn a_command_reads_the_journal_once_and_once_more_under_its_lock() {
     let playbook = "playbook \"p\"\nstage s {\n  approve \"now?\"\n  run command \"true\" on=local\n}\n";
     let kup = Kup::new().with("p.kup", playbook).env("KUP_LOG", "kup_runtime::journal=debug");
-    kup.run("run p.kup --yes --sim 1+1").exits(3);
+    kup.run("run p.kup --yes --sim 1+1@v1.33.4").exits(3);
     let approve = format!("approve {}", run_id(&kup));
     for (line, code, reads) in
         [("status", 0, 1), ("why", 0, 1), ("report", 0, 1), ("resume --yes", 3, 2), (&approve, 0, 2)]

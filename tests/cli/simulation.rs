@@ -519,7 +519,7 @@ on stage done { notify slack "done" webhook=env("SLACK_WEBHOOK") }
 fn an_option_gives_the_answer_of_a_command_and_an_unused_answer_gets_a_warning() {
     let kup = Kup::new()
         .with("p.kup", "playbook \"p\"\nstage s { read command \"app --show=version\" on=local }\n");
-    let run = |answer| kup.run_args(&["run", "p.kup", "--yes", "--sim", "1+1", "--answer", answer]);
+    let run = |answer| kup.run_args(&["run", "p.kup", "--yes", "--sim", "1+1@v1.33.4", "--answer", answer]);
     let ran = run("app --show=version=2.3.0").exits(0).prints("2.3.0");
     assert!(!ran.stderr.contains("fits no command"), "{}", ran.stderr);
     assert_ne!(run("app=2.3.0").says("the answer for `app` fits no command of the plan").code, 0);
