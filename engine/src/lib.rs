@@ -3,6 +3,7 @@
 //! operations, which the crate `runtime` performs.
 
 pub mod check;
+pub mod claim;
 pub mod event;
 pub mod finding;
 pub mod hash;
@@ -19,6 +20,7 @@ pub mod reason;
 pub mod retry;
 pub mod scheduler;
 mod shell_template;
+pub mod text;
 pub mod upgrade_path;
 
 pub use local_path::local_path;

@@ -2,13 +2,11 @@
 //! No code searches in a sentence, because it can contain text from outside. The exception is [`old`], for the files of older
 //! versions.
 
-use std::fmt;
-use std::ops::Deref;
-
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use crate::event::Failure;
+use crate::text::like_text;
 
 /// The words before each cause in a sentence.
 const BECAUSE: &str = " <- ";
@@ -161,44 +159,20 @@ impl Note {
     }
 }
 
-/// Lets a reason and a note be made from a plain text, and be used as one.
-macro_rules! like_text {
-    ($($name:ident),*) => {$(
-        impl From<String> for $name {
-            fn from(sentence: String) -> $name {
-                $name { sentence, ..$name::default() }
-            }
-        }
-
-        impl From<&str> for $name {
-            fn from(sentence: &str) -> $name {
-                sentence.to_string().into()
-            }
-        }
-
-        impl Deref for $name {
-            type Target = str;
-
-            fn deref(&self) -> &str {
-                &self.sentence
-            }
-        }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(self)
-            }
-        }
-
-        impl PartialEq<&str> for $name {
-            fn eq(&self, other: &&str) -> bool {
-                self.sentence == *other
-            }
-        }
-    )*};
+impl From<String> for Reason {
+    fn from(sentence: String) -> Reason {
+        Reason { sentence, ..Reason::default() }
+    }
 }
 
-like_text!(Reason, Note);
+impl From<String> for Note {
+    fn from(sentence: String) -> Note {
+        Note { sentence, ..Note::default() }
+    }
+}
+
+like_text!(Reason, sentence);
+like_text!(Note, sentence);
 
 /// Finds the parts in the sentences of kup 0.1.0 and 0.2.0, whose journals and plans have nothing else.
 mod old {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{Effect, Program};
+use dsl::program::{Effect, Kind, Program};
 use engine::event::Failure;
 use engine::finding::Accepted;
 use engine::inventory::Inventory;
@@ -26,9 +26,6 @@ use stdlib::sudo::NodeWithoutRoot;
 use crate::cli::environment::secrets;
 use crate::plan::accept;
 pub use crate::rehearsal::Rehearsed;
-
-/// The check whose findings only matter to drains.
-const BUDGET_CHECK: &str = "check disruption budgets";
 
 /// The request for a plan.
 pub struct PlanRequest<'a> {
@@ -152,21 +149,16 @@ fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
 /// Leaves out a failed check of disruption budgets if the plan has drains, but none of them has work. In a plan without drains,
 /// the result itself is wanted, or another tool evicts the pods.
 fn leave_out_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>) {
-    let mut drains = plan.steps.iter().filter(|step| is_drain(step)).peekable();
+    let mut drains = plan.steps.iter().filter(|step| step.drains()).peekable();
     if drains.peek().is_none() || drains.any(|drain| drain.work.is_wanted()) {
         return;
     }
     for (id, step) in plan.ids().zip(&mut plan.steps) {
-        if step.action == BUDGET_CHECK && probes.get(&id).is_some_and(Result::is_err) {
+        if step.kind == Kind::DrainCheck && probes.get(&id).is_some_and(Result::is_err) {
             step.work = Work::NotNeeded("no node is drained".to_string());
             probes.remove(&id);
         }
     }
-}
-
-/// Returns whether a step drains a node if it has work.
-pub(crate) fn is_drain(step: &Step) -> bool {
-    step.ensures.iter().any(|fact| fact.starts_with("drained("))
 }
 
 type Failed = Vec<(StepId, Failure)>;
@@ -190,7 +182,5 @@ fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed
 
 /// Returns whether a command of the user runs before a step. Such a command could fix the problem.
 fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
-    let is_command = |step: &Step| matches!(step.action.as_str(), "run command" | "run script");
-    let earlier = plan.ids().take_while(|earlier| *earlier != id);
-    earlier.map(|id| plan.step(id)).any(|step| is_command(step) && step.work.is_wanted())
+    plan.steps[..id.0 as usize].iter().any(|step| step.kind == Kind::Command && step.work.is_wanted())
 }

@@ -5,8 +5,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
+use engine::claim::Name;
 use engine::event::Event;
 use engine::law::{Law, Violation};
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
@@ -19,12 +20,6 @@ const SETTLES: Duration = Duration::from_secs(300);
 
 /// How many steps the schedule of a broken law shows.
 const SHOWN: usize = 4;
-
-/// The verb that waits for its pods itself, so that its claim needs no check.
-const DRAIN: &str = "drain";
-
-/// The verb that replaces the data of etcd.
-const RESTORE: &str = "etcd restore";
 
 /// The laws that compare versions.
 pub(super) const VERSION_LAWS: [Law; 2] = [Law::NoSkew, Law::OneMinorAtATime];
@@ -74,7 +69,7 @@ impl Witness {
             }
         }
         // A restore needs all members of etcd to be down, and it may come only after a pause.
-        let restores = plan.steps.iter().any(|step| step.action == RESTORE);
+        let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
         let mut witness = Witness {
             cluster: cluster.clone(),
             observer: Observer::default(),
@@ -112,15 +107,18 @@ impl Witness {
         let is_believed = own.is_some_and(|is_unknown| *is_unknown || !world.unknown_commands.is_empty());
         let ensures = step.ensures.iter().map(|claim| (claim, true));
         for (claim, holds) in ensures.chain(step.ends.iter().map(|claim| (claim, false))) {
-            let Some((fact, node)) = claim.trim_end_matches(')').split_once('(') else { continue };
-            match (fact, holds, is_believed) {
-                ("drained", true, true) => world.drain(node),
-                ("drained" | "cordoned", _, true) => world.cordon(node, holds),
-                ("snapshot", true, true) => world.has_own_snapshot = true,
-                ("apiserver" | "controllers" | "kubelet" | "proxy", true, true) => {
+            let node = claim.subject();
+            match (claim.name, holds, is_believed) {
+                (Name::Drained, true, true) => world.drain(node),
+                (Name::Drained | Name::Cordoned, _, true) => world.cordon(node, holds),
+                (Name::Snapshot, true, true) => world.has_own_snapshot = true,
+                (Name::ApiServer | Name::Controllers | Name::Kubelet | Name::Proxy, true, true) => {
                     self.unknown_laws.extend(VERSION_LAWS);
                 }
-                ("drained", true, false) if step.action != DRAIN && !world.pods_to_evict(node).is_empty() => {
+                // A drain verb waits for its pods itself, so its claim needs no check.
+                (Name::Drained, true, false)
+                    if step.kind != Kind::Drain && !world.pods_to_evict(node).is_empty() =>
+                {
                     let reason = format!("{node} still had pods after a task with `ensures drained`");
                     let (law, node) = (Law::DrainFirst.name(), node.to_string());
                     self.wrong_claims.push(Breach { law, node, reason, at: world.now() });

@@ -3,10 +3,10 @@
 
 use std::collections::HashSet;
 
-use dsl::program::{Block, Effect, ExprKind, OnFailure, Program, Step, Stmt, Task, TaskBody};
+use dsl::program::{Block, Effect, ExprKind, Kind, OnFailure, Program, Step, Stmt, Task, TaskBody};
 use dsl::value::{LOCAL, Value};
 
-use super::{COMMANDS, Law, MANIFESTS, WRITE_FILE};
+use super::{Law, MANIFESTS};
 
 /// Returns whether a plan of the program could break a law. If not, `violations` finds nothing in any of its plans.
 pub fn applies_to(program: &Program) -> bool {
@@ -40,7 +40,7 @@ fn reads(law: Law, program: &Program, task: &Task, call: &Step) -> bool {
         Law::ControlPlaneFirst | Law::NoSkew | Law::OneMinorAtATime => !header.ensures.is_empty(),
         Law::SnapshotFirst | Law::DrainFirst | Law::NeedsFirst => !header.needs.is_empty(),
         Law::OneControlPlaneAtATime | Law::Budget => {
-            let is_command = COMMANDS.contains(&task.name.as_str()) || may_write_manifest(task, call);
+            let is_command = header.kind == Kind::Command || may_write_manifest(task, call);
             !header.ensures.is_empty()
                 || header.effect == Effect::DisruptsNode
                 || (is_command && !is_local(task, call))
@@ -53,7 +53,7 @@ fn reads(law: Law, program: &Program, task: &Task, call: &Step) -> bool {
 fn may_write_manifest(task: &Task, call: &Step) -> bool {
     let mut paths = task.params.iter().zip(&call.args).filter(|(param, _)| param.name == "path");
     let is_other = |path: &ExprKind| matches!(path, ExprKind::Literal(Value::Text(path)) if !path.starts_with(MANIFESTS));
-    task.name == WRITE_FILE && !paths.all(|(_, path)| is_other(&path.kind))
+    task.header.kind == Kind::File && !paths.all(|(_, path)| is_other(&path.kind))
 }
 
 /// Returns whether a call certainly works on the local host, and not on a node.

@@ -5,9 +5,9 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::program::Effect;
 
-use super::facts::{Fact, Facts, Name};
-use super::live::node_of;
+use super::facts::{Fact, Facts};
 use super::{Judge, Law, Violation, is_command, kept_out};
+use crate::claim::Name;
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId};
 
@@ -16,12 +16,12 @@ const FEWEST_WITH_SPARE: usize = 3;
 
 /// Returns the node that a step deletes.
 pub(super) fn deleted(step: &Step) -> Option<&str> {
-    node_of(&step.ensures, |name| name == Name::Deleted)
+    Name::Deleted.subject_in(&step.ensures)
 }
 
 /// Returns the deleted node that a step brings back into the cluster.
 pub(super) fn rejoined(step: &Step) -> Option<&str> {
-    node_of(&step.follows, |name| name == Name::Deleted).filter(|_| step.effect == Effect::DisruptsNode)
+    Name::Deleted.subject_in(&step.follows).filter(|_| step.effect == Effect::DisruptsNode)
 }
 
 /// Returns whether a taint keeps ordinary pods away from a node. The controllers set and remove some taints by themselves.
@@ -57,7 +57,7 @@ pub(super) fn room(inventory: &Inventory) -> HashSet<&str> {
 }
 
 pub(super) fn judge(judge: &mut Judge<'_>, inventory: &Inventory, facts: &Facts<'_>) {
-    let leaves = |fact: &&Fact<'_>| matches!(fact.name, Name::Left | Name::Deleted) && !fact.is_done;
+    let leaves = |fact: &&Fact<'_>| fact.name.is_departure() && !fact.is_done;
     let departures: Vec<&Fact<'_>> = facts.ensured.iter().filter(leaves).collect();
     if departures.is_empty() {
         return;
@@ -132,7 +132,7 @@ fn judge_majority(
     let joins: Vec<(&str, StepId)> = joins.filter(|(node, _)| servers.contains(node)).collect();
     for fact in facts.ensured.iter().filter(|fact| servers.contains(fact.of) && !fact.is_done) {
         let (id, order) = (fact.step, &judge.order);
-        let leaves = matches!(fact.name, Name::Left | Name::Deleted);
+        let leaves = fact.name.is_departure();
         let is_outage = fact.name == Name::Interrupted && fact.disrupts && rejoined(plan.step(id)).is_none();
         if !(leaves || is_outage) || !judge.is_new(id, LAW) {
             continue;

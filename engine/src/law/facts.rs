@@ -4,71 +4,8 @@
 use dsl::program::Effect;
 
 use super::{interrupted, is_command};
+use crate::claim::{Claim, Name};
 use crate::plan::{Plan, StepId, Work};
-
-/// The name of a fact.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Name {
-    ApiServer,
-    Controllers,
-    Kubelet,
-    /// Until an installed kubelet is restarted, the old one can still run.
-    KubeletInstalled,
-    KubeletRestarted,
-    Proxy,
-    Cordoned,
-    Drained,
-    EtcdMember,
-    Snapshot,
-    /// The static pods of a node are stopped.
-    Stopped,
-    Workloads,
-    /// A node has left etcd, or was reset.
-    Left,
-    Deleted,
-    /// A node has rebooted.
-    Kernel,
-    /// A step disrupts its own node, runs a command on it, or writes the manifest of a static pod. No claim has this name.
-    Interrupted,
-    /// A name that no law distinguishes from others.
-    Other,
-}
-
-impl Name {
-    fn of(text: &str) -> Name {
-        match text {
-            // Most steps ensure this, so it is compared first.
-            "changed" => Name::Other,
-            "apiserver" => Name::ApiServer,
-            "controllers" => Name::Controllers,
-            "kubelet" => Name::Kubelet,
-            "kubelet_installed" => Name::KubeletInstalled,
-            "kubelet_restarted" => Name::KubeletRestarted,
-            "proxy" => Name::Proxy,
-            "cordoned" => Name::Cordoned,
-            "drained" => Name::Drained,
-            "etcd_member" => Name::EtcdMember,
-            "snapshot" => Name::Snapshot,
-            "stopped" => Name::Stopped,
-            "workloads" => Name::Workloads,
-            "left" => Name::Left,
-            "deleted" => Name::Deleted,
-            "kernel" => Name::Kernel,
-            _ => Name::Other,
-        }
-    }
-
-    /// Returns whether the node of the fact is out of service until it is uncordoned or deleted.
-    pub(super) fn is_cordoned(self) -> bool {
-        matches!(self, Name::Cordoned | Name::Drained)
-    }
-}
-
-/// Splits a claim such as `drained(w1)`.
-pub(super) fn fact(claim: &str) -> Option<(Name, &str)> {
-    let (name, of) = claim.strip_suffix(')')?.split_once('(')?;
-    Some((Name::of(name), of))
-}
 
 /// A fact of a step.
 pub(super) struct Fact<'p> {
@@ -107,23 +44,13 @@ impl<'p> Facts<'p> {
                 continue;
             }
             let (disrupts, is_command) = (step.effect == Effect::DisruptsNode, is_command(step));
-            let new = |name: Name, of: &'p str, claim: &'p str| Fact {
-                step: id,
-                name,
-                of,
-                claim,
-                is_done,
-                disrupts,
-                is_command,
-            };
-            let read = |claim: &'p String| fact(claim).map(|(name, of)| new(name, of, claim));
-            facts.ensured.extend(step.ensures.iter().filter_map(read));
-            if let Some(node) = interrupted(step) {
-                facts.ensured.push(new(Name::Interrupted, node, ""));
-            }
+            let new = |name, of, claim| Fact { step: id, name, of, claim, is_done, disrupts, is_command };
+            let read = |claim: &'p Claim| new(claim.name, claim.subject(), &**claim);
+            facts.ensured.extend(step.ensures.iter().map(read));
+            facts.ensured.extend(interrupted(step).map(|node| new(Name::Interrupted, node, "")));
             if !is_done {
-                facts.needed.extend(step.needs.iter().filter_map(read));
-                facts.ended.extend(step.ends.iter().filter_map(read));
+                facts.needed.extend(step.needs.iter().map(read));
+                facts.ended.extend(step.ends.iter().map(read));
             }
         }
         facts

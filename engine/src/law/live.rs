@@ -8,9 +8,9 @@ use dsl::program::Effect;
 use dsl::value::Version;
 
 use super::departures::{deleted, rejoined};
-use super::facts::{Name, fact};
-use super::versions::{Kind, own_version, server_version};
+use super::versions::{Kind, components, own_version, server_version};
 use super::{Law, interrupted, is_allowed};
+use crate::claim::{Claim, Name};
 use crate::inventory::Inventory;
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
 
@@ -192,28 +192,22 @@ pub fn returned(step: &Step) -> Option<&str> {
 
 /// Returns the node whose static pods a step stops.
 pub fn stopped(step: &Step) -> Option<&str> {
-    node_of(&step.ensures, |name| name == Name::Stopped)
+    Name::Stopped.subject_in(&step.ensures)
 }
 
 /// Returns the node whose static pods a step starts, or that it deletes.
 pub fn started(step: &Step) -> Option<&str> {
-    node_of(&step.ends, |name| name == Name::Stopped)
+    Name::Stopped.subject_in(&step.ends)
 }
 
 /// Returns the node whose API server gets another version from a step.
 pub fn upgraded_server(step: &Step) -> Option<&str> {
-    node_of(&step.ensures, |name| name == Name::ApiServer)
+    Name::ApiServer.subject_in(&step.ensures)
 }
 
 /// Returns the node that is cordoned or drained according to some claims.
-pub(crate) fn cordoned(claims: &[String]) -> Option<&str> {
-    node_of(claims, Name::is_cordoned)
-}
-
-/// Returns the node of the first claim with a wanted name.
-pub(super) fn node_of(claims: &[String], is_wanted: impl Fn(Name) -> bool) -> Option<&str> {
-    let mut facts = claims.iter().filter_map(|claim| fact(claim));
-    facts.find(|(name, _)| is_wanted(*name)).map(|(_, node)| node)
+pub(crate) fn cordoned(claims: &[Claim]) -> Option<&str> {
+    claims.iter().find(|claim| claim.name.is_cordoned()).map(Claim::subject)
 }
 
 /// Returns the steps that drain each node, in order.
@@ -223,7 +217,7 @@ pub(crate) fn drains(plan: &Plan) -> HashMap<String, Vec<StepId>> {
         let step = plan.step(id);
         // If a command of the user drains the node, the user decides how to undo this, and kup cannot simply repeat it.
         if step.undo == Undo::Itself
-            && let Some(node) = drained(&step.ensures)
+            && let Some(node) = Name::Drained.subject_in(&step.ensures)
         {
             drains.entry(node.to_string()).or_default().push(id);
         }
@@ -233,28 +227,24 @@ pub(crate) fn drains(plan: &Plan) -> HashMap<String, Vec<StepId>> {
 
 /// Returns the node that must be drained before a step, and before its undo.
 pub fn needs_drained(step: &Step) -> Option<&str> {
-    drained(&step.needs).filter(|_| !is_allowed(step, Law::DrainFirst) && !keeps_kubelet_minor(step))
+    Name::Drained
+        .subject_in(&step.needs)
+        .filter(|_| !is_allowed(step, Law::DrainFirst) && !keeps_kubelet_minor(step))
 }
 
 /// Returns the node that must be drained before the undo of a step, unless its `undo` block drains it.
 pub(crate) fn undo_needs_drained(step: &Step) -> Option<&str> {
     needs_drained(step).or_else(|| {
         let is_lifted = step.lifted_laws().any(|(law, _)| law == Law::DrainFirst.name());
-        let before_drain = step.undo_claims().take_while(|claims| drained(&claims.ensures).is_none());
-        before_drain.filter(|_| !is_lifted).find_map(|claims| drained(&claims.needs))
+        let before_drain = step.undo_claims().take_while(|claims| !Name::Drained.is_in(&claims.ensures));
+        before_drain.filter(|_| !is_lifted).find_map(|claims| Name::Drained.subject_in(&claims.needs))
     })
-}
-
-/// Returns the node that is drained according to some claims.
-fn drained(claims: &[String]) -> Option<&str> {
-    node_of(claims, |name| name == Name::Drained)
 }
 
 /// Returns whether a step only installs another patch release of a kubelet, which needs no drain.
 fn keeps_kubelet_minor(step: &Step) -> bool {
     let Work::Change { current, desired } = &step.work else { return false };
-    let mut claims = step.ensures.iter().filter_map(|claim| fact(claim));
-    claims.any(|(name, _)| name == Name::KubeletInstalled)
+    Name::KubeletInstalled.is_in(&step.ensures)
         && minor(current).is_some_and(|current| Some(current) == minor(desired))
 }
 
@@ -264,8 +254,7 @@ fn minor(version: &str) -> Option<u32> {
 
 /// Returns whether a step must be compared with the cluster before it starts its work.
 pub(super) fn depends_on_cluster(step: &Step) -> bool {
-    let is_version = |claim: &String| fact(claim).is_some_and(|(name, _)| Kind::of(name).is_some());
-    taken_out(step).is_some() || step.ensures.iter().any(is_version) || needs_drained(step).is_some()
+    taken_out(step).is_some() || components(&step.ensures).next().is_some() || needs_drained(step).is_some()
 }
 
 /// Returns why a step must not start its work now. `current` and `desired` are the states before and after the step, as
@@ -298,12 +287,10 @@ fn outage(node: &str, cluster: &LiveCluster, is_ignored: &dyn Fn(&str) -> bool) 
 /// Returns the conflict with an API server that has another version than planned.
 fn skew(step: &Step, current: &str, desired: &str, cluster: &LiveCluster) -> Option<Conflict> {
     let to = minor(desired).or_else(|| own_version(step))?;
-    let claims = step.ensures.iter().filter_map(|claim| fact(claim));
-    let mut changes = claims.filter_map(|(name, of)| Some((Kind::of(name)?, of)));
-    changes.find_map(|(kind, of)| {
+    components(&step.ensures).find_map(|(kind, of)| {
         let is_server = cluster.control_plane.iter().any(|server| server.node == of);
         // A server of k3s or RKE2 gets its kubelet and its API server at the same time.
-        let is_combined = step.ensures.iter().any(|claim| fact(claim) == Some((Name::ApiServer, of)));
+        let is_combined = step.ensures.iter().any(|claim| claim.is(Name::ApiServer, of));
         cluster.control_plane.iter().find_map(|server| {
             let (is_own, version) = (server.node == of, server.version.as_ref()?.minor);
             // On a control plane node, a kubelet uses the API server of that node.

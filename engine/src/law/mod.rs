@@ -18,9 +18,8 @@ mod versions;
 
 use std::collections::HashSet;
 
-use dsl::program::{Effect, OnFailure};
+use dsl::program::{Effect, Kind, OnFailure};
 use dsl::span::Span;
-use dsl::value::Value;
 
 pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
@@ -38,15 +37,6 @@ use self::versions::Versions;
 pub use self::versions::is_combined;
 use crate::inventory::Inventory;
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
-
-/// The verbs that run a command or a script of the user. kup does not know what they change.
-const COMMANDS: [&str; 2] = ["run command", "run script"];
-
-/// The verb that writes a file of the user.
-const WRITE_FILE: &str = "write file";
-
-/// The verb that replaces the data of an etcd member. All members must be stopped for it.
-const RESTORE: &str = "etcd restore";
 
 /// The folder with the static pods of kubeadm.
 const MANIFESTS: &str = "/etc/kubernetes/manifests/";
@@ -196,13 +186,15 @@ pub fn unjudged(plan: &Plan) -> Vec<StepId> {
 }
 
 fn is_command(step: &Step) -> bool {
-    COMMANDS.contains(&step.action.as_str())
+    step.kind == Kind::Command
 }
 
 /// Returns the node on which a step can interrupt a service: it disrupts the node, runs a command on it, or writes the manifest
 /// of a static pod.
 pub fn interrupted(step: &Step) -> Option<&str> {
-    let interrupts = step.effect == Effect::DisruptsNode || is_command(step) || writes_manifest(step);
+    // The kubelet restarts a static pod when its manifest changes.
+    let writes_manifest = step.written_file().is_some_and(|path| path.starts_with(MANIFESTS));
+    let interrupts = step.effect == Effect::DisruptsNode || is_command(step) || writes_manifest;
     step.node.as_deref().filter(|_| interrupts)
 }
 
@@ -215,12 +207,6 @@ fn line(step: &Step) -> String {
 fn can_run(step: &Step) -> String {
     let on = step.node.as_ref().map_or(String::new(), |node| format!(" on {node}"));
     format!("`{}` can run{on}", step.short_text())
-}
-
-/// Returns whether a step writes the manifest of a static pod. The kubelet then restarts the pod.
-fn writes_manifest(step: &Step) -> bool {
-    step.action == WRITE_FILE
-        && matches!(step.args.get("path"), Some(Value::Text(path)) if path.starts_with(MANIFESTS))
 }
 
 /// The violations found so far.

@@ -3,12 +3,13 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 
-use super::facts::{Fact, Facts, Name, fact};
-use super::versions::{Kind, Versions};
-use super::{Judge, Law, RESTORE, Violation, is_command, kept_out, returned, started, stopped};
+use super::facts::{Fact, Facts};
+use super::versions::{Versions, components};
+use super::{Judge, Law, Violation, is_command, kept_out, returned, started, stopped};
+use crate::claim::{Claim, Name};
 use crate::inventory::Inventory;
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
 
@@ -18,7 +19,7 @@ pub(super) const RESTORE_FIX: &str = "a restore replaces the data of all members
 
 /// The steps that ensure or end a claim.
 #[derive(Default)]
-pub(super) struct Claim {
+pub(super) struct History {
     /// Whether the claim is true before the run.
     pub(super) holds: bool,
     pub(super) ensured: Vec<StepId>,
@@ -26,14 +27,12 @@ pub(super) struct Claim {
 }
 
 /// Returns whether a step needs the drain of a host that is not a Kubernetes node. `ensures` are the claims of the step.
-pub(crate) fn is_needless_drain(need: &str, ensures: &[String], inventory: &Inventory) -> bool {
-    let Some((Name::Drained, name)) = fact(need) else { return false };
-    let Some(node) = inventory.nodes.get(name) else { return false };
+pub(crate) fn is_needless_drain(need: &Claim, ensures: &[Claim], inventory: &Inventory) -> bool {
+    let drained = Some(need).filter(|need| need.name == Name::Drained);
+    let Some(node) = drained.and_then(|need| inventory.nodes.get(need.subject())) else { return false };
     // With `--no-cluster`, kup does not know the nodes. But a host with a control plane or a kubelet is one.
     let is_plain = inventory.cluster.is_empty() && node.kubelet.is_none() && !node.control_plane;
-    let has_component =
-        || ensures.iter().filter_map(|claim| fact(claim)).any(|(name, _)| Kind::of(name).is_some());
-    node.outside_cluster || (is_plain && !has_component())
+    node.outside_cluster || (is_plain && components(ensures).next().is_none())
 }
 
 pub(super) fn judge(
@@ -149,13 +148,18 @@ fn snapshot_fix(plan: &Plan, id: StepId) -> String {
 }
 
 /// Returns how to fix a need if the plan already has the right steps, but not in every schedule.
-fn unusual_fix(judge: &Judge<'_>, need: &Fact<'_>, claim: &Claim, ended: Option<&StepId>) -> Option<String> {
+fn unusual_fix(
+    judge: &Judge<'_>,
+    need: &Fact<'_>,
+    claim: &History,
+    ended: Option<&StepId>,
+) -> Option<String> {
     let (id, order) = (need.step, &judge.order);
     if let Some(end) = ended {
         return (!order.is_before(*end, id)).then(|| order_fix(judge, id, *end));
     }
     // Such a step can have no work, because nothing after it needs it.
-    let ensures = |other: &StepId| judge.plan.step(*other).ensures.iter().any(|fact| fact == need.claim);
+    let ensures = |other: &StepId| judge.plan.step(*other).ensures.iter().any(|fact| *fact == need.claim);
     if let Some(beside) =
         judge.plan.ids().filter(ensures).find(|other| judge.side_by_side(*other, id).is_some())
     {
@@ -224,7 +228,7 @@ pub(super) fn judge_restores(judge: &mut Judge<'_>, inventory: &Inventory, facts
         fact.name == Name::Interrupted
             && fact.disrupts
             && !fact.is_done
-            && plan.step(fact.step).action == RESTORE
+            && plan.step(fact.step).kind == Kind::Restore
             && inventory.nodes.get(fact.of).is_some_and(|node| node.etcd)
     };
     let restores = facts.ensured.iter().filter(is_restore).map(|fact| fact.step);
@@ -267,25 +271,14 @@ pub(super) fn law_of(need: Name) -> Option<Law> {
         Name::Snapshot => Some(Law::SnapshotFirst),
         // The workloads can be compared with those that an earlier run has noted.
         Name::Workloads | Name::Interrupted => None,
-        Name::ApiServer
-        | Name::Controllers
-        | Name::Kubelet
-        | Name::KubeletInstalled
-        | Name::KubeletRestarted
-        | Name::Proxy
-        | Name::Cordoned
-        | Name::EtcdMember
-        | Name::Stopped
-        | Name::Left
-        | Name::Deleted
-        | Name::Kernel
-        | Name::Other => Some(Law::NeedsFirst),
+        // All other claims are like those that users define.
+        _ => Some(Law::NeedsFirst),
     }
 }
 
 /// Returns the steps that ensure and end the claims that steps need.
-fn claims<'p>(plan: &Plan, facts: &Facts<'p>) -> HashMap<&'p str, Claim> {
-    let mut claims: HashMap<&str, Claim> = HashMap::with_capacity(facts.needed.len());
+fn claims<'p>(plan: &Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
+    let mut claims: HashMap<&str, History> = HashMap::with_capacity(facts.needed.len());
     for need in facts.needed.iter().filter(|need| law_of(need.name).is_some()) {
         claims.entry(need.claim).or_default();
     }
@@ -293,7 +286,7 @@ fn claims<'p>(plan: &Plan, facts: &Facts<'p>) -> HashMap<&'p str, Claim> {
         return claims;
     }
     for claim in &plan.holds {
-        if let Some(claim) = claims.get_mut(claim.as_str()) {
+        if let Some(claim) = claims.get_mut(&**claim) {
             claim.holds = true;
         }
     }
@@ -330,14 +323,13 @@ pub(super) fn is_in_place(
     node: &str,
     versions: &Versions<'_>,
 ) -> bool {
-    let mut facts = step.ensures.iter().chain(&step.follows).filter_map(|claim| fact(claim));
-    facts.any(|claim| claim == (Name::KubeletInstalled, node))
+    step.ensures.iter().chain(&step.follows).any(|claim| claim.is(Name::KubeletInstalled, node))
         && versions.keeps_kubelet_minor(id, node, &judge.order)
 }
 
 /// Returns `None` if a claim holds before a step in every schedule. Otherwise returns the last step that can end it
 /// before, if there is one.
-pub(super) fn breach(judge: &Judge<'_>, id: StepId, claim: &Claim) -> Option<Vec<StepId>> {
+pub(super) fn breach(judge: &Judge<'_>, id: StepId, claim: &History) -> Option<Vec<StepId>> {
     let order = &judge.order;
     let made = order.decisions([id])?;
     let mut ended: Vec<StepId> =

@@ -4,10 +4,13 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use dsl::program::Kind;
+
 use super::conditions::Decision;
-use super::facts::{Fact, Facts, Name};
+use super::facts::{Fact, Facts};
 use super::order::Order;
-use super::{Judge, Law, RESTORE, Violation, is_allowed};
+use super::{Judge, Law, Violation, is_allowed};
+use crate::claim::Name;
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, StepId};
 
@@ -57,7 +60,7 @@ impl<'p> Outages<'p> {
             }
         }
         let is_restored = |node: &str| {
-            plan.steps.iter().any(|step| step.action == RESTORE && step.node.as_deref() == Some(node))
+            plan.steps.iter().any(|step| step.kind == Kind::Restore && step.node.as_deref() == Some(node))
         };
         // The last fact with its node. The next one is mostly about the same node.
         let mut last: Option<(&Fact<'p>, Option<&Node>)> = None;

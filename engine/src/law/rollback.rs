@@ -4,19 +4,18 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::Effect;
+use dsl::program::{self, Effect};
 use petgraph::algo::toposort;
 
 use super::departures::{rejoined, room};
-use super::facts::{Name, fact};
-use super::live::node_of;
-use super::needs::{Claim, RESTORE_FIX, breach, is_in_place, law_of};
+use super::needs::{History, RESTORE_FIX, breach, is_in_place, law_of};
 use super::outages::batch;
-use super::versions::{Kind, Versions, own_version};
+use super::versions::{Kind, Versions, components, own_version};
 use super::{
-    Judge, Law, RESTORE, Violation, can_run, cordoned, drains, interrupted, is_allowed, is_command, kept_out,
-    line, needs_drained, stopped, taken_out,
+    Judge, Law, Violation, can_run, cordoned, drains, interrupted, is_allowed, is_command, kept_out, line,
+    needs_drained, stopped, taken_out,
 };
+use crate::claim::{Claim, Name};
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, UndoClaims, Vertex, Work};
 
@@ -36,7 +35,7 @@ pub(super) fn judge<'p>(judge: &mut Judge<'p>, inventory: &Inventory, versions: 
 fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
     let is_server =
         |name: &String| inventory.nodes.get(name).is_some_and(|node| node.control_plane || node.etcd);
-    let is_new = |claim: &String| !step.ends.contains(claim) && !is_change(claim);
+    let is_new = |claim: &Claim| !step.ends.contains(claim) && claim.name != Name::Changed;
     let differs = |claims: &UndoClaims| {
         !claims.needs.is_empty() || !claims.ends.is_empty() || claims.ensures.iter().any(is_new)
     };
@@ -57,10 +56,6 @@ fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
                 })
         }
     }
-}
-
-fn is_change(claim: &str) -> bool {
-    claim.starts_with("changed(")
 }
 
 /// Returns the changes that a rollback can undo, in an order in which they run. It cannot start after a change without an undo.
@@ -101,19 +96,19 @@ fn undoable(plan: &Plan) -> Vec<StepId> {
 }
 
 /// Returns whether a step ensures or ends a claim, or `None` if it does neither.
-fn effect_on(ensures: &[String], ends: &[String], is_it: &dyn Fn(&str) -> bool) -> Option<bool> {
-    let has = |claims: &[String]| claims.iter().any(|claim| is_it(claim));
+fn effect_on(ensures: &[Claim], ends: &[Claim], is_it: &dyn Fn(&Claim) -> bool) -> Option<bool> {
+    let has = |claims: &[Claim]| claims.iter().any(is_it);
     has(ensures).then_some(true).or_else(|| has(ends).then_some(false))
 }
 
 /// Returns whether kup does not know what a step of an `undo` block changes. It then believes that the block restores the
 /// state before its step.
-fn is_unknown(effect: Effect, ensures: &[String], ends: &[String]) -> bool {
-    effect != Effect::Reads && ends.is_empty() && ensures.iter().all(|claim| is_change(claim))
+fn is_unknown(effect: Effect, ensures: &[Claim], ends: &[Claim]) -> bool {
+    effect != Effect::Reads && ends.is_empty() && ensures.iter().all(|claim| claim.name == Name::Changed)
 }
 
 /// Returns whether a claim holds after the undo of a step, or `None` if the undo does not change this.
-fn after_undo(step: &Step, is_it: &dyn Fn(&str) -> bool) -> Option<bool> {
+fn after_undo(step: &Step, is_it: &dyn Fn(&Claim) -> bool) -> Option<bool> {
     let said = step.undo_claims().rev().find_map(|claims| effect_on(&claims.ensures, &claims.ends, is_it));
     let restores = step.undo == Undo::Itself
         || step.undo_claims().any(|claims| is_unknown(claims.effect, &claims.ensures, &claims.ends));
@@ -138,15 +133,15 @@ fn judge_needs(judge: &mut Judge<'_>, inventory: &Inventory, versions: &Versions
     let blocks =
         || plan.ids().filter(|id| plan.step(*id).changes() && !plan.step(*id).undo.steps().is_empty());
     // The steps that mention each needed claim, also in their `undo` blocks.
-    let mut mentions: HashMap<&str, Vec<StepId>> = HashMap::new();
+    let mut mentions: HashMap<&Claim, Vec<StepId>> = HashMap::new();
     for step in blocks().map(|id| plan.step(id)) {
         let needs = step.undo_claims().flat_map(|claims| &claims.needs).chain(&step.needs);
-        mentions.extend(needs.map(|need| (need.as_str(), Vec::new())));
+        mentions.extend(needs.map(|need| (need, Vec::new())));
     }
     for (id, step) in plan.ids().zip(&plan.steps) {
         let in_block = step.undo_claims().flat_map(|claims| claims.ensures.iter().chain(&claims.ends));
         for claim in [&step.needs, &step.ensures, &step.ends].into_iter().flatten().chain(in_block) {
-            if let Some(steps) = mentions.get_mut(claim.as_str()) {
+            if let Some(steps) = mentions.get_mut(claim) {
                 steps.push(id);
             }
         }
@@ -157,14 +152,12 @@ fn judge_needs(judge: &mut Judge<'_>, inventory: &Inventory, versions: &Versions
         for (i, undo) in block.iter().enumerate() {
             // The undo of a step that needs a drained node needs one, too.
             let inherited = step.needs.iter().filter(|need| {
-                matches!(fact(need), Some((Name::Drained, node)) if needs_drained(step) == Some(node))
+                needs_drained(step).is_some_and(|node| need.is(Name::Drained, node))
                     && is_unknown(undo.effect, &undo.ensures, &undo.ends)
             });
             for need in undo.needs.iter().chain(inherited) {
-                let Some(((name, of), law)) = fact(need).and_then(|need| Some((need, law_of(need.0)?)))
-                else {
-                    continue;
-                };
+                let (name, of) = (need.name, need.subject());
+                let Some(law) = law_of(name) else { continue };
                 let kubelet = inventory.nodes.get(of).and_then(|node| node.kubelet.as_ref());
                 let is_patch = || {
                     own_version(undo).is_none_or(|minor| Some(minor) == kubelet.map(|version| version.minor))
@@ -177,8 +170,8 @@ fn judge_needs(judge: &mut Judge<'_>, inventory: &Inventory, versions: &Versions
                     continue;
                 }
                 let repeats_drain = name == Name::Drained && drains.contains_key(of);
-                let need = Need { claim: need, steps: &mentions[need.as_str()], repeats_drain };
-                let is_it = |claim: &str| claim == need.claim;
+                let need = Need { claim: need, steps: &mentions[need], repeats_drain };
+                let is_it = |claim: &Claim| claim == need.claim;
                 let in_block = block[..i]
                     .iter()
                     .rev()
@@ -224,7 +217,7 @@ fn describe(name: Name, claim: &str, is_ended: bool, is_uncordoned: bool) -> (St
 
 /// A claim that an `undo` block needs.
 struct Need<'a> {
-    claim: &'a str,
+    claim: &'a Claim,
     /// The steps that mention it.
     steps: &'a [StepId],
     /// Whether it is about a drain that a rollback repeats for the steps that have needed it.
@@ -238,7 +231,7 @@ impl Need<'_> {
     }
 
     fn is_repeated(&self, step: &Step) -> bool {
-        let is_own = needs_drained(step).is_some_and(|node| fact(self.claim) == Some((Name::Drained, node)));
+        let is_own = needs_drained(step).is_some_and(|node| self.claim.is(Name::Drained, node));
         self.repeats_drain && is_own && matches!(step.undo, Undo::Itself | Undo::Steps(_))
     }
 
@@ -262,12 +255,14 @@ impl Need<'_> {
             None => {
                 let is_done =
                     |id: &StepId| matches!(plan.step(*id).work, Work::Done(_)) && own(*id) == Some(true);
-                let claim =
-                    Claim { holds: self.steps.iter().any(is_done), ensured: with(true), ended: with(false) };
+                let claim = History {
+                    holds: self.steps.iter().any(is_done),
+                    ensured: with(true),
+                    ended: with(false),
+                };
                 if let Some(ended) = breach(judge, id, &claim) {
                     // The forward laws report a need of the step itself.
-                    return (!plan.step(id).needs.iter().any(|need| need == self.claim))
-                        .then(|| ended.first().copied());
+                    return (!plan.step(id).needs.contains(self.claim)).then(|| ended.first().copied());
                 }
             }
         }
@@ -290,9 +285,9 @@ impl Need<'_> {
 /// A node, and whether its static pods are stopped. Otherwise it is cordoned.
 type Outage<'p> = (&'p str, bool);
 
-fn outage(claim: &str) -> Option<Outage<'_>> {
-    let (name, node) = fact(claim)?;
-    (name.is_cordoned() || name == Name::Stopped).then_some((node, name == Name::Stopped))
+fn outage(claim: &Claim) -> Option<Outage<'_>> {
+    let is_stop = claim.name == Name::Stopped;
+    (is_stop || claim.name.is_cordoned()).then(|| (claim.subject(), is_stop))
 }
 
 /// Why a node is out of service in a rollback.
@@ -310,12 +305,12 @@ fn judge_outages(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[StepI
     let mut changed: HashMap<StepId, Vec<(Outage<'_>, bool)>> = HashMap::new();
     let mut out: BTreeMap<Outage<'_>, Cause> = BTreeMap::new();
     for (id, step) in undoable.iter().map(|id| (*id, plan.step(*id))) {
-        for ended in step.ends.iter().filter_map(|claim| outage(claim)) {
+        for ended in step.ends.iter().filter_map(outage) {
             forward.remove(&ended);
             out.remove(&ended);
             changed.entry(id).or_default().push((ended, true));
         }
-        for begun in step.ensures.iter().filter_map(|claim| outage(claim)) {
+        for begun in step.ensures.iter().filter_map(outage) {
             if forward.insert(begun) {
                 out.insert(begun, Cause { line: line(step), is_extra: false });
                 changed.entry(id).or_default().push((begun, false));
@@ -330,15 +325,15 @@ fn judge_outages(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[StepI
         }
         let mut touched: Vec<Outage<'_>> = changed.iter().map(|(outage, _)| *outage).collect();
         let block = step.undo_block();
-        let restores = block.iter().any(|undo| undo.action == RESTORE);
+        let restores = block.iter().any(|undo| undo.kind == program::Kind::Restore);
         for (undo, claims) in block.iter().zip(step.undo_claims()) {
-            for ended in claims.ends.iter().filter_map(|claim| outage(claim)) {
+            for ended in claims.ends.iter().filter_map(outage) {
                 out.remove(&ended);
             }
             // A restore needs all members stopped. A command of the user can also stop them.
             if !restores {
                 judge_outage(judge, inventory, id, undo, &out);
-            } else if undo.action == RESTORE && !block.iter().any(is_command) {
+            } else if undo.kind == program::Kind::Restore && !block.iter().any(is_command) {
                 let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), true));
                 if let Some(member) = inventory.nodes.values().find(runs) {
                     let text = format!("{} while etcd still runs on {}", can_run(undo), member.name);
@@ -346,7 +341,7 @@ fn judge_outages(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[StepI
                     report(judge, undo, Violation { law: Law::NeedsFirst, step: id, text, schedule, fix });
                 }
             }
-            for begun in claims.ensures.iter().filter_map(|claim| outage(claim)) {
+            for begun in claims.ensures.iter().filter_map(outage) {
                 out.insert(begun, Cause { line: undo_line(undo), is_extra: !forward.contains(&begun) });
                 touched.push(begun);
             }
@@ -438,7 +433,7 @@ fn judge_departures(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[St
     for id in undoable.iter().rev().copied() {
         let block = plan.step(id).undo_block();
         for (i, undo) in block.iter().enumerate() {
-            let leaves = node_of(&undo.ensures, |name| matches!(name, Name::Left | Name::Deleted));
+            let leaves = undo.ensures.iter().find(|claim| claim.name.is_departure()).map(Claim::subject);
             let stays_away = |node: &&str| !block[i..].iter().any(|later| rejoined(later) == Some(*node));
             let Some(node) = leaves.filter(stays_away) else { continue };
             for (all, too_few, left, law, what) in &mut groups {
@@ -499,9 +494,7 @@ fn judge_versions<'p>(
     for (id, step) in undoable.iter().rev().map(|id| (*id, plan.step(*id))) {
         let mut before = changes.remove(&id).unwrap_or_default();
         for (undo, claims) in step.undo_block().iter().zip(step.undo_claims()) {
-            let named = claims.ensures.iter().filter_map(|claim| fact(claim));
-            let named = named.filter_map(|(name, of)| Some((Kind::of(name)?, of)));
-            let components: Vec<(Kind, &str)> = named
+            let components: Vec<(Kind, &str)> = components(&claims.ensures)
                 .flat_map(|(kind, of)| versions.targets(kind, of).into_iter().map(move |node| (kind, node)))
                 .collect();
             let Some(to) = own_version(undo) else {

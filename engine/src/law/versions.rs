@@ -11,9 +11,10 @@ use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 
 use super::conditions::Decision;
-use super::facts::{Fact, Facts, Name, fact};
+use super::facts::{Fact, Facts};
 use super::order::Order;
 use super::{Judge, Law, Violation, is_command};
+use crate::claim::{Claim, Name};
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Plan, Step, StepId, Work};
 
@@ -21,11 +22,18 @@ use crate::plan::{Plan, Step, StepId, Work};
 /// kube-proxy of a DaemonSet.
 const CLUSTER: &str = "cluster";
 
-/// The name of a claim about the configuration of a kubelet. The version of the configuration is not that of the kubelet.
-const CONFIGURED: &str = "kubelet_configured(";
-
 /// The vendor suffixes of distributions in which a server runs its API server and its kubelet in one version.
 const COMBINED: [&str; 2] = ["+k3s", "+rke2"];
+
+/// The names of the claims about versions, with their components.
+const COMPONENTS: [(Name, Kind); 5] = [
+    (Name::ApiServer, Kind::ApiServer),
+    (Name::Controllers, Kind::Controllers),
+    (Name::Kubelet, Kind::Kubelet),
+    // An installed kubelet counts, because it also starts after a crash.
+    (Name::KubeletInstalled, Kind::Kubelet),
+    (Name::Proxy, Kind::KubeProxy),
+];
 
 /// A kind of component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -40,25 +48,7 @@ pub(super) enum Kind {
 impl Kind {
     /// Returns the kind of component that a fact is about.
     pub(super) fn of(fact: Name) -> Option<Kind> {
-        match fact {
-            Name::ApiServer => Some(Kind::ApiServer),
-            Name::Controllers => Some(Kind::Controllers),
-            // An installed kubelet counts, because it also starts after a crash.
-            Name::Kubelet | Name::KubeletInstalled => Some(Kind::Kubelet),
-            Name::Proxy => Some(Kind::KubeProxy),
-            Name::KubeletRestarted
-            | Name::Cordoned
-            | Name::Drained
-            | Name::EtcdMember
-            | Name::Snapshot
-            | Name::Stopped
-            | Name::Workloads
-            | Name::Left
-            | Name::Deleted
-            | Name::Kernel
-            | Name::Interrupted
-            | Name::Other => None,
-        }
+        COMPONENTS.iter().find(|(name, _)| *name == fact).map(|(_, kind)| *kind)
     }
 
     fn name(self) -> &'static str {
@@ -102,7 +92,7 @@ struct Change {
 }
 
 /// A claim about the version of a component.
-struct Claim<'f, 'p> {
+struct VersionClaim<'f, 'p> {
     kind: Kind,
     fact: &'f Fact<'p>,
     /// The version in the arguments of the step.
@@ -188,16 +178,15 @@ impl<'p> Versions<'p> {
         order: &Order<'_>,
     ) -> Versions<'p> {
         let mut versions = Versions { inventory, components: IndexMap::new() };
-        let mut changes: Vec<Claim<'_, 'p>> = Vec::new();
+        let mut changes: Vec<VersionClaim<'_, 'p>> = Vec::new();
         for fact in &facts.ensured {
             if let Some(kind) = Kind::of(fact.name) {
-                changes.push(Claim { kind, fact, own: own_version(plan.step(fact.step)) });
+                changes.push(VersionClaim { kind, fact, own: own_version(plan.step(fact.step)) });
             }
         }
-        let undone = || plan.steps.iter().flat_map(Step::undo_claims).flat_map(|claims| &claims.ensures);
-        if changes.is_empty()
-            && !undone().any(|claim| fact(claim).is_some_and(|(name, _)| Kind::of(name).is_some()))
-        {
+        let mut undone =
+            plan.steps.iter().flat_map(Step::undo_claims).flat_map(|claims| components(&claims.ensures));
+        if changes.is_empty() && undone.next().is_none() {
             return versions;
         }
         versions.components.reserve(inventory.nodes.len());
@@ -215,7 +204,7 @@ impl<'p> Versions<'p> {
             versions.component(Kind::KubeProxy, CLUSTER);
         }
         let installed = installed(plan, facts, &changes);
-        for Claim { kind, fact, own } in changes {
+        for VersionClaim { kind, fact, own } in changes {
             let (id, step) = (fact.step, plan.step(fact.step));
             let is_installed = fact.name == Name::KubeletInstalled;
             let own = own.map(|version| Change { step: id, version, is_certain: !is_installed });
@@ -421,6 +410,11 @@ pub(super) fn own_version(step: &Step) -> Option<u32> {
     })
 }
 
+/// Returns the components whose versions change according to some claims, each with its node or its group.
+pub(super) fn components(claims: &[Claim]) -> impl Iterator<Item = (Kind, &str)> {
+    claims.iter().filter_map(|claim| Some((Kind::of(claim.name)?, claim.subject())))
+}
+
 /// Returns whether the version in the arguments of a step is known only during the run.
 fn is_open(step: &Step) -> bool {
     step.later.values().any(|value| matches!(value.ty, Type::Version | Type::Minor))
@@ -430,14 +424,14 @@ fn is_open(step: &Step) -> bool {
 fn installed<'p>(
     plan: &'p Plan,
     facts: &Facts<'p>,
-    changes: &[Claim<'_, 'p>],
+    changes: &[VersionClaim<'_, 'p>],
 ) -> HashMap<&'p str, Vec<(StepId, u32)>> {
     // The names of these claims, with the bracket. There are few of them, so most facts need no search in a map.
     let mut names: Vec<&str> = Vec::new();
     let without = changes.iter().filter(|claim| claim.own.is_none());
     for followed in without.flat_map(|claim| &plan.step(claim.fact.step).follows) {
         let name = followed.split_inclusive('(').next().unwrap_or_default();
-        if name != CONFIGURED && !names.contains(&name) {
+        if followed.name != Name::KubeletConfigured && !names.contains(&name) {
             names.push(name);
         }
     }
@@ -464,7 +458,7 @@ fn followed(
     // installed kubeadm. If the plan has no `apply`, the probe knows the version. `kup check` has no probes.
     let is_probed = matches!(step.work, Work::Change { .. });
     let mut claims = step.follows.iter().take(if is_probed { 1 } else { usize::MAX });
-    if let Some(all) = claims.find_map(|claim| installed.get(claim.as_str())) {
+    if let Some(all) = claims.find_map(|claim| installed.get(&**claim)) {
         if let Some((_, version)) = all.iter().rev().find(|(other, _)| order.is_before(*other, id)) {
             return Some(change(*version, true));
         }

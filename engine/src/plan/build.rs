@@ -17,7 +17,8 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
 use super::missing_facts::{none_in_text, refuse_missing_facts};
-use super::{Gate, Note, Plan, ScopeId, edges, expand, hooks, stale_facts};
+use super::{Gate, Note, Plan, ScopeId, Takes, edges, expand, hooks, stale_facts};
+use crate::claim::Claim;
 use crate::inventory::Inventory;
 
 /// Expands a program over an inventory. On failure, it returns all errors at once.
@@ -40,10 +41,22 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
     Ok(plan)
 }
 
+/// Returns the usual durations of the verbs that a program can use, as far as their headers have one.
+pub fn durations(program: &Program) -> BTreeMap<String, Takes> {
+    let of = |Task { name, header, .. }: &Task| {
+        let usually = header.takes?;
+        Some((
+            name.clone(),
+            Takes { usually, on_control_plane: header.takes_on_control_plane.unwrap_or(usually) },
+        ))
+    };
+    program.tasks.iter().filter_map(of).collect()
+}
+
 /// Returns the facts that only prepare the whole cluster, and that no step of the plan needs.
-fn unneeded(plan: &Plan) -> Vec<String> {
+fn unneeded(plan: &Plan) -> Vec<Claim> {
     let preparations = plan.steps.iter().filter(|step| step.prepares && !expand::changes_node(step.effect));
-    let mut facts: BTreeSet<&String> = preparations.flat_map(|step| &step.ensures).collect();
+    let mut facts: BTreeSet<&Claim> = preparations.flat_map(|step| &step.ensures).collect();
     for need in plan.steps.iter().flat_map(|step| &step.needs) {
         facts.remove(need);
     }
@@ -144,6 +157,7 @@ impl<'p> Draft<'p> {
                 windows: BTreeMap::new(),
                 approvals: BTreeMap::new(),
                 scripts: IndexMap::new(),
+                takes: durations(program),
                 hosts: program.policy.hosts.clone(),
                 files: Default::default(),
                 hooks: Vec::new(),

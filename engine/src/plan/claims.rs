@@ -4,24 +4,14 @@
 use std::fmt::Write;
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{Claim, Header};
+use dsl::program::{self, Header};
 use dsl::value::Value;
 
 use super::build::{Draft, Frame};
 use super::expand::changes_node;
-use super::{ScopeId, ScopeKind, Step};
+use super::{ScopeId, ScopeKind, Step, UndoClaims};
+use crate::claim::{ANY, Claim};
 use crate::law;
-
-/// The argument of a fact that is about any node.
-pub(super) const ANY: &str = "*";
-
-/// The facts that a step needs, ensures, follows and ends, for example `drained(w1)`.
-pub(super) struct Claims {
-    pub(super) needs: Vec<String>,
-    pub(super) ensures: Vec<String>,
-    pub(super) follows: Vec<String>,
-    pub(super) ends: Vec<String>,
-}
 
 impl Draft<'_> {
     /// Returns the claims of a header for these arguments.
@@ -31,12 +21,12 @@ impl Draft<'_> {
         args: &[Value],
         node: Option<&str>,
         here: Option<&str>,
-    ) -> Claims {
-        let mut facts = |claims: &[Claim]| -> Vec<String> {
+    ) -> UndoClaims {
+        let mut facts = |claims: &[program::Claim]| -> Vec<Claim> {
             let mut facts = Vec::with_capacity(claims.len());
             for claim in claims {
                 let fact = self.fact(claim, args, here);
-                facts.extend(self.keep(fact).flatten());
+                facts.extend(self.keep(fact).flatten().map(Claim::from));
             }
             facts
         };
@@ -44,12 +34,10 @@ impl Draft<'_> {
         let mut ensures = facts(&header.ensures);
         needs.retain(|need| !law::is_needless_drain(need, &ensures, self.cluster.inventory));
         if let Some(node) = node.filter(|_| changes_node(header.effect)) {
-            let changed = format!("changed({node})");
-            if !ensures.contains(&changed) {
-                ensures.push(changed);
-            }
+            add(&mut ensures, format!("changed({node})").into());
         }
-        Claims { needs, ensures, follows, ends }
+        let (kind, effect) = (header.kind, header.effect);
+        UndoClaims { kind, effect, needs, ensures, follows, ends, allow: Vec::new() }
     }
 
     /// Adds the claims of a task that is written in kup to its steps. `first` is the index of its first step.
@@ -96,7 +84,12 @@ impl Draft<'_> {
     }
 
     /// Returns the fact if the claim applies to these arguments.
-    fn fact(&self, claim: &Claim, args: &[Value], here: Option<&str>) -> Result<Option<String>, Diagnostic> {
+    fn fact(
+        &self,
+        claim: &program::Claim,
+        args: &[Value],
+        here: Option<&str>,
+    ) -> Result<Option<String>, Diagnostic> {
         if let Some(when) = &claim.when
             && *self.eval_header(when, args, here)? != Value::Bool(true)
         {
@@ -124,8 +117,8 @@ impl Draft<'_> {
     }
 }
 
-fn add(facts: &mut Vec<String>, fact: String) {
-    if !facts.contains(&fact) {
-        facts.push(fact);
+fn add(claims: &mut Vec<Claim>, claim: Claim) {
+    if !claims.contains(&claim) {
+        claims.push(claim);
     }
 }

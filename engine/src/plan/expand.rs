@@ -304,6 +304,7 @@ impl<'p> Draft<'p> {
         self.plan.steps.push(Step {
             key,
             action,
+            kind: header.kind,
             text,
             node,
             args,

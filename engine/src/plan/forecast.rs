@@ -16,8 +16,9 @@ use self::reopened::Places;
 use self::restarts::Restarts;
 pub(crate) use self::restarts::{may_change_settings, restarts_after_changes};
 use super::expand::changes_node;
-use super::{Plan, Step, StepId, Work, claims};
+use super::{Plan, Step, StepId, Work};
 use crate::check::Check;
+use crate::claim::{ANY, Claim, Name};
 use crate::event::Failure;
 
 /// The result of probing one step: the answer of the action. It is an error if the action could not be asked, or
@@ -94,11 +95,11 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
 }
 
 /// Returns the facts that some step needs and that hold already, because a probe found their preparation done.
-fn holding(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<String> {
+fn holding(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<Claim> {
     let done = plan.ids().filter(|id| plan.step(*id).prepares && is_done(probes.get(id)));
-    let done: HashSet<&String> = done.flat_map(|id| &plan.step(id).ensures).collect();
+    let done: HashSet<&Claim> = done.flat_map(|id| &plan.step(id).ensures).collect();
     let needed = plan.steps.iter().flat_map(|step| &step.needs).filter(|fact| done.contains(fact));
-    let needed: BTreeSet<&String> = needed.collect();
+    let needed: BTreeSet<&Claim> = needed.collect();
     needed.into_iter().cloned().collect()
 }
 
@@ -143,7 +144,7 @@ fn only_follows(step: &Step) -> bool {
 /// Returns whether an earlier change may create work for a step, but need not. `reboot`, for example, follows any change of
 /// its node, and most changes need no reboot.
 fn may_follow(step: &Step, probe: Option<&ProbeResult>) -> bool {
-    let follows_any_change = !step.follows.is_empty() && step.follows.iter().all(|fact| is_change(fact));
+    let follows_any_change = !step.follows.is_empty() && step.follows.iter().all(is_change);
     step.effect != Effect::Reads && follows_any_change && is_done(probe)
 }
 
@@ -171,7 +172,7 @@ fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
         (true, found) => found,
         (false, Work::Done(note)) if !only_follows(step) => Work::Done(note),
         (false, _) if step.prepares => {
-            let own: Vec<&str> = step.ensures.iter().map(String::as_str).filter(|f| !is_change(f)).collect();
+            let own: Vec<&str> = own_claims(step).map(|claim| &**claim).collect();
             Work::NotNeeded(format!("nothing after it needs {}", own.join(" or ")))
         }
         (false, _) => Work::NotNeeded(format!("nothing before it {}", changes(&step.follows))),
@@ -179,20 +180,21 @@ fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
 }
 
 /// Returns whether a fact only records that a node was changed. Such a fact does not prepare the node.
-fn is_change(fact: &str) -> bool {
-    fact.starts_with("changed(")
+fn is_change(claim: &Claim) -> bool {
+    claim.name == Name::Changed
+}
+
+/// Returns the facts that a step ensures, without those that only record a change.
+fn own_claims(step: &Step) -> impl Iterator<Item = &Claim> {
+    step.ensures.iter().filter(|claim| !is_change(claim))
 }
 
 /// Describes the change that a skipped step would have followed: `changes w1`, or `ensures applied(cluster)`.
-fn changes(follows: &[String]) -> String {
-    let node = |fact: &str| Some(fact.strip_prefix("changed(")?.strip_suffix(')')?.to_string());
+fn changes(follows: &[Claim]) -> String {
     match follows {
-        [one] => match node(one).as_deref() {
-            Some(claims::ANY) => "changes anything".to_string(),
-            Some(node) => format!("changes {node}"),
-            None => format!("ensures {one}"),
-        },
-        several => format!("ensures {}", several.join(" or ")),
+        [one] if one.is(Name::Changed, ANY) => "changes anything".to_string(),
+        [one] if is_change(one) => format!("changes {}", one.subject()),
+        all => format!("ensures {}", all.iter().map(Claim::to_string).collect::<Vec<_>>().join(" or ")),
     }
 }
 
@@ -315,7 +317,7 @@ impl Forecast<'_> {
     fn needs_of(&self, id: StepId) -> impl Iterator<Item = usize> {
         let (step, StepFacts { needs, ends, .. }) = (self.plan.step(id), self.facts.of_step(id));
         // The pods of a deleted node stop, too.
-        let deletes = step.ensures.iter().any(|fact| fact.starts_with("deleted("));
+        let deletes = Name::Deleted.is_in(&step.ensures);
         let changes = deletes || (changes_node(step.effect) && !step.prepares);
         let of_node = step.node.as_deref().filter(|_| changes);
         let touched = of_node.and_then(|node| self.facts.of_node.get(node)).into_iter().flatten();
@@ -378,28 +380,25 @@ struct StepFacts<'f> {
 
 impl<'p> Facts<'p> {
     fn of(plan: &'p Plan) -> Facts<'p> {
-        let mut numbers: HashMap<&str, usize> = HashMap::new();
+        let mut numbers: HashMap<&Claim, usize> = HashMap::new();
         let mut of_node: HashMap<&str, HashSet<usize>> = HashMap::new();
         let (mut all, mut first) = (Vec::new(), Vec::with_capacity(plan.steps.len()));
         for step in &plan.steps {
             first.push(all.len());
             for fact in [&step.needs, &step.ensures, &step.follows, &step.ends].into_iter().flatten() {
-                all.push(number(&mut numbers, fact.as_str()));
+                all.push(number(&mut numbers, fact));
             }
             let node = step.node.as_deref().filter(|_| step.prepares && changes_node(step.effect));
             if let Some(node) = node {
-                let own = step.ensures.iter().filter(|fact| !is_change(fact));
-                of_node.entry(node).or_default().extend(own.map(|fact| numbers[fact.as_str()]));
+                of_node.entry(node).or_default().extend(own_claims(step).map(|fact| numbers[fact]));
             }
         }
-        let of_cluster =
-            plan.unneeded.iter().filter_map(|fact| numbers.get(fact.as_str()).copied()).collect();
+        let of_cluster = plan.unneeded.iter().filter_map(|fact| numbers.get(fact).copied()).collect();
         let any: HashMap<&str, usize> =
             numbers.iter().filter_map(|(fact, number)| Some((fact.strip_suffix("(*)")?, *number))).collect();
         let mut of_any = vec![None; numbers.len()];
         for (fact, number) in numbers {
-            let name = fact.split_once('(').map_or(fact, |(name, _)| name);
-            of_any[number] = any.get(name).copied();
+            of_any[number] = any.get(fact.parts().0).copied();
         }
         Facts { plan, all, first, of_any, anything: any.get("changed").copied(), of_node, of_cluster }
     }

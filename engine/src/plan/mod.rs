@@ -14,6 +14,7 @@ mod forecast;
 mod gates;
 mod hooks;
 mod missing_facts;
+mod old_plans;
 mod policies;
 mod question;
 mod serialize;
@@ -28,17 +29,18 @@ pub(crate) mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use dsl::program::{Effect, Expr, HookEvent, HookSubject, OnFailure, Retry};
+use dsl::program::{Effect, Expr, HookEvent, HookSubject, Kind, OnFailure, Retry};
 use dsl::span::Span;
 use dsl::value::{Type, Value};
 use indexmap::IndexMap;
 use petgraph::stable_graph::{NodeIndex, StableDiGraph};
 use serde::{Deserialize, Serialize};
 
+use crate::claim::{Claim, Name};
 use crate::finding::Accepted;
 
 pub use self::branch::Branch;
-pub use self::build::build;
+pub use self::build::{build, durations};
 pub use self::digest::{LocalFiles, digest};
 pub use self::forecast::{ProbeResult, forecast};
 pub(crate) use self::forecast::{may_change_settings, restarts_after_changes};
@@ -68,6 +70,7 @@ pub struct Plan {
     #[serde(default)]
     pub origins: IndexMap<String, String>,
     /// The steps, in the order of the text and of the lanes.
+    #[serde(deserialize_with = "old_plans::read_steps")]
     pub steps: Vec<Step>,
     /// The scopes. A parent comes before its children, and scope 0 is the playbook.
     pub scopes: Vec<Scope>,
@@ -88,6 +91,9 @@ pub struct Plan {
     /// The source text of the scripts, by the name of their action.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub scripts: IndexMap<String, String>,
+    /// The usual durations of verbs, by name. They do not change the plan's digest. Empty in plans of kup 0.1.0 and 0.2.0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub takes: BTreeMap<String, Takes>,
     /// The hosts that scripts may connect to, for example `hooks.slack.com` or `prometheus:9090`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
@@ -102,11 +108,11 @@ pub struct Plan {
     pub accepted: Vec<Accepted>,
     /// The facts that a preparation ensures and that hold before the run, for example `drained(w1)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub holds: Vec<String>,
+    pub holds: Vec<Claim>,
     /// The facts that only prepare the whole cluster, for example `snapshot(cluster)`, and that no step of the playbook
     /// needs. They are used while the plan is made, and a stored plan has none.
     #[serde(skip)]
-    pub unneeded: Vec<String>,
+    pub unneeded: Vec<Claim>,
     /// The lanes for which the plan leaves out the steps of an `if` or `else`. Outside of all lanes, this is the playbook. They
     /// are used while the plan is made, and a stored plan has none.
     #[serde(skip)]
@@ -121,6 +127,15 @@ pub struct Plan {
     /// The checks that fail now, but run again after a change that could fix the problem. A stored plan has none.
     #[serde(skip)]
     pub fails_now: BTreeSet<StepId>,
+}
+
+/// The usual duration of a verb according to its header, in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Takes {
+    /// The duration without a node, or on a node that is not a control plane node.
+    pub usually: u64,
+    /// The duration on a control plane node.
+    pub on_control_plane: u64,
 }
 
 /// A note about the set of an `each`, or about a part of a text, that behaves differently than it looks.
@@ -198,6 +213,9 @@ pub struct Step {
     pub key: String,
     /// The name of the action, for example `kubeadm upgrade apply`.
     pub action: String,
+    /// The special role of the verb, if it has one. The hash of the plan does not contain it.
+    #[serde(default, skip_serializing_if = "serialize::is_ordinary")]
+    pub kind: Kind,
     /// The step for display, for example `kubeadm upgrade apply to=v1.34.2`, or the text of its `name`.
     pub text: String,
     /// The node that the step works on, if any.
@@ -225,16 +243,16 @@ pub struct Step {
     /// How to undo the step.
     pub undo: Undo,
     /// The facts that must hold before the step, for example `drained(w1)`.
-    pub needs: Vec<String>,
+    pub needs: Vec<Claim>,
     /// The facts that hold after the step.
-    pub ensures: Vec<String>,
+    pub ensures: Vec<Claim>,
     /// The step has work if an earlier step with work ensures one of these facts. A step that only reads runs
     /// only in that case.
-    pub follows: Vec<String>,
+    pub follows: Vec<Claim>,
     /// The facts that no longer hold after the step. If a later step needs them, it is useless to prepare
     /// them before this step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ends: Vec<String>,
+    pub ends: Vec<Claim>,
     /// Whether the step only prepares for others. It has work only if a later step has work and needs what
     /// this step ensures, or changes the node that it prepares. [`Plan::unneeded`] has the exceptions.
     pub prepares: bool,
@@ -275,6 +293,11 @@ impl Step {
         }
     }
 
+    /// Returns whether the step drains a node if it has work.
+    pub fn drains(&self) -> bool {
+        Name::Drained.is_in(&self.ensures)
+    }
+
     /// Returns the text without the named arguments, for example `helm upgrade cilium cilium/cilium`.
     pub fn short_text(&self) -> String {
         // The playbook can give the step a name, which has no arguments.
@@ -288,6 +311,17 @@ impl Step {
             !is_named
         };
         self.text.split(' ').take_while(is_unnamed).collect::<Vec<&str>>().join(" ")
+    }
+
+    /// Returns whether only the user knows the purpose of the step: it runs a command or a script, or writes a file.
+    pub(crate) fn is_custom(&self) -> bool {
+        matches!(self.kind, Kind::Command | Kind::File)
+    }
+
+    /// Returns the path of the file that the step writes, if it is known before the run.
+    pub(crate) fn written_file(&self) -> Option<&str> {
+        let (Kind::File, Some(Value::Text(path))) = (self.kind, self.args.get("path")) else { return None };
+        Some(path)
     }
 }
 
@@ -464,7 +498,7 @@ impl Plan {
 
     /// Returns whether a step ensures a fact, such as `deleted(w1)`.
     pub fn ensures(&self, fact: &str) -> bool {
-        self.steps.iter().flat_map(|step| &step.ensures).any(|ensured| ensured == fact)
+        self.steps.iter().flat_map(|step| &step.ensures).any(|ensured| *ensured == fact)
     }
 
     /// Returns who accepted a finding and why, or `None` if it was not accepted.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dsl::program::{Expr, ExprKind};
+use dsl::program::{Expr, ExprKind, Kind};
 use petgraph::stable_graph::{NodeIndex, StableDiGraph};
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use serde::de::Error;
@@ -94,6 +94,10 @@ pub(super) fn read_gates<'de, D: Deserializer<'de>>(
 ) -> Result<BTreeMap<Gate, String>, D::Error> {
     let all = Vec::<Condition>::deserialize(deserializer)?;
     Ok(all.into_iter().map(|condition| (condition.before, condition.question)).collect())
+}
+
+pub(super) fn is_ordinary(kind: &Kind) -> bool {
+    *kind == Kind::Ordinary
 }
 
 impl Plan {

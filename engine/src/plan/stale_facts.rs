@@ -5,7 +5,8 @@
 use std::collections::{HashMap, HashSet};
 
 use super::build::{Draft, finding};
-use super::{ScopeId, ScopeKind, StepId, claims};
+use super::{ScopeId, ScopeKind, StepId};
+use crate::claim::ANY;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     if draft.facts_read.is_empty() {
@@ -16,9 +17,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     let mut changes: HashMap<(&str, &str), Vec<StepId>> = HashMap::new();
     for id in plan.ids() {
         for claim in &plan.step(id).ensures {
-            if let Some(fact) = claim.strip_suffix(')').and_then(|claim| claim.split_once('(')) {
-                changes.entry(fact).or_default().push(id);
-            }
+            changes.entry(claim.parts()).or_default().push(id);
         }
     }
     let mut stages: HashMap<ScopeId, HashSet<ScopeId>> = HashMap::new();
@@ -35,7 +34,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             })
         };
         let changed = read.facts.iter().find_map(|(node, fact)| {
-            let steps = [node.as_str(), claims::ANY].into_iter();
+            let steps = [node.as_str(), ANY].into_iter();
             let mut steps = steps.filter_map(|node| changes.get(&(fact.as_str(), node))).flatten();
             Some((node, fact, *steps.find(is_earlier)?))
         });

@@ -2,15 +2,15 @@
 //! defines for these arguments.
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{self, Block, Effect, Policy, Stmt, Task, TaskBody, UndoClass};
+use dsl::program::{self, Block, Effect, Kind, Policy, Stmt, Task, TaskBody, UndoClass};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use super::build::{Args, Draft, Frame, finding};
-use super::claims::Claims;
 use super::expand::{DEEPEST, elements, node_of, too_deep};
 use super::policies::Policies;
 use super::{Step, Undo, UndoStep, Work};
+use crate::claim::Claim;
 
 /// The law that requires an undo. A step that lifts it with `allow` declares that there is nothing to undo.
 const UNDO_OR_SAY_SO: &str = "undo-or-say-so";
@@ -18,15 +18,17 @@ const UNDO_OR_SAY_SO: &str = "undo-or-say-so";
 /// The claims of a step in an `undo` block, for the laws. [`Step`] describes the fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct UndoClaims {
+    #[serde(default, skip_serializing_if = "super::serialize::is_ordinary")]
+    pub(crate) kind: Kind,
     pub(crate) effect: Effect,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) needs: Vec<String>,
+    pub(crate) needs: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) ensures: Vec<String>,
+    pub(crate) ensures: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) follows: Vec<String>,
+    pub(crate) follows: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) ends: Vec<String>,
+    pub(crate) ends: Vec<Claim>,
     /// The laws that the `undo` block itself lifts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) allow: Vec<(String, String)>,
@@ -41,7 +43,8 @@ impl Step {
     /// Returns the steps of the `undo` block as steps in the place of this one, so that the laws can judge them.
     pub(crate) fn undo_block(&self) -> Vec<Step> {
         let step = |undo: &UndoStep| {
-            let UndoClaims { effect, needs, ensures, follows, ends, mut allow } = undo.claims.clone()?;
+            let UndoClaims { kind, effect, needs, ensures, follows, ends, mut allow } =
+                undo.claims.clone()?;
             allow.extend(self.allow.iter().cloned());
             Some(Step {
                 key: self.key.clone(),
@@ -54,6 +57,7 @@ impl Step {
                 retry: undo.retry,
                 undo: Undo::Nothing,
                 work: Work::Runs,
+                kind,
                 effect,
                 needs,
                 ensures,
@@ -175,10 +179,7 @@ impl<'p> Draft<'p> {
             lift_laws(&mut into[first..], policy);
         } else {
             let node = node_of(task, &args.known);
-            let Claims { needs, ensures, follows, ends } =
-                self.claims(&task.header, &args.known, node.as_deref(), frame.here.as_deref());
-            let effect = task.header.effect;
-            let claims = Some(UndoClaims { effect, needs, ensures, follows, ends, allow: Vec::new() });
+            let claims = Some(self.claims(&task.header, &args.known, node.as_deref(), frame.here.as_deref()));
             into.push(UndoStep { claims, ..self.single_step(task, call, args, frame) });
         }
         lift_laws(&mut into[first..], &call.policy);
@@ -203,7 +204,7 @@ impl<'p> Draft<'p> {
 }
 
 /// Adds the claims of a task that is written in kup to its steps: the first change has the needs, and the last one the others.
-fn add_task_claims(steps: &mut [UndoStep], task: Claims) {
+fn add_task_claims(steps: &mut [UndoStep], task: UndoClaims) {
     let all = steps.iter_mut().filter_map(|step| step.claims.as_mut());
     let mut changes: Vec<&mut UndoClaims> = all.filter(|claims| claims.effect != Effect::Reads).collect();
     if let Some(first) = changes.first_mut() {

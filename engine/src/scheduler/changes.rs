@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use dsl::program::Effect;
 
 use super::{Scheduler, StepState};
+use crate::claim::{ANY, Name};
 use crate::event::Event;
 use crate::law;
-use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, may_change_settings};
+use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
 
 /// The changes of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -34,23 +35,23 @@ impl Changes {
         }
         let Event::StepDone { step, .. } = event else { return };
         let step = plan.step(*step);
-        if self.count > 0 && follows_change_of(step, "*") {
+        if self.count > 0 && follows_change_of(step, ANY) {
             self.awaited.insert(step.text.clone(), self.count);
         }
         if step.changes() {
-            for node in nodes_of(&step.follows, "deleted") {
+            for node in Name::Deleted.subjects_in(&step.follows) {
                 self.removed.remove(node);
             }
         }
-        let removed = nodes_of(&step.ensures, "left").chain(nodes_of(&step.ensures, "deleted"));
-        self.removed.extend(removed.map(str::to_string));
+        let departures = step.ensures.iter().filter(|claim| claim.name.is_departure());
+        self.removed.extend(departures.map(|claim| claim.subject().to_string()));
     }
 }
 
 /// Returns the node that a command, a script or a file of the user may change. On the local host, this is the node of its lane.
 fn changed_by_user<'p>(plan: &'p Plan, step: &'p Step) -> Option<&'p str> {
     // Verbs that change settings claim it, and wait for the result themselves.
-    if !may_change_settings(step) || nodes_of(&step.ensures, "kubelet_configured").next().is_some() {
+    if !step.is_custom() || Name::KubeletConfigured.is_in(&step.ensures) {
         return None;
     }
     let of_lane = |scope| match &plan.scope(scope).kind {
@@ -63,12 +64,7 @@ fn changed_by_user<'p>(plan: &'p Plan, step: &'p Step) -> Option<&'p str> {
 
 /// Returns whether a step only reads, and does this after changes of a node. `*` stands for any node.
 fn follows_change_of(step: &Step, node: &str) -> bool {
-    step.effect == Effect::Reads && nodes_of(&step.follows, "changed").any(|of| of == node)
-}
-
-/// Returns the nodes in the claims with a name: `w1` for `deleted(w1)`.
-fn nodes_of<'c>(claims: &'c [String], name: &'c str) -> impl Iterator<Item = &'c str> {
-    claims.iter().filter_map(move |claim| claim.strip_prefix(name)?.strip_prefix('(')?.strip_suffix(')'))
+    step.effect == Effect::Reads && step.follows.iter().any(|claim| claim.is(Name::Changed, node))
 }
 
 impl Scheduler {
@@ -78,7 +74,7 @@ impl Scheduler {
         let (step, changes) = (self.plan.step(id), &self.state.changes);
         let Some(change) = changes.own.get(node) else { return false };
         let is_new = changes.awaited.get(&step.text).is_none_or(|awaited| awaited < change);
-        follows_change_of(step, node) || (follows_change_of(step, "*") && is_new)
+        follows_change_of(step, node) || (follows_change_of(step, ANY) && is_new)
     }
 
     /// Returns whether the run has removed a node from etcd or from the cluster, and it has not joined again.
@@ -109,7 +105,7 @@ impl Scheduler {
 pub(super) fn drain_claims(plan: &Plan) -> BTreeMap<String, Vec<StepId>> {
     let mut claims: BTreeMap<String, Vec<StepId>> = BTreeMap::new();
     for id in plan.ids() {
-        for node in nodes_of(&plan.step(id).ensures, "drained") {
+        for node in Name::Drained.subjects_in(&plan.step(id).ensures) {
             claims.entry(node.to_string()).or_default().push(id);
         }
     }

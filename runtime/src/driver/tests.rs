@@ -150,6 +150,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
             claims: None,
         };
         steps.push(Step {
+            kind: Default::default(),
             key: key.to_string(),
             action: if *key == "foreign" { "other" } else { "work" }.into(),
             text: "work".into(),
@@ -183,6 +184,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
     let scope = Scope { kind: ScopeKind::Playbook, key: String::new(), parent: None, open, close };
     let (params, origins) = (IndexMap::new(), IndexMap::new());
     Plan {
+        takes: Default::default(),
         title: "t".into(),
         params,
         origins,

@@ -2,28 +2,25 @@
 //! canaries and maintenance windows count as in the run itself. Each step takes as long as others with the same verb.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 use engine::check::Check;
 use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
-use engine::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo};
+use engine::plan::{self, Plan, ScopeId, ScopeKind, Step, StepId, Takes, Undo};
 use engine::scheduler::{Input, Operation, Scheduler};
 use runtime::driver::Windows;
 use runtime::journal::RunDir;
-use serde::Deserialize;
 
 use crate::cli::args::RunArgs;
 use crate::cli::config::Cli;
-use crate::cli::next_command;
+use crate::cli::{compile, next_command};
 use crate::record::saved_run::SavedRun;
 use crate::report::{Activity, RunSummary, StepResult, without_node};
-
-/// The verbs whose duration depends on the command that they run.
-const COMMANDS: [&str; 4] = ["run command", "run script", "read command", "wait until"];
 
 /// The number of earlier runs among which kup looks for one with the same playbook.
 const EARLIER: usize = 20;
@@ -34,18 +31,15 @@ const UNKNOWN: usize = 5;
 /// A run that would take longer than this, in milliseconds, has no estimate: 400 days.
 const LONGEST: u64 = 400 * 24 * 60 * 60 * 1000;
 
-/// The measured durations of verbs, in seconds.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Table {
-    any_node: HashMap<String, u64>,
-    control_plane_node: HashMap<String, u64>,
-}
+/// The durations in the headers of all verbs, for the stored plans of older versions. Other plans contain them, because it
+/// takes time to check all modules.
+static SHIPPED: LazyLock<BTreeMap<String, Takes>> = LazyLock::new(|| {
+    let uses: String = stdlib::modules().iter().map(|(name, _)| format!("use {name}\n")).collect();
+    let text = uses + "playbook \"all\"\nstage all { soak 1s }\n";
+    compile::check(Path::new("all.kup"), &text, &[]).program.as_ref().map(plan::durations).unwrap_or_default()
+});
 
-static TABLE: LazyLock<Table> =
-    LazyLock::new(|| toml::from_str(include_str!("durations.toml")).expect("a test reads this table"));
-
-/// The typical durations of steps. Those that a run has measured come first, and then those of the table.
+/// The typical durations of steps. Those that a run has measured come first, and then those in the headers of the verbs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Durations {
     /// The number of measured steps of each kind, and their total duration in milliseconds.
@@ -59,7 +53,7 @@ pub(crate) struct Durations {
 impl Durations {
     /// Returns what the last real run of the same playbook has measured. `run` is the run that needs the durations, or
     /// an empty string before it starts. A simulated cluster is faster or slower than a real one, so it uses only the
-    /// table.
+    /// headers.
     pub(crate) fn of_last_run(cli: &Cli, args: &RunArgs, run: &str) -> Durations {
         let mut durations = Durations::default();
         let Some(store) = cli.store().ok().filter(|_| args.sim.is_none()) else { return durations };
@@ -108,13 +102,13 @@ impl Durations {
     }
 
     /// Returns the duration of a step in milliseconds, or `None` if it is unknown.
-    fn of(&self, inventory: &Inventory, step: &Step) -> Option<u64> {
-        self.usual(inventory, step).max(self.slow.get(&step.key).copied())
+    fn of(&self, plan: &Plan, inventory: &Inventory, step: &Step) -> Option<u64> {
+        self.usual(plan, inventory, step).max(self.slow.get(&step.key).copied())
     }
 
     /// Returns the typical duration of steps like this one.
-    fn usual(&self, inventory: &Inventory, step: &Step) -> Option<u64> {
-        if let ("soak", Some(Value::Duration(time))) = (step.action.as_str(), step.args.get("time")) {
+    fn usual(&self, plan: &Plan, inventory: &Inventory, step: &Step) -> Option<u64> {
+        if let (Kind::Soak, Some(Value::Duration(time))) = (step.kind, step.args.get("time")) {
             return Some(*time);
         }
         // Without measured durations, do not copy the text of each step.
@@ -123,11 +117,12 @@ impl Durations {
         {
             return Some(total / count);
         }
-        let of_control_plane =
-            TABLE.control_plane_node.get(&step.action).filter(|_| is_on_control_plane(inventory, step));
-        let seconds = of_control_plane.or_else(|| TABLE.any_node.get(&step.action)).copied();
+        let verbs = if plan.takes.is_empty() { &SHIPPED } else { &plan.takes };
+        let of_role = |takes: &Takes| {
+            if is_on_control_plane(inventory, step) { takes.on_control_plane } else { takes.usually }
+        };
         // A preflight check takes less than a second.
-        seconds.or(step.preflight.then_some(0)).map(|seconds| seconds * 1000)
+        verbs.get(&step.action).map(of_role).or(step.preflight.then_some(0))
     }
 }
 
@@ -135,7 +130,7 @@ impl Durations {
 /// the control plane.
 fn kind(inventory: &Inventory, step: &Step) -> (String, bool) {
     let node = step.node.as_deref().unwrap_or_default();
-    let name = match COMMANDS.contains(&step.action.as_str()) {
+    let name = match matches!(step.kind, Kind::Command | Kind::Query) {
         true => without_node(&step.text, node),
         false => step.action.clone(),
     };
@@ -304,7 +299,7 @@ impl Estimator<'_> {
     fn rest_of(&self, id: StepId, estimate: &mut Estimate) -> u64 {
         let step = self.scheduler.plan().step(id);
         estimate.steps += 1;
-        let Some(duration) = self.durations.of(self.inventory, step) else {
+        let Some(duration) = self.durations.of(self.scheduler.plan(), self.inventory, step) else {
             estimate.unknown.push(id);
             return 0;
         };
@@ -349,15 +344,12 @@ pub(crate) fn about(ms: u64) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::path::Path;
 
     use engine::inventory::Node;
     use engine::params;
-    use engine::plan;
     use indexmap::IndexMap;
 
     use super::*;
-    use crate::cli::compile;
 
     const MINUTE: u64 = 60_000;
 
@@ -463,24 +455,25 @@ stage s { each node in workers { run command "work" } }
         let (plan, inventory, _) = planned(text, 2);
         let of = |node: &str| plan.steps.iter().find(|step| step.node.as_deref() == Some(node)).unwrap();
         let mut durations = Durations::default();
-        assert_eq!(durations.of(&inventory, of("w1")), Some(23_000), "as in the table");
+        assert_eq!(durations.of(&plan, &inventory, of("w1")), Some(23_000), "as in the header");
         let step = plan.ids().find(|id| plan.step(*id) == of("w1")).unwrap();
         let events = [
             (0, Event::AttemptStarted { step, attempt: 1 }),
             (MINUTE, Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: None }),
         ];
         durations.measure(&plan, &inventory, &RunSummary::of(&plan, &events));
-        let known = ["w1", "w2", "cp1"].map(|node| durations.of(&inventory, of(node)));
+        let known = ["w1", "w2", "cp1"].map(|node| durations.of(&plan, &inventory, of(node)));
         assert_eq!(known, [Some(MINUTE), Some(MINUTE), Some(7_000)]);
     }
 
     #[test]
-    fn the_table_has_only_verbs_that_exist() {
-        for verb in TABLE.any_node.keys().chain(TABLE.control_plane_node.keys()) {
-            let header = format!("native task {verb} (");
-            let is_known = stdlib::modules().iter().any(|(_, text)| text.contains(&header));
-            assert!(is_known, "no verb is called `{verb}`");
-        }
+    fn a_plan_of_an_older_version_has_the_durations_of_the_headers() {
+        let (plan, inventory, _) = planned("playbook \"p\"\nstage s { each node in nodes { drain } }\n", 1);
+        let old = Plan { takes: BTreeMap::new(), ..Plan::clone(&plan) };
+        let times: Vec<_> =
+            old.steps.iter().map(|step| Durations::default().of(&old, &inventory, step)).collect();
+        assert_eq!(times, [Some(7_000), Some(23_000)]);
+        assert_eq!(SHIPPED["kubeadm upgrade node"].on_control_plane, 177_000);
     }
 
     #[test]

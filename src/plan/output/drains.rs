@@ -13,7 +13,7 @@ use runtime::readonly::read_only;
 use stdlib::drain_forecast::{self, BetterOrder, DrainForecast, DrainVerdict, PlanForecast, Shortage};
 
 use crate::plan::estimate::{Durations, Estimator, about, new_run};
-use crate::plan::planning::{Planned, is_drain};
+use crate::plan::planning::Planned;
 use crate::report::{RunSummary, count, first_of};
 
 /// Several nodes whose drains are described in one line.
@@ -50,9 +50,7 @@ impl Planned {
             ScopeKind::Each(lanes) => lanes.lanes.len() > 1 && lanes.batches.iter().any(|size| *size > 1),
             kind => *kind == ScopeKind::Parallel,
         };
-        plan.steps
-            .iter()
-            .any(|step| step.changes() && is_drain(step) && plan.around(step.scope).any(is_batch))
+        plan.steps.iter().any(|step| step.changes() && step.drains() && plan.around(step.scope).any(is_batch))
     }
 }
 
@@ -68,7 +66,7 @@ pub(crate) async fn drains_for_estimate(planned: &Planned, ports: &Ports) -> Pla
 /// Forecasts the drains of a plan, in the order in which the scheduler would start them.
 async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
     let Planned { plan, session, .. } = planned;
-    if !plan.steps.iter().any(|step| step.changes() && is_drain(step)) {
+    if !plan.steps.iter().any(|step| step.changes() && step.drains()) {
         return PlanForecast::default();
     }
     let inventory = &session.inventory;

@@ -1,6 +1,7 @@
 //! What the users of a cluster may notice during a run.
 
 use dsl::program::Effect;
+use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step};
 use indexmap::IndexSet;
@@ -16,15 +17,15 @@ pub(super) fn interruptions(plan: &Plan, inventory: &Inventory) -> Vec<String> {
         meant.into_iter().collect::<Vec<&str>>()
     };
     let is_control_plane = |node: &str| inventory.nodes.get(node).is_some_and(|node| node.control_plane);
-    let drained = nodes(&|step, node| step.ensures.contains(&format!("drained({node})")));
+    let drained = nodes(&|step, node| step.ensures.iter().any(|claim| claim.is(Name::Drained, node)));
     // A drain moves pods, and a restart of the kubelet leaves them running. But a restart of k3s or RKE2 also
     // restarts the API server.
     let servers = nodes(&|step, node| {
-        let ensures = |component: &str| step.ensures.contains(&format!("{component}({node})"));
+        let ensures = |name| step.ensures.iter().any(|claim| claim.is(name, node));
         step.effect == Effect::DisruptsNode
             && is_control_plane(node)
             && !step.prepares
-            && (ensures("apiserver") || !ensures("kubelet"))
+            && (ensures(Name::ApiServer) || !ensures(Name::Kubelet))
     });
     let undrained =
         nodes(&|step, _| step.changes() && step.allow.iter().any(|(law, _)| law == "drain-first"));

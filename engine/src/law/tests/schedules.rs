@@ -143,7 +143,7 @@ fn random_plan(dice: &mut Dice) -> (Program, Plan, Inventory) {
             }
         }
         let known = ["drained(w1)", "snapshot(cluster)"].into_iter().filter(|_| dice.chance(15));
-        plan.holds = known.map(str::to_string).collect();
+        plan.holds = known.map(Into::into).collect();
         return (program, plan, inventory);
     }
 }
@@ -223,7 +223,7 @@ fn predecessors(plan: &Plan) -> Vec<u16> {
 
 /// Returns the state before the run.
 fn start(plan: &Plan, inventory: &Inventory) -> State {
-    let holds = |fact: &str| plan.holds.iter().any(|held| held == fact);
+    let holds = |fact: &str| plan.holds.iter().any(|held| *held == fact);
     let first = |version: &Option<Version>| Some((version.as_ref().map_or(0, |v| v.minor as u8), None));
     let mut state = State { has_snapshot: holds("snapshot(cluster)"), ..State::default() };
     for (i, node) in inventory.nodes.values().enumerate() {

@@ -69,7 +69,7 @@ impl Forecast<'_> {
     fn outside_of_lanes(&self) -> HashSet<usize> {
         let is_outside = |id: &StepId| {
             let step = self.plan.step(*id);
-            prepares_node(step) && (self.plan.lane_of(step.scope).is_none() || is_drain(step))
+            prepares_node(step) && (self.plan.lane_of(step.scope).is_none() || step.drains())
         };
         self.plan.ids().filter(is_outside).flat_map(|id| self.facts.of_step(id).ensures).copied().collect()
     }
@@ -87,7 +87,7 @@ impl Forecast<'_> {
     /// Returns whether a step is a drain after which a person may work on the node. A `cordon` does
     /// not count: playbooks for kup 0.1.0 may cordon more nodes than can be out of service at once, and kup would refuse them.
     fn can_be_last(&self, step: &Step) -> bool {
-        is_drain(step) && !self.is_shortened(step)
+        step.drains() && !self.is_shortened(step)
     }
 
     /// Returns whether the plan leaves out an `if` or `else` of the lane of a step.
@@ -98,8 +98,4 @@ impl Forecast<'_> {
 
 fn prepares_node(step: &Step) -> bool {
     step.prepares && changes_node(step.effect)
-}
-
-fn is_drain(step: &Step) -> bool {
-    step.ensures.iter().any(|fact| fact.starts_with("drained("))
 }

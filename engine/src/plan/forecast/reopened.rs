@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use dsl::value::Value;
+use dsl::program::Kind;
 
 use super::order::{Order, Sweep, number};
 use crate::plan::{Plan, ScopeKind, Step, StepId};
@@ -73,16 +73,25 @@ impl<'p> Places<'p> {
 /// Returns the places on which the state of a step depends, if only the user knows its purpose.
 fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
     let host = step.node.as_deref();
-    match step.action.as_str() {
-        "run command" | "run script" if host.is_some() => vec![Place::Host(host)],
+    match step.kind {
+        Kind::Command if host.is_some() => vec![Place::Host(host)],
         // A command on this machine can ask the cluster. In the lane of a node, it is usually about this node.
-        "run command" | "run script" => match lane_of(plan, step) {
+        Kind::Command => match lane_of(plan, step) {
             Some(node) => vec![Place::Host(None), Place::Host(Some(node))],
             None => vec![Place::Anything],
         },
-        "write file" => [Place::Files(host)].into_iter().chain(file(step)).collect(),
-        "apply manifest" | "helm upgrade" | "etcd move leader" => vec![Place::Anything],
-        _ => Vec::new(),
+        Kind::File => [Place::Files(host)]
+            .into_iter()
+            .chain(step.written_file().map(|path| Place::File(host, path)))
+            .collect(),
+        Kind::Object => vec![Place::Anything],
+        Kind::Ordinary
+        | Kind::Restart
+        | Kind::Query
+        | Kind::Restore
+        | Kind::Drain
+        | Kind::Soak
+        | Kind::DrainCheck => Vec::new(),
     }
 }
 
@@ -93,18 +102,8 @@ fn changed_by(step: &Step) -> Vec<Place<'_>> {
         return Vec::new();
     }
     let host = step.node.as_deref();
-    let files = file(step).unwrap_or(Place::Files(host));
+    let files = step.written_file().map_or(Place::Files(host), |path| Place::File(host, path));
     vec![Place::Anything, Place::Host(host), files]
-}
-
-/// Returns the file that a step writes.
-fn file(step: &Step) -> Option<Place<'_>> {
-    match step.args.get("path") {
-        Some(Value::Text(path)) if step.action == "write file" => {
-            Some(Place::File(step.node.as_deref(), path))
-        }
-        _ => None,
-    }
 }
 
 /// Returns the node in whose lane a step is.

@@ -9,8 +9,9 @@ use dsl::program::Effect;
 use dsl::value::{Minor, Value, Version};
 
 use super::order::{Order, Sweep, number};
-use super::{ProbeResult, is_change, is_done};
+use super::{ProbeResult, is_done, own_claims};
 use crate::check::Check;
+use crate::claim::{Claim, Name};
 use crate::plan::{Plan, Step, StepId};
 
 /// Why a step has no work if the cluster already has a newer version.
@@ -115,14 +116,13 @@ pub(super) fn surpassed(
 
 /// Adds the steps without a version, such as `restart kubelet`. They bring the version of the last step that they follow.
 fn add_followers(plan: &Plan, order: &Order, surpassed: &mut [bool]) {
-    let mut brought: HashMap<&str, StepId> = HashMap::new();
+    let mut brought: HashMap<&Claim, StepId> = HashMap::new();
     for id in order.steps.iter().copied() {
         let step = plan.step(id);
         if version(step).is_some() {
-            let facts = step.ensures.iter().filter(|fact| !is_change(fact));
-            brought.extend(facts.map(|fact| (fact.as_str(), id)));
+            brought.extend(own_claims(step).map(|fact| (fact, id)));
         } else if step.effect != Effect::Reads {
-            let followed = step.follows.iter().find_map(|fact| brought.get(fact.as_str()));
+            let followed = step.follows.iter().find_map(|fact| brought.get(fact));
             surpassed[id.0 as usize] = followed.is_some_and(|id| surpassed[id.0 as usize]);
         }
     }
@@ -131,10 +131,8 @@ fn add_followers(plan: &Plan, order: &Order, surpassed: &mut [bool]) {
 /// Decides about the steps that only help to bring a version: checks, downloads and package repositories. They have no work
 /// if the version is surpassed, and no other step brings it to the same node.
 fn add_helpers(plan: &Plan, probes: &HashMap<StepId, ProbeResult>, surpassed: &mut [bool]) {
-    let helps = |step: &Step| {
-        let is_repository = |fact: &String| fact.starts_with("repository(");
-        step.effect == Effect::Reads || step.prepares || step.ensures.iter().any(is_repository)
-    };
+    let helps =
+        |step: &Step| step.effect == Effect::Reads || step.prepares || Name::Repository.is_in(&step.ensures);
     // Whether a step still brings a version to a node, or to any node.
     let mut is_wanted: HashMap<(String, Option<&str>), bool> = HashMap::new();
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| !helps(step)) {
@@ -149,7 +147,7 @@ fn add_helpers(plan: &Plan, probes: &HashMap<StepId, ProbeResult>, surpassed: &m
         }
     }
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| helps(step)) {
-        let names = step.args.values().filter(|value| matches!(value, Value::Version(_) | Value::Minor(_)));
+        let names = step.args.values().filter(|value| is_version(value));
         let mut known = names.map(|name| is_wanted.get(&(name.to_string(), step.node.as_deref())));
         surpassed[id.0 as usize] = known.next() == Some(Some(&false));
     }

@@ -3,19 +3,16 @@
 
 use std::collections::{HashMap, HashSet};
 
+use dsl::program::Kind;
+
 use super::order::{Order, Sweep, number};
+use crate::claim::{Claim, Name};
 use crate::plan::{Plan, Step, StepId, Work};
-
-/// The verbs that restart a service. Their probes compare its version with the installed one.
-const RESTARTS: [&str; 4] = ["restart kubelet", "restart component", "k3s restart", "rke2 restart"];
-
-/// The name of a claim about the configuration of a kubelet.
-const CONFIGURED: &str = "kubelet_configured(";
 
 /// The effect of a step on the services of its node.
 #[derive(Clone, Copy)]
 enum Role {
-    /// It restarts a service.
+    /// It restarts a service. Its probe only compares the running version with the installed one.
     Restart,
     /// It installs the version that a restart starts.
     Installation,
@@ -27,15 +24,15 @@ enum Role {
 
 impl Role {
     /// `installed` contains the facts that an installation ensures.
-    fn of(step: &Step, installed: &HashSet<&str>) -> Option<Role> {
-        match step.action.as_str() {
-            action if RESTARTS.contains(&action) => Some(Role::Restart),
-            "run command" | "run script" | "write file" => Some(Role::Custom),
-            _ if may_change_settings(step) => Some(Role::Settings),
-            _ => {
-                let installs = step.ensures.iter().any(|fact| installed.contains(fact.as_str()));
-                installs.then_some(Role::Installation)
-            }
+    fn of(step: &Step, installed: &HashSet<&Claim>) -> Option<Role> {
+        if step.kind == Kind::Restart {
+            Some(Role::Restart)
+        } else if step.is_custom() {
+            Some(Role::Custom)
+        } else if may_change_settings(step) {
+            Some(Role::Settings)
+        } else {
+            step.ensures.iter().any(|claim| installed.contains(claim)).then_some(Role::Installation)
         }
     }
 }
@@ -43,8 +40,7 @@ impl Role {
 /// Returns whether a step may change the settings of the services on its node. Verbs claim this, but only the user knows
 /// the purpose of a command, a script or a file.
 pub(crate) fn may_change_settings(step: &Step) -> bool {
-    matches!(step.action.as_str(), "run command" | "run script" | "write file")
-        || step.ensures.iter().any(|fact| fact.starts_with(CONFIGURED))
+    step.is_custom() || Name::KubeletConfigured.is_in(&step.ensures)
 }
 
 /// Returns the restarts that come after a step with work that may change settings.
@@ -69,9 +65,10 @@ impl<'p> Restarts<'p> {
         if !plan.steps.iter().any(may_change_settings) {
             return None;
         }
-        let restarts = plan.steps.iter().filter(|step| RESTARTS.contains(&step.action.as_str()));
-        let followed = restarts.flat_map(|step| &step.follows).map(String::as_str);
-        let installed: HashSet<&str> = followed.filter(|fact| !fact.starts_with(CONFIGURED)).collect();
+        let restarts = plan.steps.iter().filter(|step| step.kind == Kind::Restart);
+        let followed = restarts.flat_map(|step| &step.follows);
+        let installed: HashSet<&Claim> =
+            followed.filter(|claim| claim.name != Name::KubeletConfigured).collect();
         if installed.is_empty() {
             return None;
         }

@@ -481,3 +481,54 @@ fn a_kubelet_restarts_after_a_step_that_may_change_its_settings() {
     let plan = planned(lane, |step| matches!(step.action.as_str(), "restart kubelet" | "uncordon"));
     assert!(plan.steps.iter().all(|step| !step.maybe));
 }
+
+/// Adds a module with a native verb that kup does not have. The text is a further line of its header.
+struct NewVerb(&'static str);
+
+impl Loader for NewVerb {
+    fn load(&self, path: &str) -> Result<String, LoadError> {
+        let verb = "native task restart runtime (node: node = here)\n  disrupts node\n  follows runtime_installed(node)";
+        match path {
+            "std/runtime" => Ok(format!("{verb}\n  {}\n", self.0)),
+            path => Lane("write file \"/etc/containerd/config.toml\" text=\"a\"\nrestart runtime").load(path),
+        }
+    }
+}
+
+#[test]
+fn a_new_verb_restarts_after_a_change_of_settings_if_its_header_has_the_kind() {
+    let restarts = |line| {
+        let checked = dsl::check("lane.kup", &NewVerb(line), &["std/node", "std/run", "std/runtime"]);
+        let program = checked.program.unwrap_or_else(|| panic!("{:#?}", checked.diagnostics));
+        let mut plan = crate::plan::build(&program, &inventory(1, 1), &[]).expect("a plan");
+        let probes = probes(&plan, |step| step.action == "restart runtime");
+        forecast(&mut plan, &probes);
+        plan.step(id(&plan, "s/w1/restart-runtime")).work.is_wanted()
+    };
+    assert!(restarts("kind restart"));
+    assert!(!restarts("timeout 5m"), "its probe has found no work");
+}
+
+#[test]
+fn a_stored_plan_without_kinds_gets_those_of_its_verbs() {
+    let plan =
+        planned("drain\nrun command \"a\" { undo { run command \"b\" } }\nrestart kubelet\nuncordon", |_| {
+            false
+        });
+    let mut text = serde_json::to_string(&plan).unwrap();
+    for kind in ["drain", "command", "restart"] {
+        let field = format!("\"kind\":\"{kind}\",");
+        assert!(text.contains(&field), "{field}");
+        text = text.replace(&field, "");
+    }
+    let old: Plan = serde_json::from_str(&text).unwrap();
+    assert_eq!(old.steps, plan.steps);
+}
+
+#[test]
+fn a_plan_has_the_durations_of_all_verbs_of_its_modules() {
+    let takes = planned("uncordon", |_| false).takes;
+    assert_eq!((takes["drain"].usually, takes["drain"].on_control_plane), (23_000, 7_000));
+    assert_eq!(takes["stop static pods"].on_control_plane, 31_000);
+    assert!(!takes.contains_key("reboot"));
+}

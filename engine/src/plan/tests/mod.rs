@@ -192,6 +192,7 @@ fn verbs() -> Vec<Task> {
             "restart kubelet",
             &[node()],
             Header {
+                kind: Kind::Restart,
                 needs: vec![claim("drained", local(0))],
                 follows: vec![claim("kubelet_installed", local(0))],
                 ..disrupts.clone()
@@ -215,6 +216,7 @@ fn verbs() -> Vec<Task> {
             "run command",
             &[("line", None), ("on", Some(here()))],
             Header {
+                kind: Kind::Command,
                 undo: vec![(UndoClass::OneWay("nobody knows what it changes".into()), None)],
                 gives: Some(Type::Text),
                 ..changes.clone()

@@ -186,9 +186,9 @@ fn a_step_that_a_law_holds_can_be_skipped() {
 fn a_kubelet_that_waits_for_its_api_server_names_the_skipped_upgrade() {
     let upgrade = Element::Step("upgrade", |step| {
         step.action = "kubeadm upgrade node".to_string();
-        step.ensures = vec!["apiserver(cp1)".to_string()];
+        step.ensures = vec!["apiserver(cp1)".into()];
     });
-    let install = Element::Step("install", |step| step.ensures = vec!["kubelet_installed(cp1)".to_string()]);
+    let install = Element::Step("install", |step| step.ensures = vec!["kubelet_installed(cp1)".into()]);
     let old = || {
         let mut cluster = without(&[]).unwrap();
         cluster.control_plane[0].version = "v1.33.4".parse().ok();
@@ -334,14 +334,14 @@ fn an_each_within_the_lane_of_a_worker_has_no_places() {
 fn upgrade_w1() -> [Element; 3] {
     let drain = Element::Step("drain", |step| {
         takes_out(step, "w1");
-        step.ensures = vec!["drained(w1)".to_string()];
+        step.ensures = vec!["drained(w1)".into()];
         step.args = Arc::new([("grace".to_string(), Value::Number(1))].into());
     });
     let install = Element::Step("install", |step| {
-        (step.node, step.needs) = (Some("w1".to_string()), vec!["drained(w1)".to_string()]);
+        (step.node, step.needs) = (Some("w1".to_string()), vec!["drained(w1)".into()]);
     });
     let uncordon = Element::Step("uncordon", |step| {
-        (step.undo, step.ends) = (Undo::Nothing, vec!["drained(w1)".to_string()]);
+        (step.undo, step.ends) = (Undo::Nothing, vec!["drained(w1)".into()]);
     });
     [drain, install, uncordon]
 }
@@ -349,7 +349,7 @@ fn upgrade_w1() -> [Element; 3] {
 #[test]
 fn a_node_that_another_tool_has_uncordoned_is_drained_again() {
     let [drain, install, uncordon] = upgrade_w1();
-    let restart = Element::Step("restart", |step| step.needs = vec!["drained(w1)".to_string()]);
+    let restart = Element::Step("restart", |step| step.needs = vec!["drained(w1)".into()]);
     let mut driver = started(&[drain, install, restart, uncordon]);
     driver.start("drain");
     answer(&mut driver, schedulable(&["w1"]));
@@ -377,7 +377,7 @@ fn a_node_that_another_tool_has_uncordoned_is_drained_again() {
 fn a_resumed_run_starts_no_step_on_a_node_that_it_cannot_drain_again() {
     let [drain, _, uncordon] = upgrade_w1();
     let install = Element::Step("install", |step| {
-        step.needs = vec!["drained(w1)".to_string()];
+        step.needs = vec!["drained(w1)".into()];
         (step.timeout, step.retry.times) = (1_000, 3);
     });
     let mut driver = started(&[drain, install, uncordon]);
@@ -405,7 +405,7 @@ fn a_resumed_run_starts_no_step_on_a_node_that_it_cannot_drain_again() {
 fn the_second_interrupt_ends_a_repeated_drain() {
     let [drain, _, uncordon] = upgrade_w1();
     let install = Element::Step("install", |step| {
-        (step.needs, step.long) = (vec!["drained(w1)".to_string()], true);
+        (step.needs, step.long) = (vec!["drained(w1)".into()], true);
     });
     let mut driver = started(&[drain, install, uncordon]);
     driver.start("drain");
@@ -447,7 +447,7 @@ fn a_node_that_is_in_service_again_needs_a_place_again() {
 fn a_drain_that_was_left_out_is_repeated_only_if_the_node_was_drained_before_the_run() {
     let [_, install, uncordon] = upgrade_w1();
     let drain = Element::Step("drain", |step| {
-        step.ensures = vec!["drained(w1)".to_string()];
+        step.ensures = vec!["drained(w1)".into()];
         step.work = Work::NotNeeded("nothing after it needs drained(w1)".to_string());
     });
     let mut driver = started(&[drain, install, uncordon]);
@@ -478,15 +478,15 @@ fn a_drain_that_was_left_out_is_repeated_only_if_the_node_was_drained_before_the
 fn a_node_that_was_drained_before_the_run_and_again_in_it_is_uncordoned() {
     let [_, install, _] = upgrade_w1();
     let drain = Element::Step("drain", |step| {
-        step.ensures = vec!["drained(w1)".to_string()];
+        step.ensures = vec!["drained(w1)".into()];
         step.work = Work::NotNeeded("nothing after it needs drained(w1)".to_string());
     });
     let uncordon = Element::Step("uncordon", |step| {
-        step.ends = vec!["drained(w1)".to_string()];
+        step.ends = vec!["drained(w1)".into()];
         step.work = Work::Done("cordoned by another client".into());
     });
     let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Pause(String::new()), &[drain, install, uncordon]));
-    plan.holds = vec!["drained(w1)".to_string()];
+    plan.holds = vec!["drained(w1)".into()];
     let mut driver = TestDriver::new(&Arc::new(plan));
     start(&mut driver);
     driver.start("install");
@@ -532,7 +532,7 @@ fn upgrade_workers(workers: &[&str], batch: usize) -> Arc<Plan> {
     let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Pause(String::new()), &elements));
     for step in &mut plan.steps {
         let Some((node, name)) = step.key.split_once('/') else { continue };
-        let claims = vec![format!("drained({node})")];
+        let claims = vec![format!("drained({node})").into()];
         step.node = Some(node.to_string());
         match name {
             "drain" => step.ensures = claims,

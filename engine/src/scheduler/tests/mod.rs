@@ -170,6 +170,7 @@ pub(super) fn ask_about_lanes(plan: &mut Plan, mut about: impl FnMut(&Lanes) -> 
 
 fn blank(key: String, scope: ScopeId, vertex: NodeIndex) -> Step {
     Step {
+        kind: Default::default(),
         key,
         action: "work".into(),
         text: "work".into(),
@@ -217,6 +218,7 @@ pub(super) fn undo_step() -> UndoStep {
 pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
+            takes: Default::default(),
             title: "made by hand".into(),
             params: IndexMap::new(),
             origins: IndexMap::new(),
