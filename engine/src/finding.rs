@@ -1,6 +1,7 @@
 //! The findings of a check. Each has a name, so that a user can accept one finding while the rest of the
 //! check still applies.
 
+use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
 use crate::event::Failure;
@@ -69,13 +70,9 @@ impl Failure {
     /// Creates the failure of a check from its findings. A retry does not help.
     pub fn of(findings: Vec<Finding>) -> Failure {
         let messages: Vec<String> = findings.iter().map(Finding::message).collect();
-        let mut hints: Vec<&str> = Vec::new();
-        for Finding { hint, .. } in &findings {
-            if !hint.is_empty() && !hints.contains(&hint.as_str()) {
-                hints.push(hint);
-            }
-        }
-        let hint = hints.join("; ");
+        let hints: IndexSet<&str> =
+            findings.iter().map(|finding| finding.hint.as_str()).filter(|hint| !hint.is_empty()).collect();
+        let hint = Vec::from_iter(hints).join("; ");
         Failure { findings, ..Failure::last(messages.join("; ")).with_hint(hint) }
     }
 

@@ -124,6 +124,11 @@ impl Node {
         self.control_plane && self.etcd && !self.etcd_service
     }
 
+    /// Returns whether the node belongs to the cluster, and is not a control plane node.
+    pub fn is_worker(&self) -> bool {
+        !self.control_plane && !self.outside_cluster
+    }
+
     /// Returns the pool, taken from the labels that users and common installers set. Empty if there is none.
     pub fn pool(&self) -> &str {
         let labels =
@@ -189,7 +194,7 @@ impl Facts for Inventory {
         match set {
             Set::Nodes => of(|n| !n.outside_cluster),
             Set::ControlPlane => of(|n| n.control_plane),
-            Set::Workers => of(|n| !n.control_plane && !n.outside_cluster),
+            Set::Workers => of(Node::is_worker),
             Set::Etcd => of(|n| n.etcd),
         }
     }
@@ -203,7 +208,7 @@ impl Facts for Inventory {
             "control_plane" => Value::Bool(n.control_plane),
             "etcd" => Value::Bool(n.etcd),
             "stacked" => Value::Bool(n.stacked()),
-            "worker" => Value::Bool(!n.control_plane && !n.outside_cluster),
+            "worker" => Value::Bool(n.is_worker()),
             "taints" => Value::List(n.taints.iter().map(|taint| text(taint)).collect()),
             "gpu" => Value::Number(i64::try_from(n.gpu).unwrap_or(i64::MAX)),
             "zone" => text(n.labels.get("topology.kubernetes.io/zone").map_or("", String::as_str)),

@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::program::Effect;
 
-use super::facts::{Fact, Facts};
-use super::{Judge, Law, Violation, is_command, kept_out};
+use super::facts::Fact;
+use super::{Judge, Law, is_command, kept_out};
 use crate::claim::Name;
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId};
@@ -32,7 +32,7 @@ fn is_tainted(node: &Node) -> bool {
 
 /// Returns whether all workers have taints. The pods then tolerate them.
 pub fn has_only_tainted_workers(inventory: &Inventory) -> bool {
-    let mut workers = inventory.nodes.values().filter(|node| !node.control_plane && !node.outside_cluster);
+    let mut workers = inventory.nodes.values().filter(|node| node.is_worker());
     workers.all(|node| node.windows || is_tainted(node))
 }
 
@@ -56,27 +56,33 @@ pub(super) fn room(inventory: &Inventory) -> HashSet<&str> {
     nodes.filter(takes_pods).map(|node| node.name.as_str()).collect()
 }
 
-pub(super) fn judge(judge: &mut Judge<'_>, inventory: &Inventory, facts: &Facts<'_>) {
+/// Returns the two groups of servers that need a majority, each with its name in messages.
+pub(super) fn servers(inventory: &Inventory) -> [(HashSet<&str>, &'static str); 2] {
+    let names = |is_one: fn(&Node) -> bool| {
+        inventory.nodes.values().filter(|node| is_one(node)).map(|node| node.name.as_str()).collect()
+    };
+    [(names(|node| node.control_plane), "control plane nodes"), (names(|node| node.etcd), "members of etcd")]
+}
+
+pub(super) fn judge(judge: &mut Judge<'_>) {
     let leaves = |fact: &&Fact<'_>| fact.name.is_departure() && !fact.is_done;
-    let departures: Vec<&Fact<'_>> = facts.ensured.iter().filter(leaves).collect();
+    let departures: Vec<&Fact<'_>> = judge.facts.ensured.iter().filter(leaves).collect();
     if departures.is_empty() {
         return;
     }
-    judge_workers(judge, inventory, &departures);
-    let servers = |is_one: fn(&Node) -> bool| -> HashSet<&str> {
-        inventory.nodes.values().filter(|node| is_one(node)).map(|node| node.name.as_str()).collect()
-    };
+    judge_workers(judge, &departures);
     let known = judge.found.len();
-    judge_majority(judge, facts, &departures, &servers(|node| node.control_plane), "control plane nodes");
-    // These are mostly the same nodes.
-    if judge.found.len() == known {
-        judge_majority(judge, facts, &departures, &servers(|node| node.etcd), "members of etcd");
+    for (servers, what) in servers(judge.inventory) {
+        // Both groups have mostly the same nodes.
+        if judge.found.len() == known {
+            judge_majority(judge, &departures, &servers, what);
+        }
     }
 }
 
 /// Reports a plan that drains the last worker although no step before can have added a new one.
-fn judge_workers(judge: &mut Judge<'_>, inventory: &Inventory, departures: &[&Fact<'_>]) {
-    let (plan, room) = (judge.plan, room(inventory));
+fn judge_workers(judge: &mut Judge<'_>, departures: &[&Fact<'_>]) {
+    let (plan, room) = (judge.plan, room(judge.inventory));
     let deletions = departures.iter().filter(|fact| fact.name == Name::Deleted && room.contains(fact.of));
     let deletions: HashMap<&str, StepId> = deletions.map(|fact| (fact.of, fact.step)).collect();
     let Some((node, last)) = deletions.iter().max_by_key(|(_, step)| **step) else { return };
@@ -100,26 +106,16 @@ fn judge_workers(judge: &mut Judge<'_>, inventory: &Inventory, departures: &[&Fa
         return;
     }
     let others = deletions.values().copied().filter(|other| other != last).max();
-    judge.report(Violation {
-        law: Law::Budget,
-        step,
-        text: format!("the playbook deletes all {} workers that can take pods, and adds no new one", room.len()),
-        schedule: judge.schedule(others.into_iter().chain([step, *last])),
-        fix: "check which nodes the `each` selects; to change to new workers, create them first and wait for them with \
-              `wait until`"
-            .to_string(),
-    });
+    let text =
+        format!("the playbook deletes all {} workers that can take pods, and adds no new one", room.len());
+    let fix = "check which nodes the `each` selects; to change to new workers, create them first and wait for them with \
+               `wait until`";
+    judge.report(Law::Budget, step, &[others.as_slice(), &[step, *last]].concat(), text, fix);
 }
 
 /// Reports steps after which fewer than a majority of the servers are left. Also reports a server that goes out of service
 /// while so many have left that the others need it.
-fn judge_majority(
-    judge: &mut Judge<'_>,
-    facts: &Facts<'_>,
-    departures: &[&Fact<'_>],
-    servers: &HashSet<&str>,
-    what: &str,
-) {
+fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &HashSet<&str>, what: &str) {
     const LAW: Law = Law::OneControlPlaneAtATime;
     let (plan, all) = (judge.plan, servers.len());
     let departures: Vec<&&Fact<'_>> = departures.iter().filter(|fact| servers.contains(fact.of)).collect();
@@ -130,8 +126,8 @@ fn judge_majority(
     let is_wanted = |id: &StepId| plan.step(*id).work.is_wanted();
     let joins = plan.ids().filter(is_wanted).filter_map(|id| Some((rejoined(plan.step(id))?, id)));
     let joins: Vec<(&str, StepId)> = joins.filter(|(node, _)| servers.contains(node)).collect();
-    for fact in facts.ensured.iter().filter(|fact| servers.contains(fact.of) && !fact.is_done) {
-        let (id, order) = (fact.step, &judge.order);
+    for fact in judge.facts.ensured.iter().filter(|fact| servers.contains(fact.of) && !fact.is_done) {
+        let (id, order) = (fact.step, judge.order);
         let leaves = fact.name.is_departure();
         let is_outage = fact.name == Name::Interrupted && fact.disrupts && rejoined(plan.step(id)).is_none();
         if !(leaves || is_outage) || !judge.is_new(id, LAW) {
@@ -162,16 +158,11 @@ fn judge_majority(
             (false, _) => left + 1 < FEWEST_WITH_SPARE,
         };
         if is_broken {
-            judge.report(Violation {
-                law: LAW,
-                step: id,
-                text: format!("{}, and then only {left} of the {all} {what} would be in service", judge.can_run(id)),
-                schedule: judge.schedule(gone.into_iter().chain([id])),
-                fix: "write `join node` in the same `each` that removes the node, as std/node-replace does; a new node with \
-                      another name must join before the run"
-                    .to_string(),
-            });
-            return;
+            let start = judge.can_run(id);
+            let text = format!("{start}, and then only {left} of the {all} {what} would be in service");
+            let fix = "write `join node` in the same `each` that removes the node, as std/node-replace does; a new node with \
+                       another name must join before the run";
+            return judge.report(LAW, id, &[gone, vec![id]].concat(), text, fix);
         }
     }
 }

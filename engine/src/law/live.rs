@@ -9,7 +9,7 @@ use dsl::value::Version;
 
 use super::departures::{deleted, rejoined};
 use super::versions::{Kind, components, own_version, server_version};
-use super::{Law, interrupted, is_allowed};
+use super::{Law, interrupted};
 use crate::claim::{Claim, Name};
 use crate::inventory::Inventory;
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
@@ -68,12 +68,12 @@ impl Guard {
     /// Returns the control plane node or the host of etcd that a step can interrupt.
     pub(crate) fn server<'s>(&self, step: &'s Step) -> Option<&'s str> {
         let node = taken_out(step).or_else(|| interrupted(step));
-        node.filter(|node| self.servers.contains(*node) && !is_allowed(step, Law::OneControlPlaneAtATime))
+        node.filter(|node| self.servers.contains(*node) && !step.allows(Law::OneControlPlaneAtATime))
     }
 
     /// Returns the worker that a step drains or deletes, if the plan also lets workers leave.
     fn emptied<'s>(&self, step: &'s Step) -> Option<&'s str> {
-        let counts = !self.leaving.is_empty() && !is_allowed(step, Law::Budget);
+        let counts = !self.leaving.is_empty() && !step.allows(Law::Budget);
         counts.then(|| kept_out(step).or_else(|| deleted(step))).flatten()
     }
 
@@ -94,9 +94,8 @@ impl Guard {
         // A repair often needs a command on a healthy node first. A loop over both nodes is not such a repair.
         let is_repaired = |broken: &str| {
             let is_lane = |lane| matches!(&plan.scope(lane).kind, ScopeKind::Lane { of, .. } if of == broken);
-            let in_loop = plan.around(step.scope).any(|scope| {
-                matches!(&plan.scope(scope).kind, ScopeKind::Each(lanes) if lanes.lanes.iter().copied().any(is_lane))
-            });
+            let mut loops = plan.around(step.scope).filter_map(|scope| plan.lanes(scope));
+            let in_loop = loops.any(|each| each.lanes.iter().copied().any(is_lane));
             let changes_it = |later: &Step| later.changes() && later.node.as_deref() == Some(broken);
             !in_loop && plan.steps[id.0 as usize..].iter().any(changes_it)
         };
@@ -131,10 +130,8 @@ impl Guard {
 impl LiveCluster {
     /// Returns whether a control plane node or a host of etcd is out of service.
     pub(crate) fn is_broken(&self, node: &str) -> bool {
-        self.control_plane
-            .iter()
-            .chain(&self.etcd)
-            .any(|server| server.node == node && server.problem.is_some())
+        let mut servers = self.control_plane.iter().chain(&self.etcd);
+        servers.any(|server| server.node == node && server.problem.is_some())
     }
 
     /// Forgets the failed workers that a plan never takes out of service. In a large cluster, some always fail.
@@ -210,26 +207,26 @@ pub(crate) fn cordoned(claims: &[Claim]) -> Option<&str> {
     claims.iter().find(|claim| claim.name.is_cordoned()).map(Claim::subject)
 }
 
-/// Returns the steps that drain each node, in order.
+/// Returns the steps that claim to drain each node, in order. These include the tasks of the user.
 pub(crate) fn drains(plan: &Plan) -> HashMap<String, Vec<StepId>> {
     let mut drains: HashMap<String, Vec<StepId>> = HashMap::new();
     for id in plan.ids() {
-        let step = plan.step(id);
-        // If a command of the user drains the node, the user decides how to undo this, and kup cannot simply repeat it.
-        if step.undo == Undo::Itself
-            && let Some(node) = Name::Drained.subject_in(&step.ensures)
-        {
+        for node in Name::Drained.subjects_in(&plan.step(id).ensures) {
             drains.entry(node.to_string()).or_default().push(id);
         }
     }
     drains
 }
 
+/// Returns whether kup can repeat a drain. If a command of the user drains the node, the user decides how to undo this.
+pub(crate) fn is_repeatable(drain: &Step) -> bool {
+    drain.undo == Undo::Itself
+}
+
 /// Returns the node that must be drained before a step, and before its undo.
 pub fn needs_drained(step: &Step) -> Option<&str> {
-    Name::Drained
-        .subject_in(&step.needs)
-        .filter(|_| !is_allowed(step, Law::DrainFirst) && !keeps_kubelet_minor(step))
+    let node = Name::Drained.subject_in(&step.needs);
+    node.filter(|_| !step.allows(Law::DrainFirst) && !keeps_kubelet_minor(step))
 }
 
 /// Returns the node that must be drained before the undo of a step, unless its `undo` block drains it.
@@ -265,7 +262,7 @@ pub(crate) fn conflict(
     cluster: &LiveCluster,
     places: Option<&Places<'_>>,
 ) -> Option<Conflict> {
-    let node = taken_out(step).filter(|_| !is_allowed(step, Law::OneControlPlaneAtATime));
+    let node = taken_out(step).filter(|_| !step.allows(Law::OneControlPlaneAtATime));
     node.and_then(|node| outage(node, cluster, &|_| false))
         .or_else(|| skew(step, current, desired, cluster))
         .or_else(|| places.and_then(|places| full_batch(step, places)))
@@ -304,7 +301,7 @@ fn skew(step: &Step, current: &str, desired: &str, cluster: &LiveCluster) -> Opt
             };
             // A step may reduce a skew that exists before it.
             let accepted = minor(current).map_or(0, |current| kind.skew(current, version));
-            if kind.skew(to, version) <= accepted || is_allowed(step, law) {
+            if kind.skew(to, version) <= accepted || step.allows(law) {
                 return None;
             }
             let (component, node) = (kind.describe(of), &server.node);
@@ -345,7 +342,7 @@ pub fn held_without(plan: &Plan, inventory: &Inventory, skipped: StepId) -> Vec<
 fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
     const LAW: Law = Law::Budget;
     let Places { batch, taken, failed } = places;
-    if is_allowed(step, LAW) || taken + failed.len() <= batch.unwrap_or(1) {
+    if step.allows(LAW) || taken + failed.len() <= batch.unwrap_or(1) {
         return None;
     }
     let first = failed.first()?;

@@ -17,6 +17,7 @@ mod tests;
 mod versions;
 
 use std::collections::HashSet;
+use std::sync::LazyLock;
 
 use dsl::program::{Effect, Kind, OnFailure};
 use dsl::span::Span;
@@ -24,7 +25,9 @@ use dsl::span::Span;
 pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
 use self::facts::Facts;
-pub(crate) use self::live::{Conflict, Guard, Places, conflict, cordoned, drains, undo_needs_drained};
+pub(crate) use self::live::{
+    Conflict, Guard, Places, conflict, cordoned, drains, is_repeatable, undo_needs_drained,
+};
 pub use self::live::{
     LiveCluster, LiveServer, held_without, kept_out, needs_drained, returned, started, stopped, taken_out,
     upgraded_server,
@@ -40,6 +43,11 @@ use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
 
 /// The folder with the static pods of kubeadm.
 const MANIFESTS: &str = "/etc/kubernetes/manifests/";
+
+/// The table of the laws. It has a line for each [`Law`], in the same order, and at least two spaces between its columns.
+static DEFINITIONS: LazyLock<Vec<Vec<&str>>> = LazyLock::new(|| {
+    include_str!("laws.txt").lines().map(|line| line.splitn(3, "  ").map(str::trim).collect()).collect()
+});
 
 /// A law: a rule that no plan may break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -79,48 +87,8 @@ impl Law {
     ];
 
     /// Returns the code, the name and the rule in one sentence. The page of the code has the name as its title.
-    fn definition(self) -> [&'static str; 3] {
-        match self {
-            Law::ControlPlaneFirst => [
-                "K0801",
-                "control-plane-first",
-                "a worker gets a new minor version after every API server has it",
-            ],
-            Law::OneControlPlaneAtATime => [
-                "K0802",
-                "one-control-plane-at-a-time",
-                "only one control plane node, or one member of etcd, is out of service at a time",
-            ],
-            Law::NoSkew => [
-                "K0803",
-                "no-skew",
-                "no component is newer than an API server, and no kubelet is more than three minor versions older",
-            ],
-            Law::OneMinorAtATime => {
-                ["K0804", "one-minor-at-a-time", "an API server does not skip a minor version"]
-            }
-            Law::SnapshotFirst => [
-                "K0805",
-                "snapshot-first",
-                "a snapshot of etcd is complete before the first change to a control plane",
-            ],
-            Law::DrainFirst => {
-                ["K0806", "drain-first", "a node is drained before a step interrupts its pods"]
-            }
-            Law::Budget => [
-                "K0807",
-                "budget",
-                "no more nodes are out of service than `batch` allows; a drained node is out of service until it is \
-                 uncordoned or deleted",
-            ],
-            Law::UndoOrSaySo => [
-                "K0808",
-                "undo-or-say-so",
-                "with `on failure { rollback }`, each step has an undo or a reason why it needs none; this is only a \
-                 warning",
-            ],
-            Law::NeedsFirst => ["K0809", "needs-first", "what a task `needs` is ensured before it"],
-        }
+    fn definition(self) -> &'static [&'static str] {
+        &DEFINITIONS[self as usize]
     }
 
     /// Returns the code, for example `K0806`.
@@ -158,20 +126,27 @@ pub struct Violation {
 /// Returns the laws that some schedule of the plan breaks, in the order of the plan. There is at most one violation for
 /// each line of the playbook and law.
 pub fn violations(plan: &Plan, inventory: &Inventory) -> Vec<Violation> {
-    let (order, found, broken) = (Order::new(plan), Vec::new(), HashSet::new());
-    let mut judge = Judge { plan, order, found, broken, has_overlap: false };
-    let facts = Facts::new(plan);
-    let versions = Versions::new(plan, inventory, &facts, &judge.order);
+    let (order, facts) = (&Order::new(plan), &Facts::new(plan));
+    let mut judge = Judge {
+        plan,
+        inventory,
+        order,
+        facts,
+        found: Vec::new(),
+        broken: HashSet::new(),
+        has_overlap: false,
+    };
+    let versions = Versions::new(&judge);
     versions.judge_hops(&mut judge);
     versions.judge_skew(&mut judge);
-    let outages = Outages::new(plan, inventory, &facts);
+    let outages = Outages::new(&judge);
     outages.judge_control_plane(&mut judge);
     outages.judge_batches(&mut judge);
-    needs::judge(&mut judge, inventory, &facts, &versions);
-    needs::judge_reboots(&mut judge, &facts);
-    needs::judge_restores(&mut judge, inventory, &facts);
-    departures::judge(&mut judge, inventory, &facts);
-    rollback::judge(&mut judge, inventory, &versions);
+    needs::judge(&mut judge, &versions);
+    needs::judge_reboots(&mut judge);
+    needs::judge_restores(&mut judge);
+    departures::judge(&mut judge);
+    rollback::judge(&mut judge, &versions);
     judge.judge_undo();
     judge.found.sort_by_key(|violation| (violation.step, violation.law));
     judge.found
@@ -209,10 +184,12 @@ fn can_run(step: &Step) -> String {
     format!("`{}` can run{on}", step.short_text())
 }
 
-/// The violations found so far.
+/// The plan that is judged, and the violations found so far.
 struct Judge<'p> {
     plan: &'p Plan,
-    order: Order<'p>,
+    inventory: &'p Inventory,
+    order: &'p Order<'p>,
+    facts: &'p Facts<'p>,
     found: Vec<Violation>,
     /// The lines of the violations, with the laws.
     broken: HashSet<(Span, Law)>,
@@ -224,18 +201,23 @@ impl Judge<'_> {
     /// Returns whether a violation at a step counts. The playbook can allow it, and each line is reported once.
     fn is_new(&self, id: StepId, law: Law) -> bool {
         let step = self.plan.step(id);
-        !is_allowed(step, law) && !self.broken.contains(&(step.span, law))
+        !step.allows(law) && !self.broken.contains(&(step.span, law))
     }
 
-    fn report(&mut self, violation: Violation) {
+    /// Reports a violation at a step. `steps` are those of the schedule.
+    fn report(&mut self, law: Law, step: StepId, steps: &[StepId], text: String, fix: &str) {
+        self.add(Violation { law, step, text, schedule: self.schedule(steps), fix: fix.to_string() });
+    }
+
+    fn add(&mut self, violation: Violation) {
         self.broken.insert((self.plan.step(violation.step).span, violation.law));
         self.found.push(violation);
     }
 
     /// Describes steps in an order in which they can run. Steps without an order stay as they are given.
-    fn schedule(&self, steps: impl IntoIterator<Item = StepId>) -> Vec<String> {
+    fn schedule(&self, steps: &[StepId]) -> Vec<String> {
         let mut sorted: Vec<StepId> = Vec::new();
-        for id in steps {
+        for id in steps.iter().copied() {
             if !sorted.contains(&id) {
                 let later = sorted.iter().position(|other| self.order.is_before(id, *other));
                 sorted.insert(later.unwrap_or(sorted.len()), id);
@@ -250,14 +232,12 @@ impl Judge<'_> {
 
     /// Returns the innermost block that contains two steps, if they can run at the same time.
     fn side_by_side(&self, a: StepId, b: StepId) -> Option<&ScopeKind> {
-        let (plan, order) = (self.plan, &self.order);
+        let (plan, order) = (self.plan, self.order);
         if a == b || order.is_before(a, b) || order.is_before(b, a) {
             return None;
         }
         order.decisions([a, b])?;
-        let mut around = plan.around(plan.step(a).scope);
-        let common = around.find(|scope| plan.around(plan.step(b).scope).any(|other| other == *scope))?;
-        let kind = &plan.scope(common).kind;
+        let kind = &plan.scope(plan.common_scope(a, b)?).kind;
         (!matches!(kind, ScopeKind::Each(lanes) if lanes.is_sequence())).then_some(kind)
     }
 
@@ -270,18 +250,10 @@ impl Judge<'_> {
             let step = self.plan.step(id);
             let Undo::OneWay(why) = &step.undo else { continue };
             if step.changes() && self.is_new(id, Law::UndoOrSaySo) {
-                self.report(Violation {
-                    law: Law::UndoOrSaySo,
-                    step: id,
-                    text: format!("after `{}`, a rollback is impossible: {why}", step.action),
-                    schedule: self.schedule([id]),
-                    fix: "add an `undo` block to the step, or `allow undo-or-say-so \"reason\"`".to_string(),
-                });
+                let text = format!("after `{}`, a rollback is impossible: {why}", step.action);
+                let fix = "add an `undo` block to the step, or `allow undo-or-say-so \"reason\"`";
+                self.report(Law::UndoOrSaySo, id, &[id], text, fix);
             }
         }
     }
-}
-
-fn is_allowed(step: &Step, law: Law) -> bool {
-    step.allow.iter().any(|(name, _)| name == law.name())
 }

@@ -8,7 +8,7 @@ use dsl::value::Value;
 
 use super::facts::{Fact, Facts};
 use super::versions::{Versions, components};
-use super::{Judge, Law, Violation, is_command, kept_out, returned, started, stopped};
+use super::{Judge, Law, is_command, kept_out, returned, started, stopped};
 use crate::claim::{Claim, Name};
 use crate::inventory::Inventory;
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
@@ -35,13 +35,9 @@ pub(crate) fn is_needless_drain(need: &Claim, ensures: &[Claim], inventory: &Inv
     node.outside_cluster || (is_plain && components(ensures).next().is_none())
 }
 
-pub(super) fn judge(
-    judge: &mut Judge<'_>,
-    inventory: &Inventory,
-    facts: &Facts<'_>,
-    versions: &Versions<'_>,
-) {
-    let claims = claims(judge.plan, facts);
+pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
+    let Judge { plan, inventory, facts, .. } = *judge;
+    let claims = claims(plan, facts);
     if claims.is_empty() {
         return;
     }
@@ -55,7 +51,7 @@ pub(super) fn judge(
             continue;
         }
         let Some(ended) = breach(judge, id, claim) else { continue };
-        if law == Law::DrainFirst && is_in_place(judge, judge.plan.step(id), id, need.of, versions) {
+        if law == Law::DrainFirst && is_in_place(plan.step(id), id, need.of, versions) {
             continue;
         }
         let beside = ended.first().and_then(|end| judge.side_by_side(id, *end));
@@ -63,7 +59,7 @@ pub(super) fn judge(
             continue;
         }
         // A command needs nothing itself, so its task does. One report for the task is enough.
-        let task = task_around(judge.plan, id).filter(|_| need.is_command);
+        let task = task_around(plan, id).filter(|_| need.is_command);
         let fact = need.claim.split('(').next();
         if task.is_some_and(|task| !tasks.insert((task, fact))) {
             continue;
@@ -71,13 +67,8 @@ pub(super) fn judge(
         let before = task.map_or("this step".to_string(), |task| format!("`{task}`"));
         let (text, fix) = describe(judge, need, ended.is_empty(), &before);
         let fix = unusual_fix(judge, need, claim, ended.first()).unwrap_or(fix);
-        judge.report(Violation {
-            law,
-            step: id,
-            text: format!("{} {text}", judge.can_run(id)),
-            schedule: judge.schedule(ended.into_iter().chain([id])),
-            fix,
-        });
+        let text = format!("{} {text}", judge.can_run(id));
+        judge.report(law, id, &[ended, vec![id]].concat(), text, &fix);
     }
 }
 
@@ -99,21 +90,7 @@ fn describe(judge: &Judge<'_>, need: &Fact<'_>, is_missing: bool, before: &str) 
             ("before a snapshot of etcd is complete".to_string(), snapshot_fix(judge.plan, need.step))
         }
         (Name::Drained, true) => {
-            let (plan, step) = (judge.plan, judge.plan.step(need.step));
-            let mut fix = format!("write `drain` before {before}");
-            let is_returned = |other: &Step| returned(other) == Some(need.of);
-            if !plan.steps[need.step.0 as usize..].iter().any(is_returned) {
-                fix.push_str(", and `uncordon` after the last step of the node");
-            }
-            let is_local =
-                |other: &Step| is_command(other) && other.node.is_none() && other.scope == step.scope;
-            if plan.steps[..need.step.0 as usize].iter().any(is_local) {
-                fix.push_str(
-                    "; if your own commands do this, put them into tasks with `ensures drained(node)` and \
-                     `ends drained(node)`",
-                );
-            }
-            ("before the node is drained".to_string(), fix)
+            ("before the node is drained".to_string(), drain_fix(judge.plan, need, before))
         }
         (Name::Drained, false) => {
             ("after the node is uncordoned".to_string(), "uncordon the node after this step".to_string())
@@ -127,6 +104,22 @@ fn describe(judge: &Judge<'_>, need: &Fact<'_>, is_missing: bool, before: &str) 
             format!("write the step that ends `{claim}` after this step"),
         ),
     }
+}
+
+/// Returns how to drain a node before the step or the task `before`.
+fn drain_fix(plan: &Plan, need: &Fact<'_>, before: &str) -> String {
+    let (earlier, later) = plan.steps.split_at(need.step.0 as usize);
+    let mut fix = format!("write `drain` before {before}");
+    if !later.iter().any(|other| returned(other) == Some(need.of)) {
+        fix.push_str(", and `uncordon` after the last step of the node");
+    }
+    let is_local = |other: &Step| is_command(other) && other.node.is_none() && other.scope == later[0].scope;
+    if earlier.iter().any(is_local) {
+        fix.push_str(
+            "; if your own commands do this, put them into tasks with `ensures drained(node)` and `ends drained(node)`",
+        );
+    }
+    fix
 }
 
 /// Returns how to save etcd before a step.
@@ -154,7 +147,7 @@ fn unusual_fix(
     claim: &History,
     ended: Option<&StepId>,
 ) -> Option<String> {
-    let (id, order) = (need.step, &judge.order);
+    let (id, order) = (need.step, judge.order);
     if let Some(end) = ended {
         return (!order.is_before(*end, id)).then(|| order_fix(judge, id, *end));
     }
@@ -187,8 +180,8 @@ fn order_fix(judge: &Judge<'_>, first: StepId, second: StepId) -> String {
 }
 
 /// Reports reboots that can interrupt another change of their node.
-pub(super) fn judge_reboots(judge: &mut Judge<'_>, facts: &Facts<'_>) {
-    let plan = judge.plan;
+pub(super) fn judge_reboots(judge: &mut Judge<'_>) {
+    let Judge { plan, facts, .. } = *judge;
     let mut reboots: HashMap<&str, Vec<StepId>> = HashMap::new();
     for fact in facts.ensured.iter().filter(|fact| fact.name == Name::Kernel && !fact.is_done) {
         reboots.entry(fact.of).or_default().push(fact.step);
@@ -205,25 +198,17 @@ pub(super) fn judge_reboots(judge: &mut Judge<'_>, facts: &Facts<'_>) {
         for reboot in own.into_iter().flatten().copied() {
             if judge.side_by_side(id, reboot).is_some() && judge.is_new(reboot, Law::DrainFirst) {
                 judge.has_overlap = true;
-                judge.report(Violation {
-                    law: Law::DrainFirst,
-                    step: reboot,
-                    text: format!(
-                        "{} during `{}`, and interrupts it",
-                        judge.can_run(reboot),
-                        step.short_text()
-                    ),
-                    schedule: judge.schedule([id, reboot]),
-                    fix: order_fix(judge, id, reboot),
-                });
+                let text =
+                    format!("{} during `{}`, and interrupts it", judge.can_run(reboot), step.short_text());
+                judge.report(Law::DrainFirst, reboot, &[id, reboot], text, &order_fix(judge, id, reboot));
             }
         }
     }
 }
 
 /// Reports a restore of etcd while a member or its API server still runs. etcd would then have two histories.
-pub(super) fn judge_restores(judge: &mut Judge<'_>, inventory: &Inventory, facts: &Facts<'_>) {
-    let plan = judge.plan;
+pub(super) fn judge_restores(judge: &mut Judge<'_>) {
+    let Judge { plan, inventory, facts, .. } = *judge;
     let is_restore = |fact: &&Fact<'_>| {
         fact.name == Name::Interrupted
             && fact.disrupts
@@ -253,13 +238,8 @@ pub(super) fn judge_restores(judge: &mut Judge<'_>, inventory: &Inventory, facts
         if let Some((node, pod)) = pods.find(|(node, pod)| runs(node, pod))
             && judge.is_new(id, Law::NeedsFirst)
         {
-            judge.report(Violation {
-                law: Law::NeedsFirst,
-                step: id,
-                text: format!("{} while {pod} still runs on {node}", judge.can_run(id)),
-                schedule: judge.schedule([id]),
-                fix: RESTORE_FIX.to_string(),
-            });
+            let text = format!("{} while {pod} still runs on {node}", judge.can_run(id));
+            judge.report(Law::NeedsFirst, id, &[id], text, RESTORE_FIX);
         }
     }
 }
@@ -277,7 +257,7 @@ pub(super) fn law_of(need: Name) -> Option<Law> {
 }
 
 /// Returns the steps that ensure and end the claims that steps need.
-fn claims<'p>(plan: &Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
+fn claims<'p>(plan: &'p Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
     let mut claims: HashMap<&str, History> = HashMap::with_capacity(facts.needed.len());
     for need in facts.needed.iter().filter(|need| law_of(need.name).is_some()) {
         claims.entry(need.claim).or_default();
@@ -286,51 +266,36 @@ fn claims<'p>(plan: &Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
         return claims;
     }
     for claim in &plan.holds {
-        if let Some(claim) = claims.get_mut(&**claim) {
-            claim.holds = true;
-        }
+        claims.entry(claim).and_modify(|claim| claim.holds = true);
     }
     // Almost every step ensures something, but most plans only need drains and snapshots.
     let has_others = facts.needed.iter().any(|need| law_of(need.name) == Some(Law::NeedsFirst));
-    let is_read = |fact: &&Fact<'_>| match law_of(fact.name) {
-        Some(Law::NeedsFirst) => has_others,
-        Some(_) => true,
-        None => false,
-    };
+    let is_read =
+        |fact: &&Fact<'_>| law_of(fact.name).is_some_and(|law| has_others || law != Law::NeedsFirst);
     for fact in facts.ensured.iter().filter(is_read) {
-        if let Some(claim) = claims.get_mut(fact.claim) {
-            match fact.is_done {
-                // The work of such a step was done before the run, so its claims are true from the start.
-                true => claim.holds = true,
-                false => claim.ensured.push(fact.step),
-            }
-        }
+        claims.entry(fact.claim).and_modify(|claim| match fact.is_done {
+            // The work of such a step was done before the run, so its claims are true from the start.
+            true => claim.holds = true,
+            false => claim.ensured.push(fact.step),
+        });
     }
     for fact in facts.ended.iter().filter(is_read) {
-        if let Some(claim) = claims.get_mut(fact.claim) {
-            claim.ended.push(fact.step);
-        }
+        claims.entry(fact.claim).and_modify(|claim| claim.ended.push(fact.step));
     }
     claims
 }
 
 /// Returns whether a step only installs or starts another patch release of the kubelet. This needs no drain:
 /// <https://kubernetes.io/releases/version-skew-policy/#kubelet-1>. The step has the id `id`, or is in the `undo` block there.
-pub(super) fn is_in_place(
-    judge: &Judge<'_>,
-    step: &Step,
-    id: StepId,
-    node: &str,
-    versions: &Versions<'_>,
-) -> bool {
+pub(super) fn is_in_place(step: &Step, id: StepId, node: &str, versions: &Versions<'_>) -> bool {
     step.ensures.iter().chain(&step.follows).any(|claim| claim.is(Name::KubeletInstalled, node))
-        && versions.keeps_kubelet_minor(id, node, &judge.order)
+        && versions.keeps_kubelet_minor(id, node)
 }
 
 /// Returns `None` if a claim holds before a step in every schedule. Otherwise returns the last step that can end it
 /// before, if there is one.
 pub(super) fn breach(judge: &Judge<'_>, id: StepId, claim: &History) -> Option<Vec<StepId>> {
-    let order = &judge.order;
+    let order = judge.order;
     let made = order.decisions([id])?;
     let mut ended: Vec<StepId> =
         claim.ended.iter().copied().filter(|end| *end != id && !order.is_before(id, *end)).collect();

@@ -5,6 +5,7 @@
 //! answer the question, and no pair of steps needs a search of the graph.
 
 use std::cell::OnceCell;
+use std::ops::Range;
 
 use super::conditions::{Conditions, Decision};
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
@@ -182,37 +183,16 @@ impl Block {
 
 /// Computes the position of each step if the branches of each `parallel` run in reverse order.
 fn reverse(plan: &Plan, steps: &mut [Place]) {
-    let empty = Block { first: u32::MAX, end: 0, reverse: 0, canaries: None };
-    let mut blocks = vec![empty; plan.scopes.len()];
-    for (id, step) in (0..).zip(&*steps) {
-        let block = &mut blocks[step.scope.0 as usize];
-        (block.first, block.end) = (block.first.min(id), id + 1);
-    }
-    for (i, scope) in plan.scopes.iter().enumerate().rev() {
-        let Block { first, end, .. } = blocks[i];
-        if let Some(parent) = scope.parent {
-            let outer = &mut blocks[parent.0 as usize];
-            (outer.first, outer.end) = (outer.first.min(first), outer.end.max(end));
-        }
-    }
+    let block = |steps: Range<u32>| Block { first: steps.start, end: steps.end, reverse: 0, canaries: None };
+    let mut blocks: Vec<Block> = plan.step_ranges().into_iter().map(block).collect();
     for (i, scope) in plan.scopes.iter().enumerate() {
         let Block { first, end, .. } = blocks[i];
         if end == 0 {
             continue; // an empty scope
         }
         blocks[i].reverse = scope.parent.map_or(0, |parent| blocks[parent.0 as usize].position(first, end));
-        blocks[i].canaries = match &scope.kind {
-            ScopeKind::Parallel | ScopeKind::Playbook => Some(first),
-            ScopeKind::Each(lanes) if !lanes.keep_order() => {
-                let ends = lanes.canaries().iter().map(|lane| blocks[lane.0 as usize].end);
-                Some(ends.fold(first, u32::max))
-            }
-            ScopeKind::Each(_)
-            | ScopeKind::Stage(_)
-            | ScopeKind::Lane { .. }
-            | ScopeKind::Task(_)
-            | ScopeKind::When(_) => None,
-        };
+        let ends = scope.kind.canaries().iter().map(|lane| blocks[lane.0 as usize].end);
+        blocks[i].canaries = (!scope.kind.keeps_order()).then(|| ends.fold(first, u32::max));
     }
     for (id, step) in (0..).zip(steps) {
         step.reverse = blocks[step.scope.0 as usize].position(id, id + 1);

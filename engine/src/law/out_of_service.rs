@@ -74,7 +74,35 @@ impl OutOfService {
             | Event::UndoFailed { step, .. } => self.end(plan, *step),
             // The run does not look after the node any more.
             Event::NodeLeftOut { node, .. } => self.bring_back(node),
-            _ => {}
+            Event::RunStarted
+            | Event::RunResumed { .. }
+            | Event::ScopeOpened { .. }
+            | Event::ScopeClosed { .. }
+            | Event::WhenDecided { .. }
+            | Event::AttemptStarted { .. }
+            | Event::WorkBegan { .. }
+            | Event::StepWaiting { .. }
+            | Event::StepSlow { .. }
+            | Event::AttemptFailed { .. }
+            | Event::DrainGaveWay { .. }
+            | Event::UndoRetried { .. }
+            | Event::StepWaived { .. }
+            | Event::RetryAsked { .. }
+            | Event::FindingAccepted(_)
+            | Event::RunAborted { .. }
+            | Event::LockTaken { .. }
+            | Event::NodesJoined { .. }
+            | Event::WindowAwaited { .. }
+            | Event::ApprovalAsked { .. }
+            | Event::ApprovalGiven { .. }
+            | Event::ApprovalRefused { .. }
+            | Event::HookStarted { .. }
+            | Event::HookWaiting { .. }
+            | Event::HookEnded { .. }
+            | Event::RunPaused { .. }
+            | Event::RollbackStarted { .. }
+            | Event::Stopping { .. }
+            | Event::RunFinished { .. } => {}
         }
     }
 

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use dsl::program::Kind;
 
 use super::conditions::Decision;
-use super::facts::{Fact, Facts};
+use super::facts::Fact;
 use super::order::Order;
-use super::{Judge, Law, Violation, is_allowed};
+use super::{Judge, Law, Violation};
 use crate::claim::Name;
-use crate::inventory::{Inventory, Node};
+use crate::inventory::Node;
 use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, StepId};
 
 /// The maximum number of steps in a schedule. An `each` can take hundreds of nodes out of service.
@@ -31,6 +31,7 @@ struct Outage<'p> {
 /// The steps that take nodes out of service, and those that return them.
 pub(super) struct Outages<'p> {
     plan: &'p Plan,
+    order: &'p Order<'p>,
     control_plane: Vec<Outage<'p>>,
     /// The outages of all nodes and hosts with a member of etcd, which could lose its quorum.
     etcd: Vec<Outage<'p>>,
@@ -41,6 +42,8 @@ pub(super) struct Outages<'p> {
 
 /// The number of workers that each scope takes out of service.
 struct Counts<'p> {
+    /// The outages that count, because the playbook does not allow them.
+    outages: Vec<Outage<'p>>,
     /// The workers that are still out of service after a lane.
     left: HashMap<ScopeId, HashSet<&'p str>>,
     /// The lanes of a node that also take other nodes out of service.
@@ -50,7 +53,8 @@ struct Counts<'p> {
 }
 
 impl<'p> Outages<'p> {
-    pub(super) fn new(plan: &'p Plan, inventory: &Inventory, facts: &Facts<'p>) -> Outages<'p> {
+    pub(super) fn new(judge: &Judge<'p>) -> Outages<'p> {
+        let Judge { plan, inventory, order, facts, .. } = *judge;
         let (mut control_plane, mut etcd, mut workers) = (Vec::new(), Vec::new(), Vec::new());
         let mut returns: HashMap<_, Vec<StepId>> = HashMap::with_capacity(facts.ended.len());
         for fact in &facts.ended {
@@ -84,7 +88,7 @@ impl<'p> Outages<'p> {
             last = Some((fact, node));
             let Some(node) = node else { continue };
             let outage = Outage { step: fact.step, node: fact.of, stays, is_stop };
-            let is_worker = !node.control_plane && !node.outside_cluster;
+            let is_worker = node.is_worker();
             // A command can restart a part of the control plane.
             if is_worker && fact.is_command && !fact.disrupts && !stays {
                 continue;
@@ -98,7 +102,7 @@ impl<'p> Outages<'p> {
                 workers.push(outage);
             }
         }
-        Outages { plan, control_plane, etcd, workers, returns }
+        Outages { plan, order, control_plane, etcd, workers, returns }
     }
 
     /// Reports control plane nodes that can be out of service at the same time as another one, and the same for the
@@ -112,14 +116,14 @@ impl<'p> Outages<'p> {
     /// Reports nodes that can be out of service at the same time as another one.
     fn judge_one_at_a_time(&self, outages: &[Outage<'p>], law: Law, fix: &str, judge: &mut Judge<'_>) {
         let is_one_node = outages.windows(2).all(|pair| pair[0].node == pair[1].node);
-        if is_one_node || self.is_sequence(outages, &judge.order) {
+        if is_one_node || self.is_sequence(outages) {
             return;
         }
         // The steps of one block on one node have the same order with all other steps, so one of them is enough.
         let mut blocks = HashSet::new();
         let is_needed = |outage: &&Outage<'p>| {
             let step = self.plan.step(outage.step);
-            !is_allowed(step, law) && (outage.stays || blocks.insert((step.scope, outage.node)))
+            !step.allows(law) && (outage.stays || blocks.insert((step.scope, outage.node)))
         };
         let others: Vec<&Outage<'p>> = outages.iter().filter(is_needed).collect();
         for Outage { step, node, .. } in outages {
@@ -127,49 +131,41 @@ impl<'p> Outages<'p> {
                 continue;
             }
             let mut others = others.iter().filter(|other| other.node != *node);
-            let Some(other) = others.find(|other| self.can_last(other, *step, &judge.order)) else {
+            let Some(other) = others.find(|other| self.can_last(other, *step)) else {
                 continue;
             };
             // The steps can already follow one another, and the other node does not return between them.
             let follows =
                 judge.order.is_before(other.step, *step) || self.own_turn(other.step, *step).is_some();
+            let node = other.node;
             let fix = match (follows, other.is_stop) {
-                (false, _) => fix.to_string(),
+                (false, _) => fix,
                 (true, false) => {
-                    format!(
-                        "uncordon {} before this step, in the same `each` in which it is drained",
-                        other.node
-                    )
+                    &format!("uncordon {node} before this step, in the same `each` in which it is drained")
                 }
                 (true, true) => {
-                    format!("start the static pods of {} before this step, in the same `each`", other.node)
+                    &format!("start the static pods of {node} before this step, in the same `each`")
                 }
             };
-            judge.report(Violation {
-                law,
-                step: *step,
-                text: format!("{} while {} is out of service", judge.can_run(*step), other.node),
-                schedule: judge.schedule([other.step, *step]),
-                fix,
-            });
+            let text = format!("{} while {node} is out of service", judge.can_run(*step));
+            judge.report(law, *step, &[other.step, *step], text, fix);
         }
     }
 
     /// Returns whether each node certainly returns before the next one leaves. This is quick to find out, and true for
     /// most plans.
-    fn is_sequence(&self, outages: &[Outage<'p>], order: &Order<'_>) -> bool {
+    fn is_sequence(&self, outages: &[Outage<'p>]) -> bool {
         // The outages of the current node.
         let mut first = 0;
         for (i, next) in outages.iter().enumerate().skip(1) {
-            if !order.is_before(outages[i - 1].step, next.step) {
+            if !self.order.is_before(outages[i - 1].step, next.step) {
                 return false;
             }
             if outages[first].node != next.node {
                 let is_over = |outage: &Outage<'p>| {
-                    let made = order.decisions([outage.step]);
-                    let is_earlier = |id: StepId| order.is_before(id, next.step);
-                    !outage.stays
-                        || made.is_none_or(|made| self.has_returned(outage, &made, order, &is_earlier))
+                    let made = self.order.decisions([outage.step]);
+                    let is_earlier = |id: StepId| self.order.is_before(id, next.step);
+                    !outage.stays || made.is_none_or(|made| self.has_returned(outage, &made, &is_earlier))
                 };
                 if !outages[first..i].iter().all(is_over) {
                     return false;
@@ -181,75 +177,63 @@ impl<'p> Outages<'p> {
     }
 
     /// Returns whether the node of an outage can be out of service while another step runs.
-    fn can_last(&self, outage: &Outage<'p>, during: StepId, order: &Order<'_>) -> bool {
-        let is_earlier = order.is_before(outage.step, during);
-        if order.is_before(during, outage.step) || (is_earlier && !outage.stays) {
+    fn can_last(&self, outage: &Outage<'p>, during: StepId) -> bool {
+        let is_earlier = self.order.is_before(outage.step, during);
+        if self.order.is_before(during, outage.step) || (is_earlier && !outage.stays) {
             return false;
         }
-        let Some(made) = order.decisions([outage.step, during]) else { return false };
+        let Some(made) = self.order.decisions([outage.step, during]) else { return false };
         if let Some(lane) = self.own_turn(outage.step, during) {
-            return outage.stays && !self.returns_in(outage, lane, order);
+            return outage.stays && !self.returns_in(outage, lane);
         }
-        !is_earlier || !self.has_returned(outage, &made, order, &|id| order.is_before(id, during))
+        !is_earlier || !self.has_returned(outage, &made, &|id| self.order.is_before(id, during))
     }
 
     /// Returns the lane of a step if another step is in another lane of the same `each`, and these lanes run one at a time
     /// in an order that only the run knows.
     fn own_turn(&self, step: StepId, other: StepId) -> Option<ScopeId> {
-        let mut inner = None;
-        for scope in self.plan.around(self.plan.step(step).scope) {
-            if self.is_in(self.plan.step(other).scope, scope) {
-                let ScopeKind::Each(lanes) = &self.plan.scope(scope).kind else { return None };
-                return inner.filter(|_| lanes.is_sequence() && !lanes.keep_order());
-            }
-            inner = Some(scope);
-        }
-        None
+        let each = self.plan.common_scope(step, other)?;
+        self.plan.lanes(each).filter(|lanes| lanes.is_sequence() && !lanes.keep_order())?;
+        self.plan.around(self.plan.step(step).scope).take_while(|scope| *scope != each).last()
     }
 
     /// Returns whether the node of an outage certainly returns by one of the steps for which `counts` returns true.
-    fn has_returned(
-        &self,
-        outage: &Outage<'p>,
-        made: &[Decision],
-        order: &Order<'_>,
-        counts: &dyn Fn(StepId) -> bool,
-    ) -> bool {
+    fn has_returned(&self, outage: &Outage<'p>, made: &[Decision], counts: &dyn Fn(StepId) -> bool) -> bool {
         let Some(returns) = self.returns.get(&(outage.node, outage.is_stop)) else { return false };
-        let counts = |id: &StepId| order.is_before(outage.step, *id) && counts(*id);
+        let counts = |id: &StepId| self.order.is_before(outage.step, *id) && counts(*id);
         let steps = || returns.iter().copied().filter(counts).collect();
-        order.always(made, steps, &|made| {
-            returns.iter().any(|id| order.runs(*id, made) == Some(true) && counts(id))
+        self.order.always(made, steps, &|made| {
+            returns.iter().any(|id| self.order.runs(*id, made) == Some(true) && counts(id))
         })
     }
 
     /// Reports `each` blocks that can take more workers out of service than their batches allow.
     pub(super) fn judge_batches(&self, judge: &mut Judge<'_>) {
-        let is_judged = |outage: &&Outage<'p>| !is_allowed(self.plan.step(outage.step), Law::Budget);
-        let outages: Vec<&Outage<'p>> = self.workers.iter().filter(is_judged).collect();
+        let is_judged = |outage: &&Outage<'p>| !self.plan.step(outage.step).allows(Law::Budget);
+        let outages: Vec<Outage<'p>> = self.workers.iter().filter(is_judged).copied().collect();
         if outages.is_empty() {
             return;
         }
-        let counts = self.count(&outages, &judge.order);
+        let counts = self.count(outages);
         for id in self.plan.scope_ids() {
-            if let ScopeKind::Each(lanes) = &self.plan.scope(id).kind
+            if let Some(lanes) = self.plan.lanes(id)
                 && counts.of_each(lanes) > counts.allowed(lanes)
             {
-                self.report_each(id, lanes, &outages, &counts, judge);
+                self.report_each(id, lanes, &counts, judge);
             }
         }
-        self.judge_overlaps(&outages, &counts, judge);
-        self.judge_without_batch(&outages, &counts, judge);
+        self.judge_overlaps(&counts, judge);
+        self.judge_without_batch(&counts, judge);
     }
 
     /// Reports workers that can be out of service at the same time although no `batch` allows it. The steps outside of an
     /// `each` can take one worker out of service at a time, and so can the steps of one lane.
-    fn judge_without_batch(&self, outages: &[&Outage<'p>], counts: &Counts<'p>, judge: &mut Judge<'_>) {
+    fn judge_without_batch(&self, counts: &Counts<'p>, judge: &mut Judge<'_>) {
         let mut blocks: BTreeMap<Option<ScopeId>, Vec<Outage<'p>>> = BTreeMap::new();
-        for outage in outages {
+        for outage in &counts.outages {
             let lane = self.plan.lane_of(self.plan.step(outage.step).scope);
             if lane.is_none_or(|lane| counts.mixed.contains(&lane)) {
-                blocks.entry(lane).or_default().push(**outage);
+                blocks.entry(lane).or_default().push(*outage);
             }
         }
         for block in blocks.values() {
@@ -258,13 +242,13 @@ impl<'p> Outages<'p> {
         }
     }
 
-    fn count(&self, outages: &[&Outage<'p>], order: &Order<'_>) -> Counts<'p> {
+    fn count(&self, outages: Vec<Outage<'p>>) -> Counts<'p> {
         let plan = self.plan;
         let (left, mixed, most) = (HashMap::new(), HashSet::new(), vec![0; plan.scopes.len()]);
-        let mut counts = Counts { left, mixed, most };
+        let mut counts = Counts { outages, left, mixed, most };
         // The workers that the steps directly in a scope take out of service.
-        let mut direct: Vec<(ScopeId, &str)> = Vec::with_capacity(outages.len());
-        for outage in outages {
+        let mut direct: Vec<(ScopeId, &str)> = Vec::with_capacity(counts.outages.len());
+        for outage in &counts.outages {
             let scope = plan.step(outage.step).scope;
             direct.push((scope, outage.node));
             let mut is_left = outage.stays;
@@ -273,7 +257,7 @@ impl<'p> Outages<'p> {
                 if !is_node || of != outage.node {
                     counts.mixed.insert(lane);
                 }
-                is_left = is_left && !self.returns_in(outage, lane, order);
+                is_left = is_left && !self.returns_in(outage, lane);
                 if is_left {
                     counts.left.entry(lane).or_default().insert(outage.node);
                 }
@@ -310,38 +294,26 @@ impl<'p> Outages<'p> {
     }
 
     /// Returns whether the node of an outage certainly returns in a lane.
-    fn returns_in(&self, outage: &Outage<'p>, lane: ScopeId, order: &Order<'_>) -> bool {
-        let is_inside = |id: StepId| self.is_in(self.plan.step(id).scope, lane);
-        let made = order.decisions([outage.step]);
-        made.is_none_or(|made| self.has_returned(outage, &made, order, &is_inside))
+    fn returns_in(&self, outage: &Outage<'p>, lane: ScopeId) -> bool {
+        let is_inside = |id: StepId| self.plan.is_in(self.plan.step(id).scope, lane);
+        let made = self.order.decisions([outage.step]);
+        made.is_none_or(|made| self.has_returned(outage, &made, &is_inside))
     }
 
-    /// Returns whether a scope is another one, or lies in it.
-    fn is_in(&self, scope: ScopeId, outer: ScopeId) -> bool {
-        self.plan.around(scope).any(|around| around == outer)
-    }
-
-    fn report_each(
-        &self,
-        id: ScopeId,
-        lanes: &Lanes,
-        outages: &[&Outage<'p>],
-        counts: &Counts<'p>,
-        judge: &mut Judge<'_>,
-    ) {
+    fn report_each(&self, id: ScopeId, lanes: &Lanes, counts: &Counts<'p>, judge: &mut Judge<'_>) {
         let (most, allowed) = (counts.of_each(lanes), counts.allowed(lanes));
         let stay = lanes.lanes.iter().any(|lane| counts.left.contains_key(lane));
         let mut nodes = HashSet::new();
-        let inside = outages.iter().filter(|outage| {
+        let inside = counts.outages.iter().filter(|outage| {
             (outage.stays || !stay)
-                && self.is_in(self.plan.step(outage.step).scope, id)
+                && self.plan.is_in(self.plan.step(outage.step).scope, id)
                 && nodes.insert(outage.node)
         });
         let steps: Vec<StepId> = inside.map(|outage| outage.step).take(allowed + 1).collect();
         let Some(first) = steps.first().copied().filter(|first| judge.is_new(*first, Law::Budget)) else {
             return;
         };
-        let mut schedule = judge.schedule(steps.iter().copied().take(MOST_LINES));
+        let mut schedule = judge.schedule(&steps[..steps.len().min(MOST_LINES)]);
         if steps.len() > MOST_LINES {
             schedule.push(format!("and {} more", steps.len() - MOST_LINES));
         }
@@ -352,67 +324,53 @@ impl<'p> Outages<'p> {
             }
             false => "use a smaller `batch`: an `each` in another one multiplies it",
         };
-        judge.report(Violation {
-            law: Law::Budget,
-            step: first,
-            text: format!(
-                "{most} workers can be out of service at the same time, but `batch` allows {allowed}"
-            ),
-            schedule,
-            fix: fix.to_string(),
-        });
+        let text =
+            format!("{most} workers can be out of service at the same time, but `batch` allows {allowed}");
+        judge.add(Violation { law: Law::Budget, step: first, text, schedule, fix: fix.to_string() });
     }
 
     /// Returns the innermost `each` that contains the step of an outage.
     fn each_around(&self, outage: &Outage<'_>) -> Option<(ScopeId, &'p Lanes)> {
-        let plan = self.plan;
-        plan.around(plan.step(outage.step).scope).find_map(|id| match &plan.scope(id).kind {
-            ScopeKind::Each(lanes) => Some((id, lanes)),
-            _ => None,
-        })
+        self.plan.around(self.plan.step(outage.step).scope).find_map(|id| Some((id, self.plan.lanes(id)?)))
     }
 
     /// Reports two `each` blocks that can take the same worker out of service. Their batches then do not limit how many
     /// of these workers are out of service.
-    fn judge_overlaps(&self, outages: &[&Outage<'p>], counts: &Counts<'p>, judge: &mut Judge<'_>) {
+    fn judge_overlaps(&self, counts: &Counts<'p>, judge: &mut Judge<'_>) {
         // A single block cannot overlap with another one.
-        let mut around = outages.iter().filter_map(|outage| self.each_around(outage)).map(|(each, _)| each);
+        let mut around =
+            counts.outages.iter().filter_map(|outage| self.each_around(outage)).map(|(each, _)| each);
         let first = around.next();
         if around.all(|each| Some(each) == first) {
             return;
         }
         let mut blocks: HashMap<&str, Vec<(ScopeId, StepId)>> = HashMap::new();
-        for outage in outages {
+        for outage in &counts.outages {
             let Some((each, lanes)) = self.each_around(outage) else { continue };
             let known = blocks.entry(outage.node).or_default();
             if known.iter().any(|(other, _)| *other == each) {
                 continue;
             }
             for (other, step) in known.iter().copied() {
-                let ScopeKind::Each(other_lanes) = &self.plan.scope(other).kind else { continue };
-                let order = &judge.order;
-                let is_ordered = order.is_before(step, outage.step) || order.is_before(outage.step, step);
+                let Some(other_lanes) = self.plan.lanes(other) else { continue };
+                let is_ordered =
+                    self.order.is_before(step, outage.step) || self.order.is_before(outage.step, step);
                 if is_ordered
                     || !judge.is_new(outage.step, Law::Budget)
-                    || order.decisions([step, outage.step]).is_none()
-                    || self.is_in(each, other)
-                    || self.is_in(other, each)
+                    || self.order.decisions([step, outage.step]).is_none()
+                    || self.plan.is_in(each, other)
+                    || self.plan.is_in(other, each)
                     || !(counts.has_more(lanes) || counts.has_more(other_lanes))
                 {
                     continue;
                 }
                 judge.has_overlap = true;
-                judge.report(Violation {
-                    law: Law::Budget,
-                    step: outage.step,
-                    text: format!(
-                        "two `each` blocks can work on {} and other workers at the same time",
-                        outage.node
-                    ),
-                    schedule: judge.schedule([step, outage.step]),
-                    fix: "give the blocks different nodes, or let one wait for the other, so that `batch` limits both"
-                        .to_string(),
-                });
+                let text = format!(
+                    "two `each` blocks can work on {} and other workers at the same time",
+                    outage.node
+                );
+                let fix = "give the blocks different nodes, or let one wait for the other, so that `batch` limits both";
+                judge.report(Law::Budget, outage.step, &[step, outage.step], text, fix);
             }
             known.push((each, outage.step));
         }
@@ -433,23 +391,18 @@ impl Counts<'_> {
         let last_stays = outages.last().is_some_and(|(_, left)| *left > 0);
         let mut open: Vec<usize> = outages.iter().map(|(most, left)| most - left).collect();
         open.sort_unstable_by(|a, b| b.cmp(a));
-        left + open.iter().take(batch(lanes) - usize::from(last_stays)).sum::<usize>()
+        left + open.iter().take(lanes.largest_batch() - usize::from(last_stays)).sum::<usize>()
     }
 
     /// Returns how many workers the batches of an `each` allow. If its lanes run one after the other, the blocks in
     /// them decide this.
     fn allowed(&self, lanes: &Lanes) -> usize {
         let most = lanes.lanes.iter().map(|lane| self.most[lane.0 as usize]).max();
-        if lanes.is_sequence() { most.unwrap_or(0).max(1) } else { batch(lanes) }
+        if lanes.is_sequence() { most.unwrap_or(0).max(1) } else { lanes.largest_batch() }
     }
 
     /// Returns whether more lanes take workers out of service than one batch has.
     fn has_more(&self, lanes: &Lanes) -> bool {
-        lanes.lanes.iter().filter(|lane| self.most[lane.0 as usize] > 0).count() > batch(lanes)
+        lanes.lanes.iter().filter(|lane| self.most[lane.0 as usize] > 0).count() > lanes.largest_batch()
     }
-}
-
-/// Returns the largest batch size, which is at least 1.
-pub(super) fn batch(lanes: &Lanes) -> usize {
-    lanes.batches.iter().copied().fold(1, usize::max)
 }

@@ -7,28 +7,27 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use dsl::program::{self, Effect};
 use petgraph::algo::toposort;
 
-use super::departures::{rejoined, room};
+use super::departures::{rejoined, room, servers};
 use super::needs::{History, RESTORE_FIX, breach, is_in_place, law_of};
-use super::outages::batch;
 use super::versions::{Kind, Versions, components, own_version};
 use super::{
-    Judge, Law, Violation, can_run, cordoned, drains, interrupted, is_allowed, is_command, kept_out, line,
+    Judge, Law, Violation, can_run, cordoned, drains, interrupted, is_command, is_repeatable, kept_out, line,
     needs_drained, stopped, taken_out,
 };
 use crate::claim::{Claim, Name};
 use crate::inventory::{Inventory, Node};
-use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, UndoClaims, Vertex, Work};
+use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Undo, UndoClaims, UndoStep, Vertex, Work};
 
-pub(super) fn judge<'p>(judge: &mut Judge<'p>, inventory: &Inventory, versions: &Versions<'p>) {
-    let plan = judge.plan;
+pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
+    let Judge { plan, inventory, .. } = *judge;
     if !plan.steps.iter().any(|step| step.changes() && needs_judging(step, inventory)) {
         return;
     }
     let steps = undoable(plan);
-    judge_needs(judge, inventory, versions, &steps);
-    judge_outages(judge, inventory, &steps);
-    judge_departures(judge, inventory, &steps);
-    judge_versions(judge, inventory, versions, &steps);
+    judge_needs(judge, versions, &steps);
+    judge_outages(judge, &steps);
+    judge_departures(judge, &steps);
+    judge_versions(judge, versions, &steps);
 }
 
 /// Returns whether the undo of a step can do something else than restore the state before it.
@@ -39,6 +38,10 @@ fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
     let differs = |claims: &UndoClaims| {
         !claims.needs.is_empty() || !claims.ends.is_empty() || claims.ensures.iter().any(is_new)
     };
+    let changes_server = |undo: &UndoStep| {
+        let mut ensures = undo.claims.iter().flat_map(|claims| &claims.ensures);
+        !ensures.any(|claim| step.ends.contains(claim)) && undo.node.as_ref().is_some_and(is_server)
+    };
     match &step.undo {
         Undo::Itself | Undo::OneWay(_) => false,
         Undo::Nothing => kept_out(step).or_else(|| stopped(step)).is_some(),
@@ -46,14 +49,7 @@ fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
             !step.needs.is_empty()
                 || kept_out(step).is_some()
                 || step.undo_claims().any(differs)
-                || steps.iter().any(|undo| {
-                    let is_reverse = undo
-                        .claims
-                        .iter()
-                        .flat_map(|claims| &claims.ensures)
-                        .any(|claim| step.ends.contains(claim));
-                    !is_reverse && undo.node.as_ref().is_some_and(is_server)
-                })
+                || steps.iter().any(changes_server)
         }
     }
 }
@@ -62,9 +58,7 @@ fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
 fn undoable(plan: &Plan) -> Vec<StepId> {
     let mut stages: HashMap<ScopeId, Vec<StepId>> = HashMap::new();
     for id in plan.ids().filter(|id| plan.step(*id).changes()) {
-        let mut around = plan.around(plan.step(id).scope);
-        let stage = around.find(|scope| matches!(plan.scope(*scope).kind, ScopeKind::Stage(_)));
-        stages.entry(stage.unwrap_or(ScopeId(0))).or_default().push(id);
+        stages.entry(plan.stage_of(plan.step(id).scope).unwrap_or(ScopeId(0))).or_default().push(id);
     }
     // The stages and `when` branches in which the way back has ended.
     let (mut closed, mut undoable) = (HashSet::new(), Vec::new());
@@ -73,10 +67,7 @@ fn undoable(plan: &Plan) -> Vec<StepId> {
         if !matches!(plan.scope(stage).kind, ScopeKind::Stage(_)) {
             continue;
         }
-        if plan
-            .before(Vertex::Open(stage))
-            .any(|end| matches!(end, Vertex::Close(other) if closed.contains(&other)))
-        {
+        if plan.waits_for(stage).any(|earlier| closed.contains(&earlier)) {
             closed.insert(stage);
         }
         for id in stages.remove(&stage).unwrap_or_default() {
@@ -117,8 +108,8 @@ fn after_undo(step: &Step, is_it: &dyn Fn(&Claim) -> bool) -> Option<bool> {
 
 /// Reports a violation at a step of an `undo` block, unless the playbook allows it there.
 fn report(judge: &mut Judge<'_>, undo: &Step, violation: Violation) {
-    if !is_allowed(undo, violation.law) && judge.is_new(violation.step, violation.law) {
-        judge.report(Violation { text: format!("in a rollback, {}", violation.text), ..violation });
+    if !undo.allows(violation.law) && judge.is_new(violation.step, violation.law) {
+        judge.add(Violation { text: format!("in a rollback, {}", violation.text), ..violation });
     }
 }
 
@@ -127,8 +118,8 @@ fn undo_line(step: &Step) -> String {
 }
 
 /// Reports steps of `undo` blocks whose needs may not be met.
-fn judge_needs(judge: &mut Judge<'_>, inventory: &Inventory, versions: &Versions<'_>, undoable: &[StepId]) {
-    let plan = judge.plan;
+fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepId]) {
+    let Judge { plan, inventory, .. } = *judge;
     let (undoable, drains): (HashSet<StepId>, _) = (undoable.iter().copied().collect(), drains(plan));
     let blocks =
         || plan.ids().filter(|id| plan.step(*id).changes() && !plan.step(*id).undo.steps().is_empty());
@@ -161,7 +152,7 @@ fn judge_needs(judge: &mut Judge<'_>, inventory: &Inventory, versions: &Versions
                 let kubelet = inventory.nodes.get(of).and_then(|node| node.kubelet.as_ref());
                 let is_patch = || {
                     own_version(undo).is_none_or(|minor| Some(minor) == kubelet.map(|version| version.minor))
-                        && is_in_place(judge, undo, id, of, versions)
+                        && is_in_place(undo, id, of, versions)
                 };
                 if !judge.is_new(id, law)
                     || (name == Name::Snapshot && !has_etcd)
@@ -169,13 +160,13 @@ fn judge_needs(judge: &mut Judge<'_>, inventory: &Inventory, versions: &Versions
                 {
                     continue;
                 }
-                let repeats_drain = name == Name::Drained && drains.contains_key(of);
+                let mut drains = drains.get(of).into_iter().flatten();
+                let repeats_drain = name == Name::Drained && drains.any(|id| is_repeatable(plan.step(*id)));
                 let need = Need { claim: need, steps: &mentions[need], repeats_drain };
                 let is_it = |claim: &Claim| claim == need.claim;
-                let in_block = block[..i]
-                    .iter()
-                    .rev()
-                    .find_map(|other| Some((effect_on(&other.ensures, &other.ends, &is_it)?, other)));
+                let mut earlier = block[..i].iter().rev();
+                let in_block =
+                    earlier.find_map(|other| Some((effect_on(&other.ensures, &other.ends, &is_it)?, other)));
                 let (cause, is_step) = match in_block {
                     Some((true, _)) => continue,
                     Some((false, other)) => (Some(undo_line(other)), false),
@@ -238,7 +229,7 @@ impl Need<'_> {
     /// Returns `None` if the claim holds whenever the undo of a step starts. Otherwise returns the step that has ended it, if
     /// there is one.
     fn breach(&self, judge: &Judge<'_>, id: StepId, undoable: &HashSet<StepId>) -> Option<Option<StepId>> {
-        let (plan, order) = (judge.plan, &judge.order);
+        let (plan, order) = (judge.plan, judge.order);
         let own =
             |id: StepId| effect_on(&plan.step(id).ensures, &plan.step(id).ends, &|claim| claim == self.claim);
         let with = |holds: bool| {
@@ -298,8 +289,8 @@ struct Cause {
 }
 
 /// Reports undos that take a node out of service while the rollback has left others so.
-fn judge_outages(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[StepId]) {
-    let plan = judge.plan;
+fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
+    let Judge { plan, inventory, .. } = *judge;
     // The outages of the run, and for each step those that it changes, with their states before it.
     let mut forward: HashSet<Outage<'_>> = HashSet::new();
     let mut changed: HashMap<StepId, Vec<(Outage<'_>, bool)>> = HashMap::new();
@@ -321,7 +312,7 @@ fn judge_outages(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[StepI
         let changed = changed.remove(&id).unwrap_or_default();
         forward.extend(changed.iter().filter(|(_, was_out)| *was_out).map(|(outage, _)| *outage));
         if step.undo == Undo::Itself && changed.iter().all(|(_, was_out)| *was_out) {
-            judge_outage(judge, inventory, id, step, &out);
+            judge_outage(judge, id, step, &out);
         }
         let mut touched: Vec<Outage<'_>> = changed.iter().map(|(outage, _)| *outage).collect();
         let block = step.undo_block();
@@ -332,7 +323,7 @@ fn judge_outages(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[StepI
             }
             // A restore needs all members stopped. A command of the user can also stop them.
             if !restores {
-                judge_outage(judge, inventory, id, undo, &out);
+                judge_outage(judge, id, undo, &out);
             } else if undo.kind == program::Kind::Restore && !block.iter().any(is_command) {
                 let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), true));
                 if let Some(member) = inventory.nodes.values().find(runs) {
@@ -365,14 +356,8 @@ fn judge_outages(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[StepI
 }
 
 /// Judges one step of a rollback. `id` is the step that it undoes, and `out` are the nodes that are out of service.
-fn judge_outage(
-    judge: &mut Judge<'_>,
-    inventory: &Inventory,
-    id: StepId,
-    undo: &Step,
-    out: &BTreeMap<Outage<'_>, Cause>,
-) {
-    let (plan, step) = (judge.plan, judge.plan.step(id));
+fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<Outage<'_>, Cause>) {
+    let (plan, inventory, step) = (judge.plan, judge.inventory, judge.plan.step(id));
     let Some(node) = taken_out(undo).or_else(|| interrupted(undo)).and_then(|name| inventory.nodes.get(name))
     else {
         return;
@@ -384,52 +369,39 @@ fn judge_outage(
         others.filter_map(|((name, is_stop), cause)| Some((inventory.nodes.get(*name)?, *is_stop, cause)))
     };
     let is_peer = |other: &Node| (node.control_plane && other.control_plane) || (node.etcd && other.etcd);
-    let is_worker = |node: &Node| !node.control_plane && !node.outside_cluster;
-    let each = plan.around(step.scope).find_map(|scope| match &plan.scope(scope).kind {
-        ScopeKind::Each(lanes) => Some(batch(lanes)),
-        _ => None,
-    });
-    let mut workers = others().filter(|(other, _, cause)| cause.is_extra && is_worker(other));
+    let each = plan.around(step.scope).find_map(|scope| plan.lanes(scope)).map(Lanes::largest_batch);
+    let mut workers = others().filter(|(other, _, cause)| cause.is_extra && other.is_worker());
     let found = match others().find(|(other, _, cause)| is_peer(other) && (cause.is_extra || !is_judged)) {
         Some(peer) => Some((Law::OneControlPlaneAtATime, peer)),
-        None if is_worker(node) && taken_out(undo).is_some() => {
+        None if node.is_worker() && taken_out(undo).is_some() => {
             workers.nth(each.unwrap_or(1) - 1).map(|worker| (Law::Budget, worker))
         }
         None => None,
     };
     let Some((law, (other, is_stop, cause))) = found else { return };
+    let other = &other.name;
     let fix = match (cause.is_extra, is_stop) {
         (true, true) => {
-            format!("write `start static pods` into the `undo` block that stops those of {}", other.name)
+            format!("write `start static pods` into the `undo` block that stops those of {other}")
         }
-        (true, false) => format!("write `uncordon` into the `undo` block that leaves {} drained", other.name),
+        (true, false) => format!("write `uncordon` into the `undo` block that leaves {other} drained"),
         (false, _) => {
-            format!("let the `undo` block change only {}, or give it to a step after its return", other.name)
+            format!("let the `undo` block change only {other}, or give it to a step after its return")
         }
     };
-    let text = format!("{} while {} is out of service", can_run(undo), other.name);
-    report(
-        judge,
-        undo,
-        Violation { law, step: id, text, schedule: vec![cause.line.clone(), undo_line(undo)], fix },
-    );
+    let text = format!("{} while {other} is out of service", can_run(undo));
+    let schedule = vec![cause.line.clone(), undo_line(undo)];
+    report(judge, undo, Violation { law, step: id, text, schedule, fix });
 }
 
 /// Reports `undo` blocks that remove a majority of the servers, or all workers.
-fn judge_departures(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[StepId]) {
-    let plan = judge.plan;
-    let servers = |is_one: fn(&Node) -> bool, what| {
-        let names = inventory.nodes.values().filter(|node| is_one(node)).map(|node| node.name.as_str());
-        let names: HashSet<&str> = names.collect();
-        (names.len(), names.len() / 2, names, Law::OneControlPlaneAtATime, what)
-    };
-    let room = room(inventory);
+fn judge_departures(judge: &mut Judge<'_>, undoable: &[StepId]) {
+    let Judge { plan, inventory, .. } = *judge;
     // Each group has its size at the start, the size that is too small, and the nodes that are left.
-    let mut groups = [
-        servers(|node| node.control_plane, "control plane nodes"),
-        servers(|node| node.etcd, "members of etcd"),
-        (room.len(), 0, room, Law::Budget, "workers that can take pods"),
-    ];
+    let [control_plane, etcd] = servers(inventory)
+        .map(|(names, what)| (names.len(), names.len() / 2, names, Law::OneControlPlaneAtATime, what));
+    let room = room(inventory);
+    let mut groups = [control_plane, etcd, (room.len(), 0, room, Law::Budget, "workers that can take pods")];
     for id in undoable.iter().rev().copied() {
         let block = plan.step(id).undo_block();
         for (i, undo) in block.iter().enumerate() {
@@ -440,11 +412,8 @@ fn judge_departures(judge: &mut Judge<'_>, inventory: &Inventory, undoable: &[St
                 if *all > 1 && left.remove(node) && left.len() <= *too_few {
                     let text = format!("{}, and then too few {what} are left", can_run(undo));
                     let fix = "write `join node` into the same `undo` block".to_string();
-                    report(
-                        judge,
-                        undo,
-                        Violation { law: *law, step: id, text, schedule: vec![undo_line(undo)], fix },
-                    );
+                    let schedule = vec![undo_line(undo)];
+                    report(judge, undo, Violation { law: *law, step: id, text, schedule, fix });
                 }
             }
         }
@@ -470,13 +439,8 @@ fn restore<'p>(minors: &mut Minors<'p>, before: &mut Vec<((Kind, &'p str), Optio
 }
 
 /// Reports steps of `undo` blocks that bring a version which does not fit the other components.
-fn judge_versions<'p>(
-    judge: &mut Judge<'p>,
-    inventory: &Inventory,
-    versions: &Versions<'p>,
-    undoable: &[StepId],
-) {
-    let plan = judge.plan;
+fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: &[StepId]) {
+    let Judge { plan, inventory, .. } = *judge;
     let mut minors = Minors::new();
     let mut changes: HashMap<StepId, Vec<_>> = HashMap::new();
     for (step, component, minor) in versions.history() {
@@ -529,10 +493,8 @@ fn misfit(
 ) -> Option<(Law, String)> {
     let is_server = kind == Kind::ApiServer;
     if let Some(from) = from.filter(|from| is_server && from.abs_diff(to) > 1) {
-        return Some((
-            Law::OneMinorAtATime,
-            format!("{} can go from v1.{from} to v1.{to}", kind.describe(node)),
-        ));
+        let text = format!("{} can go from v1.{from} to v1.{to}", kind.describe(node));
+        return Some((Law::OneMinorAtATime, text));
     }
     // The API servers come first in the map.
     let mut others = minors.iter().take_while(|((other, _), _)| is_server || *other == Kind::ApiServer);

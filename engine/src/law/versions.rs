@@ -11,12 +11,12 @@ use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 
 use super::conditions::Decision;
-use super::facts::{Fact, Facts};
+use super::facts::Fact;
 use super::order::Order;
-use super::{Judge, Law, Violation, is_command};
+use super::{Judge, Law, is_command};
 use crate::claim::{Claim, Name};
 use crate::inventory::{Inventory, Node};
-use crate::plan::{Plan, Step, StepId, Work};
+use crate::plan::{Step, StepId, Work};
 
 /// The name of a component that belongs to no single node: the API server of a managed control plane, and the
 /// kube-proxy of a DaemonSet.
@@ -92,9 +92,9 @@ struct Change {
 }
 
 /// A claim about the version of a component.
-struct VersionClaim<'f, 'p> {
+struct VersionClaim<'p> {
     kind: Kind,
-    fact: &'f Fact<'p>,
+    fact: &'p Fact<'p>,
     /// The version in the arguments of the step.
     own: Option<u32>,
 }
@@ -167,23 +167,18 @@ impl Component<'_> {
 /// The components and their versions. Empty if no step changes a version.
 pub(super) struct Versions<'p> {
     inventory: &'p Inventory,
+    order: &'p Order<'p>,
     components: IndexMap<(Kind, &'p str), Component<'p>>,
 }
 
 impl<'p> Versions<'p> {
-    pub(super) fn new(
-        plan: &'p Plan,
-        inventory: &'p Inventory,
-        facts: &Facts<'p>,
-        order: &Order<'_>,
-    ) -> Versions<'p> {
-        let mut versions = Versions { inventory, components: IndexMap::new() };
-        let mut changes: Vec<VersionClaim<'_, 'p>> = Vec::new();
-        for fact in &facts.ensured {
-            if let Some(kind) = Kind::of(fact.name) {
-                changes.push(VersionClaim { kind, fact, own: own_version(plan.step(fact.step)) });
-            }
-        }
+    pub(super) fn new(judge: &Judge<'p>) -> Versions<'p> {
+        let Judge { plan, inventory, order, facts, .. } = *judge;
+        let mut versions = Versions { inventory, order, components: IndexMap::new() };
+        let claim = |fact: &'p Fact<'p>| {
+            Some(VersionClaim { kind: Kind::of(fact.name)?, fact, own: own_version(plan.step(fact.step)) })
+        };
+        let changes: Vec<VersionClaim<'p>> = facts.ensured.iter().filter_map(claim).collect();
         let mut undone =
             plan.steps.iter().flat_map(Step::undo_claims).flat_map(|claims| components(&claims.ensures));
         if changes.is_empty() && undone.next().is_none() {
@@ -203,7 +198,7 @@ impl<'p> Versions<'p> {
         if inventory.nodes.values().any(|node| node.apiserver.is_some()) {
             versions.component(Kind::KubeProxy, CLUSTER);
         }
-        let installed = installed(plan, facts, &changes);
+        let installed = installed(judge, &changes);
         for VersionClaim { kind, fact, own } in changes {
             let (id, step) = (fact.step, plan.step(fact.step));
             let is_installed = fact.name == Name::KubeletInstalled;
@@ -220,7 +215,7 @@ impl<'p> Versions<'p> {
                     (Work::Done(_), None) => {}
                     _ if is_open(step) => component.is_open = true,
                     _ if fact.is_command => component.unknown.push(id),
-                    _ => component.changes.extend(own.or_else(|| followed(plan, id, &installed, order))),
+                    _ => component.changes.extend(own.or_else(|| followed(judge, id, &installed))),
                 }
             }
         }
@@ -274,12 +269,12 @@ impl<'p> Versions<'p> {
     }
 
     /// Returns whether the kubelet of a node certainly keeps its minor version until a step is completed.
-    pub(super) fn keeps_kubelet_minor(&self, id: StepId, node: &str, order: &Order<'_>) -> bool {
+    pub(super) fn keeps_kubelet_minor(&self, id: StepId, node: &str) -> bool {
         let running = self.inventory.nodes.get(node).and_then(|node| node.kubelet.as_ref());
         let (Some(running), Some(kubelet)) = (running, self.components.get(&(Kind::Kubelet, node))) else {
             return false;
         };
-        let is_later = |state: Option<StepId>| state.is_some_and(|change| order.is_before(id, change));
+        let is_later = |state: Option<StepId>| state.is_some_and(|change| self.order.is_before(id, change));
         !kubelet.is_open
             && kubelet.states().all(|(state, version)| version == running.minor || is_later(state))
     }
@@ -307,7 +302,7 @@ impl<'p> Versions<'p> {
                 for (state, from) in server.states() {
                     if from.abs_diff(to) < 2
                         || !judge.is_new(step, Law::OneMinorAtATime)
-                        || !server.can_follow(state, step, &judge.order)
+                        || !server.can_follow(state, step, judge.order)
                     {
                         continue;
                     }
@@ -315,13 +310,15 @@ impl<'p> Versions<'p> {
                     // The inventory has the version of a node's API server only for static pods.
                     let is_kubeadm = self.inventory.nodes.values().any(|node| node.apiserver.is_some());
                     let example = if is_kubeadm && from < to { ", as std/kubeadm-hops does" } else { "" };
-                    judge.report(Violation {
-                        law: Law::OneMinorAtATime,
+                    let text = format!("{} can go from v1.{from} to v1.{to}", server.describe());
+                    let fix = format!("bring all API servers to v1.{next} first{example}");
+                    judge.report(
+                        Law::OneMinorAtATime,
                         step,
-                        text: format!("{} can go from v1.{from} to v1.{to}", server.describe()),
-                        schedule: judge.schedule(state.into_iter().chain([step])),
-                        fix: format!("bring all API servers to v1.{next} first{example}"),
-                    });
+                        &[state.as_slice(), &[step]].concat(),
+                        text,
+                        &fix,
+                    );
                 }
             }
         }
@@ -331,10 +328,8 @@ impl<'p> Versions<'p> {
 /// Reports a component that can be too new or too old for an API server.
 fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Judge<'_>) {
     // A run may reduce a skew that exists before it.
-    let accepted = match (component.start, server.start) {
-        (Some(own), Some(server)) => component.kind.skew(own, server),
-        _ => 0,
-    };
+    let accepted =
+        component.start.zip(server.start).map_or(0, |(own, server)| component.kind.skew(own, server));
     for (state, own) in component.states() {
         for (server_state, version) in server.states() {
             let is_newer = own > version;
@@ -348,7 +343,7 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
             // An API server that skips a minor version is always too new for the others.
             let skips = component.kind == Kind::ApiServer && !judge.is_new(step, Law::OneMinorAtATime);
             let states = [(component, state), (server, server_state)];
-            if skips || !judge.is_new(step, law) || !can_meet(states, &judge.order) {
+            if skips || !judge.is_new(step, law) || !can_meet(states, judge.order) {
                 continue;
             }
             let goes_back = state.is_none() && server.start.is_some_and(|start| version < start);
@@ -360,13 +355,8 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
                     "if your own command upgrades {other}, put it into a task with `ensures apiserver(node)`; otherwise {fix}"
                 );
             }
-            judge.report(Violation {
-                law,
-                step,
-                text: format!("{this} can be on v1.{own} while {other} is on v1.{version}"),
-                schedule: judge.schedule(state.into_iter().chain(server_state)),
-                fix,
-            });
+            let text = format!("{this} can be on v1.{own} while {other} is on v1.{version}");
+            judge.report(law, step, &[state.as_slice(), server_state.as_slice()].concat(), text, &fix);
         }
     }
 }
@@ -420,12 +410,12 @@ fn is_open(step: &Step) -> bool {
     step.later.values().any(|value| matches!(value.ty, Type::Version | Type::Minor))
 }
 
+/// The steps that install a version, each with its minor version, by the claims that they ensure.
+type Installed<'p> = HashMap<&'p str, Vec<(StepId, u32)>>;
+
 /// Returns the versions that steps install, by the claims that steps without a version can follow.
-fn installed<'p>(
-    plan: &'p Plan,
-    facts: &Facts<'p>,
-    changes: &[VersionClaim<'_, 'p>],
-) -> HashMap<&'p str, Vec<(StepId, u32)>> {
+fn installed<'p>(judge: &Judge<'p>, changes: &[VersionClaim<'p>]) -> Installed<'p> {
+    let Judge { plan, facts, .. } = *judge;
     // The names of these claims, with the bracket. There are few of them, so most facts need no search in a map.
     let mut names: Vec<&str> = Vec::new();
     let without = changes.iter().filter(|claim| claim.own.is_none());
@@ -435,7 +425,7 @@ fn installed<'p>(
             names.push(name);
         }
     }
-    let mut installed: HashMap<&str, Vec<(StepId, u32)>> = HashMap::with_capacity(changes.len());
+    let mut installed = Installed::with_capacity(changes.len());
     for fact in facts.ensured.iter().filter(|fact| names.iter().any(|name| fact.claim.starts_with(*name))) {
         if let Some(version) = own_version(plan.step(fact.step)) {
             installed.entry(fact.claim).or_default().push((fact.step, version));
@@ -446,13 +436,8 @@ fn installed<'p>(
 
 /// Returns the change by a step without a version. It brings the version of the last installation before it, or the one
 /// that a probe has found on the node.
-fn followed(
-    plan: &Plan,
-    id: StepId,
-    installed: &HashMap<&str, Vec<(StepId, u32)>>,
-    order: &Order<'_>,
-) -> Option<Change> {
-    let step = plan.step(id);
+fn followed(judge: &Judge<'_>, id: StepId, installed: &Installed<'_>) -> Option<Change> {
+    let (step, order) = (judge.plan.step(id), judge.order);
     let change = |version: u32, is_certain: bool| Change { step: id, version, is_certain };
     // The first claim decides: `kubeadm upgrade node` brings the version of `kubeadm upgrade apply`, and not that of the
     // installed kubeadm. If the plan has no `apply`, the probe knows the version. `kup check` has no probes.

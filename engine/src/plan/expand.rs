@@ -15,10 +15,7 @@ use dsl::value::{Batch, BatchSize, LOCAL, Value};
 use super::build::{Args, Draft, Frame, finding};
 use super::policies::Policies;
 use super::{Branch, Gate, Lanes, Note, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work};
-use crate::law;
-
-/// The law that limits an `each` over control plane nodes to one lane at a time. A playbook can lift it with `allow`.
-const ONE_AT_A_TIME: &str = "one-control-plane-at-a-time";
+use crate::law::{self, Law};
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
 pub(super) const DEEPEST: usize = 64;
@@ -118,8 +115,7 @@ impl<'p> Draft<'p> {
 
     /// Returns whether a scope is the lane of a node, or lies in one.
     fn has_begun(&self, scope: ScopeId) -> bool {
-        let mut around = self.plan.around(scope);
-        around.any(|id| matches!(self.plan.scope(id).kind, ScopeKind::Lane { is_node: true, .. }))
+        self.plan.around(scope).any(|id| self.plan.node_of(id).is_some())
     }
 
     fn block(&mut self, block: &'p Block, place: &Place<'p>, frame: &mut Frame) {
@@ -502,22 +498,18 @@ impl<'p> Draft<'p> {
         };
         let soak = if let Value::Duration(ms) = soak { ms } else { 0 };
         let inventory = self.cluster.inventory;
-        let is_control_plane = |value: &Value| match value {
-            // The hosts of an external etcd lose their quorum in the same way.
-            Value::Node(name) => {
-                inventory.nodes.get(name).is_some_and(|node| node.control_plane || node.outside_cluster)
-            }
-            _ => false,
-        };
+        let node =
+            |value: &Value| if let Value::Node(name) = value { inventory.nodes.get(name) } else { None };
+        // The hosts of an external etcd lose their quorum in the same way.
+        let is_control_plane = |value: &Value| node(value).is_some_and(|node| !node.is_worker());
         // Workers can also be members of etcd. If a set does not say this, a law reports it.
         let names_etcd = each.over.any(&mut |part| part.kind == ExprKind::Set(Set::Etcd));
         let is_server = |value: &Value| {
-            let is_member = |name: &String| inventory.nodes.get(name).is_some_and(|node| node.etcd);
-            is_control_plane(value) || (names_etcd && matches!(value, Value::Node(name) if is_member(name)))
+            is_control_plane(value) || (names_etcd && node(value).is_some_and(|node| node.etcd))
         };
         let is_only_servers = total > 0 && elements.iter().all(is_server);
-        let one_by_one =
-            (is_only_servers || elements.iter().any(is_control_plane)) && !policies.allow(ONE_AT_A_TIME);
+        let one_by_one = (is_only_servers || elements.iter().any(is_control_plane))
+            && !policies.allow(Law::OneControlPlaneAtATime.name());
         if one_by_one && batches.iter().any(|size| *size > 1) && !is_only_servers {
             self.note(each.over.span, Note::OneAtATime);
         }
@@ -547,10 +539,8 @@ impl<'p> Draft<'p> {
         let mut keyed: Vec<(Vec<Option<Value>>, Value)> =
             std::mem::take(elements).into_iter().map(|element| (facts(&element), element)).collect();
         keyed.sort_by(|(a, _), (b, _)| {
-            let by = keys
-                .iter()
-                .zip(a.iter().zip(b))
-                .map(|(key, (a, b))| if key.last { has(a).cmp(&has(b)) } else { compare(a, b) });
+            let pairs = keys.iter().zip(a.iter().zip(b));
+            let by = pairs.map(|(key, (a, b))| if key.last { has(a).cmp(&has(b)) } else { compare(a, b) });
             by.fold(Ordering::Equal, Ordering::then)
         });
         elements.extend(keyed.into_iter().map(|(_, element)| element));

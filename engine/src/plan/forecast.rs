@@ -216,9 +216,7 @@ impl Forecast<'_> {
     /// step may undo. Such a step is probed again during the run. Only the steps in `counts` are considered.
     fn wanted_with_reopened(&self, counts: &[bool]) -> (Vec<bool>, bool) {
         let mut wanted = self.wanted(counts, &[]);
-        let steps = self.plan.steps.iter().zip(self.probes).zip(counts);
-        let done = steps.map(|((step, probe), counts)| *counts && stands_alone(step) && is_done(*probe));
-        let Some(places) = Places::of(self.plan, done.collect()) else {
+        let Some(places) = Places::of(self.plan, self.by_own_probe(counts, true)) else {
             return (wanted, false);
         };
         // A reopened step needs its preparation and has followers, and these can undo more work.
@@ -233,12 +231,18 @@ impl Forecast<'_> {
         }
     }
 
+    /// Returns for each step in `counts` whether its own probe decides about it, and has found its work `done` or not.
+    fn by_own_probe(&self, counts: &[bool], done: bool) -> Vec<bool> {
+        let steps = self.plan.steps.iter().zip(self.probes).zip(counts);
+        steps
+            .map(|((step, probe), counts)| *counts && stands_alone(step) && is_done(*probe) == done)
+            .collect()
+    }
+
     /// Returns for each step whether it has work. Only the steps in `counts` are considered. The steps in `reopened` have
     /// work although their probes found it done.
     fn wanted(&self, counts: &[bool], reopened: &[StepId]) -> Vec<bool> {
-        let steps = self.plan.steps.iter().zip(self.probes).zip(counts);
-        let alone = steps.map(|((step, probe), counts)| *counts && stands_alone(step) && !is_done(*probe));
-        let mut wanted: Vec<bool> = alone.collect();
+        let mut wanted = self.by_own_probe(counts, false);
         reopened.iter().for_each(|id| wanted[id.0 as usize] = true);
         if self.plan.steps.iter().any(|step| step.prepares) {
             let own_purpose = self.own_purpose(counts, &wanted);

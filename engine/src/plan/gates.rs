@@ -8,28 +8,26 @@ use dsl::program::Effect;
 
 use super::{Gate, Plan, ScopeId, ScopeKind, Step};
 
-/// The steps after a gate.
-#[derive(Clone, Copy, Debug, Default)]
-struct StepsAfter {
-    /// Whether a step changes something, even if it will not run.
-    changes: bool,
-    /// Whether a step will run and changes something.
-    works: bool,
-    /// Whether any step will run.
-    runs: bool,
+/// The steps after a gate. Of several steps, the last variant counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum StepsAfter {
+    /// No step runs.
+    Nothing,
+    /// Only steps that change nothing run.
+    Checks,
+    /// Some steps would change something, but have no work.
+    DoneChanges,
+    /// A step will change something.
+    Changes,
 }
 
 impl StepsAfter {
     fn of(step: &Step) -> StepsAfter {
-        let changes = !matches!(step.effect, Effect::Reads | Effect::Decides);
-        StepsAfter { changes, works: step.changes(), runs: step.work.is_wanted() }
-    }
-
-    fn and(self, other: StepsAfter) -> StepsAfter {
-        StepsAfter {
-            changes: self.changes || other.changes,
-            works: self.works || other.works,
-            runs: self.runs || other.runs,
+        match (matches!(step.effect, Effect::Reads | Effect::Decides), step.work.is_wanted()) {
+            (true, false) => StepsAfter::Nothing,
+            (true, true) => StepsAfter::Checks,
+            (false, false) => StepsAfter::DoneChanges,
+            (false, true) => StepsAfter::Changes,
         }
     }
 }
@@ -38,41 +36,33 @@ impl Plan {
     /// Returns the approvals that the run needs, by gate. A gate with only checks after it needs one. A gate
     /// whose changes are all done does not, even if other steps run after it.
     pub fn needed_approvals(&self) -> BTreeMap<Gate, String> {
-        self.needed(&self.approvals, |after| if after.changes { after.works } else { after.runs })
+        self.needed(&self.approvals, &[StepsAfter::Checks, StepsAfter::Changes])
     }
 
     /// Returns the maintenance windows that the run waits for, by gate. Only gates with changes after them
     /// are included.
     pub fn needed_windows(&self) -> BTreeMap<Gate, String> {
-        self.needed(&self.windows, |after| after.works)
+        self.needed(&self.windows, &[StepsAfter::Changes])
     }
 
-    fn needed(
-        &self,
-        gates: &BTreeMap<Gate, String>,
-        is_needed: fn(StepsAfter) -> bool,
-    ) -> BTreeMap<Gate, String> {
+    fn needed(&self, gates: &BTreeMap<Gate, String>, before: &[StepsAfter]) -> BTreeMap<Gate, String> {
         if gates.is_empty() {
             return BTreeMap::new();
         }
-        let mut within = vec![StepsAfter::default(); self.scopes.len()];
+        let mut within = vec![StepsAfter::Nothing; self.scopes.len()];
         for step in &self.steps {
             for scope in self.around(step.scope) {
-                within[scope.0 as usize] = within[scope.0 as usize].and(StepsAfter::of(step));
+                within[scope.0 as usize] = within[scope.0 as usize].max(StepsAfter::of(step));
             }
         }
         let after = |gate: Gate| match gate {
             Gate::Step(id) => StepsAfter::of(self.step(id)),
-            Gate::Scope(id) => match &self.scope(id).kind {
-                ScopeKind::Each(lanes) => {
-                    let rest = &lanes.lanes[lanes.canaries().len()..];
-                    let rest = rest.iter().map(|lane| within[lane.0 as usize]);
-                    rest.fold(StepsAfter::default(), StepsAfter::and)
-                }
-                _ => within[id.0 as usize],
-            },
+            Gate::Scope(id) => self.lanes(id).map_or(within[id.0 as usize], |lanes| {
+                let rest = lanes.lanes[lanes.canaries().len()..].iter();
+                rest.map(|lane| within[lane.0 as usize]).max().unwrap_or(StepsAfter::Nothing)
+            }),
         };
-        let needed = gates.iter().filter(|(gate, _)| is_needed(after(**gate)));
+        let needed = gates.iter().filter(|(gate, _)| before.contains(&after(**gate)));
         needed.map(|(gate, text)| (*gate, text.clone())).collect()
     }
 
@@ -86,10 +76,7 @@ impl Plan {
             // `when`: the innermost undecided `when`. `inner`: the scope before this one.
             let (mut when, mut inner) = (None, None);
             for id in self.around(step.scope) {
-                let is_canary = match &self.scope(id).kind {
-                    ScopeKind::Each(lanes) => lanes.canaries().iter().any(|lane| Some(*lane) == inner),
-                    _ => false,
-                };
+                let is_canary = inner.is_some_and(|lane| self.scope(id).kind.canaries().contains(&lane));
                 let gate = Gate::Scope(id);
                 if !is_canary && approvals.contains_key(&gate) {
                     match when {

@@ -6,8 +6,9 @@ use dsl::program::{self, HookSubject};
 use dsl::value::Value;
 
 use super::build::{Draft, Frame};
-use super::{Hook, ScopeId, ScopeKind};
+use super::{Hook, ScopeId};
 use crate::shell_template::ShellTemplate;
+use crate::text::with_texts;
 
 /// The delimiter around the name of a placeholder. No playbook text contains it.
 const MARK: char = '\u{fdd0}';
@@ -24,8 +25,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             HookSubject::Step | HookSubject::Attempt => add(draft, hook, None, None),
             HookSubject::Node => {
                 for id in draft.plan.scope_ids() {
-                    if let ScopeKind::Lane { of, is_node: true } = &draft.plan.scope(id).kind {
-                        let node = of.clone();
+                    if let Some(node) = draft.plan.node_of(id).map(str::to_string) {
                         add(draft, hook, Some(id), Some(node));
                     }
                 }
@@ -56,19 +56,8 @@ fn mark(name: &str) -> String {
 
 /// Replaces the placeholders in a value.
 pub fn fill(value: &Value, with: &[(&str, &str)]) -> Value {
-    let text = |text: &str| {
-        let marked = |text: String, (name, is): &(&str, &str)| text.replace(&mark(name), is);
-        with.iter().fold(text.to_string(), marked)
-    };
-    match value {
-        Value::Text(t) if t.contains(MARK) => Value::Text(text(t)),
-        Value::Path(t) if t.contains(MARK) => Value::Path(text(t)),
-        Value::List(values) => Value::List(values.iter().map(|v| fill(v, with)).collect()),
-        Value::Record(fields) => {
-            Value::Record(fields.iter().map(|(name, v)| (name.clone(), fill(v, with))).collect())
-        }
-        other => other.clone(),
-    }
+    let replace = |text: String, (name, is): &(&str, &str)| text.replace(&mark(name), is);
+    with_texts(value.clone(), &|text| with.iter().fold(text, replace))
 }
 
 /// Replaces the placeholders in a shell command line. The inserted values are untrusted, so they are quoted
@@ -90,13 +79,6 @@ pub fn fill_line(value: &Value, with: &[(&str, &str)]) -> Result<Value, String> 
 fn unmarked(text: &str) -> String {
     // Quoted text contains the delimiter in its escaped form.
     let text = text.replace(&MARK.escape_debug().to_string(), &MARK.to_string());
-    let mut inside = false;
-    let shown = |c: char| {
-        if c != MARK {
-            return c;
-        }
-        inside = !inside;
-        if inside { '<' } else { '>' }
-    };
-    text.chars().map(shown).collect()
+    let brackets = [""].into_iter().chain(["<", ">"].into_iter().cycle());
+    brackets.zip(text.split(MARK)).flat_map(|(bracket, part)| [bracket, part]).collect()
 }

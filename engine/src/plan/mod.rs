@@ -27,6 +27,7 @@ mod way_back;
 pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use dsl::program::{Effect, Expr, HookEvent, HookSubject, Kind, OnFailure, Retry};
@@ -38,6 +39,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::claim::{Claim, Name};
 use crate::finding::Accepted;
+use crate::law::Law;
 
 pub use self::branch::Branch;
 pub use self::build::{build, durations};
@@ -47,7 +49,7 @@ pub(crate) use self::forecast::{may_change_settings, restarts_after_changes};
 pub use self::hooks::{fill, fill_line};
 pub(crate) use self::missing_facts::refuse_missing_facts;
 pub use self::question::Question;
-pub(crate) use self::question::Results;
+pub(crate) use self::question::eval_with_results;
 pub use self::show::{legend, names, one_way_reasons, params, show};
 pub use self::undo::UndoClaims;
 
@@ -175,10 +177,8 @@ impl Hook {
 
     /// Returns whether the hook may stop the run. A script can do this only with `stop`, or with `wait` until its timeout.
     pub(crate) fn can_stop(&self, scripts: &IndexMap<String, String>) -> bool {
-        self.steps.iter().any(|step| {
-            let script = scripts.get(&step.action);
-            script.is_none_or(|text| text.contains("stop") || text.contains("wait"))
-        })
+        let stops = |text: &String| text.contains("stop") || text.contains("wait");
+        self.steps.iter().any(|step| scripts.get(&step.action).is_none_or(stops))
     }
 }
 
@@ -278,11 +278,7 @@ pub struct Step {
 impl Step {
     /// Returns whether the step will run and changes something.
     pub fn changes(&self) -> bool {
-        let touches = match self.effect {
-            Effect::ChangesNode | Effect::DisruptsNode | Effect::ChangesCluster | Effect::ChangesHere => true,
-            Effect::Reads | Effect::Decides => false,
-        };
-        touches && self.work.is_wanted()
+        (self.touches_cluster() || self.effect == Effect::ChangesHere) && self.work.is_wanted()
     }
 
     /// Returns whether the step changes a node or the cluster, and not only the local host.
@@ -291,6 +287,11 @@ impl Step {
             Effect::ChangesNode | Effect::DisruptsNode | Effect::ChangesCluster => true,
             Effect::Reads | Effect::ChangesHere | Effect::Decides => false,
         }
+    }
+
+    /// Returns whether the playbook lifts a law for the step.
+    pub fn allows(&self, law: Law) -> bool {
+        self.allow.iter().any(|(name, _)| name == law.name())
     }
 
     /// Returns whether the step drains a node if it has work.
@@ -376,10 +377,7 @@ pub enum Undo {
 impl Undo {
     /// Returns the other actions that undo the change.
     pub fn steps(&self) -> &[UndoStep] {
-        match self {
-            Undo::Steps(steps) => steps,
-            _ => &[],
-        }
+        if let Undo::Steps(steps) = self { steps } else { &[] }
     }
 }
 
@@ -448,6 +446,22 @@ pub enum ScopeKind {
     Parallel,
 }
 
+impl ScopeKind {
+    /// Returns whether the children of the scope run one after the other, in the order of the plan.
+    pub(crate) fn keeps_order(&self) -> bool {
+        match self {
+            ScopeKind::Stage(_) | ScopeKind::Lane { .. } | ScopeKind::Task(_) | ScopeKind::When(_) => true,
+            ScopeKind::Each(lanes) => lanes.keep_order(),
+            ScopeKind::Parallel | ScopeKind::Playbook => false,
+        }
+    }
+
+    /// Returns the lanes that are canaries in any case. They run before all other children.
+    pub(crate) fn canaries(&self) -> &[ScopeId] {
+        if let ScopeKind::Each(lanes) = self { lanes.canaries() } else { &[] }
+    }
+}
+
 /// The lanes of an `each`, and how many may run at once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Lanes {
@@ -476,6 +490,11 @@ impl Lanes {
     /// Returns whether the lanes run one after the other, in the order of the plan.
     pub(crate) fn keep_order(&self) -> bool {
         self.is_sequence() && self.questions.is_empty()
+    }
+
+    /// Returns the largest batch size, which is at least 1.
+    pub(crate) fn largest_batch(&self) -> usize {
+        self.batches.iter().copied().fold(1, usize::max)
     }
 
     /// Returns the lanes that are canaries in any case.
@@ -521,10 +540,7 @@ impl Plan {
         let steps = self.steps.iter().flat_map(|step| {
             step.args.values().chain(step.undo.steps().iter().flat_map(|undo| undo.args.values()))
         });
-        let questions = self.scopes.iter().flat_map(|scope| match &scope.kind {
-            ScopeKind::Each(lanes) => lanes.questions.as_slice(),
-            _ => &[],
-        });
+        let questions = self.scope_ids().filter_map(|id| self.lanes(id)).flat_map(|lanes| &lanes.questions);
         steps.chain(questions.flat_map(|question| &question.steps).flat_map(|step| step.args.values()))
     }
 
@@ -560,6 +576,22 @@ impl Plan {
         children
     }
 
+    /// Returns the ids of the steps within each scope, which follow one another. The range of a scope without steps ends at 0.
+    pub(crate) fn step_ranges(&self) -> Vec<Range<u32>> {
+        let mut ranges = vec![Range { start: u32::MAX, end: 0 }; self.scopes.len()];
+        let join =
+            |all: &mut Range<u32>, more: Range<u32>| *all = all.start.min(more.start)..all.end.max(more.end);
+        for (id, step) in (0..).zip(&self.steps) {
+            join(&mut ranges[step.scope.0 as usize], id..id + 1);
+        }
+        // A parent comes before its children.
+        for (i, scope) in self.scopes.iter().enumerate().rev() {
+            let (Some(parent), inner) = (scope.parent, ranges[i].clone()) else { continue };
+            join(&mut ranges[parent.0 as usize], inner);
+        }
+        ranges
+    }
+
     /// Returns all scope ids, in order.
     pub fn scope_ids(&self) -> impl Iterator<Item = ScopeId> + use<> {
         (0..self.scopes.len() as u32).map(ScopeId)
@@ -572,20 +604,14 @@ impl Plan {
 
     /// Returns a scope and the scopes that it contains, in order.
     pub fn within(&self, scope: ScopeId) -> impl Iterator<Item = ScopeId> + '_ {
-        self.scope_ids().filter(move |id| self.around(*id).any(|around| around == scope))
+        self.scope_ids().filter(move |id| self.is_in(*id, scope))
     }
 
     /// Returns the stages that must end before a stage starts.
     pub(crate) fn stages_before(&self, stage: ScopeId) -> HashSet<ScopeId> {
         let (mut before, mut next) = (HashSet::new(), vec![stage]);
         while let Some(stage) = next.pop() {
-            for vertex in self.before(Vertex::Open(stage)) {
-                if let Vertex::Close(earlier) = vertex
-                    && before.insert(earlier)
-                {
-                    next.push(earlier);
-                }
-            }
+            next.extend(self.waits_for(stage).filter(|earlier| before.insert(*earlier)));
         }
         before
     }
@@ -595,6 +621,41 @@ impl Plan {
         self.around(scope).find(|id| matches!(self.scope(*id).kind, ScopeKind::Lane { .. }))
     }
 
+    /// Returns the node of a scope, if it is the lane of a node.
+    pub fn node_of(&self, lane: ScopeId) -> Option<&str> {
+        let ScopeKind::Lane { of, is_node: true } = &self.scope(lane).kind else { return None };
+        Some(of)
+    }
+
+    /// Returns the lanes of a scope, if it is an `each`.
+    pub fn lanes(&self, each: ScopeId) -> Option<&Lanes> {
+        let ScopeKind::Each(lanes) = &self.scope(each).kind else { return None };
+        Some(lanes)
+    }
+
+    /// Returns the stage that contains a scope. This can be the scope itself.
+    pub fn stage_of(&self, scope: ScopeId) -> Option<ScopeId> {
+        self.around(scope).find(|id| matches!(self.scope(*id).kind, ScopeKind::Stage(_)))
+    }
+
+    /// Returns whether a scope is another one, or lies in it.
+    pub(crate) fn is_in(&self, scope: ScopeId, outer: ScopeId) -> bool {
+        self.around(scope).any(|around| around == outer)
+    }
+
+    /// Returns the innermost scope that contains two steps.
+    pub(crate) fn common_scope(&self, a: StepId, b: StepId) -> Option<ScopeId> {
+        self.around(self.step(a).scope).find(|scope| self.is_in(self.step(b).scope, *scope))
+    }
+
+    /// Returns the stages for which a stage waits directly.
+    pub(crate) fn waits_for(&self, stage: ScopeId) -> impl Iterator<Item = ScopeId> + '_ {
+        self.before(Vertex::Open(stage)).filter_map(|vertex| match vertex {
+            Vertex::Close(earlier) => Some(earlier),
+            Vertex::Open(_) | Vertex::Step(_) => None,
+        })
+    }
+
     /// Returns the `each` that a scope is a lane of.
     pub fn each_of(&self, scope: ScopeId) -> Option<ScopeId> {
         self.scope(scope).parent.filter(|_| matches!(self.scope(scope).kind, ScopeKind::Lane { .. }))
@@ -602,7 +663,7 @@ impl Plan {
 
     /// Returns what the run asks before it opens a lane.
     pub fn question(&self, lane: ScopeId) -> Option<&Question> {
-        let ScopeKind::Each(lanes) = &self.scope(self.each_of(lane)?).kind else { return None };
+        let lanes = self.lanes(self.each_of(lane)?)?;
         lanes.questions.get(lanes.lanes.iter().position(|id| *id == lane)?)
     }
 

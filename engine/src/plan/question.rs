@@ -26,15 +26,22 @@ pub struct Question {
 impl Question {
     /// Returns the answer for the results of the steps.
     pub fn answer(&self, results: &[Value]) -> Result<bool, Failure> {
-        let facts = &Results(|step: u32| results.get(step as usize).cloned());
-        let env = Env { params: &[], locals: &[], later: &[], here: None, it: None, facts };
-        let answer = eval(&self.answer, &env).map_err(|wrong| Failure::last(wrong.message))?;
+        let answer = eval_with_results(&self.answer, |step| results.get(step as usize).cloned())?;
         Ok(answer == Value::Bool(true))
     }
 }
 
+/// Evaluates an expression during a run. `result` returns the result of a step.
+pub(crate) fn eval_with_results(
+    expr: &Expr,
+    result: impl Fn(u32) -> Option<Value>,
+) -> Result<Value, Failure> {
+    let env = Env { params: &[], locals: &[], later: &[], here: None, it: None, facts: &Results(result) };
+    eval(expr, &env).map_err(|wrong| Failure::last(wrong.message))
+}
+
 /// The facts that are available during a run: only the results of steps. The function returns the result of a step.
-pub(crate) struct Results<F>(pub(crate) F);
+struct Results<F>(F);
 
 impl<F: Fn(u32) -> Option<Value>> Facts for Results<F> {
     fn set(&self, _: Set) -> Vec<String> {

@@ -9,7 +9,10 @@ use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Gate, Plan, ScopeId, ScopeKind, StepId, Undo, UndoStep, Vertex};
+use super::{Gate, Plan, ScopeId, ScopeKind, StepId, UndoStep, Vertex};
+
+/// The approvals or the windows of a plan.
+type Gates = BTreeMap<Gate, String>;
 
 /// The graph. An edge consists of the indexes of two vertices, because no vertex is ever removed.
 #[derive(Serialize, Deserialize)]
@@ -18,24 +21,20 @@ struct Graph {
     edges: Vec<(usize, usize)>,
 }
 
-#[derive(Serialize)]
-struct Approval<'p> {
-    before: Vertex,
-    question: &'p str,
-}
-
-#[derive(Serialize)]
-struct Window<'p> {
-    before: Vertex,
-    window: &'p str,
-}
-
 /// An approval or a window.
 #[derive(Deserialize)]
 struct Condition {
     before: Gate,
     #[serde(alias = "window")]
     question: String,
+}
+
+/// An approval or a window, as it is written.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Written<'p> {
+    Approval { before: Vertex, question: &'p str },
+    Window { before: Vertex, window: &'p str },
 }
 
 impl From<&Gate> for Vertex {
@@ -73,25 +72,16 @@ pub(super) fn read_graph<'de, D: Deserializer<'de>>(
     Ok(graph)
 }
 
-pub(super) fn write_approvals<S: Serializer>(
-    approvals: &BTreeMap<Gate, String>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer
-        .collect_seq(approvals.iter().map(|(gate, question)| Approval { before: gate.into(), question }))
+pub(super) fn write_approvals<S: Serializer>(all: &Gates, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(all.iter().map(|(gate, question)| Written::Approval { before: gate.into(), question }))
 }
 
-pub(super) fn write_windows<S: Serializer>(
-    windows: &BTreeMap<Gate, String>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(windows.iter().map(|(gate, window)| Window { before: gate.into(), window }))
+pub(super) fn write_windows<S: Serializer>(all: &Gates, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(all.iter().map(|(gate, window)| Written::Window { before: gate.into(), window }))
 }
 
 /// Reads the approvals or the windows.
-pub(super) fn read_gates<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<BTreeMap<Gate, String>, D::Error> {
+pub(super) fn read_gates<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Gates, D::Error> {
     let all = Vec::<Condition>::deserialize(deserializer)?;
     Ok(all.into_iter().map(|condition| (condition.before, condition.question)).collect())
 }
@@ -117,10 +107,7 @@ impl Plan {
             Vertex::Step(id) => has_step(&id),
             Vertex::Open(id) | Vertex::Close(id) => has_scope(&id),
         }) && self.steps.iter().all(|step| {
-            let undo = match &step.undo {
-                Undo::Steps(steps) => can_run(steps),
-                Undo::Nothing | Undo::Itself | Undo::OneWay(_) => true,
-            };
+            let undo = can_run(step.undo.steps());
             undo && has_scope(&step.scope) && has_vertex(step.vertex) && step.later.values().all(has_results)
         }) && self.scopes.iter().all(|scope| {
             let inner = match &scope.kind {

@@ -8,7 +8,7 @@ use dsl::program::HookSubject;
 use dsl::value::{Value, Version};
 use indexmap::IndexSet;
 
-use super::{Gate, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
+use super::{Gate, Hook, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
 use crate::finding::Accepted;
 use crate::inventory::Inventory;
 
@@ -46,11 +46,7 @@ pub fn show(plan: &Plan, inventory: &Inventory) -> String {
 /// Returns for which stages a stage waits, or an empty text if it waits for all stages above it. `last` contains the stages
 /// above it for which no other stage above it waits.
 fn waits(plan: &Plan, stage: ScopeId, last: &mut BTreeSet<ScopeId>) -> String {
-    let before = plan.before(Vertex::Open(stage)).filter_map(|vertex| match vertex {
-        Vertex::Close(before) => Some(before),
-        Vertex::Open(_) | Vertex::Step(_) => None,
-    });
-    let before: BTreeSet<ScopeId> = before.collect();
+    let before: BTreeSet<ScopeId> = plan.waits_for(stage).collect();
     // A stage can also wait for a stage below it.
     let is_in_order = last.is_subset(&before) && before.iter().all(|before| *before < stage);
     for before in &before {
@@ -76,24 +72,10 @@ pub fn params(plan: &Plan) -> String {
     plan.params.iter().map(of).collect::<Vec<_>>().join("  ")
 }
 
+/// Writes a line with its indentation, and without spaces at its end.
 fn line(out: &mut String, depth: usize, text: &str) {
-    let begin = begin_line(out, depth);
-    out.push_str(text);
-    end_line(out, begin);
-}
-
-/// Writes the indentation of a line. Returns where the line begins.
-fn begin_line(out: &mut String, depth: usize) -> usize {
-    let begin = out.len();
-    out.extend(std::iter::repeat_n("  ", depth));
-    begin
-}
-
-/// Ends a line, without the spaces at its end.
-fn end_line(out: &mut String, begin: usize) {
-    let length = out[begin..].trim_end().len();
-    out.truncate(begin + length);
-    out.push('\n');
+    let text = text.trim_end();
+    out.extend(std::iter::repeat_n("  ", if text.is_empty() { 0 } else { depth }).chain([text, "\n"]));
 }
 
 /// The width up to which a cell counts for the alignment of its column. Wider cells exist, because a step can
@@ -107,13 +89,14 @@ fn columns<const N: usize>(out: &mut String, depth: usize, rows: &[[String; N]])
         widths.filter(|width| *width <= WIDEST).max().unwrap_or(0)
     };
     let widths: [usize; N] = std::array::from_fn(width);
+    let mut text = String::new();
     for row in rows {
-        let begin = begin_line(out, depth);
+        text.clear();
         for (cell, width) in row.iter().zip(widths) {
             // Writing to a string cannot fail.
-            let _ = write!(out, "{cell:width$}  ");
+            let _ = write!(text, "{cell:width$}  ");
         }
-        end_line(out, begin);
+        line(out, depth, &text);
     }
 }
 
@@ -182,7 +165,7 @@ fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
 pub fn names(names: &[&str]) -> String {
     match names {
         [first, _, _, .., last] => format!("{first} .. {last} ({})", names.len()),
-        few => few.join(", "),
+        all => all.join(", "),
     }
 }
 
@@ -291,32 +274,23 @@ impl Stages<'_> {
 
     /// Writes lanes. Lanes that do the same as the one before them share a line.
     fn lanes(&self, out: &mut String, lanes: &[ScopeId], depth: usize) {
-        let mut shown: Option<(&str, String)> = None;
-        let mut same: Vec<&str> = Vec::new();
-        for lane in lanes {
-            let ScopeKind::Lane { of, .. } = &self.plan.scope(*lane).kind else { continue };
+        let describe = |lane: &ScopeId| {
+            let ScopeKind::Lane { of, .. } = &self.plan.scope(*lane).kind else { return None };
             let mut text = String::new();
             self.gate(&mut text, Gate::Scope(*lane), depth + 1);
             self.scope(&mut text, *lane, depth + 1);
-            let nameless = without_name(&text, of);
-            match &shown {
-                Some((_, last)) if *last == nameless => same.push(of),
-                _ => {
-                    repeated(out, depth, shown.as_ref(), &std::mem::take(&mut same));
-                    line(out, depth, of);
-                    out.push_str(&text);
-                    shown = Some((of, nameless));
-                }
+            Some((of.as_str(), without_name(&text, of), text))
+        };
+        let mut lanes = lanes.iter().filter_map(describe).peekable();
+        while let Some((first, nameless, text)) = lanes.next() {
+            line(out, depth, first);
+            out.push_str(&text);
+            let same = std::iter::from_fn(|| lanes.next_if(|(_, other, _)| *other == nameless));
+            let same: Vec<&str> = same.map(|(name, ..)| name).collect();
+            if !same.is_empty() {
+                line(out, depth, &format!("{}: as {first}", names(&same)));
             }
         }
-        repeated(out, depth, shown.as_ref(), &same);
-    }
-}
-
-/// Writes the lanes that do the same as a lane that was already written.
-fn repeated(out: &mut String, depth: usize, shown: Option<&(&str, String)>, same: &[&str]) {
-    if let (Some((name, _)), false) = (shown, same.is_empty()) {
-        line(out, depth, &format!("{}: as {name}", names(same)));
     }
 }
 
@@ -401,24 +375,16 @@ fn step(step: &Step, fails_now: bool) -> Vec<[String; 2]> {
 
 /// Writes the hooks. Lanes with the same hook share a line.
 fn hooks(out: &mut String, plan: &Plan) {
-    let mut shown: Vec<(&str, String, usize)> = Vec::new();
-    for hook in &plan.hooks {
-        match shown.last_mut() {
-            Some((event, _, lanes)) if *event == hook.text && hook.on == HookSubject::Node => *lanes += 1,
-            _ => {
-                let verbs: Vec<&str> = hook.steps.iter().map(|step| step.text.as_str()).collect();
-                shown.push((&hook.text, verbs.join("; "), 1));
-            }
-        }
-    }
-    if !shown.is_empty() {
+    let row = |same: &[Hook]| {
+        let verbs: Vec<&str> = same[0].steps.iter().map(|step| step.text.as_str()).collect();
+        let lanes = if same.len() > 1 { format!("  ({} nodes)", same.len()) } else { String::new() };
+        [format!("on {}", same[0].text), format!("{}{lanes}", verbs.join("; "))]
+    };
+    if !plan.hooks.is_empty() {
         out.push('\n');
     }
-    let row = |(event, verbs, lanes): (&str, String, usize)| {
-        let lanes = if lanes > 1 { format!("  ({lanes} nodes)") } else { String::new() };
-        [format!("on {event}"), format!("{verbs}{lanes}")]
-    };
-    columns(out, 0, &shown.into_iter().map(row).collect::<Vec<_>>());
+    let groups = plan.hooks.chunk_by(|hook, next| hook.text == next.text && next.on == HookSubject::Node);
+    columns(out, 0, &groups.map(row).collect::<Vec<_>>());
 }
 
 fn summary(out: &mut String, plan: &Plan) {
@@ -438,11 +404,11 @@ fn summary(out: &mut String, plan: &Plan) {
         0 => String::new(),
         maybe => format!("{maybe} maybe, "),
     };
-    let looks = count(|s| s.work.is_wanted() && !s.changes() && !s.maybe);
+    let checks = count(|s| s.work.is_wanted() && !s.changes() && !s.maybe);
     let done = count(|s| matches!(s.work, Work::Done(_)));
     let skipped = count(|s| matches!(s.work, Work::NotNeeded(_)));
     let counts =
-        format!("{changes} {plural}, {maybe}{looks} to look, {done} done already, {skipped} not needed");
+        format!("{changes} {plural}, {maybe}{checks} to look, {done} done already, {skipped} not needed");
     line(out, 0, &counts);
 }
 

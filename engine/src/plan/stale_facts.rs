@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::build::{Draft, finding};
-use super::{ScopeId, ScopeKind, StepId};
+use super::{ScopeId, StepId};
 use crate::claim::ANY;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
@@ -26,9 +26,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         let before: &HashSet<ScopeId> =
             stages.entry(read.stage).or_insert_with(|| plan.stages_before(read.stage));
         let is_earlier = |id: &&StepId| {
-            let mut around = plan.around(plan.step(**id).scope);
-            let stage = around.find(|scope| matches!(plan.scope(*scope).kind, ScopeKind::Stage(_)));
-            stage.is_some_and(|stage| match stage == read.stage {
+            plan.stage_of(plan.step(**id).scope).is_some_and(|stage| match stage == read.stage {
                 true => (id.0 as usize) < read.steps,
                 false => before.contains(&stage),
             })

@@ -11,9 +11,7 @@ use super::expand::{DEEPEST, elements, node_of, too_deep};
 use super::policies::Policies;
 use super::{Step, Undo, UndoStep, Work};
 use crate::claim::Claim;
-
-/// The law that requires an undo. A step that lifts it with `allow` declares that there is nothing to undo.
-const UNDO_OR_SAY_SO: &str = "undo-or-say-so";
+use crate::law::Law;
 
 /// The claims of a step in an `undo` block, for the laws. [`Step`] describes the fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -91,6 +89,7 @@ impl<'p> Draft<'p> {
             return Ok(if steps.is_empty() { Undo::Nothing } else { Undo::Steps(steps) });
         }
         let here = frame.here.as_deref();
+        let is_lifted = call.policy.allow.iter().any(|(law, _)| law == Law::UndoOrSaySo.name());
         for (class, when) in &task.header.undo {
             if let Some(when) = when
                 && *self.eval_header(when, &args.known, here)? != Value::Bool(true)
@@ -101,9 +100,7 @@ impl<'p> Draft<'p> {
                 UndoClass::Repeatable => Undo::Nothing,
                 UndoClass::Itself => Undo::Itself,
                 // The author of the step knows more about it than the header does.
-                UndoClass::OneWay(_) if call.policy.allow.iter().any(|(law, _)| law == UNDO_OR_SAY_SO) => {
-                    Undo::Nothing
-                }
+                UndoClass::OneWay(_) if is_lifted => Undo::Nothing,
                 UndoClass::OneWay(why) => Undo::OneWay(why.clone()),
                 UndoClass::By(step) => {
                     let (locals, later, here) = (args.known.clone(), args.later.clone(), frame.here.clone());
@@ -157,11 +154,9 @@ impl<'p> Draft<'p> {
         depth: usize,
         into: &mut Vec<UndoStep>,
     ) -> Result<(), Diagnostic> {
-        if let Some(result) = &call.result {
-            let text = format!(
-                "kup builds an undo before the run, but `{}` is known only during the run",
-                result.name
-            );
+        if let Some(program::Binding { name, .. }) = &call.result {
+            let text =
+                format!("kup builds an undo before the run, but `{name}` is known only during the run");
             let hints = ["call a task without `let` in the `undo`"];
             return Err(finding("K0606", Some(call.span), text, "known during the run", &hints));
         }

@@ -15,19 +15,9 @@ impl Plan {
         for (i, scope) in self.scopes.iter().enumerate().skip(1).rev() {
             let within = children[i].as_slice();
             // The members of a group can start in any order. The next group starts after all of them.
-            let groups: Vec<&[Vertex]> = match &scope.kind {
-                ScopeKind::Parallel => vec![within],
-                ScopeKind::Each(lanes) if !lanes.keep_order() => {
-                    let (canaries, others) = within.split_at(lanes.canaries().len());
-                    vec![canaries, others]
-                }
-                ScopeKind::Each(_)
-                | ScopeKind::Playbook
-                | ScopeKind::Stage(_)
-                | ScopeKind::Lane { .. }
-                | ScopeKind::Task(_)
-                | ScopeKind::When(_) => within.chunks(1).collect(),
-            };
+            let (canaries, others) = within.split_at(scope.kind.canaries().len());
+            let groups =
+                if scope.kind.keeps_order() { within.chunks(1).collect() } else { vec![canaries, others] };
             let (mut found, mut is_over) = (Vec::new(), false);
             for group in groups {
                 if is_over {
@@ -60,10 +50,7 @@ impl Plan {
             if !matches!(self.scope(stage).kind, ScopeKind::Stage(_)) {
                 continue;
             }
-            let is_certain_after =
-                |end: Vertex| matches!(end, Vertex::Close(earlier) if is_certain[earlier.0 as usize]);
-            let comes_later = self.before(Vertex::Open(stage)).any(is_certain_after);
-            if comes_later {
+            if self.waits_for(stage).any(|earlier| is_certain[earlier.0 as usize]) {
                 // The stages after this one come later, too.
                 is_certain[stage.0 as usize] = true;
             } else {

@@ -125,8 +125,7 @@ impl State {
                 if plan.step(*step).touches_cluster() {
                     self.passed_checks.clear();
                 }
-                self.set(*step, StepState::Running { phase: Phase::Starting });
-                let record = self.step_mut(*step);
+                let record = self.set(*step, StepState::Running { phase: Phase::Starting });
                 record.undo_round = record.undo_attempt;
                 record.undo_state.get_or_insert_with(|| before.clone());
                 if record.tries.outages == 0 {
@@ -135,16 +134,14 @@ impl State {
                 }
             }
             Event::WorkBegan { step, handle, .. } => {
-                self.set(*step, StepState::Running { phase: Phase::Following });
-                let record = self.step_mut(*step);
+                let record = self.set(*step, StepState::Running { phase: Phase::Following });
                 record.handle = Some(handle.clone());
                 record.reason = Reason::default();
             }
             Event::StepWaiting { step, reason, .. } => self.step_mut(*step).reason.clone_from(reason),
             Event::AttemptFailed { step, failure, until, .. } => {
                 self.failed_in_a_row += usize::from(!failure.is_busy());
-                self.set(*step, StepState::BackingOff { until: *until });
-                let record = self.step_mut(*step);
+                let record = self.set(*step, StepState::BackingOff { until: *until });
                 record.again = false;
                 record.tries = record.tries.after(failure, now);
                 // The next attempt waits for the same reason.
@@ -175,21 +172,14 @@ impl State {
 
             Event::DrainGaveWay { step, to, .. } => self.step_mut(*step).gave_way_to = Some(*to),
             Event::UndoStarted { step, attempt } => {
-                self.set(*step, StepState::Undoing);
-                let record = self.step_mut(*step);
+                let record = self.set(*step, StepState::Undoing);
                 record.undo_attempt = *attempt;
                 record.reason = Reason::default();
             }
-            Event::UndoDone { step } => {
-                self.set(*step, StepState::Undone);
-                let record = self.step_mut(*step);
-                record.again = false;
-                record.ended_at = Some(now);
-                record.reason = Reason::default();
-            }
-            Event::UndoFailed { step, .. } => {
-                self.set(*step, StepState::UndoFailed);
-                let record = self.step_mut(*step);
+            Event::UndoDone { step } | Event::UndoFailed { step, .. } => {
+                let is_undone = matches!(event, Event::UndoDone { .. });
+                let record =
+                    self.set(*step, if is_undone { StepState::Undone } else { StepState::UndoFailed });
                 record.again = false;
                 record.ended_at = Some(now);
                 record.reason = Reason::default();
@@ -197,8 +187,7 @@ impl State {
 
             Event::StepWaived { step, by, why } => {
                 if matches!(self.step(*step).state, StepState::Running { .. }) {
-                    self.set(*step, StepState::Waiting);
-                    self.step_mut(*step).reason = Reason::default();
+                    self.set(*step, StepState::Waiting).reason = Reason::default();
                 }
                 self.step_mut(*step).skipped_by = Some(format!("skipped by {by}: {why}"));
                 self.forget_failure(plan, *step);
@@ -287,8 +276,7 @@ impl State {
             self.passed_checks.retain(|(check, _)| *check != step);
             self.repeated_checks.insert(step);
         }
-        self.set(step, StepState::Running { phase: Phase::Probing });
-        let record = self.step_mut(step);
+        let record = self.set(step, StepState::Running { phase: Phase::Probing });
         record.attempt = attempt;
         record.handle = None;
         record.failed = false;
@@ -311,13 +299,13 @@ impl State {
         self.excluded_nodes.push(node.to_string());
         let why = if why.is_empty() { String::new() } else { format!(": {why}") };
         for id in plan.ids().filter(|id| plan.step(*id).node.as_deref() == Some(node)) {
-            match self.step(id).state {
+            let state = match self.step(id).state {
                 StepState::Done | StepState::Skipped => continue,
-                StepState::Running { .. } => self.set(id, StepState::Failed),
-                StepState::Undoing => self.set(id, StepState::UndoFailed),
-                _ => {}
-            }
-            self.step_mut(id).skipped_by = Some(format!("{node} was left out by {by}{why}"));
+                StepState::Running { .. } => StepState::Failed,
+                StepState::Undoing => StepState::UndoFailed,
+                other => other,
+            };
+            self.set(id, state).skipped_by = Some(format!("{node} was left out by {by}{why}"));
             self.forget_failure(plan, id);
         }
     }
@@ -362,10 +350,9 @@ impl State {
 
     /// Sets the state of a step that has ended.
     fn end(&mut self, now: u64, id: StepId, state: StepState) {
-        self.set(id, state);
         self.ended += 1;
         let ended = self.ended;
-        let record = self.step_mut(id);
+        let record = self.set(id, state);
         record.end_place = ended;
         record.ended_at = Some(now);
         record.again = false;
@@ -374,12 +361,14 @@ impl State {
         record.handle = None;
     }
 
-    fn set(&mut self, id: StepId, to: StepState) {
+    /// Sets the state of a step, and returns its record.
+    fn set(&mut self, id: StepId, to: StepState) -> &mut StepRecord {
         let from = std::mem::replace(&mut self.step_mut(id).state, to);
         let running = |state: StepState| usize::from(matches!(state, StepState::Running { .. }));
         let backing_off = |state: StepState| usize::from(matches!(state, StepState::BackingOff { .. }));
         self.running = self.running + running(to) - running(from);
         self.backing_off = self.backing_off + backing_off(to) - backing_off(from);
+        self.step_mut(id)
     }
 
     /// Frees the successors of a step. This happens only once: a repeated check has already freed them.

@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
-use dsl::eval::{Env, eval};
 use dsl::program::{Expr, ExprKind};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
 use super::{Operation, Scheduler, StepState};
 use crate::event::Failure;
-use crate::plan::{Branch, Results, StepId, Undo, may_change_settings};
+use crate::plan::{Branch, StepId, Undo, eval_with_results, may_change_settings};
 use crate::shell_template::ShellTemplate;
 
 /// The arguments of an action by parameter.
@@ -68,13 +67,8 @@ impl Scheduler {
         let claimed = self.claimed_drained(id).filter(|_| matches!(operation, Operation::Probe(..)));
         let call = |(key, action, args, later): (String, &String, _, _)| {
             let args = self.fill_in(args, later, |name| is_line(action, name))?;
-            Ok(Call {
-                key,
-                args,
-                again: record.again,
-                has_new_settings,
-                claimed_drained: claimed.map(str::to_string),
-            })
+            let claimed_drained = claimed.map(str::to_string);
+            Ok(Call { key, args, again: record.again, has_new_settings, claimed_drained })
         };
         actions.into_iter().map(call).collect()
     }
@@ -140,9 +134,7 @@ impl Scheduler {
     }
 
     fn value(&self, expr: &Expr) -> Result<Value, Failure> {
-        let facts = &Results(|step| self.result(step));
-        let env = Env { params: &[], locals: &[], later: &[], here: None, it: None, facts };
-        eval(expr, &env).map_err(|wrong| Failure::last(wrong.message))
+        eval_with_results(expr, |step| self.result(step))
     }
 
     fn result(&self, step: u32) -> Option<Value> {

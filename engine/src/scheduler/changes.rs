@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::program::Effect;
 
-use super::{Scheduler, StepState};
+use super::Scheduler;
 use crate::claim::{ANY, Name};
 use crate::event::Event;
-use crate::law;
-use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
+use crate::plan::{Plan, Step, StepId};
 
 /// The changes of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -54,12 +53,8 @@ fn changed_by_user<'p>(plan: &'p Plan, step: &'p Step) -> Option<&'p str> {
     if !step.is_custom() || Name::KubeletConfigured.is_in(&step.ensures) {
         return None;
     }
-    let of_lane = |scope| match &plan.scope(scope).kind {
-        ScopeKind::Lane { of, is_node: true } => Some(of.as_str()),
-        _ => None,
-    };
     let own = step.node.as_deref().filter(|_| step.touches_cluster());
-    own.or_else(|| plan.around(step.scope).find_map(of_lane))
+    own.or_else(|| plan.around(step.scope).find_map(|scope| plan.node_of(scope)))
 }
 
 /// Returns whether a step only reads, and does this after changes of a node. `*` stands for any node.
@@ -81,33 +76,4 @@ impl Scheduler {
     pub fn has_removed(&self, node: &str) -> bool {
         self.state.changes.removed.contains(node)
     }
-
-    /// Returns the node that a step needs drained, if only a claim of the user says that it is. If a user has skipped the step
-    /// with this claim, the pods may stay.
-    pub(super) fn claimed_drained(&self, id: StepId) -> Option<&str> {
-        let node = law::needs_drained(self.plan.step(id))?;
-        let has_run = |claim: &&StepId| {
-            **claim < id
-                && self.state.step(**claim).state != StepState::Waiting
-                && self
-                    .plan
-                    .whens(self.plan.step(**claim).scope)
-                    .all(|(when, _)| self.state.scope(when).runs != Some(false))
-        };
-        let last = *self.drain_claims.get(node)?.iter().rfind(has_run)?;
-        let claim = self.plan.step(last);
-        let is_verb = claim.effect == Effect::DisruptsNode && claim.undo == Undo::Itself;
-        (!is_verb && self.state.step(last).skipped_by.is_none()).then_some(node)
-    }
-}
-
-/// Returns the steps that claim to drain each node, in order.
-pub(super) fn drain_claims(plan: &Plan) -> BTreeMap<String, Vec<StepId>> {
-    let mut claims: BTreeMap<String, Vec<StepId>> = BTreeMap::new();
-    for id in plan.ids() {
-        for node in Name::Drained.subjects_in(&plan.step(id).ensures) {
-            claims.entry(node.to_string()).or_default().push(id);
-        }
-    }
-    claims
 }

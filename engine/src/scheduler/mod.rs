@@ -27,7 +27,7 @@ use crate::event::{Event, Failure, Fired, HookEnd};
 use crate::finding::Accepted;
 use crate::inventory::Inventory;
 use crate::law::{self, Guard, LiveCluster};
-use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, restarts_after_changes};
+use crate::plan::{Gate, Plan, ScopeId, StepId, restarts_after_changes};
 use crate::reason::Reason;
 
 pub use self::calls::Call;
@@ -56,10 +56,8 @@ pub struct Scheduler {
     deferred_approvals: BTreeMap<ScopeId, BTreeSet<Gate>>,
     /// The maintenance window that each gate waits for. Gates without any work after them are left out.
     windows: BTreeMap<Gate, String>,
-    /// The steps that drain each node, in order.
-    drains: HashMap<String, Vec<StepId>>,
     /// The steps that claim to drain each node, in order. These include the tasks of the user.
-    drain_claims: BTreeMap<String, Vec<StepId>>,
+    drains: HashMap<String, Vec<StepId>>,
     /// The restarts of services that come after a step which may change their settings.
     restarts: HashSet<StepId>,
     /// The state of each window, as last reported by the driver.
@@ -82,7 +80,6 @@ impl Scheduler {
             deferred_approvals: plan.deferred_approvals(),
             windows: plan.needed_windows(),
             drains: law::drains(&plan),
-            drain_claims: changes::drain_claims(&plan),
             restarts: restarts_after_changes(&plan),
             window_states: BTreeMap::new(),
             plan,
@@ -119,11 +116,6 @@ impl Scheduler {
         self.state.apply(&self.plan, now, event);
     }
 
-    /// Handles an input that arrived `now` milliseconds after the start of the run.
-    pub fn handle(&mut self, now: u64, input: Input) {
-        self.decide(now, input);
-    }
-
     /// Returns the next event to make durable.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
@@ -151,9 +143,7 @@ impl Scheduler {
 
     /// Returns whether the run has finished with all its nodes, so that it cannot include another one.
     pub fn is_past_its_nodes(&self) -> bool {
-        let is_lane =
-            |id: &ScopeId| matches!(self.plan.scope(*id).kind, ScopeKind::Lane { is_node: true, .. });
-        let mut lanes = self.plan.scope_ids().filter(is_lane).peekable();
+        let mut lanes = self.plan.scope_ids().filter(|id| self.plan.node_of(*id).is_some()).peekable();
         let has_lanes = lanes.peek().is_some();
         has_lanes && lanes.all(|id| self.state.scope(id).closed) && !self.state.rollback_started
     }

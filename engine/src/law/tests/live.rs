@@ -123,7 +123,7 @@ fn an_undo_needs_the_drain_of_its_step() {
         let at = plan.steps.iter().position(is_install).unwrap();
         plan.steps[at].work = Work::Change { current: OLD.into(), desired: to.into() };
         let drain = drains(&plan).get(needs_drained(&plan.steps[at])?)?[0];
-        Some(plan.step(drain).key.clone())
+        is_repeatable(plan.step(drain)).then(|| plan.step(drain).key.clone())
     };
     let install = "install kubelet version=v1.34.2";
     assert_eq!(drain(&["drain", install, "uncordon"], NEW).as_deref(), Some("s/w2/drain"));

@@ -19,19 +19,13 @@ pub(super) struct Order {
     pub(super) steps: Vec<StepId>,
     /// The place of each step in `steps`.
     places: Vec<usize>,
-    /// The first and the last step within each scope.
-    ends: Vec<(u32, u32)>,
+    /// The ids of the steps within each scope.
+    ranges: Vec<Range<u32>>,
 }
 
 impl Order {
     pub(super) fn of(plan: &Plan) -> Order {
-        let mut ends = vec![(u32::MAX, 0); plan.scopes.len()];
-        for id in plan.ids() {
-            for scope in plan.around(plan.step(id).scope) {
-                let (first, last) = &mut ends[scope.0 as usize];
-                (*first, *last) = ((*first).min(id.0), (*last).max(id.0));
-            }
-        }
+        let ranges = plan.step_ranges();
         let is_stage = |id: &ScopeId| matches!(plan.scope(*id).kind, ScopeKind::Stage(_));
         let stages: Vec<ScopeId> = plan.scope_ids().filter(is_stage).collect();
         // Sort the stages so that each one comes after those that it waits for.
@@ -51,21 +45,18 @@ impl Order {
                 }
             }
         }
-        let within = |stage: &ScopeId| {
-            let (first, last) = ends[stage.0 as usize];
-            if first == u32::MAX { 0..0 } else { first..last + 1 }
-        };
-        let steps: Vec<StepId> = sorted.iter().flat_map(within).map(StepId).collect();
+        let steps: Vec<StepId> =
+            sorted.iter().flat_map(|stage| ranges[stage.0 as usize].clone()).map(StepId).collect();
         let mut places = vec![0; plan.steps.len()];
         for (place, id) in steps.iter().enumerate() {
             places[id.0 as usize] = place;
         }
-        Order { steps, places, ends }
+        Order { steps, places, ranges }
     }
 
     /// Returns the first step within a scope. The ID of an empty scope belongs to no step.
     pub(super) fn first_of(&self, scope: ScopeId) -> StepId {
-        StepId(self.ends[scope.0 as usize].0)
+        StepId(self.ranges[scope.0 as usize].start)
     }
 }
 
@@ -113,11 +104,11 @@ impl<'a> Sweep<'a> {
 
     /// Returns the places of the steps within a scope.
     fn within(&self, scope: ScopeId) -> Range<usize> {
-        let (first, last) = self.order.ends[scope.0 as usize];
-        if first > last {
+        let steps = &self.order.ranges[scope.0 as usize];
+        if steps.is_empty() {
             return 0..0; // an empty scope
         }
-        let (first, last) = (self.place(StepId(first)), self.place(StepId(last)));
+        let (first, last) = (self.place(StepId(steps.start)), self.place(StepId(steps.end - 1)));
         first.min(last)..first.max(last) + 1
     }
 
@@ -146,14 +137,9 @@ impl<'a> Sweep<'a> {
         let (plan, mut mine) = (self.plan, self.place(id));
         for scope in plan.around(plan.step(id).scope) {
             let kind = &plan.scope(scope).kind;
-            let in_order = match kind {
-                ScopeKind::Stage(_) | ScopeKind::Lane { .. } | ScopeKind::Task(_) | ScopeKind::When(_) => {
-                    true
-                }
-                ScopeKind::Each(lanes) => lanes.keep_order(),
-                ScopeKind::Parallel | ScopeKind::Playbook => false,
-            };
-            if in_order && let Some(holds) = self.known(fact, scope, mine) {
+            if kind.keeps_order()
+                && let Some(holds) = self.known(fact, scope, mine)
+            {
                 return holds;
             }
             if matches!(kind, ScopeKind::Stage(_)) {

@@ -1,96 +1,110 @@
-//! Finds drains and other preparations of a node that serve something else than the steps of the plan: a command on this
-//! machine restarts the node, or a person works on it, also after the run. They have work even if no step of the plan needs
-//! them.
+//! Finds the preparations that have work although no step of the plan needs them. There are three cases:
+//!
+//! ```text
+//! drain                             drain                           etcd snapshot
+//! run command "ipmitool" on=local   (nothing uncordons the node)    (no step needs a snapshot)
+//! uncordon
+//!
+//! something else uses the drain     a person works on it later      the snapshot itself is wanted
+//! ```
+//!
+//! If a later step could need the preparation, that step decides: a drain before an upgrade that is done has no work.
 
 use std::collections::{HashMap, HashSet};
 
 use dsl::program::Effect;
 
-use super::{Forecast, StepFacts, changes_node, is_change, only_follows};
-use crate::plan::{Gate, ScopeId, ScopeKind, Step, StepId};
+use super::order::Sweep;
+use super::{Forecast, changes_node, is_change, only_follows};
+use crate::plan::{Gate, ScopeId, Step, StepId};
+
+/// The things that happen to each fact after a step. The steps are visited from the last to the first.
+struct Later<'a> {
+    /// A step needs the fact, whether this step has work or not.
+    needed: Sweep<'a>,
+    /// A command, a check or an approval comes while the fact holds.
+    used: Sweep<'a>,
+    /// A step ends the fact.
+    ended: Sweep<'a>,
+}
 
 impl Forecast<'_> {
-    /// Returns for each step whether it is such a preparation: nothing after it could need it, but something else happens
-    /// until it ends, or it is a drain that does not end. Also finds a snapshot of etcd after which the playbook changes nothing.
-    /// `has_work` says for the other steps whether they have work.
+    /// Returns for each step whether it is such a preparation. `has_work` says for the other steps whether they have work.
     pub(super) fn own_purpose(&self, counts: &[bool], has_work: &[bool]) -> Vec<bool> {
         let mut result = vec![false; self.plan.steps.len()];
-        let (mut needed, mut used, mut ended) = (self.sweep(true), self.sweep(true), self.sweep(true));
-        let (outside, questions) = (self.outside_of_lanes(), self.questions());
-        let is_complete = self.plan.shortened.is_empty() && self.plan.unmatched.is_empty();
+        let mut later = Later { needed: self.sweep(true), used: self.sweep(true), ended: self.sweep(true) };
+        let (shared, mut approvals) = (self.shared_facts(), self.approvals());
         for id in self.order.steps.iter().rev().copied().filter(|id| counts[id.0 as usize]) {
-            let step = self.plan.step(id);
-            let StepFacts { ensures, ends, .. } = self.facts.of_step(id);
-            if step.prepares {
-                let own = step.ensures.iter().zip(ensures).filter(|(fact, _)| !is_change(fact));
-                let own: Vec<usize> = own.map(|(_, number)| *number).collect();
-                let has_use = match prepares_node(step) {
-                    true => own.iter().any(|fact| {
-                        used.holds(id, *fact) || (self.can_be_last(step) && !ended.holds(id, *fact))
-                    }),
-                    false => is_complete && own.iter().any(|fact| self.facts.of_cluster.contains(fact)),
-                };
-                result[id.0 as usize] = has_use && !own.iter().any(|fact| needed.holds(id, *fact));
+            let (i, step) = (id.0 as usize, self.plan.step(id));
+            result[i] = step.prepares && self.has_own_purpose(id, &mut later);
+            for fact in self.facts.of_step(id).ends {
+                later.needed.end(id, *fact);
+                later.used.end(id, *fact);
+                later.ended.note(id, *fact);
             }
-            for fact in ends {
-                needed.end(id, *fact);
-                used.end(id, *fact);
-                ended.note(id, *fact);
-            }
-            self.needs_of(id).for_each(|fact| needed.note(id, fact));
-            let own = Some(step.scope).filter(|_| self.is_other_use(step, has_work[id.0 as usize]));
-            for scope in own.into_iter().chain(questions.get(&id).into_iter().flatten().copied()) {
-                let lane = self.plan.lane_of(scope).map(|lane| &self.plan.scope(lane).kind);
-                let facts = match lane {
-                    Some(ScopeKind::Lane { of, is_node: true }) => self.facts.of_node.get(of.as_str()),
-                    _ => Some(&outside),
-                };
-                facts.into_iter().flatten().for_each(|fact| used.note(id, *fact));
+            self.needs_of(id).for_each(|fact| later.needed.note(id, fact));
+            // In the lane of a node, a use is about the preparations of this node.
+            let own_use = self.is_other_use(step, has_work[i]).then_some(step.scope);
+            for scope in approvals.remove(&id).into_iter().flatten().chain(own_use) {
+                let node = self.plan.lane_of(scope).and_then(|lane| self.plan.node_of(lane));
+                let facts = node.map_or(Some(&shared), |node| self.facts.of_node.get(node));
+                facts.into_iter().flatten().for_each(|fact| later.used.note(id, *fact));
             }
         }
         result
     }
 
-    /// Returns the scopes in which the run asks a person, by the first step after the question.
-    fn questions(&self) -> HashMap<StepId, Vec<ScopeId>> {
-        let mut questions: HashMap<StepId, Vec<ScopeId>> = HashMap::new();
+    /// Returns whether a preparation is one of the three cases.
+    fn has_own_purpose(&self, id: StepId, later: &mut Later<'_>) -> bool {
+        let step = self.plan.step(id);
+        let facts = step.ensures.iter().zip(self.facts.of_step(id).ensures);
+        let facts: Vec<usize> = facts.filter(|(claim, _)| !is_change(claim)).map(|(_, fact)| *fact).collect();
+        if facts.iter().any(|fact| later.needed.holds(id, *fact)) {
+            return false;
+        }
+        if !prepares_node(step) {
+            // The step that needs the snapshot may be in a part of the playbook that the plan leaves out.
+            let is_complete = self.plan.shortened.is_empty() && self.plan.unmatched.is_empty();
+            return is_complete && facts.iter().any(|fact| self.facts.of_cluster.contains(fact));
+        }
+        // A `cordon` without an end does not count: playbooks for kup 0.1.0 may cordon more nodes than can be out of service at
+        // once, and kup would refuse them.
+        let can_be_last = step.drains() && !self.is_shortened(step);
+        facts.iter().any(|fact| later.used.holds(id, *fact) || (can_be_last && !later.ended.holds(id, *fact)))
+    }
+
+    /// Returns the scopes in which the run asks for an approval, by the first step after it.
+    fn approvals(&self) -> HashMap<StepId, Vec<ScopeId>> {
+        let mut approvals: HashMap<StepId, Vec<ScopeId>> = HashMap::new();
         for gate in self.plan.approvals.keys() {
             let (first, scope) = match gate {
                 Gate::Step(id) => (*id, self.plan.step(*id).scope),
                 Gate::Scope(scope) => (self.order.first_of(*scope), *scope),
             };
-            questions.entry(first).or_default().push(scope);
+            approvals.entry(first).or_default().push(scope);
         }
-        questions
+        approvals
     }
 
-    /// Returns the facts of the preparations that a step outside of the lanes of nodes can use: those outside of all lanes, and
-    /// all drains.
-    fn outside_of_lanes(&self) -> HashSet<usize> {
-        let is_outside = |id: &StepId| {
+    /// Returns the facts that a step outside of the lanes of nodes can use: those of all drains, and those of the preparations
+    /// outside of all lanes.
+    fn shared_facts(&self) -> HashSet<usize> {
+        let is_shared = |id: &StepId| {
             let step = self.plan.step(*id);
             prepares_node(step) && (self.plan.lane_of(step.scope).is_none() || step.drains())
         };
-        self.plan.ids().filter(is_outside).flat_map(|id| self.facts.of_step(id).ensures).copied().collect()
+        self.plan.ids().filter(is_shared).flat_map(|id| self.facts.of_step(id).ensures).copied().collect()
     }
 
-    /// Returns whether a step can be the reason for a preparation that it does not need: a command on this machine with work, or
-    /// a check. If the plan leaves out an `if` of the same lane, the preparation was probably for the steps in it.
+    /// Returns whether a step can be the reason for a preparation that it does not need: a change with work, or a check.
     fn is_other_use(&self, step: &Step, has_work: bool) -> bool {
-        let is_reason = match step.effect {
-            Effect::Reads => !only_follows(step) && !self.is_shortened(step),
-            _ => has_work,
-        };
+        let is_check = || !only_follows(step) && !self.is_shortened(step);
+        let is_reason = if step.effect == Effect::Reads { is_check() } else { has_work };
         is_reason && !step.prepares && step.ends.is_empty()
     }
 
-    /// Returns whether a step is a drain after which a person may work on the node. A `cordon` does
-    /// not count: playbooks for kup 0.1.0 may cordon more nodes than can be out of service at once, and kup would refuse them.
-    fn can_be_last(&self, step: &Step) -> bool {
-        step.drains() && !self.is_shortened(step)
-    }
-
-    /// Returns whether the plan leaves out an `if` or `else` of the lane of a step.
+    /// Returns whether the plan leaves out an `if` or `else` in the lane of a step. A preparation in this lane was then probably
+    /// for the steps that are left out.
     fn is_shortened(&self, step: &Step) -> bool {
         self.plan.lane_of(step.scope).is_some_and(|lane| self.plan.shortened.contains(&lane))
     }

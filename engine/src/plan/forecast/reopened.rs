@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use dsl::program::Kind;
 
 use super::order::{Order, Sweep, number};
-use crate::plan::{Plan, ScopeKind, Step, StepId};
+use crate::plan::{Plan, Step, StepId};
 
 /// Something that a step changes, and on which the state of another step can depend.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -76,7 +76,7 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
     match step.kind {
         Kind::Command if host.is_some() => vec![Place::Host(host)],
         // A command on this machine can ask the cluster. In the lane of a node, it is usually about this node.
-        Kind::Command => match lane_of(plan, step) {
+        Kind::Command => match plan.lane_of(step.scope).and_then(|lane| plan.node_of(lane)) {
             Some(node) => vec![Place::Host(None), Place::Host(Some(node))],
             None => vec![Place::Anything],
         },
@@ -104,12 +104,4 @@ fn changed_by(step: &Step) -> Vec<Place<'_>> {
     let host = step.node.as_deref();
     let files = step.written_file().map_or(Place::Files(host), |path| Place::File(host, path));
     vec![Place::Anything, Place::Host(host), files]
-}
-
-/// Returns the node in whose lane a step is.
-fn lane_of<'p>(plan: &'p Plan, step: &Step) -> Option<&'p str> {
-    match &plan.scope(plan.lane_of(step.scope)?).kind {
-        ScopeKind::Lane { of, is_node: true } => Some(of),
-        _ => None,
-    }
 }

@@ -176,6 +176,7 @@ impl Scheduler {
             return;
         }
         let by = format!("the failure of `{key}`");
+        let is_in_lane = plan.lane_of(plan.step(step).scope).is_some();
         let then = match &plan.on_failure {
             OnFailure::Pause(text) if text.is_empty() => AfterStop::Pause(reason),
             OnFailure::Pause(text) => AfterStop::Pause(format!("{reason}; {text}")),
@@ -183,17 +184,14 @@ impl Scheduler {
                 AfterStop::Rollback { by: by.clone(), why: String::new(), is_automatic: true }
             }
             OnFailure::Abort => AfterStop::Abort,
-            OnFailure::Continue(_) if plan.lane_of(plan.step(step).scope).is_none() => {
-                AfterStop::Pause(reason)
-            }
+            OnFailure::Continue(_) if !is_in_lane => AfterStop::Pause(reason),
             OnFailure::Continue(budget) => {
                 let failed = self.state.failed_lanes();
                 if failed <= *budget as usize {
                     return;
                 }
-                AfterStop::Pause(format!(
-                    "{reason}; {failed} lanes have failed, the playbook allows {budget}"
-                ))
+                let lanes = format!("{failed} lanes have failed, the playbook allows {budget}");
+                AfterStop::Pause(format!("{reason}; {lanes}"))
             }
         };
         self.stop(now, by, String::new(), then);
@@ -220,10 +218,7 @@ impl Scheduler {
 
     fn report_slow(&mut self, now: u64, step: StepId) {
         let record = self.state.step(step);
-        let attempt = match record.state {
-            StepState::Undoing => record.undo_attempt,
-            _ => record.attempt,
-        };
+        let attempt = if record.state == StepState::Undoing { record.undo_attempt } else { record.attempt };
         if let Some(until) = self.run.timers.at(Timer::Timeout(step)) {
             self.emit(now, Event::StepSlow { step, attempt, until });
         }

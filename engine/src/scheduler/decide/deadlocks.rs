@@ -15,10 +15,10 @@ use crate::plan::{StepId, Undo, Vertex};
 use crate::scheduler::{Mode, Operation, Scheduler, StepState};
 
 /// How long a drain must be blocked before it counts, in milliseconds. Another node may come back in this time.
-const PATIENCE: u64 = 30_000;
+const MIN_BLOCKED: u64 = 30_000;
 
 /// The time between two searches, in milliseconds. Hundreds of drains can report at the same time.
-const AGAIN: u64 = 5_000;
+const SEARCH_INTERVAL: u64 = 5_000;
 
 /// The drains that wait for other nodes.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +44,7 @@ impl Scheduler {
         // A run that stops lets its drains finish, so they must not block each other either.
         let may_undo = matches!(self.state.mode, Mode::Going | Mode::Stopping) && self.run.interrupts <= 1;
         if may_undo && now >= deadlocks.next_search {
-            deadlocks.next_search = now.saturating_add(AGAIN);
+            deadlocks.next_search = now.saturating_add(SEARCH_INTERVAL);
             for steps in self.deadlocks(now) {
                 self.end_deadlock(now, &steps);
             }
@@ -55,7 +55,8 @@ impl Scheduler {
     fn draining_step(&self, node: &str) -> Option<StepId> {
         let drains = self.drains.get(node)?;
         let repeats = self.run.drains.awaited.iter().filter(|(_, drain)| drains.contains(drain));
-        let mut steps = drains.iter().chain(repeats.map(|(step, _)| step)).copied();
+        let own = drains.iter().filter(|drain| law::is_repeatable(self.plan.step(**drain)));
+        let mut steps = own.chain(repeats.map(|(step, _)| step)).copied();
         steps.find(|step| self.phase(*step, self.state.step(*step).attempt).is_some())
     }
 
@@ -67,7 +68,7 @@ impl Scheduler {
     /// Returns the groups of steps that wait for each other.
     fn deadlocks(&self, now: u64) -> Vec<Vec<StepId>> {
         let blocked = self.run.deadlocks.blocked.iter();
-        let blocked = blocked.filter(|(_, (since, _))| now.saturating_sub(*since) >= PATIENCE);
+        let blocked = blocked.filter(|(_, (since, _))| now.saturating_sub(*since) >= MIN_BLOCKED);
         let mut graph = DiGraph::<StepId, ()>::new();
         let vertices: Vec<_> = blocked.map(|(step, (_, by))| (graph.add_node(*step), by)).collect();
         let node_of = |vertex| law::kept_out(self.plan.step(self.drain_of(graph[vertex])));
@@ -85,9 +86,9 @@ impl Scheduler {
     /// Lets one of the steps continue, and undoes the others.
     fn end_deadlock(&mut self, now: u64, steps: &[StepId]) {
         // A repeated drain belongs to a step in the middle of the work on its node.
-        let (mut others, stays): (Vec<StepId>, Vec<StepId>) = steps
-            .iter()
-            .partition(|step| self.drain_of(**step) == **step && self.plan.step(**step).undo == Undo::Itself);
+        let can_yield =
+            |step: &StepId| self.drain_of(*step) == *step && self.plan.step(*step).undo == Undo::Itself;
+        let (mut others, stays): (Vec<StepId>, Vec<StepId>) = steps.iter().copied().partition(can_yield);
         others.sort_unstable();
         let Some(first) = stays.iter().min().or(others.first()).copied() else { return };
         others.retain(|step| *step != first);
@@ -126,7 +127,7 @@ impl Scheduler {
     fn gives_way(&self, step: StepId) -> bool {
         let Some(first) = self.state.step(step).gave_way_to else { return false };
         let scope = self.plan.step(first).scope;
-        let is_shared = |lane: &_| self.plan.around(self.plan.step(step).scope).any(|own| own == *lane);
+        let is_shared = |lane: &_| self.plan.is_in(self.plan.step(step).scope, *lane);
         match self.plan.lane_of(scope).filter(|lane| !is_shared(lane)) {
             Some(lane) => !self.state.scope(lane).closed && !self.is_out_of_service(scope),
             None => !matches!(self.state.step(first).state, StepState::Done | StepState::Skipped),

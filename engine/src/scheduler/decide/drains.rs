@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use dsl::program::Effect;
+
 use crate::law::{self, LiveCluster};
 use crate::plan::StepId;
 use crate::scheduler::{Operation, Phase, Scheduler, StepState};
@@ -18,26 +20,34 @@ pub(super) struct Drains {
 }
 
 impl Scheduler {
-    /// Returns the drain that a step needs.
-    pub(super) fn needed_drain(&self, id: StepId) -> Option<StepId> {
-        self.last_drain(law::needs_drained(self.plan.step(id))?, id)
+    /// Returns the last drain of a node before a step that the run can repeat. Returns `None` if a user has skipped it.
+    pub(super) fn last_drain(&self, node: &str, id: StepId) -> Option<StepId> {
+        let last = self.earlier_drains(node, id).find(|drain| law::is_repeatable(self.plan.step(*drain)))?;
+        self.state.step(last).skipped_by.is_none().then_some(last)
     }
 
-    /// Returns the last drain of a node before a step. Drains in a `when` branch that does not run are left out. Returns
-    /// `None` if a user has skipped the drain.
-    pub(super) fn last_drain(&self, node: &str, id: StepId) -> Option<StepId> {
-        let drains = self.drains.get(node)?;
-        let was_reached = |drain: &StepId| {
+    /// Returns the node that a step needs drained, if only a claim of the user says that it is. If a user has skipped the step
+    /// with this claim, the pods may stay.
+    pub(in crate::scheduler) fn claimed_drained(&self, id: StepId) -> Option<&str> {
+        let node = law::needs_drained(self.plan.step(id))?;
+        let last = self.earlier_drains(node, id).next()?;
+        let claim = self.plan.step(last);
+        let is_verb = claim.effect == Effect::DisruptsNode && law::is_repeatable(claim);
+        (!is_verb && self.state.step(last).skipped_by.is_none()).then_some(node)
+    }
+
+    /// Returns the drains of a node that the run has reached before a step, the last one first. Drains in a `when` branch that
+    /// does not run are left out.
+    fn earlier_drains(&self, node: &str, id: StepId) -> impl Iterator<Item = StepId> {
+        self.drains.get(node).into_iter().flatten().rev().copied().filter(move |drain| {
             let has_started = self.state.step(*drain).state != StepState::Waiting;
             *drain < id && has_started && self.skipped_by_when(self.plan.step(*drain).scope).is_none()
-        };
-        let last = drains.iter().copied().rfind(was_reached)?;
-        self.state.step(last).skipped_by.is_none().then_some(last)
+        })
     }
 
     /// Returns the drain that must be repeated before a step starts its work. `requested` is the time of the cluster's state.
     pub(super) fn lost_drain(&self, step: StepId, requested: u64, cluster: &LiveCluster) -> Option<StepId> {
-        let drain = self.needed_drain(step)?;
+        let drain = self.last_drain(law::needs_drained(self.plan.step(step))?, step)?;
         let (node, record) = (law::kept_out(self.plan.step(drain))?, self.state.step(drain));
         // The plan leaves out the drain of a node that was drained before the run.
         let is_returned = |id| law::returned(self.plan.step(StepId(id))) == Some(node);

@@ -48,14 +48,11 @@ impl Scheduler {
             let (about, reason, output) = (about.collect(), reason.to_string(), String::new());
             Trigger { when, about, step: Some(*step), attempt: *attempt, reason, output }
         };
+        let of_scope = |when, id: &ScopeId| Some(Trigger::of_scope(when, subject_of(&self.plan, *id)?, *id));
         Some(match event {
             Event::RunStarted => Trigger::of_scope(HookEvent::Started, Run, ScopeId(0)),
-            Event::ScopeOpened { scope } => {
-                Trigger::of_scope(HookEvent::Started, subject_of(&self.plan, *scope)?, *scope)
-            }
-            Event::ScopeClosed { scope } => {
-                Trigger::of_scope(HookEvent::Done, subject_of(&self.plan, *scope)?, *scope)
-            }
+            Event::ScopeOpened { scope } => of_scope(HookEvent::Started, scope)?,
+            Event::ScopeClosed { scope } => of_scope(HookEvent::Done, scope)?,
             Event::AttemptStarted { step, attempt } => {
                 let subjects: &[HookSubject] = if *attempt == 1 { &[Attempt, Step] } else { &[Attempt] };
                 of_step(HookEvent::Started, step, attempt, subjects, "")

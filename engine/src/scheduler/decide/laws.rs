@@ -12,7 +12,7 @@ use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
 use crate::event::Failure;
 use crate::law::{self, Conflict, LiveCluster, Places};
-use crate::plan::{ScopeId, ScopeKind, Step, StepId};
+use crate::plan::{Step, StepId};
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 
@@ -22,10 +22,10 @@ use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 const MAX_AGE: u64 = 30_000;
 
 /// The time after which a waiting step needs a new state, in milliseconds.
-const AGAIN: u64 = 15_000;
+const POLL_INTERVAL: u64 = 15_000;
 
 /// How long a step waits before the run can pause, in milliseconds. A node that reboots is back by then.
-const PATIENCE: u64 = 5 * 60 * 1000;
+const MAX_WAIT: u64 = 5 * 60 * 1000;
 
 /// The note of a step that starts although the API did not answer. Some steps repair an API, so kup cannot wait for it.
 const UNJUDGED: &str = "an answer of the API; without one, kup starts the step and cannot check the laws";
@@ -99,19 +99,15 @@ impl Scheduler {
                 continue;
             };
             let attempt = self.state.step(id).undo_attempt;
-            if now.saturating_sub(since) >= PATIENCE {
+            if now.saturating_sub(since) >= MAX_WAIT {
                 let failure = Failure::last(format!("the undo cannot start: {}", conflict.reason));
-                self.undone(
-                    now,
-                    id,
-                    attempt,
-                    Err(failure.with_hint("repair that node first, then try again")),
-                );
+                let failure = failure.with_hint("repair that node first, then try again");
+                self.undone(now, id, attempt, Err(failure));
                 continue;
             }
             self.waiting(now, id, attempt, conflict.reason.as_str().into());
             self.run.cluster.held_undos.insert(id, (since, Some(conflict)));
-            self.look_again(now);
+            self.poll_later(now);
         }
         if self.run.interrupts > 0 {
             self.abandon_held_undos();
@@ -146,9 +142,9 @@ impl Scheduler {
         held.retain(|id, (_, conflict)| conflict.is_none() || undos.remove(id).is_none());
     }
 
-    fn look_again(&mut self, now: u64) {
+    fn poll_later(&mut self, now: u64) {
         if self.run.timers.at(Timer::Cluster).is_none() {
-            self.run.timers.set(Timer::Cluster, now.saturating_add(AGAIN));
+            self.run.timers.set(Timer::Cluster, now.saturating_add(POLL_INTERVAL));
         }
     }
 
@@ -199,8 +195,8 @@ impl Scheduler {
                 Verdict::Waits(conflict) => {
                     self.clear_timeout(id);
                     self.waiting(now, id, step.attempt, conflict.reason.as_str().into());
-                    self.look_again(now);
-                    if now.saturating_sub(step.since) >= PATIENCE {
+                    self.poll_later(now);
+                    if now.saturating_sub(step.since) >= MAX_WAIT {
                         pause = pause.or(Some((id, conflict.clone())));
                     }
                     step.conflict = Some(conflict);
@@ -320,20 +316,15 @@ impl Scheduler {
             return None;
         }
         // The lane of a node can contain another `each`, which does not limit the workers.
-        let own = self.plan.around(step.scope).find(|scope| self.node_of(*scope) == Some(node));
+        let own = self.plan.around(step.scope).find(|scope| self.plan.node_of(*scope) == Some(node));
         let lane = own.or_else(|| self.plan.lane_of(step.scope));
         let each = lane.and_then(|lane| self.plan.each_of(lane));
-        let Some(ScopeKind::Each(lanes)) = each.map(|each| &self.plan.scope(each).kind) else {
+        let Some(lanes) = each.and_then(|each| self.plan.lanes(each)) else {
             return Some(Places { batch: None, taken: 1, failed });
         };
-        let others = lanes.lanes.iter().filter_map(|lane| self.node_of(*lane)).filter(|other| *other != node);
+        let others =
+            lanes.lanes.iter().filter_map(|lane| self.plan.node_of(*lane)).filter(|other| *other != node);
         let taken = others.filter(|other| out.contains(other) && workers.contains(*other)).count() + 1;
-        Some(Places { batch: Some(lanes.batches.iter().copied().fold(1, usize::max)), taken, failed })
-    }
-
-    /// Returns the node of a lane.
-    fn node_of(&self, lane: ScopeId) -> Option<&str> {
-        let ScopeKind::Lane { of, is_node: true } = &self.plan.scope(lane).kind else { return None };
-        Some(of)
+        Some(Places { batch: Some(lanes.largest_batch()), taken, failed })
     }
 }

@@ -84,9 +84,8 @@ impl Scheduler {
         self.queue_scopes(lane);
         for id in self.plan.ids() {
             let step = self.plan.step(id);
-            let is_within = self.plan.around(step.scope).any(|scope| scope == lane);
-            if is_within && self.state.step(id).state == StepState::Waiting && self.state.is_free(step.vertex)
-            {
+            let is_waiting = self.state.step(id).state == StepState::Waiting;
+            if is_waiting && self.plan.is_in(step.scope, lane) && self.state.is_free(step.vertex) {
                 self.run.ready.push_back(Vertex::Step(id));
             }
         }

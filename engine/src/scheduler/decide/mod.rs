@@ -64,7 +64,8 @@ pub(super) struct ActiveRun {
 }
 
 impl Scheduler {
-    pub(super) fn decide(&mut self, now: u64, input: Input) {
+    /// Handles an input that arrived `now` milliseconds after the start of the run.
+    pub fn handle(&mut self, now: u64, input: Input) {
         match input {
             Input::StartRun { by, why } => self.start_run(now, by, why, None),
             Input::Probed(step, attempt, check) => self.probed(now, step, attempt, check),

@@ -204,12 +204,10 @@ impl Scheduler {
     /// larger batch would not let another lane start.
     fn full_batch(&self, failed: &[ScopeId]) -> Option<(Vec<ScopeId>, usize)> {
         // A lane also counts as failed if it contains an `each` with a failed lane.
-        let contains_failed =
-            |lane: &ScopeId| failed.iter().any(|id| self.plan.around(*id).any(|s| s == *lane));
+        let contains_failed = |lane: &ScopeId| failed.iter().any(|id| self.plan.is_in(*id, *lane));
         let around = failed.iter().flat_map(|id| self.plan.around(*id));
         around.filter_map(|lane| self.plan.each_of(lane)).find_map(|each| {
-            let ScopeKind::Each(lanes) = &self.plan.scope(each).kind else { return None };
-            let record = self.state.scope(each);
+            let (lanes, record) = (self.plan.lanes(each)?, self.state.scope(each));
             let awaits_canaries = record.lanes_opened >= lanes.canary && record.lanes_closed < lanes.canary;
             if record.lanes_opened == lanes.lanes.len() || awaits_canaries || self.is_out_of_service(each) {
                 return None;

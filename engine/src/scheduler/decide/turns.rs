@@ -3,7 +3,7 @@
 
 use super::lifecycle::AfterStop;
 use crate::event::Failure;
-use crate::plan::{Lanes, ScopeId, ScopeKind};
+use crate::plan::{Lanes, ScopeId};
 use crate::scheduler::{Operation, Scheduler};
 
 /// What the run knows about the turn of a lane.
@@ -26,6 +26,7 @@ impl Scheduler {
         }
         let is_waiting = |lane: &ScopeId| !self.state.scope(*lane).opened;
         let rest: Vec<ScopeId> = lanes.lanes.iter().copied().filter(is_waiting).collect();
+        let is_excluded = |node: &str| self.state.excluded_nodes.iter().any(|other| other == node);
         let mut next = rest.first().copied();
         // The only lane that is left needs no question.
         for lane in rest.iter().copied().filter(|_| asks && rest.len() > 1) {
@@ -34,7 +35,7 @@ impl Scheduler {
                 Some(Turn::Asked) => return None,
                 Some(Turn::Next) => {}
                 // All steps of such a lane are skipped.
-                None if self.is_excluded(lane) => {}
+                None if self.plan.node_of(lane).is_some_and(is_excluded) => {}
                 None => {
                     self.run.turns.insert(lane, Turn::Asked);
                     self.operations.push_back(Operation::AskAboutLane(lane));
@@ -52,12 +53,6 @@ impl Scheduler {
     fn forget_answers(&mut self, each: ScopeId) {
         let plan = &self.plan;
         self.run.turns.retain(|lane, _| plan.each_of(*lane) != Some(each));
-    }
-
-    /// Returns whether a user excluded the node of a lane.
-    fn is_excluded(&self, lane: ScopeId) -> bool {
-        let ScopeKind::Lane { of, is_node: true } = &self.plan.scope(lane).kind else { return false };
-        self.state.excluded_nodes.contains(of)
     }
 
     /// Handles the answer to a question about a lane. An answer that no `each` waits for is ignored.

@@ -325,7 +325,6 @@ fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> VecDeque<StepId> 
 
 /// Returns whether `later` may depend on `earlier`. Steps in different lanes do not depend on each other.
 fn may_depend(plan: &Plan, later: StepId, earlier: StepId) -> bool {
-    let mut common = plan.around(plan.step(later).scope);
-    let common = common.find(|scope| plan.around(plan.step(earlier).scope).any(|around| around == *scope));
+    let common = plan.common_scope(later, earlier);
     common.is_some_and(|scope| !matches!(plan.scope(scope).kind, ScopeKind::Each(_) | ScopeKind::Parallel))
 }
