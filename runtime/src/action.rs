@@ -44,30 +44,25 @@ pub trait Action: Send + Sync {
 
     /// Returns the progress of the work. It is called until the work has succeeded or failed, and the caller
     /// may be a different process than the one that started the work.
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
-        let _ = (cx, handle);
+    async fn poll(&self, _cx: &Context, _handle: &Value) -> Result<Progress, Failure> {
         Ok(Progress::Done(Value::None))
     }
 
     /// Returns the cordoned nodes that a drain with this handle waits for, because only they can take a pod. The run uses
     /// this to find drains that wait for each other.
-    fn blocked_by(&self, handle: &Value) -> Vec<String> {
-        let _ = handle;
+    fn blocked_by(&self, _handle: &Value) -> Vec<String> {
         Vec::new()
     }
 
     /// Undoes the change. This is called only for verbs whose header says `undo itself`.
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
-        let _ = (cx, before);
+    async fn undo(&self, _cx: &Context, _before: &Value) -> Result<(), Failure> {
         Ok(())
     }
 
     /// Removes the files with the results of this attempt and earlier ones from the node. It is called after
     /// the result is in the journal, and may be called twice or never. Work that is still running must not be
     /// touched. This is called only for steps that are `long`.
-    async fn clean(&self, cx: &Context) {
-        let _ = cx;
-    }
+    async fn clean(&self, _cx: &Context) {}
 }
 
 /// The name of a native verb, as written in its header, and its action.
@@ -204,9 +199,9 @@ pub trait Announcer: Send + Sync {
 #[derive(Clone, Default)]
 pub struct Actions {
     verbs: IndexMap<&'static str, Arc<dyn Action>>,
-    node_presence: Option<Arc<dyn NodePresence>>,
-    drain_check: Option<Arc<dyn DrainCheck>>,
-    announcer: Option<Arc<dyn Announcer>>,
+    pub(crate) node_presence: Option<Arc<dyn NodePresence>>,
+    pub(crate) drain_check: Option<Arc<dyn DrainCheck>>,
+    pub(crate) announcer: Option<Arc<dyn Announcer>>,
 }
 
 impl Actions {
@@ -231,24 +226,9 @@ impl Actions {
         Actions { drain_check: Some(drain_check), ..self }
     }
 
-    /// Returns the [`DrainCheck`], if there is one.
-    pub(crate) fn drain_check(&self) -> Option<&dyn DrainCheck> {
-        self.drain_check.as_deref()
-    }
-
     /// Adds an [`Announcer`].
     pub fn with_announcer(self, announcer: Arc<dyn Announcer>) -> Actions {
         Actions { announcer: Some(announcer), ..self }
-    }
-
-    /// Returns the [`NodePresence`], if there is one.
-    pub(crate) fn node_presence(&self) -> Option<&dyn NodePresence> {
-        self.node_presence.as_deref()
-    }
-
-    /// Returns the [`Announcer`], if there is one.
-    pub(crate) fn announcer(&self) -> Option<&dyn Announcer> {
-        self.announcer.as_deref()
     }
 
     /// Returns the action of a verb.

@@ -16,13 +16,13 @@ use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dsl::value::{Secret, Value};
-use engine::check::Returned;
 use indexmap::IndexSet;
 
 use crate::port::Output;
-use engine::check::Check;
+use engine::check::{Check, Returned};
 use engine::event::Failure;
 use engine::plan::Plan;
+use engine::text::with_texts;
 
 /// Reads secrets from their source.
 #[async_trait]
@@ -193,11 +193,8 @@ impl Secrets {
     /// Masks the end of a secret at the beginning of a text, because verbs return only the end of a long output.
     fn mask_cut(&self, text: String) -> String {
         let known = self.known();
-        let ends = known
-            .marks
-            .all
-            .keys()
-            .flat_map(|secret| secret.char_indices().skip(1).map(move |(at, _)| &secret[at..]));
+        let secrets = known.marks.all.keys();
+        let ends = secrets.flat_map(|secret| secret.char_indices().skip(1).map(move |(at, _)| &secret[at..]));
         match ends.filter(|end| end.len() >= MIN_LENGTH && text.starts_with(*end)).map(str::len).max() {
             Some(cut) => format!("{MASK}{}", &text[cut..]),
             None => text,
@@ -277,22 +274,6 @@ fn collect<'v>(value: &'v Value, found: &mut IndexSet<&'v Secret>) {
         Value::List(items) => items.iter().for_each(|item| collect(item, found)),
         Value::Record(fields) => fields.values().for_each(|value| collect(value, found)),
         _ => {}
-    }
-}
-
-/// Changes all texts in a value.
-fn with_texts(value: Value, change: &dyn Fn(String) -> String) -> Value {
-    match value {
-        Value::Text(text) => Value::Text(change(text)),
-        Value::Path(text) => Value::Path(change(text)),
-        Value::List(items) => Value::List(items.into_iter().map(|item| with_texts(item, change)).collect()),
-        Value::Record(mut fields) => {
-            for value in fields.values_mut() {
-                *value = with_texts(std::mem::replace(value, Value::None), change);
-            }
-            Value::Record(fields)
-        }
-        other => other,
     }
 }
 

@@ -20,11 +20,34 @@ use crate::session::Session;
 use engine::event::{Failure, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
-use engine::plan::{Plan, StepId, Undo};
+use engine::plan::{Plan, StepId, Undo, UndoStep};
 use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 
 use super::script_action::Script;
 use super::script_context::ScriptContext;
+use super::within;
+
+/// The call of the step of an operation, or those of the steps that undo it. See [`Scheduler::calls`].
+pub(super) type Calls = Result<Vec<Call>, Failure>;
+
+/// Receives each new reason for waiting, with the time until the next poll.
+type OnWait<'a> = &'a (dyn Fn(Reason, Duration) + Sync);
+
+/// An action with its input.
+pub(super) struct Job {
+    action: Arc<dyn Action>,
+    cx: Context,
+}
+
+impl Job {
+    pub(super) async fn check(&self) -> Result<Check, Failure> {
+        guarded(self.action.check(&self.cx)).await
+    }
+
+    pub(super) async fn start(&self, before: &Value) -> Result<Progress, Failure> {
+        guarded(self.action.start(&self.cx, before)).await
+    }
+}
 
 /// Executes the operations of a run. All tasks share it.
 #[derive(Clone)]
@@ -117,7 +140,7 @@ impl Executor {
     }
 
     /// Returns the call of the step of an operation, or those of the steps that undo it.
-    pub(super) fn calls(&self, scheduler: &Scheduler, operation: &Operation) -> Result<Vec<Call>, Failure> {
+    pub(super) fn calls(&self, scheduler: &Scheduler, operation: &Operation) -> Calls {
         self.note_removed(scheduler);
         let mut calls = scheduler.calls(operation, &|action, name| self.actions.is_line(action, name))?;
         if let (Some(step), Some(call)) = (operation.step(), calls.first_mut()) {
@@ -132,9 +155,8 @@ impl Executor {
             self.servers.iter().filter(|node| scheduler.has_removed(node)).cloned().collect();
         let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
         if removed.0 != now {
-            let mut inventory = Inventory::clone(&self.session.inventory);
-            inventory.nodes.retain(|name, _| !now.contains(name));
-            *removed = (now, Arc::new(Session { inventory: Arc::new(inventory), ..(*self.session).clone() }));
+            let session = self.session_without(|name| now.contains(name));
+            *removed = (now, session);
         }
     }
 
@@ -147,122 +169,66 @@ impl Executor {
         let Some(own) = node.filter(|node| names.iter().any(|name| name == node)) else {
             return rest.clone();
         };
-        let mut inventory = Inventory::clone(&self.session.inventory);
-        inventory.nodes.retain(|name, _| name == own || !names.contains(name));
-        Arc::new(Session { inventory: Arc::new(inventory), ..Session::clone(rest) })
+        self.session_without(|name| name != own && names.contains(name))
     }
 
-    /// Performs an operation until it has an answer. `calls` has the call of the step, or those of the steps that undo it.
+    /// Returns a session whose inventory lacks some nodes.
+    fn session_without(&self, is_gone: impl Fn(&String) -> bool) -> Arc<Session> {
+        let mut inventory = Inventory::clone(&self.session.inventory);
+        inventory.nodes.retain(|name, _| !is_gone(name));
+        Arc::new(Session { inventory: Arc::new(inventory), ..Session::clone(&self.session) })
+    }
+
+    /// Performs an operation until it has an answer.
     ///
     /// Each kind of operation has a separate future, which is as small as possible, because a hundred thousand
     /// steps may wait at the same time.
-    pub(super) fn perform(
-        self: Arc<Self>,
-        operation: Operation,
-        calls: Result<Vec<Call>, Failure>,
-    ) -> BoxFuture<'static, ()> {
-        let found = |step, attempt, calls: Result<Vec<Call>, Failure>| {
-            let found = calls.and_then(|calls| self.step(step, attempt, calls));
-            found.map_err(|failure| self.send(Input::Failed(step, attempt, failure))).ok()
-        };
-        let restored = |step, attempt, state| {
-            let restored = self.session.secrets.restore_state(state);
-            restored.map_err(|failure| self.send(Input::Failed(step, attempt, failure))).ok()
-        };
+    pub(super) fn perform(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
         match operation {
             Operation::Probe(step, attempt) => {
                 let claimed = calls.as_ref().ok().and_then(|calls| calls.first()?.claimed_drained.clone());
-                let Some((action, cx)) = found(step, attempt, calls) else { return nothing() };
+                let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else {
+                    return nothing();
+                };
                 Box::pin(async move {
-                    let mut checked = self.check(&*action, cx).await;
-                    if let (Ok(Check::Needs { .. }), Some(node), Some(pods)) =
-                        (&checked, claimed, self.actions.drain_check())
-                    {
-                        checked = guarded(pods.expect_drained(&node, &self.session.ports)).await.and(checked);
-                    }
-                    let input = match checked {
-                        Ok(check) => Input::Probed(step, attempt, check),
-                        Err(failure) => self.failed(step, attempt, failure).await,
-                    };
-                    self.send(input);
+                    let check = self.check_with_pods(job, claimed).await;
+                    self.answer(step, attempt, check.map(|check| Input::Probed(step, attempt, check))).await;
                 })
             }
             Operation::Start { step, attempt, before } => {
-                let Some((action, cx)) = found(step, attempt, calls) else { return nothing() };
-                let Some(before) = restored(step, attempt, before) else { return nothing() };
-                Box::pin(async move {
-                    self.announce(step).await;
-                    let input = match guarded(action.start(&cx, &before)).await {
-                        Ok(Progress::Done(value)) => self.done(step, attempt, value.into()),
-                        Ok(Progress::Noted(note)) => self.done(step, attempt, note.into()),
-                        // The scheduler continues with `Follow` once the handle is on disk.
-                        Ok(Progress::Pending { handle, reason, again }) => {
-                            // A long wait is reported by its first poll.
-                            if self.session.is_large_run() && !again.is_zero() && again < LONG_WAIT {
-                                self.first_polls().insert(step, again);
-                            }
-                            self.send(Input::WorkStarted(step, attempt, handle));
-                            Input::Waiting(step, attempt, reason)
-                        }
-                        Err(failure) => self.failed(step, attempt, failure).await,
-                    };
-                    self.send(input);
-                })
+                let Some((job, before)) = self.prepare(step, attempt, calls, before) else {
+                    return nothing();
+                };
+                Box::pin(async move { self.start_work(step, attempt, &job, &before).await })
             }
             Operation::Follow { step, attempt, handle } => {
-                let Some((action, cx)) = found(step, attempt, calls) else { return nothing() };
-                let Some(handle) = restored(step, attempt, handle) else { return nothing() };
-                let first = self.first_polls().remove(&step);
-                Box::pin(async move {
-                    if let Some(wait) = first {
-                        self.session.ports.clock.sleep(wait).await;
-                    }
-                    // In a simulation, a long time passes at once.
-                    let is_real = self.session.ports.http.is_some();
-                    let waiting = |reason, again| {
-                        self.send(Input::Waiting(step, attempt, reason));
-                        if is_real && again >= LONG_WAIT {
-                            self.send(Input::WaitsLong(step, attempt));
-                        }
-                    };
-                    let input = match self.follow(&*action, &cx, handle, waiting).await {
-                        Ok(returned) => self.done(step, attempt, returned),
-                        Err(failure) => self.failed(step, attempt, failure).await,
-                    };
-                    self.send(input);
-                })
+                let Some((job, handle)) = self.prepare(step, attempt, calls, handle) else {
+                    return nothing();
+                };
+                Box::pin(async move { self.follow_work(step, attempt, &job, handle).await })
             }
             Operation::DrainAgain { step, attempt, drain } => Box::pin(async move {
-                let drained = match calls {
-                    Ok(mut calls) => self.drain_again(step, attempt, drain, calls.remove(0), false).await,
-                    Err(failure) => Err(failure),
-                };
-                let input = match drained {
-                    Ok(()) => Input::DrainedAgain(step, attempt),
-                    Err(failure) => self.failed(step, attempt, failure).await,
-                };
-                self.send(input);
+                let drained =
+                    async { self.drain_again(step, attempt, drain, calls?.remove(0), false).await }.await;
+                self.answer(step, attempt, drained.map(|()| Input::DrainedAgain(step, attempt))).await;
             }),
             Operation::Undo { step, attempt, before, drain, is_drained } => Box::pin(async move {
-                let input = match self.undo(step, attempt, calls, &before, drain, is_drained).await {
-                    Ok(()) => Input::Undone(step, attempt, Ok(())),
-                    Err(failure) => self.undo_failed(step, attempt, failure).await,
-                };
-                self.send(input);
+                match self.undo(step, attempt, calls, &before, drain, is_drained).await {
+                    Ok(()) => self.send(Input::Undone(step, attempt, Ok(()))),
+                    Err(failure) => self.send(self.undo_failed(step, attempt, failure).await),
+                }
             }),
             Operation::ReadCluster => Box::pin(async move {
                 // After a panic, the state of the cluster is unknown.
                 let cluster = guarded(async { Ok(self.live_cluster().await) }).await;
                 self.send(Input::ClusterRead(cluster.ok().flatten()));
             }),
-            Operation::AskAboutLane(lane) => Box::pin(async move {
-                let answer = self.ask_about(lane).await;
-                self.send(Input::LaneAnswered(lane, answer));
-            }),
+            Operation::AskAboutLane(lane) => {
+                Box::pin(async move { self.send(Input::LaneAnswered(lane, self.ask_about(lane).await)) })
+            }
             Operation::Hook { fired, reason, output } => Box::pin(async move {
                 let waiting = |why: String| self.send(Input::HookWaiting(fired, why));
-                let end = self.hook(fired, &reason, &output, waiting).await;
-                self.send(Input::HookEnded(fired, end));
+                self.send(Input::HookEnded(fired, self.hook(fired, &reason, &output, waiting).await));
             }),
             Operation::Clean { step, attempt, undo } => match calls {
                 Ok(calls) => Box::pin(async move { self.clean(step, attempt, undo, calls).await }),
@@ -273,16 +239,68 @@ impl Executor {
         }
     }
 
+    /// Returns the job of an attempt, and a state from the journal with its secrets. If that is impossible, the attempt fails.
+    fn prepare(&self, step: StepId, attempt: u32, calls: Calls, state: Value) -> Option<(Job, Value)> {
+        let job = calls.and_then(|calls| self.step(step, attempt, calls));
+        let prepared = job.and_then(|job| Ok((job, self.session.secrets.restore_state(state)?)));
+        prepared.map_err(|failure| self.send(Input::Failed(step, attempt, failure))).ok()
+    }
+
+    /// Checks a step. If it has work, the node that a user has `claimed` to be drained must have no pods.
+    async fn check_with_pods(&self, job: Job, claimed: Option<String>) -> Result<Check, Failure> {
+        let check = self.check(job).await?;
+        if let (Check::Needs { .. }, Some(node), Some(pods)) = (&check, claimed, &self.actions.drain_check) {
+            guarded(pods.expect_drained(&node, &self.session.ports)).await?;
+        }
+        Ok(check)
+    }
+
+    /// Starts the work of an attempt. The scheduler continues with `Follow` once its handle is on disk.
+    async fn start_work(&self, step: StepId, attempt: u32, job: &Job, before: &Value) {
+        self.announce(step).await;
+        let input = job.start(before).await.map(|progress| match progress {
+            Progress::Done(value) => self.done(step, attempt, value.into()),
+            Progress::Noted(note) => self.done(step, attempt, note.into()),
+            Progress::Pending { handle, reason, again } => {
+                // A long wait is reported by its first poll.
+                if self.session.is_large_run() && !again.is_zero() && again < LONG_WAIT {
+                    self.first_polls().insert(step, again);
+                }
+                self.send(Input::WorkStarted(step, attempt, handle));
+                Input::Waiting(step, attempt, reason)
+            }
+        });
+        self.answer(step, attempt, input).await;
+    }
+
+    /// Follows the work of an attempt to its end.
+    async fn follow_work(&self, step: StepId, attempt: u32, job: &Job, handle: Value) {
+        let first = self.first_polls().remove(&step);
+        if let Some(wait) = first {
+            self.session.ports.clock.sleep(wait).await;
+        }
+        let waiting = |reason, again| {
+            self.send(Input::Waiting(step, attempt, reason));
+            // In a simulation, a long time passes at once.
+            if self.session.ports.http.is_some() && again >= LONG_WAIT {
+                self.send(Input::WaitsLong(step, attempt));
+            }
+        };
+        let end = self.follow(job, handle, &waiting).await;
+        self.answer(step, attempt, end.map(|returned| self.done(step, attempt, returned))).await;
+    }
+
     fn first_polls(&self) -> MutexGuard<'_, HashMap<StepId, Duration>> {
         self.first_polls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the input for a failed attempt, after it has checked whether the node still exists.
-    async fn failed(&self, step: StepId, attempt: u32, failure: Failure) -> Input {
-        match self.is_gone(step).await {
-            true => Input::NodeGone(step, attempt, failure),
-            false => Input::Failed(step, attempt, failure),
-        }
+    /// Sends the answer of an attempt. After a failure, first checks whether the node still exists.
+    async fn answer(&self, step: StepId, attempt: u32, answer: Result<Input, Failure>) {
+        self.send(match answer {
+            Ok(input) => input,
+            Err(failure) if self.is_gone(step).await => Input::NodeGone(step, attempt, failure),
+            Err(failure) => Input::Failed(step, attempt, failure),
+        });
     }
 
     /// Returns the input for a failed undo, after it has checked whether the node still exists.
@@ -322,21 +340,21 @@ impl Executor {
     async fn is_missing(&self, node: Option<&str>) -> bool {
         let Session { inventory, ports, .. } = &*self.session;
         let node = node.and_then(|name| self.nodes.get(name));
-        let (Some(node), Some(presence)) = (node, self.actions.node_presence()) else { return false };
+        let (Some(node), Some(presence)) = (node, &self.actions.node_presence) else { return false };
         presence.is_gone(node, inventory, ports, &|fact| self.plan.ensures(fact)).await
     }
 
     /// Returns the state of the cluster, or `None` if it is unknown.
     async fn live_cluster(&self) -> Option<LiveCluster> {
         let Session { inventory, ports, .. } = &*self.session;
-        let presence = self.actions.node_presence()?;
+        let presence = self.actions.node_presence.as_ref()?;
         presence.live_cluster(inventory, ports, &|fact| self.plan.ensures(fact)).await
     }
 
     /// Returns the nodes that joined the cluster after the plan was made.
     pub(super) async fn joined_nodes(&self) -> Vec<String> {
         let Session { inventory, ports, .. } = &*self.session;
-        let Some(presence) = self.actions.node_presence() else { return Vec::new() };
+        let Some(presence) = &self.actions.node_presence else { return Vec::new() };
         presence.joined_nodes(inventory, ports, &|fact| self.plan.ensures(fact)).await
     }
 
@@ -355,7 +373,7 @@ impl Executor {
 
     /// Announces the work of a step before it starts.
     async fn announce(&self, step: StepId) {
-        if let Some(announcer) = self.actions.announcer() {
+        if let Some(announcer) = &self.actions.announcer {
             let announced = async {
                 announcer.announce(&self.session.ports, &self.plan, step).await;
                 Ok(())
@@ -371,7 +389,7 @@ impl Executor {
         &self,
         step: StepId,
         attempt: u32,
-        calls: Result<Vec<Call>, Failure>,
+        calls: Calls,
         before: &Value,
         drain: Option<StepId>,
         is_drained: bool,
@@ -388,21 +406,20 @@ impl Executor {
             Undo::Nothing => Ok(()),
             Undo::OneWay(why) => Err(Failure::last(format!("it cannot be undone: {why}"))),
             Undo::Itself => {
-                let (action, cx) = self.step(step, attempt, calls)?;
+                let Job { action, cx } = self.step(step, attempt, calls)?;
                 let before = self.session.secrets.restore_state(before.clone())?;
                 guarded(action.undo(&cx, &before)).await
             }
             Undo::Steps(steps) => {
                 for (undo, call) in steps.iter().zip(calls) {
                     continues();
-                    let node = undo.node.as_deref();
-                    let context = ScriptContext { step: Some(step), node, ..ScriptContext::default() };
-                    let action = self.action(&undo.action, &call.args, context)?;
-                    let waiting = |reason: Reason, _| {
-                        self.send(Input::Waiting(step, attempt, reason));
+                    let context = ScriptContext {
+                        step: Some(step),
+                        node: undo.node.as_deref(),
+                        ..ScriptContext::default()
                     };
-                    let cx = self.context(call, attempt, node, undo.long);
-                    self.run_to_end(&*action, &cx, waiting).await?;
+                    let waiting = |reason, _| self.send(Input::Waiting(step, attempt, reason));
+                    self.run_to_end(&self.single(undo, call, attempt, context)?, &waiting).await?;
                 }
                 Ok(())
             }
@@ -423,8 +440,8 @@ impl Executor {
         let what = self.plan.step(drain);
         let node = what.node.as_deref().unwrap_or_default();
         let action = self.action(&what.action, &call.args, ScriptContext::default())?;
-        let cx = self.context(call, attempt, what.node.as_deref(), false);
-        let drained = match guarded(action.check(&cx)).await {
+        let job = Job { action, cx: self.context(call, attempt, what.node.as_deref(), false) };
+        let drained = match job.check().await {
             Ok(Check::Done(_)) => return Ok(()),
             // The undo may repair the API, so it cannot wait for it.
             Err(failure) if is_drained && failure.is_busy() => return Ok(()),
@@ -433,10 +450,8 @@ impl Executor {
                 let why = Reason::from(why).awaiting(Awaited::AnotherDrain);
                 self.send(Input::Waiting(step, attempt, why.clone()));
                 self.announce(drain).await;
-                let waiting = |reason: Reason, _| {
-                    self.send(Input::Waiting(step, attempt, why.clone().because(reason)));
-                };
-                self.work_to_end(&*action, &cx, &undo_state, waiting).await
+                let waiting = |cause, _| self.send(Input::Waiting(step, attempt, why.clone().because(cause)));
+                self.work_to_end(&job, &undo_state, &waiting).await
             }
             Err(failure) => Err(failure),
         };
@@ -455,10 +470,8 @@ impl Executor {
         if attempt > 0 {
             left.push((&what.action, self.context(own, attempt, what.node.as_deref(), true)));
         }
-        if let (Undo::Steps(steps), 1..) = (&what.undo, undo) {
-            for (step, call) in steps.iter().zip(calls).filter(|(step, _)| step.long) {
-                left.push((&step.action, self.context(call, undo, step.node.as_deref(), true)));
-            }
+        for (step, call) in what.undo.steps().iter().zip(calls).filter(|(step, _)| step.long && undo > 0) {
+            left.push((&step.action, self.context(call, undo, step.node.as_deref(), true)));
         }
         let all = async {
             for (name, cx) in left {
@@ -468,27 +481,33 @@ impl Executor {
                 }
             }
         };
-        let limit = self.session.ports.clock.sleep(Duration::from_millis(CLEANUP_TIMEOUT));
-        tokio::select! { () = all => {}, () = limit => {} }
+        within(&*self.session.ports.clock, CLEANUP_TIMEOUT, all).await;
     }
 
-    pub(super) fn step(
-        &self,
-        id: StepId,
-        attempt: u32,
-        calls: Vec<Call>,
-    ) -> Result<(Arc<dyn Action>, Context), Failure> {
+    pub(super) fn step(&self, id: StepId, attempt: u32, calls: Vec<Call>) -> Result<Job, Failure> {
         let step = self.plan.step(id);
         let call = calls.into_iter().next().unwrap_or_default();
         let context = ScriptContext { step: Some(id), attempt, ..ScriptContext::default() };
         let action = self.action(&step.action, &call.args, context)?;
         let cx = self.context(call, attempt, step.node.as_deref(), step.long);
         let timeout = Duration::from_millis(step.timeout);
-        Ok((action, Context { gives: step.gives.is_some(), timeout, ..cx }))
+        Ok(Job { action, cx: Context { gives: step.gives.is_some(), timeout, ..cx } })
+    }
+
+    /// Returns the job of a step that is not part of the graph: one of an `undo` block, a hook or a question.
+    pub(super) fn single(
+        &self,
+        step: &UndoStep,
+        call: Call,
+        attempt: u32,
+        context: ScriptContext<'_>,
+    ) -> Result<Job, Failure> {
+        let action = self.action(&step.action, &call.args, context)?;
+        Ok(Job { action, cx: self.context(call, attempt, step.node.as_deref(), step.long) })
     }
 
     /// Returns an action by its name: a script with its input, or a native verb.
-    pub(super) fn action(
+    fn action(
         &self,
         name: &str,
         args: &IndexMap<String, Value>,
@@ -524,7 +543,7 @@ impl Executor {
         })
     }
 
-    pub(super) fn context(&self, call: Call, attempt: u32, node: Option<&str>, long: bool) -> Context {
+    fn context(&self, call: Call, attempt: u32, node: Option<&str>, long: bool) -> Context {
         let Call { key, args, again, has_new_settings, claimed_drained: _ } = call;
         Context {
             session: self.session_for(node),
@@ -544,70 +563,54 @@ impl Executor {
     pub(super) async fn probe(&self, id: StepId) -> Result<Check, Failure> {
         let step = self.plan.step(id);
         let call = Call { key: step.key.clone(), args: step.args.clone(), ..Call::default() };
-        let (action, cx) = self.step(id, 1, vec![call])?;
-        guarded(action.check(&cx)).await
+        self.step(id, 1, vec![call])?.check().await
     }
 
     /// Calls `Action::check`. A check of several nodes fails if one of them has left the cluster. It is then repeated
     /// without such nodes.
-    pub(super) async fn check(&self, action: &dyn Action, mut cx: Context) -> Result<Check, Failure> {
-        let checked = guarded(action.check(&cx)).await;
-        if checked.is_ok() || cx.node.is_some() {
+    pub(super) async fn check(&self, mut job: Job) -> Result<Check, Failure> {
+        let checked = job.check().await;
+        if checked.is_ok() || job.cx.node.is_some() {
             return checked;
         }
-        let Some(presence) = self.actions.node_presence() else { return checked };
+        let Some(presence) = &self.actions.node_presence else { return checked };
         let Session { inventory, ports, .. } = &*self.session;
         let gone = presence.gone_nodes(inventory, ports, &|fact| self.plan.ensures(fact)).await;
         if gone.is_empty() {
             return checked;
         }
-        let mut rest = Inventory::clone(inventory);
-        rest.nodes.retain(|name, _| !gone.contains(name));
-        cx.inventory = Arc::new(rest);
-        guarded(action.check(&cx)).await
+        job.cx.session = self.session_without(|name| gone.contains(name));
+        job.check().await
     }
 
-    /// Runs an action from `check` to its end, and returns its result. `waiting` is that of [`Executor::follow`].
-    pub(super) async fn run_to_end(
-        &self,
-        action: &dyn Action,
-        cx: &Context,
-        waiting: impl Fn(Reason, Duration),
-    ) -> Result<Value, Failure> {
-        let Check::Needs { undo_state, .. } = guarded(action.check(cx)).await? else {
+    /// Runs an action from `check` to its end, and returns its result.
+    pub(super) async fn run_to_end(&self, job: &Job, waiting: OnWait<'_>) -> Result<Value, Failure> {
+        let Check::Needs { undo_state, .. } = job.check().await? else {
             return Ok(Value::None);
         };
-        self.work_to_end(action, cx, &undo_state, waiting).await
+        self.work_to_end(job, &undo_state, waiting).await
     }
 
-    /// Runs the work of an action that its check has found, and returns the result. `waiting` is that of
-    /// [`Executor::follow`].
-    async fn work_to_end(
-        &self,
-        action: &dyn Action,
-        cx: &Context,
-        before: &Value,
-        waiting: impl Fn(Reason, Duration),
-    ) -> Result<Value, Failure> {
-        match guarded(action.start(cx, before)).await? {
+    /// Runs the work of an action that its check has found, and returns the result.
+    async fn work_to_end(&self, job: &Job, before: &Value, waiting: OnWait<'_>) -> Result<Value, Failure> {
+        match job.start(before).await? {
             Progress::Done(value) => Ok(value),
             Progress::Noted(note) => Ok(Returned::from(note).value),
             Progress::Pending { handle, again, .. } => {
-                cx.ports.clock.sleep(again).await;
-                Ok(self.follow(action, cx, handle, waiting).await?.value)
+                job.cx.ports.clock.sleep(again).await;
+                Ok(self.follow(job, handle, waiting).await?.value)
             }
         }
     }
 
-    /// Polls the work until it ends, or until its node has left the cluster. `waiting` receives each new reason for waiting,
-    /// with the time until the next poll.
+    /// Polls the work until it ends, or until its node has left the cluster.
     pub(super) async fn follow(
         &self,
-        action: &dyn Action,
-        cx: &Context,
+        job: &Job,
         mut handle: Value,
-        waiting: impl Fn(Reason, Duration),
+        waiting: OnWait<'_>,
     ) -> Result<Returned, Failure> {
+        let Job { action, cx } = job;
         let (clock, mut last) = (&cx.ports.clock, Reason::default());
         let (start, mut was_blocked) = (clock.now(), false);
         loop {
@@ -644,19 +647,21 @@ fn nothing() -> BoxFuture<'static, ()> {
     Box::pin(std::future::ready(()))
 }
 
+/// Returns the failure of a step that has not answered within `limit` milliseconds.
+pub(super) fn no_answer(limit: u64) -> Failure {
+    Failure::transient(format!("no answer within {}", Value::Duration(limit)))
+}
+
 /// Awaits an action. If the action panics, only its step fails and the run continues.
-pub(super) async fn guarded<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+async fn guarded<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     match AssertUnwindSafe(future).catch_unwind().await {
         Ok(result) => result,
-        Err(panic) => Err(Failure::last(format!("a bug in kup: {}", said(&*panic)))
+        Err(panic) => Err(Failure::last(format!("a bug in kup: {}", panic_message(&*panic)))
             .with_hint("report it with the journal of this run; other steps continue")),
     }
 }
 
-fn said(panic: &(dyn Any + Send)) -> &str {
-    panic
-        .downcast_ref::<&str>()
-        .copied()
-        .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("a panic without a message")
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message")
 }

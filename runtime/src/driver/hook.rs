@@ -9,9 +9,10 @@ use dsl::value::Value;
 
 use super::executor::Executor;
 use super::script_context::{ScriptContext, stage};
+use super::within;
 use crate::script::{Verdict, is_gate};
 use engine::event::{Fired, HookEnd};
-use engine::plan::{ScopeKind, UndoStep, fill, fill_line};
+use engine::plan::{UndoStep, fill, fill_line};
 use engine::scheduler::Call;
 
 impl Executor {
@@ -25,11 +26,8 @@ impl Executor {
     ) -> HookEnd {
         let hook = &self.plan.hooks[fired.hook as usize];
         let step = fired.step.map(|id| self.plan.step(id));
-        let node = match (&self.plan.scope(fired.scope).kind, step) {
-            (ScopeKind::Lane { of, is_node: true }, _) if hook.on == HookSubject::Node => Some(of.as_str()),
-            (_, Some(step)) => step.node.as_deref(),
-            (_, None) => None,
-        };
+        let of_lane = self.plan.node_of(fired.scope).filter(|_| hook.on == HookSubject::Node);
+        let node = of_lane.or_else(|| step?.node.as_deref());
         let context = ScriptContext {
             scope: Some(fired.scope),
             step: fired.step,
@@ -68,12 +66,8 @@ impl Executor {
                 last.clone_from(&why);
                 waiting(why);
             };
-            let end = tokio::select! {
-                biased;
-                end = self.hook_step(&step, key, context.clone(), &mut waits) => Some(end),
-                () = self.session.ports.clock.sleep(Duration::from_millis(step.timeout)) => None,
-            };
-            let end = end.unwrap_or_else(|| {
+            let end = self.hook_step(&step, key, context.clone(), &mut waits);
+            let end = within(&*self.session.ports.clock, step.timeout, end).await.unwrap_or_else(|| {
                 let text = format!("timed out after {}", Value::Duration(step.timeout));
                 let text = if last.is_empty() { text } else { format!("{text}, waiting for {last}") };
                 match self.plan.scripts.get(&step.action).is_none_or(|script| is_gate(script)) {
@@ -106,13 +100,9 @@ impl Executor {
         let Some(script) = self.script(&step.action, &step.args, context.clone()) else {
             // A native verb only reads. If it fails, the hook answers "stop".
             let call = Call { key, args: step.args.clone(), ..Call::default() };
-            let cx = self.context(call, 1, step.node.as_deref(), step.long);
-            let ended = match self.action(&step.action, &step.args, context) {
-                Ok(action) => self.run_to_end(&*action, &cx, |_, _| ()).await,
-                Err(failure) => Err(failure),
-            };
-            return ended
-                .map_or_else(|why| HookEnd::Stopped(why.message), |_| HookEnd::Passed(String::new()));
+            let ended =
+                async { self.run_to_end(&self.single(step, call, 1, context)?, &|_, _| ()).await }.await;
+            return ended.err().map_or(HookEnd::Passed(String::new()), |why| HookEnd::Stopped(why.message));
         };
         let mut last = String::new();
         loop {

@@ -38,12 +38,13 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::action::Actions;
 use crate::journal::{Journal, JournalError};
 use crate::local_files;
+use crate::port::Clock;
 use crate::session::Session;
-use engine::event::{Event, Failure, Outcome};
+use engine::event::{Event, Outcome};
 use engine::plan::{StepId, Undo};
-use engine::scheduler::{Call, Input, Operation, Scheduler};
+use engine::scheduler::{Input, Operation, Scheduler};
 
-use self::executor::Executor;
+use self::executor::{Calls, Executor};
 pub use self::probe::{forecast, probe};
 pub use self::rebuild::rebuild;
 pub use self::script_action::unsendable;
@@ -97,7 +98,7 @@ pub async fn drive(
     let (base, start) = (Duration::from_millis(journal.last_at()), clock.now());
     let elapsed = || base + clock.now().saturating_sub(start);
     let (sender, mut results) = mpsc::unbounded_channel();
-    if actions.node_presence().is_some() && session.ports.kube.is_some() {
+    if actions.node_presence.is_some() && session.ports.kube.is_some() {
         scheduler.enforce_laws(&session.inventory);
     }
     let executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
@@ -168,8 +169,8 @@ pub async fn drive(
             return Err(RunError::Idle);
         }
         let timeout = scheduler.poll_timeout().map(|at| Duration::from_millis(at).saturating_sub(elapsed()));
-        let look = scheduler.awaits_a_window().then(|| windows.rest(clock.wall()));
-        let timeout = timeout.into_iter().chain(look).min();
+        let window = scheduler.awaits_a_window().then(|| windows.rest(clock.wall()));
+        let timeout = timeout.into_iter().chain(window).min();
         if !flood && !inputs_open && timeout.is_none() && tasks.set.is_empty() && results.is_empty() {
             return Err(RunError::Stuck);
         }
@@ -207,11 +208,7 @@ pub async fn drive(
 }
 
 /// Returns the calls of an operation. Fails if the operation would read a local file that must not change, and has changed.
-fn checked_calls(
-    executor: &Executor,
-    scheduler: &Scheduler,
-    operation: &Operation,
-) -> Result<Vec<Call>, Failure> {
+fn checked_calls(executor: &Executor, scheduler: &Scheduler, operation: &Operation) -> Calls {
     let (calls, plan) = (executor.calls(scheduler, operation)?, &executor.plan);
     let reads_files = match operation {
         Operation::Undo { step, .. } => matches!(plan.step(*step).undo, Undo::Steps(_)),
@@ -244,6 +241,15 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Awaits a future for at most `limit` milliseconds.
+async fn within<T>(clock: &dyn Clock, limit: u64, future: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        result = future => Some(result),
+        () = clock.sleep(Duration::from_millis(limit)) => None,
+    }
+}
+
 /// The running tasks: one per step.
 #[derive(Default)]
 struct Tasks {
@@ -270,7 +276,7 @@ impl Tasks {
     }
 
     /// Starts an operation after the previous one of its step was aborted.
-    fn start(&mut self, operation: Operation, calls: Result<Vec<Call>, Failure>, executor: &Arc<Executor>) {
+    fn start(&mut self, operation: Operation, calls: Calls, executor: &Arc<Executor>) {
         // A hook does not belong to a step.
         let step = operation.step();
         // The previous task of the step has results or is no longer waited for. A clean-up that is still

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dsl::program::Effect;
-use dsl::value::Value;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::{Semaphore, mpsc};
 
-use super::executor::Executor;
+use super::executor::{Executor, no_answer};
+use super::within;
 use crate::action::{Actions, Check};
 use crate::local_files;
 use crate::port::Clock;
@@ -28,9 +28,9 @@ const MAX_PENDING: usize = 10_000;
 
 /// How long a probe is repeated while the API, a mirror or a package lock is not available. Without its answer, the
 /// plan would drain a node that may need no upgrade.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIME: Duration = Duration::from_secs(30);
 /// The time between two such attempts.
-const PAUSE: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Probes all steps of a plan that can be probed before the run. This cannot change anything. A probe without
 /// an answer within the step's timeout counts as failed.
@@ -42,10 +42,8 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
     let overall = Semaphore::new(MAX_PROBES);
     let asked: Vec<StepId> = plan.ids().filter(|id| can_be_asked(plan.step(*id))).collect();
     let mut nodes: HashMap<&str, Semaphore> = HashMap::new();
-    for id in &asked {
-        if let Some(node) = &plan.step(*id).node {
-            nodes.entry(node).or_insert_with(|| Semaphore::new(MAX_PROBES_PER_NODE));
-        }
+    for node in asked.iter().filter_map(|id| plan.step(*id).node.as_deref()) {
+        nodes.entry(node).or_insert_with(|| Semaphore::new(MAX_PROBES_PER_NODE));
     }
     let ask = async |id: StepId| {
         let step = plan.step(id);
@@ -56,14 +54,9 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
             None => None,
         };
         let _place = overall.acquire().await.ok();
-        let answer = tokio::select! {
-            biased;
-            answer = available(&executor, clock, id) => answer,
-            () = clock.sleep(Duration::from_millis(step.timeout)) => {
-                Err(Failure::transient(format!("no answer within {}", Value::Duration(step.timeout))))
-            }
-        };
-        let answer = answer.map(|check| secrets.mask_check(check));
+        let answer = within(clock, step.timeout, available(&executor, clock, id)).await;
+        let answer =
+            answer.unwrap_or_else(|| Err(no_answer(step.timeout))).map(|check| secrets.mask_check(check));
         (id, answer.map_err(|failure| secrets.mask_failure(failure)))
     };
     let mut answers = HashMap::with_capacity(asked.len());
@@ -80,10 +73,8 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
                 None => pending.push(asking),
             }
         }
-        match pending.next().await {
-            Some((id, answer)) => drop(answers.insert(id, answer)),
-            None => return answers,
-        }
+        let Some((id, answer)) = pending.next().await else { return answers };
+        answers.insert(id, answer);
     }
 }
 
@@ -92,16 +83,17 @@ async fn available(executor: &Executor, clock: &dyn Clock, id: StepId) -> Result
     let start = clock.now();
     loop {
         match executor.probe(id).await {
-            Err(failure) if failure.is_busy() && clock.now() < start + PATIENCE => clock.sleep(PAUSE).await,
+            Err(failure) if failure.is_busy() && clock.now() < start + RETRY_TIME => {
+                clock.sleep(RETRY_INTERVAL).await
+            }
             answer => return answer,
         }
     }
 }
 
 /// Probes all steps that can be probed, and records in the plan whether each step has work, and which local files it reads.
-/// The results leave out checks
-/// that come after a change, because these checks run again during the run. Of these, they only contain those in
-/// [`Plan::fails_now`].
+/// The results leave out checks that come after a change, because these checks run again during the run. The exceptions
+/// are in [`Plan::fails_now`].
 pub async fn forecast(
     mut plan: Plan,
     actions: &Actions,

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use dsl::value::Value;
 
-use super::executor::Executor;
+use super::executor::{Executor, Job, no_answer};
 use super::script_context::ScriptContext;
-use crate::action::{Action, Context};
+use super::within;
 use engine::event::{Class, Failure};
 use engine::plan::{ScopeId, UndoStep};
 use engine::scheduler::Call;
@@ -20,37 +20,25 @@ impl Executor {
             let key = format!("{}/order/{}", self.plan.scope(lane).key, i + 1);
             let node = step.node.as_deref();
             let context = ScriptContext { scope: Some(lane), node, ..ScriptContext::default() };
-            let action = self.action(&step.action, &step.args, context)?;
             let call = Call { key, args: step.args.clone(), ..Call::default() };
-            let cx = self.context(call, 1, node, step.long);
-            let result = self.read(step, &*action, &cx).await;
+            let result = self.read(step, &self.single(step, call, 1, context)?).await;
             if result.is_err() && self.has_left(node).await {
                 // All steps of this node will be skipped, so its place does not matter.
                 return Ok(false);
             }
-            let about = |failure: Failure| {
-                let message = format!("{}: {}", step.text, failure.message);
-                Failure { message, ..failure }
-            };
+            let about = |why: Failure| Failure { message: format!("{}: {}", step.text, why.message), ..why };
             results.push(result.map_err(about)?);
         }
         question.answer(&results)
     }
 
     /// Runs a step that only reads, with its timeout and its retries.
-    async fn read(&self, step: &UndoStep, action: &dyn Action, cx: &Context) -> Result<Value, Failure> {
+    async fn read(&self, step: &UndoStep, job: &Job) -> Result<Value, Failure> {
         let clock = &self.session.ports.clock;
         let mut retries = 0;
         loop {
-            let limit = clock.sleep(Duration::from_millis(step.timeout));
-            let result = tokio::select! {
-                biased;
-                result = self.run_to_end(action, cx, |_, _| ()) => result,
-                () = limit => {
-                    Err(Failure::transient(format!("no answer within {}", Value::Duration(step.timeout))))
-                }
-            };
-            match result {
+            let result = within(&**clock, step.timeout, self.run_to_end(job, &|_, _| ())).await;
+            match result.unwrap_or_else(|| Err(no_answer(step.timeout))) {
                 Err(failure) if failure.class != Class::Final && retries < step.retry.times => {
                     retries += 1;
                     clock.sleep(Duration::from_millis(step.retry.min)).await;

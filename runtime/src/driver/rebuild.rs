@@ -13,12 +13,14 @@ use crate::action::{Actions, Progress};
 use crate::session::Session;
 use engine::event::{Event, Failure};
 use engine::plan::StepId;
-use engine::scheduler::{Call, Operation, Scheduler};
+use engine::scheduler::{Operation, Scheduler};
 
-use super::executor::{Executor, guarded};
+use super::executor::{Calls, Executor};
+use super::within;
 
-/// The maximum time that a repeated step needs to get as far as it did before it failed or was interrupted.
-const MOMENT: Duration = Duration::from_millis(1);
+/// The maximum time that a repeated step needs to get as far as it did before it failed or was interrupted, in
+/// milliseconds.
+const MOMENT: u64 = 1;
 
 /// Repeats the events of a run on a new simulated cluster. `scheduler` must be new, too. Returns the steps that
 /// succeeded in the original run but fail now. If there are any, the rebuilt cluster differs from the original.
@@ -42,7 +44,6 @@ pub async fn rebuild(
             clock.sleep(rest).await;
         }
         match event {
-            Event::WorkFound { step, .. } => under_way.stop(*step, &executor).await,
             Event::StepDone { step, .. } | Event::UndoDone { step } => {
                 let ended = under_way.finish(*step, &executor).await;
                 // A check succeeds if a user has accepted all its findings.
@@ -54,12 +55,41 @@ pub async fn rebuild(
                     failed.push((*step, executor.session.secrets.mask_failure(failure)));
                 }
             }
-            Event::AttemptFailed { step, .. }
+            Event::WorkFound { step, .. }
+            | Event::AttemptFailed { step, .. }
             | Event::StepFailed { step, .. }
             | Event::StepSkipped { step, .. }
             | Event::UndoRetried { step, .. }
             | Event::UndoFailed { step, .. } => under_way.stop(*step, &executor).await,
-            _ => {}
+            Event::RunStarted
+            | Event::RunResumed { .. }
+            | Event::ScopeOpened { .. }
+            | Event::ScopeClosed { .. }
+            | Event::WhenDecided { .. }
+            | Event::AttemptStarted { .. }
+            | Event::WorkBegan { .. }
+            | Event::StepWaiting { .. }
+            | Event::StepSlow { .. }
+            | Event::DrainGaveWay { .. }
+            | Event::UndoStarted { .. }
+            | Event::StepWaived { .. }
+            | Event::NodeLeftOut { .. }
+            | Event::RetryAsked { .. }
+            | Event::FindingAccepted(_)
+            | Event::RunAborted { .. }
+            | Event::LockTaken { .. }
+            | Event::NodesJoined { .. }
+            | Event::WindowAwaited { .. }
+            | Event::ApprovalAsked { .. }
+            | Event::ApprovalGiven { .. }
+            | Event::ApprovalRefused { .. }
+            | Event::HookStarted { .. }
+            | Event::HookWaiting { .. }
+            | Event::HookEnded { .. }
+            | Event::RunPaused { .. }
+            | Event::RollbackStarted { .. }
+            | Event::Stopping { .. }
+            | Event::RunFinished { .. } => {}
         }
         scheduler.apply(*at, event);
         if let Event::NodeLeftOut { .. } = event {
@@ -81,7 +111,7 @@ pub async fn rebuild(
         under_way.begin(operation, calls, &executor);
     }
     // Work that had just started when kup ended must start in the rebuilt cluster, too.
-    clock.sleep(MOMENT).await;
+    clock.sleep(Duration::from_millis(MOMENT)).await;
     under_way.0.into_values().for_each(|task| task.abort());
     failed
 }
@@ -92,16 +122,13 @@ fn failed_at_once(events: &[(u64, Event)]) -> HashSet<(StepId, u32)> {
     let mut found = HashMap::new();
     let mut failed = HashSet::new();
     for (at, event) in events {
-        match event {
-            Event::WorkFound { step, attempt, .. } => {
-                found.insert((*step, *attempt), *at);
-            }
-            Event::AttemptFailed { step, attempt, .. } | Event::StepFailed { step, attempt, .. }
-                if found.get(&(*step, *attempt)) == Some(at) =>
-            {
-                failed.insert((*step, *attempt));
-            }
-            _ => {}
+        if let Event::WorkFound { step, attempt, .. } = event {
+            found.insert((*step, *attempt), *at);
+        } else if let Event::AttemptFailed { step, attempt, .. } | Event::StepFailed { step, attempt, .. } =
+            event
+            && found.get(&(*step, *attempt)) == Some(at)
+        {
+            failed.insert((*step, *attempt));
         }
     }
     failed
@@ -112,7 +139,7 @@ fn failed_at_once(events: &[(u64, Event)]) -> HashSet<(StepId, u32)> {
 struct UnderWay(HashMap<StepId, JoinHandle<Result<(), Failure>>>);
 
 impl UnderWay {
-    fn begin(&mut self, operation: Operation, calls: Result<Vec<Call>, Failure>, executor: &Arc<Executor>) {
+    fn begin(&mut self, operation: Operation, calls: Calls, executor: &Arc<Executor>) {
         let Some(step) = operation.step() else { return };
         let task = tokio::spawn(repeat(executor.clone(), operation, calls));
         if let Some(before) = self.0.insert(step, task) {
@@ -123,46 +150,31 @@ impl UnderWay {
     /// Waits for the end of a step that succeeded in the original run.
     async fn finish(&mut self, step: StepId, executor: &Executor) -> Option<Failure> {
         let mut task = self.0.remove(&step)?;
-        let limit = Duration::from_millis(executor.plan.step(step).timeout);
-        let ended = tokio::select! {
-            biased;
-            ended = &mut task => ended.ok()?,
-            () = executor.session.ports.clock.sleep(limit) => Err(Failure::last("it does not finish")),
-        };
+        let ended = within(&*executor.session.ports.clock, executor.plan.step(step).timeout, &mut task).await;
         task.abort();
-        ended.err()
+        ended.map_or(Some(Failure::last("it does not finish")), |ended| ended.ok()?.err())
     }
 
     /// Ends a step that failed in the original run, or that was only probed.
     async fn stop(&mut self, step: StepId, executor: &Executor) {
         let Some(mut task) = self.0.remove(&step) else { return };
-        tokio::select! {
-            biased;
-            _ = &mut task => {}
-            () = executor.session.ports.clock.sleep(MOMENT) => task.abort(),
-        }
+        within(&*executor.session.ports.clock, MOMENT, &mut task).await;
+        task.abort();
     }
 }
 
 /// Performs an operation completely.
-async fn repeat(
-    executor: Arc<Executor>,
-    operation: Operation,
-    calls: Result<Vec<Call>, Failure>,
-) -> Result<(), Failure> {
+async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> Result<(), Failure> {
     match operation {
         Operation::Probe(step, attempt) => {
-            let (action, cx) = executor.step(step, attempt, calls?)?;
-            executor.check(&*action, cx).await.map(drop)
+            executor.check(executor.step(step, attempt, calls?)?).await.map(drop)
         }
         Operation::Start { step, attempt, before } => {
-            let (action, cx) = executor.step(step, attempt, calls?)?;
+            let job = executor.step(step, attempt, calls?)?;
             let before = executor.session.secrets.restore_state(before)?;
-            match guarded(action.start(&cx, &before)).await? {
+            match job.start(&before).await? {
                 Progress::Done(_) | Progress::Noted(_) => Ok(()),
-                Progress::Pending { handle, .. } => {
-                    executor.follow(&*action, &cx, handle, |_, _| ()).await.map(drop)
-                }
+                Progress::Pending { handle, .. } => executor.follow(&job, handle, &|_, _| ()).await.map(drop),
             }
         }
         Operation::Undo { step, attempt, before, drain, is_drained } => {

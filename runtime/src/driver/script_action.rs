@@ -34,10 +34,8 @@ impl Script {
     /// Runs the script until it has a verdict. The text of the verdict begins with the messages that the script
     /// printed. An error is the reason why the script failed. Placeholders for secrets are masked.
     pub(super) async fn decide(&self, ports: &Ports) -> Result<Verdict, String> {
-        let decided = self.run(ports).await;
-        decided
-            .map(|verdict| verdict.map(|text| masked(&text)))
-            .map_err(|why| format!("its script failed: {}", masked(&why)))
+        let verdict = self.run(ports).await.map_err(|why| format!("its script failed: {}", masked(&why)))?;
+        Ok(verdict.map(|text| masked(&text)))
     }
 
     async fn run(&self, ports: &Ports) -> Result<Verdict, String> {
@@ -160,11 +158,8 @@ pub async fn unsendable(plan: &Plan, secrets: &Secrets) -> Vec<(String, String)>
     if plan.scripts.is_empty() {
         return Vec::new();
     }
-    let of_hooks = plan.hooks.iter().flat_map(|hook| {
-        hook.steps
-            .iter()
-            .map(move |step| (&step.action, &step.args, format!("on {}: {}", hook.text, step.text)))
-    });
+    let of_hooks = plan.hooks.iter().flat_map(|hook| hook.steps.iter().map(move |step| (&hook.text, step)));
+    let of_hooks = of_hooks.map(|(on, step)| (&step.action, &step.args, format!("on {on}: {}", step.text)));
     let of_steps = plan.steps.iter().map(|step| (&step.action, &step.args, step.text.clone()));
     let mut found = Vec::new();
     for (action, args, text) in of_hooks.chain(of_steps) {
@@ -233,48 +228,46 @@ fn listed(url: &str, hosts: &[String]) -> Result<(), String> {
     };
     let port = uri.port_u16().unwrap_or(usual);
     let named = if port == usual { host.to_string() } else { format!("{host}:{port}") };
-    let is_listed = hosts.iter().any(|listed| {
-        listed.eq_ignore_ascii_case(&named) || listed.eq_ignore_ascii_case(&format!("{host}:{port}"))
-    });
-    match is_listed {
-        true => Ok(()),
-        false => Err(format!(
-            "the playbook does not list the host `{named}`; add `hosts \"{named}\"` to the block of its `playbook`"
-        )),
+    let forms = [named.clone(), format!("{host}:{port}")];
+    if hosts.iter().any(|listed| forms.iter().any(|form| listed.eq_ignore_ascii_case(form))) {
+        return Ok(());
     }
+    Err(format!(
+        "the playbook does not list the host `{named}`; add `hosts \"{named}\"` to the block of its `playbook`"
+    ))
 }
 
 /// Reads a path of the API server. Scripts cannot read Kubernetes Secrets, because their output may be displayed.
 async fn read(ports: &Ports, path: &str) -> Answer {
-    let not = |error: String| Answer { error, ..Answer::default() };
-    let Some(kube) = &ports.kube else { return not("this run has no cluster, only hosts".to_string()) };
+    let error_answer = |error: String| Answer { error, ..Answer::default() };
+    let Some(kube) = &ports.kube else {
+        return error_answer("this run has no cluster, only hosts".to_string());
+    };
     if path.split(['/', '?']).any(|part| part == "secrets") {
-        return not("scripts do not read secrets".to_string());
+        return error_answer("scripts do not read secrets".to_string());
     }
     let request = match http::Request::get(path).body(Vec::new()) {
         Ok(request) if path.starts_with('/') => request,
-        Ok(_) | Err(_) => return not(format!("`{path}` is not a path of the API server")),
+        Ok(_) | Err(_) => return error_answer(format!("`{path}` is not a path of the API server")),
     };
     match kube.request_text(request).await {
-        Ok(body) => Answer { status: 200, body: without_owners(body), ..Answer::default() },
+        Ok(body) => Answer { status: 200, body: without_managed_fields(body), ..Answer::default() },
         Err(kube::Error::Api(status)) => {
             Answer { status: status.code, error: status.message.clone(), ..Answer::default() }
         }
-        Err(e) => not(e.to_string()),
+        Err(e) => error_answer(e.to_string()),
     }
 }
 
 /// Removes `managedFields` from an answer, as kubectl does. They make up half of it, and scripts do not need them.
-fn without_owners(body: String) -> String {
+fn without_managed_fields(body: String) -> String {
     let Ok(mut answer) = serde_json::from_str::<serde_json::Value>(&body) else { return body };
-    let drop = |object: &mut serde_json::Value| {
-        object
-            .pointer_mut("/metadata")
-            .and_then(|m| m.as_object_mut())
-            .map(|m| m.shift_remove("managedFields"));
+    let remove = |object: &mut serde_json::Value| {
+        let metadata = object.get_mut("metadata").and_then(|metadata| metadata.as_object_mut());
+        metadata.and_then(|metadata| metadata.shift_remove("managedFields"));
     };
-    drop(&mut answer);
-    answer.get_mut("items").and_then(|items| items.as_array_mut()).into_iter().flatten().for_each(drop);
+    remove(&mut answer);
+    answer.get_mut("items").and_then(|items| items.as_array_mut()).into_iter().flatten().for_each(remove);
     answer.to_string()
 }
 
@@ -291,11 +284,10 @@ impl Action for Script {
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         match self.decide(&cx.ports).await.map_err(Failure::last)? {
             Verdict::Go(text) => Ok(Progress::Done(Value::Text(text))),
-            Verdict::Wait { reason, again } => Ok(Progress::Pending {
-                handle: Value::None,
-                reason: reason.into(),
-                again: Duration::from_millis(again),
-            }),
+            Verdict::Wait { reason, again } => {
+                let again = Duration::from_millis(again);
+                Ok(Progress::Pending { handle: Value::None, reason: reason.into(), again })
+            }
             Verdict::Stop(reason) => Err(Failure::last(reason)),
         }
     }

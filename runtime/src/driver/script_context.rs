@@ -55,10 +55,7 @@ impl ScriptContext<'_> {
             ("output".to_string(), text(self.output)),
         ]);
         for (name, value) in args {
-            let seen = match value {
-                Value::Node(of) => node(of),
-                other => other.clone(),
-            };
+            let seen = if let Value::Node(of) = value { node(of) } else { value.clone() };
             variables.insert(name.clone(), seen);
         }
         variables
@@ -81,8 +78,6 @@ fn facts(inventory: &Inventory, node: &str) -> Value {
 
 /// Returns the name of the stage that contains a scope.
 pub(super) fn stage(plan: &Plan, scope: ScopeId) -> Option<&str> {
-    plan.around(scope).find_map(|id| match &plan.scope(id).kind {
-        ScopeKind::Stage(name) => Some(name.as_str()),
-        _ => None,
-    })
+    let ScopeKind::Stage(name) = &plan.scope(plan.stage_of(scope)?).kind else { return None };
+    Some(name)
 }

@@ -11,7 +11,7 @@ use engine::scheduler::{Input, Scheduler};
 
 /// The interval at which the time of day is checked while something waits for a window. kup is not notified
 /// when the host was suspended or its clock was set.
-const LOOK: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The windows of a plan.
 pub struct Windows {
@@ -47,6 +47,6 @@ impl Windows {
 
     /// Returns the time until the next check, for a run that waits for a window.
     pub fn rest(&self, wall: Duration) -> Duration {
-        self.quiet.end.saturating_sub(wall).min(LOOK)
+        self.quiet.end.saturating_sub(wall).min(POLL_INTERVAL)
     }
 }
