@@ -1,9 +1,10 @@
 //! Reads the findings that a person accepts with `--accept FINDING --why TEXT`, and proposes these commands.
 
 use engine::event::Failure;
-use engine::finding::{Accepted, named};
+use engine::finding::{Accepted, Finding, named};
 use engine::inventory::Inventory;
 use stdlib::finding::{Kind, Place};
+use indexmap::IndexSet;
 
 use crate::cli::config::whoami;
 use crate::cli::console::{CYAN, Console, RESET};
@@ -12,7 +13,7 @@ use crate::cli::escape::printable;
 
 /// How many findings of a blocked run are listed with a separate command. One more command accepts all of
 /// them.
-const TOLD: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// The end of an accepted finding whose node need not exist, for commands that many clusters share.
 pub(crate) const IF_IT_EXISTS: &str = "?";
@@ -27,9 +28,8 @@ pub(crate) fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>, E
             0 => "`--accept` needs a reason".to_string(),
             some => format!("{} findings are accepted, and {some} reasons are given", accept.len()),
         };
-        return Err(
-            Error::usage(message).hint("add `--why \"...\"`: once for all, or once for each `--accept`")
-        );
+        let hint = "add `--why \"...\"`: once for all, or once for each `--accept`";
+        return Err(Error::usage(message).hint(hint));
     }
     let (kinds, by) = (stdlib::finding_kinds(), whoami());
     let mut all: Vec<Accepted> = Vec::new();
@@ -110,28 +110,22 @@ pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result
         let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == Place::Node);
         if !is_of_node || inventory.nodes.contains_key(node) {
             all.push(Accepted { finding: finding.to_string(), ..one.clone() });
-            continue;
+        } else if must_exist {
+            let error = Error::usage(format!("`{finding}`: the cluster has no node `{node}`"));
+            let near = dsl::nearest(node, inventory.nodes.keys().map(String::as_str));
+            let hint = near.map(|near| format!("did you mean `{kind}@{near}`?"));
+            return Err(hint.map_or(error.clone(), |hint| error.hint(hint)));
         }
-        if !must_exist {
-            continue;
-        }
-        let error = Error::usage(format!("`{finding}`: the cluster has no node `{node}`"));
-        let near = dsl::nearest(node, inventory.nodes.keys().map(String::as_str));
-        return Err(near.map_or(error.clone(), |near| error.hint(format!("did you mean `{kind}@{near}`?"))));
     }
     Ok(all)
 }
 
 /// Returns the names of the findings that can be accepted, without duplicates.
 pub(crate) fn open<'f>(failures: impl IntoIterator<Item = &'f Failure>) -> Vec<String> {
-    let mut names: Vec<String> = Vec::new();
-    for finding in failures.into_iter().flat_map(|failure| &failure.findings) {
-        let name = finding.name();
-        if finding.never.is_empty() && !names.contains(&name) {
-            names.push(name);
-        }
-    }
-    names
+    let findings = failures.into_iter().flat_map(|failure| &failure.findings);
+    let names: IndexSet<String> =
+        findings.filter(|finding| finding.never.is_empty()).map(Finding::name).collect();
+    names.into_iter().collect()
 }
 
 /// Returns the commands that accept findings: one for each finding, and one for all of them.
@@ -141,8 +135,8 @@ pub(crate) fn commands(names: &[String], command: &str) -> Vec<(String, String)>
             names.iter().map(|name| format!("--accept {}", crate::cli::escape::shell_word(name))).collect();
         format!("{command} {} --why \"...\"", options.join(" "))
     };
-    let mut all: Vec<(String, String)> =
-        names.iter().take(TOLD).map(|name| (name.clone(), accepting(std::slice::from_ref(name)))).collect();
+    let one = |name: &String| (name.clone(), accepting(std::slice::from_ref(name)));
+    let mut all: Vec<(String, String)> = names.iter().take(MAX_LISTED).map(one).collect();
     if names.len() > 1 {
         all.push((format!("all {}", names.len()), accepting(names)));
     }

@@ -4,7 +4,7 @@
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use engine::law::{self, Law, Violation};
-use engine::plan::{Plan, Step};
+use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexSet;
 
 use crate::cli::diagnostics::{Place, place};
@@ -62,21 +62,23 @@ pub(crate) fn notes(plan: &Plan, sources: &Sources) -> String {
         notes.push_str(&format!("allowed: {law}: {}\n", one_line(why)));
     }
     let unjudged = law::unjudged(plan);
-    let mut lines: Vec<String> = Vec::new();
-    for id in unjudged.iter().take(LISTED) {
+    let line = |id: &StepId| {
         let Place { file, line, .. } = place(sources, plan.step(*id).span);
-        lines.push(format!("{}:{line}", one_line(&file)));
-    }
-    if unjudged.len() > LISTED {
-        lines.push(format!("{} more", unjudged.len() - LISTED));
-    }
-    if !lines.is_empty() {
-        let lines = lines.join(", ");
+        format!("{}:{line}", one_line(&file))
+    };
+    if !unjudged.is_empty() {
+        let lines = shortened(unjudged.iter().map(line), LISTED);
         notes.push_str(&format!(
             "not judged by the laws, because a command can change anything: {lines}; `kup rehearse` tries them with faults\n"
         ));
     }
     notes
+}
+
+/// Lists at most `most` items, and counts the others: `a, b, 3 more`.
+pub(super) fn shortened(items: impl ExactSizeIterator<Item = String>, most: usize) -> String {
+    let more = (items.len() > most).then(|| format!("{} more", items.len() - most));
+    items.take(most).chain(more).collect::<Vec<String>>().join(", ")
 }
 
 #[cfg(test)]

@@ -90,7 +90,7 @@ pub(crate) fn ask(
     }
     let folder = absolute(Path::new("."))?;
     for param in open {
-        if let Some(answer) = one(console, param, &folder) {
+        if let Some(answer) = ask_for(console, param, &folder) {
             given.insert(param.name.clone(), answer);
         }
     }
@@ -98,7 +98,7 @@ pub(crate) fn ask(
 }
 
 /// Asks for one parameter until the answer is valid. Returns `None` at the end of the input.
-fn one(console: Console, param: &Param, folder: &Path) -> Option<GivenValue> {
+fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue> {
     let help =
         if param.doc.is_empty() { String::new() } else { format!(" {DIM}{}{RESET}", one_line(&param.doc)) };
     loop {
@@ -121,12 +121,9 @@ fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<String, 
     let mut pairs = IndexMap::new();
     for pair in given {
         let Some((name, value)) = pair.split_once('=') else {
-            return Err(Error::usage(format!("`{option} {pair}` has no `=`")).hint(
-                match pair.split_once(':') {
-                    Some((name, value)) => format!("write `{option} {}={}`", name.trim(), value.trim()),
-                    None => format!("write `{option} {}={what}`", pair.trim()),
-                },
-            ));
+            let (name, value) = pair.split_once(':').unwrap_or((pair, what));
+            let hint = format!("write `{option} {}={}`", name.trim(), value.trim());
+            return Err(Error::usage(format!("`{option} {pair}` has no `=`")).hint(hint));
         };
         if pairs.insert(name.trim().to_string(), value.to_string()).is_some() {
             return Err(Error::usage(format!("`{}` is set twice", name.trim())).hint("keep one of the two"));

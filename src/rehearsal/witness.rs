@@ -16,10 +16,10 @@ use sim::world::lock;
 use sim::{Baseline, Breach, Cluster, Observer};
 
 /// How long the observers watch after the run, because static pods restart some time after their kubelet.
-const SETTLES: Duration = Duration::from_secs(300);
+const SETTLE_TIME: Duration = Duration::from_secs(300);
 
 /// How many steps the schedule of a broken law shows.
-const SHOWN: usize = 4;
+const MAX_SCHEDULE: usize = 4;
 
 /// The laws that compare versions.
 pub(super) const VERSION_LAWS: [Law; 2] = [Law::NoSkew, Law::OneMinorAtATime];
@@ -87,15 +87,13 @@ impl Witness {
 
     /// Reads an event of the run.
     pub(crate) fn event(&mut self, event: &Event) {
-        match *event {
-            Event::WorkFound { step, .. } | Event::UndoStarted { step, .. }
-                if self.plan.step(step).changes() =>
-            {
-                let is_undo = matches!(event, Event::UndoStarted { .. });
-                self.changes.push(Change { at: lock(&self.cluster.world).now(), step, is_undo });
-            }
-            Event::StepDone { step, .. } => self.apply_claims(&self.plan.clone(), step),
-            _ => {}
+        if let Event::StepDone { step, .. } = *event {
+            self.apply_claims(&self.plan.clone(), step);
+        } else if let Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } = *event
+            && self.plan.step(step).changes()
+        {
+            let is_undo = matches!(event, Event::UndoStarted { .. });
+            self.changes.push(Change { at: lock(&self.cluster.world).now(), step, is_undo });
         }
     }
 
@@ -135,7 +133,7 @@ impl Witness {
             let last_shutdown = world.nodes.values().filter_map(|node| node.shutdown_at).max();
             last_shutdown.unwrap_or_default().saturating_sub(world.now())
         };
-        tokio::time::sleep(delay + SETTLES).await;
+        tokio::time::sleep(delay + SETTLE_TIME).await;
     }
 
     /// Returns the broken laws, also those that the playbook allows.
@@ -189,13 +187,10 @@ impl Witness {
             Law::Budget if breach.node.is_empty() => Law::DrainFirst,
             law => law,
         };
-        let allows = |change: &Change| {
-            let mut allowed = step(change).allow.iter();
-            allowed.any(|(name, _)| name == law.name() || name == also.name())
-                && (law != Law::DrainFirst || is_here(change))
-        };
+        let is_related = |change: &&Change| law != Law::DrainFirst || is_here(change);
+        let allows = |change: &Change| step(change).allows(law) || step(change).allows(also);
         // With `batch=100%`, the user has said that kup's own verbs may take all workers out of service.
-        if before.iter().any(allows) || (law == Law::Budget && !is_command) {
+        if before.iter().filter(is_related).any(allows) || (law == Law::Budget && !is_command) {
             return None;
         }
         let line = |change: &Change| {
@@ -203,24 +198,14 @@ impl Witness {
             let node = step.node.as_ref().map_or(String::new(), |node| format!("{node}: "));
             format!("after {time}, {node}{}{}", if change.is_undo { "undo " } else { "" }, step.text)
         };
-        let related = before[..=last].iter().filter(|change| law != Law::DrainFirst || is_here(change));
-        let mut schedule: Vec<String> = related.rev().take(SHOWN).map(line).collect();
+        let related = before[..=last].iter().filter(is_related);
+        let mut schedule: Vec<String> = related.rev().take(MAX_SCHEDULE).map(line).collect();
         schedule.reverse();
-        Some(Violation {
-            law,
-            step: cause.step,
-            text: format!(
-                "in a simulated {}, {}",
-                if cause.is_undo { "rollback" } else { "run" },
-                breach.reason
-            ),
-            schedule,
-            fix: format!(
-                "{}; if this is safe, write `allow {} \"reason\"`",
-                fix(law, cause.is_undo),
-                law.name()
-            ),
-        })
+        let text =
+            format!("in a simulated {}, {}", if cause.is_undo { "rollback" } else { "run" }, breach.reason);
+        let fix =
+            format!("{}; if this is safe, write `allow {} \"reason\"`", fix(law, cause.is_undo), law.name());
+        Some(Violation { law, step: cause.step, text, schedule, fix })
     }
 }
 

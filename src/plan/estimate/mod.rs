@@ -23,13 +23,13 @@ use crate::record::saved_run::SavedRun;
 use crate::report::{Activity, RunSummary, StepResult, without_node};
 
 /// The number of earlier runs among which kup looks for one with the same playbook.
-const EARLIER: usize = 20;
+const MAX_EARLIER_RUNS: usize = 20;
 
 /// The remaining time is unknown if this is so for more than this fraction (1/5) of the remaining steps.
-const UNKNOWN: usize = 5;
+const UNKNOWN_FRACTION: usize = 5;
 
 /// A run that would take longer than this, in milliseconds, has no estimate: 400 days.
-const LONGEST: u64 = 400 * 24 * 60 * 60 * 1000;
+const MAX_DURATION: u64 = 400 * 24 * 60 * 60 * 1000;
 
 /// The durations in the headers of all verbs, for the stored plans of older versions. Other plans contain them, because it
 /// takes time to check all modules.
@@ -62,7 +62,7 @@ impl Durations {
             let folder = store.open(Some(earlier.as_str()));
             earlier.as_str() != run && folder.is_ok_and(|folder| next_command::is_run_of(&folder, args))
         };
-        let last = runs.iter().rev().take(EARLIER).find(is_alike);
+        let last = runs.iter().rev().take(MAX_EARLIER_RUNS).find(is_alike);
         if let Some(saved) = last.and_then(|run| SavedRun::load(cli, store.open(Some(run)).ok()?).ok()) {
             let summary = saved.summary();
             // A run that has changed nothing only shows how long its checks took.
@@ -84,21 +84,24 @@ impl Durations {
     pub(crate) fn measure(&mut self, plan: &Plan, inventory: &Inventory, run: &RunSummary) {
         for (id, summary) in &run.steps {
             let step = plan.step(*id);
-            let worked = match summary.result {
-                StepResult::Changed => true,
-                // A change that was done already says nothing about its duration.
-                StepResult::Unchanged => step.effect == Effect::Reads,
-                StepResult::Active
-                | StepResult::Skipped
-                | StepResult::Failed
-                | StepResult::Undone
-                | StepResult::NotUndone => false,
-            };
-            if worked {
+            // A change that was done already says nothing about its duration.
+            let has_read = summary.result == StepResult::Unchanged && step.effect == Effect::Reads;
+            if has_read || summary.result == StepResult::Changed {
                 let (count, total) = self.measured.entry(kind(inventory, step)).or_default();
                 (*count, *total) = (*count + 1, *total + summary.time(Activity::Running, run.end));
             }
         }
+    }
+
+    /// Estimates a run that has not started. See [`Estimator::estimate`].
+    pub(crate) fn estimate(
+        &self,
+        plan: &Arc<Plan>,
+        inventory: &Inventory,
+        time_of_day: Option<Duration>,
+    ) -> Option<Estimate> {
+        let (scheduler, summary) = (new_run(plan), &RunSummary::default());
+        Estimator { scheduler, summary, inventory, durations: self, now: 0 }.estimate(time_of_day)
     }
 
     /// Returns the duration of a step in milliseconds, or `None` if it is unknown.
@@ -144,7 +147,7 @@ fn is_on_control_plane(inventory: &Inventory, step: &Step) -> bool {
 
 /// Creates the scheduler of a run that has not started. It has no hooks: they take no time in an estimate, but the
 /// scheduler compares each event with those of all nodes.
-pub(crate) fn new_run(plan: &Arc<Plan>) -> Scheduler {
+fn new_run(plan: &Arc<Plan>) -> Scheduler {
     let mut plan = plan.clone();
     // Most plans have no hooks, and need no copy.
     if !plan.hooks.is_empty() {
@@ -154,17 +157,17 @@ pub(crate) fn new_run(plan: &Arc<Plan>) -> Scheduler {
 }
 
 /// Everything that is needed to estimate a run.
-pub(crate) struct Estimator<'r> {
+struct Estimator<'r> {
     /// The run in its current state. The estimate continues it.
-    pub(crate) scheduler: Scheduler,
+    scheduler: Scheduler,
     /// The events of the run so far.
-    pub(crate) summary: &'r RunSummary,
+    summary: &'r RunSummary,
     /// The nodes of the run.
-    pub(crate) inventory: &'r Inventory,
+    inventory: &'r Inventory,
     /// The durations of steps.
-    pub(crate) durations: &'r Durations,
+    durations: &'r Durations,
     /// The current time of the run, in milliseconds since its start.
-    pub(crate) now: u64,
+    now: u64,
 }
 
 /// How a run will probably continue. All times are in milliseconds since its start.
@@ -187,27 +190,24 @@ pub(crate) struct Estimate {
 impl Estimate {
     /// Returns how long the run still takes, unless the duration of too many steps is unknown.
     pub(crate) fn left(&self, now: u64) -> Option<u64> {
-        (self.unknown.len() * UNKNOWN <= self.steps).then(|| self.end.saturating_sub(now))
+        (self.unknown.len() * UNKNOWN_FRACTION <= self.steps).then(|| self.end.saturating_sub(now))
     }
 
     /// Adds an event. Returns the answer if it asks for an approval.
     fn add(&mut self, plan: &Plan, now: u64, event: Event) -> Option<Input> {
-        match event {
-            Event::ScopeOpened { scope } => drop(self.scopes.insert(scope, (now, now))),
-            Event::ScopeClosed { scope } => self.scopes.entry(scope).or_insert((now, now)).1 = now,
-            Event::AttemptStarted { step, .. } if plan.step(step).changes() => {
-                self.changes.push((now, step));
-                if matches!(plan.step(step).undo, Undo::OneWay(_)) {
-                    self.no_return.get_or_insert(now);
-                }
-            }
-            Event::ApprovalAsked { gate, .. } => {
-                let (by, when, why) = (String::new(), String::new(), String::new());
-                return Some(Input::Approval { gate, yes: true, by, when, why });
-            }
-            _ => {}
+        if let Event::ScopeOpened { scope } | Event::ScopeClosed { scope } = event {
+            self.scopes.entry(scope).or_insert((now, now)).1 = now;
         }
-        None
+        if let Event::AttemptStarted { step, .. } = event
+            && plan.step(step).changes()
+        {
+            self.changes.push((now, step));
+            if matches!(plan.step(step).undo, Undo::OneWay(_)) {
+                self.no_return.get_or_insert(now);
+            }
+        }
+        let Event::ApprovalAsked { gate, .. } = event else { return None };
+        Some(Input::Approval { gate, yes: true, by: String::new(), when: String::new(), why: String::new() })
     }
 }
 
@@ -215,7 +215,7 @@ impl Estimator<'_> {
     /// Estimates the rest of the run, as if all approvals were given at once, every `when` found work, and failed steps
     /// were retried. `time_of_day` is the time since the Unix epoch; without it, all maintenance windows are open.
     /// Returns `None` if the run cannot end.
-    pub(crate) fn estimate(mut self, time_of_day: Option<Duration>) -> Option<Estimate> {
+    fn estimate(mut self, time_of_day: Option<Duration>) -> Option<Estimate> {
         let plan = self.scheduler.plan().clone();
         self.scheduler.set_attended();
         for id in plan.scope_ids() {
@@ -236,7 +236,7 @@ impl Estimator<'_> {
         // The answers of the running steps, by the time at which they arrive.
         let mut answers: BTreeMap<(u64, StepId), Input> = BTreeMap::new();
         let mut now = self.now;
-        while now - self.now < LONGEST {
+        while now - self.now < MAX_DURATION {
             let clock = time_of_day.map(|start| start + Duration::from_millis(now - self.now));
             if let Some(clock) = clock {
                 windows.tell(&mut self.scheduler, now, clock);
@@ -251,44 +251,18 @@ impl Estimator<'_> {
                     inputs.extend(estimate.add(&plan, now, event));
                 }
                 while let Some(operation) = self.scheduler.poll_operation() {
-                    match operation {
-                        // A change finds its work at once.
-                        Operation::Probe(step, attempt) if plan.step(step).changes() => {
-                            let (current, desired) = (String::new(), String::new());
-                            let work = Check::Needs { current, desired, undo_state: Value::None };
-                            inputs.push_back(Input::Probed(step, attempt, work));
-                        }
-                        Operation::Probe(step, attempt) => {
-                            let at = now + self.rest_of(step, &mut estimate);
-                            let passed = Check::Done("".into());
-                            answers.insert((at, step), Input::Probed(step, attempt, passed));
-                        }
-                        Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
-                            let at = now + self.rest_of(step, &mut estimate);
-                            answers.insert((at, step), Input::Done(step, attempt, Value::None.into()));
-                        }
-                        Operation::DrainAgain { step, attempt, .. } => {
-                            inputs.push_back(Input::DrainedAgain(step, attempt));
-                        }
-                        Operation::Undo { step, attempt, .. } => {
-                            inputs.push_back(Input::Undone(step, attempt, Ok(())));
-                        }
-                        // Without an answer of the API, no step waits because of a law.
-                        Operation::ReadCluster => inputs.push_back(Input::ClusterRead(None)),
-                        Operation::AskAboutLane(lane) => {
-                            inputs.push_back(Input::LaneAnswered(lane, Ok(false)));
-                        }
-                        Operation::Hook { fired, .. } => {
-                            inputs.push_back(Input::HookEnded(fired, HookEnd::Passed(String::new())));
-                        }
-                        Operation::Cancel(..) | Operation::Clean { .. } => {}
+                    let Some(answer) = answer(&plan, operation) else { continue };
+                    if let Input::Probed(step, _, Check::Done(_)) | Input::Done(step, ..) = answer {
+                        answers.insert((now + self.rest_of(step, &mut estimate), step), answer);
+                    } else {
+                        inputs.push_back(answer);
                     }
                 }
             }
             let answer = answers.first_key_value().map(|((at, _), _)| *at);
             let clock = clock.filter(|_| self.scheduler.awaits_a_window());
-            let look = clock.map(|clock| now + 1 + windows.rest(clock).as_millis() as u64);
-            now = now.max([answer, self.scheduler.poll_timeout(), look].into_iter().flatten().min()?);
+            let window = clock.map(|clock| now + 1 + windows.rest(clock).as_millis() as u64);
+            now = now.max([answer, self.scheduler.poll_timeout(), window].into_iter().flatten().min()?);
             let answer = answers.first_entry().filter(|entry| entry.key().0 <= now);
             inputs.push_back(answer.map_or(Input::Tick, |entry| entry.remove()));
         }
@@ -323,6 +297,28 @@ pub(crate) fn time_left(
     let scheduler = scheduler.clone();
     let estimator = Estimator { scheduler, summary, inventory, durations: &durations, now };
     estimator.estimate(time_of_day)?.left(now)
+}
+
+/// Returns the answer to an operation if all goes well.
+fn answer(plan: &Plan, operation: Operation) -> Option<Input> {
+    Some(match operation {
+        // A change finds its work at once.
+        Operation::Probe(step, attempt) if plan.step(step).changes() => {
+            let (current, desired) = (String::new(), String::new());
+            Input::Probed(step, attempt, Check::Needs { current, desired, undo_state: Value::None })
+        }
+        Operation::Probe(step, attempt) => Input::Probed(step, attempt, Check::Done("".into())),
+        Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
+            Input::Done(step, attempt, Value::None.into())
+        }
+        Operation::DrainAgain { step, attempt, .. } => Input::DrainedAgain(step, attempt),
+        Operation::Undo { step, attempt, .. } => Input::Undone(step, attempt, Ok(())),
+        // Without an answer of the API, no step waits because of a law.
+        Operation::ReadCluster => Input::ClusterRead(None),
+        Operation::AskAboutLane(lane) => Input::LaneAnswered(lane, Ok(false)),
+        Operation::Hook { fired, .. } => Input::HookEnded(fired, HookEnd::Passed(String::new())),
+        Operation::Cancel(..) | Operation::Clean { .. } => return None,
+    })
 }
 
 /// Formats an estimated duration in milliseconds: in minutes, from one hour on in steps of five minutes, and from two days on in
@@ -373,10 +369,7 @@ pub(crate) mod tests {
 
     fn estimate(text: &str, workers: usize, time_of_day: Option<Duration>) -> Estimate {
         let (plan, inventory, durations) = planned(text, workers);
-        let (scheduler, summary) = (new_run(&plan), RunSummary::default());
-        let estimator =
-            Estimator { scheduler, summary: &summary, inventory: &inventory, durations: &durations, now: 0 };
-        estimator.estimate(time_of_day).unwrap()
+        durations.estimate(&plan, &inventory, time_of_day).unwrap()
     }
 
     #[test]

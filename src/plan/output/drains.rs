@@ -5,16 +5,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use engine::event::Failure;
-use engine::inventory::Inventory;
-use engine::plan::{self, Plan, ScopeKind, StepId};
+use engine::plan::{self, ScopeKind};
 use indexmap::{IndexMap, IndexSet};
 use runtime::port::Ports;
 use runtime::readonly::read_only;
 use stdlib::drain_forecast::{self, BetterOrder, DrainForecast, DrainVerdict, PlanForecast, Shortage};
 
-use crate::plan::estimate::{Durations, Estimator, about, new_run};
+use crate::plan::estimate::{Durations, about};
 use crate::plan::planning::Planned;
-use crate::report::{RunSummary, count, first_of};
+use crate::report::{count, first_of};
 
 /// Several nodes whose drains are described in one line.
 #[derive(Default)]
@@ -50,7 +49,8 @@ impl Planned {
             ScopeKind::Each(lanes) => lanes.lanes.len() > 1 && lanes.batches.iter().any(|size| *size > 1),
             kind => *kind == ScopeKind::Parallel,
         };
-        plan.steps.iter().any(|step| step.changes() && step.drains() && plan.around(step.scope).any(is_batch))
+        let mut drains = plan.steps.iter().filter(|step| step.changes() && step.drains());
+        drains.any(|step| plan.around(step.scope).any(is_batch))
     }
 }
 
@@ -70,23 +70,11 @@ async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
         return PlanForecast::default();
     }
     let inventory = &session.inventory;
-    match changes(plan, inventory) {
-        Some(changes) => {
-            let ports = read_only(ports.clone());
-            drain_forecast::of_plan(&ports, inventory, plan, &changes).await
-        }
-        None => {
-            let unknown = vec!["the order of the steps is unknown".into()];
-            PlanForecast { unknown, ..PlanForecast::default() }
-        }
-    }
-}
-
-/// Returns the steps that change something, with the times at which they start, or `None` if this is unknown.
-fn changes(plan: &Arc<Plan>, inventory: &Inventory) -> Option<Vec<(u64, StepId)>> {
-    let (scheduler, summary, durations) = (new_run(plan), RunSummary::default(), Durations::default());
-    let estimator = Estimator { scheduler, summary: &summary, inventory, durations: &durations, now: 0 };
-    Some(estimator.estimate(None)?.changes)
+    let Some(estimate) = Durations::default().estimate(plan, inventory, None) else {
+        let unknown = vec!["the order of the steps is unknown".into()];
+        return PlanForecast { unknown, ..PlanForecast::default() };
+    };
+    drain_forecast::of_plan(&read_only(ports.clone()), inventory, plan, &estimate.changes).await
 }
 
 /// Returns the durations of the slow drains, by the key of their step.
@@ -135,25 +123,7 @@ pub(super) fn lines(forecast: &PlanForecast) -> Vec<String> {
             lines.push(format!("  slow     {nodes}: {text} ({time})"));
         }
     }
-    let kind = |drain: &DrainForecast, short: &Shortage| match (short.why.is_empty(), drain.leaves) {
-        (true, _) => 0,
-        (false, false) => 1,
-        (false, true) => 2,
-    };
-    let kinds = [
-        "no pod is Ready until a new one has started",
-        "fewer pods until the node is back",
-        "fewer pods until you add a node",
-    ];
-    for (number, what) in kinds.into_iter().enumerate() {
-        let is_meant = |drain: &DrainForecast, short: &Shortage| {
-            short.cordoned.is_empty() && kind(drain, short) == number
-        };
-        let apps = worst_moments(drains, is_meant);
-        if !apps.is_empty() {
-            lines.push(format!("  short    {what}: {}", first_of(&apps)));
-        }
-    }
+    lines.extend(short_lines(drains));
     for (_, text, fix) in down(drains) {
         lines.push(format!("  down     {text}"));
         lines.push(format!("           to do {fix}"));
@@ -168,19 +138,35 @@ pub(super) fn lines(forecast: &PlanForecast) -> Vec<String> {
     lines
 }
 
+/// Returns a line for each reason why applications are short of pods for a time.
+fn short_lines(drains: &[DrainForecast]) -> impl Iterator<Item = String> {
+    const STARTS: &str = "no pod is Ready until a new one has started";
+    const RETURNS: &str = "fewer pods until the node is back";
+    const LEAVES: &str = "fewer pods until you add a node";
+    let reason = |drain: &DrainForecast, short: &Shortage| match (short.why.is_empty(), drain.leaves) {
+        (true, _) => STARTS,
+        (false, false) => RETURNS,
+        (false, true) => LEAVES,
+    };
+    [STARTS, RETURNS, LEAVES].into_iter().filter_map(move |what| {
+        let apps =
+            worst_moments(drains, |drain, short| short.cordoned.is_empty() && reason(drain, short) == what);
+        (!apps.is_empty()).then(|| format!("  short    {what}: {}", first_of(&apps)))
+    })
+}
+
 /// Returns the nodes that stay cordoned although some pods need them, each with these pods' applications and what to do.
 fn down(drains: &[DrainForecast]) -> Vec<(&str, String, String)> {
     let short = drains.iter().flat_map(|drain| &drain.short);
     let nodes: IndexSet<&str> = short.map(|short| short.cordoned.as_str()).collect();
     let nodes = nodes.into_iter().filter(|node| !node.is_empty());
-    nodes
-        .map(|node| {
-            let apps = first_of(&worst_moments(drains, |_, short| short.cordoned == node));
-            let why = format!("{node} was cordoned before the run and stays cordoned");
-            let text = format!("{why}, so some pods do not start again: {apps}");
-            (node, text, format!("before or after the run: kubectl uncordon {node}"))
-        })
-        .collect()
+    let describe = |node| {
+        let apps = first_of(&worst_moments(drains, |_, short| short.cordoned == node));
+        let why = format!("{node} was cordoned before the run and stays cordoned");
+        let text = format!("{why}, so some pods do not start again: {apps}");
+        (node, text, format!("before or after the run: kubectl uncordon {node}"))
+    };
+    nodes.map(describe).collect()
 }
 
 /// Describes some shortages: of each application, the first of the moments with the fewest pods.
@@ -215,11 +201,8 @@ fn order_line(order: &BetterOrder) -> String {
     ];
     let better = numbers.into_iter().filter(|(_, planned, then)| then < planned);
     let better = better.map(|(what, planned, then)| format!("{then} {what} instead of {planned}"));
-    format!(
-        "  order    better with `--set early={}`: {}",
-        first.join(","),
-        better.collect::<Vec<_>>().join(", ")
-    )
+    let better = better.collect::<Vec<_>>().join(", ");
+    format!("  order    better with `--set early={}`: {better}", first.join(","))
 }
 
 /// Groups the causes of slow and blocked drains, the blocked ones first. The key has the verdict, the text and what to do.

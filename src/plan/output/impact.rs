@@ -3,6 +3,7 @@
 use dsl::program::Effect;
 use engine::claim::Name;
 use engine::inventory::Inventory;
+use engine::law::{Law, all_workers_leave};
 use engine::plan::{Plan, Step};
 use indexmap::IndexSet;
 
@@ -27,8 +28,7 @@ pub(super) fn interruptions(plan: &Plan, inventory: &Inventory) -> Vec<String> {
             && !step.prepares
             && (ensures(Name::ApiServer) || !ensures(Name::Kubelet))
     });
-    let undrained =
-        nodes(&|step, _| step.changes() && step.allow.iter().any(|(law, _)| law == "drain-first"));
+    let undrained = nodes(&|step, _| step.changes() && step.allows(Law::DrainFirst));
     let cluster = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());
     let cluster: IndexSet<&str> = cluster.map(|step| step.action.as_str()).collect();
     let mut found = Vec::new();
@@ -39,16 +39,16 @@ pub(super) fn interruptions(plan: &Plan, inventory: &Inventory) -> Vec<String> {
             1 => "when it is uncordoned, because there is no other node",
             _ => "on other nodes",
         };
-        found.push(format!("pods on {} stop, and start again {again}", place(&drained)));
+        found.push(format!("pods on {} stop, and start again {again}", name_or_count(&drained)));
     }
-    if engine::law::all_workers_leave(plan, inventory) {
+    if all_workers_leave(plan, inventory) {
         found.push(
             "all workers that can take pods are deleted; before the last one, kup waits for a new worker"
                 .to_string(),
         );
     }
     if !undrained.is_empty() {
-        found.push(format!("pods on {} may be interrupted without a drain", place(&undrained)));
+        found.push(format!("pods on {} may be interrupted without a drain", name_or_count(&undrained)));
     }
     let members = || inventory.nodes.values().filter(|node| node.etcd);
     let has_two_members =
@@ -61,7 +61,7 @@ pub(super) fn interruptions(plan: &Plan, inventory: &Inventory) -> Vec<String> {
             }
             _ => "",
         };
-        found.push(format!("the API server on {} may stop and start again{alone}", place(&servers)));
+        found.push(format!("the API server on {} may stop and start again{alone}", name_or_count(&servers)));
     }
     if !cluster.is_empty() {
         let verbs: Vec<&str> = cluster.into_iter().collect();
@@ -71,7 +71,7 @@ pub(super) fn interruptions(plan: &Plan, inventory: &Inventory) -> Vec<String> {
 }
 
 /// The plan names the nodes already, so their number is enough.
-fn place(nodes: &[&str]) -> String {
+fn name_or_count(nodes: &[&str]) -> String {
     match nodes {
         [node] => node.to_string(),
         nodes => format!("{} nodes", nodes.len()),

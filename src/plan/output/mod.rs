@@ -15,7 +15,8 @@ use dsl::diagnostic::Diagnostic;
 use dsl::window::Window;
 use engine::event::Failure;
 use engine::finding::Accepted;
-use engine::plan::{self, Note, Plan, Step, StepId};
+use engine::law::Law;
+use engine::plan::{self, Note, Plan, StepId};
 use indexmap::{IndexMap, IndexSet};
 use runtime::driver;
 
@@ -98,8 +99,8 @@ fn stage_rows(times: &Timetable) -> Vec<[String; 3]> {
 fn way_back(plan: &Plan, timetable: Option<&Timetable>) -> String {
     let ends = plan.ends_of_way_back();
     if ends.is_empty() {
-        let is_excluded = |step: &&Step| step.allow.iter().any(|(law, _)| law == "undo-or-say-so");
-        let excluded = plan.steps.iter().filter(|step| step.changes()).filter(is_excluded).count();
+        let excluded =
+            plan.steps.iter().filter(|step| step.changes() && step.allows(Law::UndoOrSaySo)).count();
         return match excluded {
             0 => "`kup rollback` undoes the changes".to_string(),
             _ => format!(

@@ -12,9 +12,9 @@ use indexmap::{IndexMap, IndexSet};
 use super::drains;
 use crate::cli::args::RunArgs;
 use crate::cli::config::Cli;
-use crate::plan::estimate::{Durations, Estimator, about, new_run};
+use crate::plan::estimate::{Durations, about};
 use crate::plan::planning::Planned;
-use crate::report::{self, RunSummary};
+use crate::report;
 
 /// The estimated duration of a stage or of the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,24 +70,17 @@ impl Timetable {
         }
         let mut durations = Durations::of_last_run(cli, args, "");
         durations.slow = drains::slow_steps(&planned.drains);
-        let summary = RunSummary::default();
-        let new_estimator = || Estimator {
-            scheduler: new_run(plan),
-            summary: &summary,
-            inventory: &session.inventory,
-            durations: &durations,
-            now: 0,
-        };
-        let estimate = new_estimator().estimate(None)?;
+        let estimate_from = |time_of_day| durations.estimate(plan, &session.inventory, time_of_day);
+        let estimate = estimate_from(None)?;
         let ends = plan.needed_windows().into_values().next().and_then(|text| {
             let (window, now) = (Window::parse(&text).ok()?, session.ports.clock.wall());
-            let end = now + Duration::from_millis(new_estimator().estimate(Some(now))?.end);
+            let end = now + Duration::from_millis(estimate_from(Some(now))?.end);
             Some(window.local_time(i64::try_from(end.as_secs()).ok()?))
         });
         let unknown: IndexSet<&str> =
             estimate.unknown.iter().map(|id| plan.step(*id).action.as_str()).collect();
         let open: HashSet<ScopeId> =
-            estimate.unknown.iter().filter_map(|id| stage_of(plan, plan.step(*id))).collect();
+            estimate.unknown.iter().filter_map(|id| plan.stage_of(plan.step(*id).scope)).collect();
         let stages = nodes_of_stages(plan).into_iter().map(|(stage, nodes)| {
             let (from, to) = estimate.scopes.get(&stage).copied().unwrap_or_default();
             StageTime {
@@ -138,15 +131,11 @@ fn nodes_of_stages(plan: &Plan) -> IndexMap<ScopeId, IndexSet<&str>> {
     let is_check = |step: &Step| step.effect == Effect::Reads && matches!(step.work, Work::Done(_));
     let mut stages: IndexMap<ScopeId, IndexSet<&str>> = IndexMap::new();
     for step in plan.steps.iter().filter(|step| step.work.is_wanted() || is_check(step)) {
-        if let Some(stage) = stage_of(plan, step) {
+        if let Some(stage) = plan.stage_of(step.scope) {
             stages.entry(stage).or_default().extend(step.node.as_deref());
         }
     }
     stages
-}
-
-fn stage_of(plan: &Plan, step: &Step) -> Option<ScopeId> {
-    plan.around(step.scope).find(|id| report::stage(plan, *id).is_some())
 }
 
 #[cfg(test)]

@@ -24,12 +24,12 @@ pub(crate) struct Reason {
     pub(crate) text: String,
 }
 
-/// What the checks before a run have found.
+/// The findings of the checks before a run.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Verdict {
     /// The reasons that forbid the run.
     pub(crate) blockers: Vec<Reason>,
-    /// What a person should look at before the run.
+    /// The problems that a person should look at before the run.
     pub(crate) warnings: Vec<Reason>,
     /// How many of the warnings are about checks that fail now, and run again after a change. These come first.
     pub(crate) fails_now: usize,
@@ -38,7 +38,7 @@ pub(crate) struct Verdict {
 impl Verdict {
     /// Returns the verdict about a plan. `unsendable` contains the messages that cannot be sent, with the reasons.
     pub(crate) fn of_plan(planned: &Planned, unsendable: &[(String, String)]) -> Verdict {
-        let Planned { plan, blockers, fails_now, risks, violations, lost, .. } = planned;
+        let Planned { plan, blockers, fails_now, risks, violations, lost, rehearsed, .. } = planned;
         let failed = |(id, failure): &(StepId, Failure)| reason(name(plan, *id), &failure.message);
         let runs_again = |(id, failure): &(StepId, Failure)| {
             let text = format!("fails now, and runs again during the run: {}", failure.message);
@@ -56,9 +56,7 @@ impl Verdict {
         verdict.warnings.extend(risks.iter().map(failed));
         verdict.warnings.extend(other.into_iter().map(broken));
         verdict.warnings.extend(lost.iter().map(|lost| reason(lost.node.clone(), &lost_node(lost))));
-        verdict
-            .warnings
-            .extend(planned.rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
+        verdict.warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
         let drains = drains::warnings(&planned.drains).into_iter();
         verdict.warnings.extend(drains.map(|(about, why)| reason(about, &why)));
         verdict.warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
@@ -107,14 +105,9 @@ impl Verdict {
             (false, failing, _) => (YELLOW, &self.warnings[..failing]),
         };
         let names: IndexSet<String> = reasons.iter().map(|reason| one_line(&reason.about)).collect();
-        let mut names: Vec<String> = names.into_iter().collect();
-        let more = names.len().saturating_sub(NAMED);
-        names.truncate(NAMED);
-        if more > 0 {
-            names.push(format!("{more} more"));
-        }
-        let because = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
-        format!("preflight: {color}{}{RESET}{because}", self.text())
+        let names = laws::shortened(names.into_iter(), NAMED);
+        let because = if reasons.is_empty() { "" } else { ": " };
+        format!("preflight: {color}{}{RESET}{because}{names}", self.text())
     }
 }
 
