@@ -85,6 +85,17 @@ fn no_module_uses_a_forbidden_name() {
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
+/// The header of a verb has all that the engine must know. Only the plans of older versions need a table of names.
+#[test]
+fn the_engine_knows_no_verb_by_name() {
+    let names: Vec<String> = stdlib::actions().names().map(|verb| format!("\"{verb}\"")).collect();
+    let mut lines = ["engine/src/", "src/plan/planning.rs"].map(code).concat();
+    lines.retain(|(file, _, line)| {
+        !file.ends_with("plan/old_plans.rs") && names.iter().any(|name| line.contains(name))
+    });
+    assert!(lines.is_empty(), "give the verb a `kind` in its header instead: {lines:#?}");
+}
+
 #[test]
 fn only_the_sandbox_uses_the_script_engine() {
     let (sandbox, library) = SANDBOX;

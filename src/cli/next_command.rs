@@ -118,7 +118,7 @@ fn new_run(saved: &SavedRun) -> Option<String> {
     let (args, plan) = (load(&saved.folder)?, &saved.stored.plan);
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
-    let mut soaks = plan.ids().filter(|id| plan.step(*id).action == "soak").peekable();
+    let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::Kind::Soak).peekable();
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
     let at_once = ["way_back=0s"].into_iter().filter(|_| is_last);
     let args = with_suggested_values(args.clone(), plan, at_once).unwrap_or(args);

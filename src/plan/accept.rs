@@ -3,8 +3,8 @@
 use engine::event::Failure;
 use engine::finding::{Accepted, Finding, named};
 use engine::inventory::Inventory;
-use stdlib::finding::{Kind, Place};
 use indexmap::IndexSet;
+use stdlib::finding::{Kind, Place};
 
 use crate::cli::config::whoami;
 use crate::cli::console::{CYAN, Console, RESET};

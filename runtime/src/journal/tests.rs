@@ -47,6 +47,7 @@ pub(crate) fn plan() -> Plan {
     let step = |i: usize, verb: &str, undo: Undo| Step {
         key: format!("workers/w1/{verb}"),
         action: verb.into(),
+        kind: if verb == "drain" { dsl::program::Kind::Drain } else { Default::default() },
         text: verb.into(),
         node: Some("w1".into()),
         args: Arc::new([("within".to_string(), Value::Duration(600_000))].into()),
@@ -59,7 +60,7 @@ pub(crate) fn plan() -> Plan {
         own_retry: i == 1,
         undo,
         needs: vec![],
-        ensures: vec![format!("{verb}ed(w1)")],
+        ensures: vec![format!("{verb}ed(w1)").into()],
         follows: vec!["changed(w1)".into()],
         ends: if i == 0 { vec!["drained(w1)".into()] } else { vec![] },
         prepares: i == 0,
@@ -100,6 +101,7 @@ pub(crate) fn plan() -> Plan {
         ],
         graph,
         on_failure: OnFailure::Continue(2),
+        takes: Default::default(),
         windows: [(Gate::Scope(ScopeId(0)), "daily 00:00-06:00 UTC".to_string())].into(),
         approvals: [
             (Gate::Step(StepId(1)), "go on?".to_string()),

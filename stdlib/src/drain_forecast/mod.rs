@@ -283,7 +283,7 @@ async fn required_webhooks(kube: &kube::Client) -> Result<Vec<(Webhook, Vec<Stri
 
 /// Returns what a plan does with its nodes.
 fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<Turn> {
-    let about = |facts: &[String], fact: &str| {
+    let about = |facts: &[engine::claim::Claim], fact: &str| {
         facts.iter().find_map(|of| Some(of.strip_prefix(fact)?.strip_suffix(')')?.to_string()))
     };
     let steps = || started.iter().map(|(_, id)| plan.step(*id));
