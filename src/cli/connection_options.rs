@@ -3,7 +3,7 @@
 //! and names, so `kup runs pack` leaves them out.
 //!
 //! The hints of verbs name commands without these options. They are completed where kup gets them: for a plan in
-//! `RunRequest`, for the events of a run in `SavedRun`, for an error in `Console`, and for a test in
+//! `RunRequest`, for the events of a run in `RunRecord`, for an error in `Console`, and for a test in
 //! `kup test`.
 
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use crate::cli::args::{Global, RunArgs};
 use crate::cli::config::{absolute, short};
 use crate::cli::escape::{one_line, shell_word};
 use crate::cli::next_command;
-use crate::record::saved_run::save_for_proposals;
+use crate::record::run_record::save_for_proposals;
 use crate::run::simulation::Simulation;
 
 /// The file in the folder of the run.

@@ -20,7 +20,7 @@ use crate::cli::exit::Exit;
 use crate::cli::loader;
 use crate::cli::sudo::{self, NodePassword};
 use crate::cli::tool_env::with_cluster;
-use crate::record::saved_run::{SIMULATED, SavedRun};
+use crate::record::run_record::{RunRecord, SIMULATED};
 use crate::run::simulation::Simulation;
 
 /// The environment of a run.
@@ -71,7 +71,7 @@ impl Environment {
     }
 
     /// Returns the environment of a saved run.
-    pub(crate) fn of(saved: &SavedRun) -> Result<Environment, Error> {
+    pub(crate) fn of(saved: &RunRecord) -> Result<Environment, Error> {
         if saved.is_simulated() {
             return Ok(Environment::Simulated(Box::new(Simulation::load(&saved.folder)?)));
         }
@@ -169,7 +169,7 @@ impl Environment {
     pub(crate) async fn reconnect(
         &self,
         cli: &Cli,
-        saved: &SavedRun,
+        saved: &RunRecord,
         inputs: &[Input],
     ) -> Result<Ports, Error> {
         let ports = self.connect(cli).await?;
@@ -215,7 +215,7 @@ fn unusable(e: ConnectError) -> Error {
 }
 
 /// Fails if the current kubeconfig selects another cluster than the one of a run that does not continue.
-pub(crate) fn check_cluster(cli: &Cli, saved: &SavedRun) -> Result<(), Error> {
+pub(crate) fn check_cluster(cli: &Cli, saved: &RunRecord) -> Result<(), Error> {
     if saved.is_simulated() || saved.stored.inventory.cluster.is_empty() {
         return Ok(());
     }
@@ -228,7 +228,7 @@ pub(crate) fn check_cluster(cli: &Cli, saved: &SavedRun) -> Result<(), Error> {
 /// Fails if the current kubeconfig selects another cluster than the one of the run, because the current
 /// context may have changed. If the API server is down, the cluster cannot be identified. This is allowed,
 /// because the run may be what brings the API server back.
-async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &SavedRun) -> Result<(), Error> {
+async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &RunRecord) -> Result<(), Error> {
     let run = saved.id();
     match stdlib::inventory::cluster_id(ports).await {
         Some(reached) if reached != saved.stored.inventory.cluster => {
@@ -244,7 +244,7 @@ async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &SavedRun) -> Res
 
 /// Fails if the machines are not those of the run. A node may have been replaced by another one with the same
 /// name, or ssh may lead elsewhere than before.
-async fn must_be_same_machines(ports: &Ports, saved: &SavedRun, undoes: bool) -> Result<(), Error> {
+async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undoes: bool) -> Result<(), Error> {
     let (run, stored, scheduler) = (saved.id(), &saved.stored, saved.scheduler());
     let undoes = undoes || scheduler.state().rollback_started;
     let mut changed =

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use engine::event::Outcome;
 use engine::plan::{Plan, StepId};
-use engine::scheduler::{Mode, Scheduler};
+use engine::scheduler::Mode;
 use runtime::journal::RunDir;
 
 use crate::cli::args::RunArgs;
@@ -15,7 +15,7 @@ use crate::cli::compile::{self, own_digest};
 use crate::cli::config::{Cli, absolute, short};
 use crate::cli::console::{CYAN, RESET, YELLOW};
 use crate::cli::escape::{one_line, shell_word};
-use crate::record::saved_run::{SavedRun, save_for_proposals};
+use crate::record::run_record::{RunRecord, save_for_proposals};
 use crate::report::why::words;
 use crate::report::{RunSummary, node_lines};
 
@@ -29,7 +29,7 @@ const AFTER_ABORT: &str = "a new run checks each step again and does the work th
 
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
 /// and then the one that continues the run. `alive` is true if a process works on the run, or waits for an answer.
-pub(crate) fn for_run(cli: &Cli, saved: &SavedRun, alive: bool) -> Vec<String> {
+pub(crate) fn for_run(cli: &Cli, saved: &RunRecord, alive: bool) -> Vec<String> {
     let state = saved.state();
     if alive && state.mode != Mode::Finished(Outcome::Paused) {
         return Vec::new();
@@ -62,25 +62,20 @@ pub(crate) fn for_run(cli: &Cli, saved: &SavedRun, alive: bool) -> Vec<String> {
     commands.iter().map(|command| saved.options.complete(command)).collect()
 }
 
-/// Does the same as [`for_run`].
-pub(crate) fn of_run(cli: &Cli, saved: &SavedRun, _: &Scheduler, alive: bool) -> Vec<String> {
-    for_run(cli, saved, alive)
-}
-
 /// Prints the next commands for a run that no process works on.
-pub(crate) fn print(cli: &Cli, saved: &SavedRun) {
+pub(crate) fn print(cli: &Cli, saved: &RunRecord) {
     for_run(cli, saved, false).iter().for_each(|command| cli.console.next(command));
 }
 
 /// Prints the nodes that need attention after a run has stopped, and the next commands.
-pub(crate) fn print_with_nodes(cli: &Cli, saved: &SavedRun) {
+pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     node_lines(saved, false).iter().for_each(|line| cli.console.say(line));
     explanation(saved).iter().for_each(|text| cli.console.say(text));
     print(cli, saved);
 }
 
 /// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
-fn ways_forward(saved: &SavedRun) -> Vec<String> {
+fn ways_forward(saved: &RunRecord) -> Vec<String> {
     let (run, state) = (saved.id(), saved.state());
     let verb = if state.open_approvals.is_empty() { "resume" } else { "approve" };
     let mut commands = vec![format!("kup {verb} {run}")];
@@ -99,7 +94,7 @@ fn ways_forward(saved: &SavedRun) -> Vec<String> {
 }
 
 /// Returns the command for the nodes that a finished run has left out.
-fn for_left_out_nodes(cli: &Cli, saved: &SavedRun) -> Option<String> {
+fn for_left_out_nodes(cli: &Cli, saved: &RunRecord) -> Option<String> {
     let (RunSummary { gone, joined, .. }, mut nodes) = (saved.summary(), saved.left_out());
     // A node that has left the cluster can have joined again. Then the command for joined nodes includes it.
     nodes.retain(|node| {
@@ -109,12 +104,12 @@ fn for_left_out_nodes(cli: &Cli, saved: &SavedRun) -> Option<String> {
 }
 
 /// Explains the commands for a run that a user has ended for good, if the user can choose.
-pub(crate) fn explanation(saved: &SavedRun) -> Option<&'static str> {
+pub(crate) fn explanation(saved: &RunRecord) -> Option<&'static str> {
     (saved.is_aborted() && saved.scheduler().point_of_no_return().is_none()).then_some(AFTER_ABORT)
 }
 
 /// Returns the command that starts the playbook again after a user has ended its run for good.
-fn new_run(saved: &SavedRun) -> Option<String> {
+fn new_run(saved: &RunRecord) -> Option<String> {
     let (args, plan) = (load(&saved.folder)?, &saved.stored.plan);
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
@@ -126,7 +121,7 @@ fn new_run(saved: &SavedRun) -> Option<String> {
 }
 
 /// Reports the local files of the steps that have changed since the run started.
-pub(crate) fn report_changed_files(cli: &Cli, saved: &SavedRun) {
+pub(crate) fn report_changed_files(cli: &Cli, saved: &RunRecord) {
     for path in saved.changed_files() {
         let path = one_line(path);
         cli.console.alarm(&format!("{YELLOW}note{RESET}: `{path}` has changed since this run started"));
@@ -134,7 +129,7 @@ pub(crate) fn report_changed_files(cli: &Cli, saved: &SavedRun) {
 }
 
 /// Reports that the playbook of a run has changed since the run started, and proposes a new run with the new text.
-pub(crate) fn report_changed_playbook(cli: &Cli, saved: &SavedRun) {
+pub(crate) fn report_changed_playbook(cli: &Cli, saved: &RunRecord) {
     report_changed_files(cli, saved);
     let Some(args) = load(&saved.folder).map(RunArgs::corrected) else { return };
     // A pipe cannot be read again.
@@ -157,7 +152,7 @@ pub(crate) fn report_changed_playbook(cli: &Cli, saved: &SavedRun) {
 
 /// Returns the commands for the first step about which only a user can decide: the outcome of the step or of its undo is
 /// unknown, or the undo needs a control plane node or an etcd member that has left the cluster.
-fn decisions(saved: &SavedRun) -> Vec<String> {
+fn decisions(saved: &RunRecord) -> Vec<String> {
     let (run, scheduler, summary) = (saved.id(), saved.scheduler(), saved.summary());
     let can_start =
         |id| scheduler.may_still_start(id) && !scheduler.state().aborted && !summary.waived.contains_key(&id);
@@ -177,7 +172,7 @@ fn decisions(saved: &SavedRun) -> Vec<String> {
 }
 
 /// Returns the command for a user who has undone a step by hand, because its undo has failed.
-fn skip_of_failed_undo(saved: &SavedRun) -> Option<String> {
+fn skip_of_failed_undo(saved: &RunRecord) -> Option<String> {
     let mut failed = saved.summary().failures().into_iter().map(|(id, _)| id);
     let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
     let key = shell_word(&saved.plan().step(id).key);
@@ -186,7 +181,7 @@ fn skip_of_failed_undo(saved: &SavedRun) -> Option<String> {
 
 /// Returns the command that runs the playbook only for nodes that joined during the run or were left out, if no later run has
 /// included them. A simulated cluster ends with its run, so nothing can follow.
-fn only_for(cli: &Cli, saved: &SavedRun, mut nodes: Vec<String>) -> Option<String> {
+fn only_for(cli: &Cli, saved: &RunRecord, mut nodes: Vec<String>) -> Option<String> {
     if nodes.is_empty() || saved.is_simulated() {
         return None;
     }
@@ -194,7 +189,7 @@ fn only_for(cli: &Cli, saved: &SavedRun, mut nodes: Vec<String>) -> Option<Strin
     args.without.retain(|node| !nodes.contains(node));
     let runs = cli.store().ok()?.begun().ok()?;
     for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
-        let Ok(later) = SavedRun::open(cli, Some(run)) else { continue };
+        let Ok(later) = RunRecord::open(cli, Some(run)) else { continue };
         let (inventory, left_out) = (&later.stored.inventory, later.left_out());
         // The nodes of another cluster can have the same names.
         let is_same = inventory.cluster == saved.stored.inventory.cluster && is_run_of(&later.folder, &args);
@@ -209,7 +204,7 @@ fn only_for(cli: &Cli, saved: &SavedRun, mut nodes: Vec<String>) -> Option<Strin
 }
 
 /// Returns the workers with failed steps, if the run can continue without them.
-fn broken_workers(saved: &SavedRun) -> Vec<&str> {
+fn broken_workers(saved: &RunRecord) -> Vec<&str> {
     let (scheduler, summary) = (saved.scheduler(), saved.summary());
     let (plan, nodes) = (saved.plan(), &saved.stored.inventory.nodes);
     let mut failures = summary.failures();

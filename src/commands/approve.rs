@@ -10,7 +10,7 @@ use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::commands::control::reason;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::run::approval::{Codes, answer};
 use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
@@ -20,7 +20,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit, Error> {
     let (run, code) = (args.run.as_deref(), args.code.as_deref());
     let (console, why) = (cli.console, reason(args.why.as_deref())?);
     let options = [("--code", code.unwrap_or_default()), ("--why", why.as_str())];
-    let saved = SavedRun::open_unfinished(cli, run, "approve", &options)?;
+    let saved = RunRecord::open_unfinished(cli, run, "approve", &options)?;
     saved.must_not_be_aborted()?;
     let (name, mut approvals) = (saved.id(), saved.state().open_approvals.clone());
     if approvals.is_empty() {
@@ -68,7 +68,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit, Error> {
 }
 
 /// Prints the approvals that a run waits for.
-pub(crate) fn print_approvals(console: Console, saved: &SavedRun) {
+pub(crate) fn print_approvals(console: Console, saved: &RunRecord) {
     let plan = saved.plan();
     for gate in &saved.state().open_approvals {
         let question = plan.approvals.get(gate).map_or("", String::as_str);

@@ -13,7 +13,7 @@ use crate::cli::escape::{one_line, shell_word};
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::plan::accept::check_reason;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::step_state;
 use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
@@ -21,7 +21,7 @@ use crate::run::execute::{self, Claim};
 /// Pauses an active run: no new steps start, as after the first Ctrl-C.
 pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<Exit, Error> {
     let why = reason(why)?;
-    let saved = SavedRun::open_unfinished(cli, run, "pause", &[("--why", why.as_str())])?;
+    let saved = RunRecord::open_unfinished(cli, run, "pause", &[("--why", why.as_str())])?;
     if !saved.has_other_process() {
         return Err(saved.refusal("is not running, so there is nothing to pause"));
     }
@@ -37,7 +37,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
 /// Ends a run permanently.
 pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Result<Exit, Error> {
     let (console, by, why) = (cli.console, whoami(), reason(Some(why))?);
-    let mut saved = SavedRun::open_unfinished(cli, run, "abort", &[("--why", why.as_str())])?;
+    let mut saved = RunRecord::open_unfinished(cli, run, "abort", &[("--why", why.as_str())])?;
     let name = saved.id().to_string();
     let too_late = "it has already ended, or is being rolled back";
     if !saved.has_other_process() && !saved.state().can_go_forward() {
@@ -64,9 +64,9 @@ fn open_step(
     step: &str,
     run: Option<&str>,
     why: &str,
-) -> Result<(SavedRun, StepId), Error> {
+) -> Result<(RunRecord, StepId), Error> {
     let words = format!("{verb} {}", shell_word(step));
-    let saved = SavedRun::open_unfinished(cli, run, &words, &[("--why", why)])?;
+    let saved = RunRecord::open_unfinished(cli, run, &words, &[("--why", why)])?;
     saved.must_not_be_aborted()?;
     find_step(&saved, step).map(|id| (saved, id))
 }
@@ -124,7 +124,7 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
 }
 
 /// Returns whether no process executes steps of a run.
-fn is_idle(saved: &SavedRun) -> bool {
+fn is_idle(saved: &RunRecord) -> bool {
     saved.is_stopped() || !saved.is_alive()
 }
 
@@ -136,7 +136,7 @@ pub(super) fn reason(why: Option<&str>) -> Result<String, Error> {
 }
 
 /// Finds a step by its key, or by the end of its key if only one step matches.
-fn find_step(saved: &SavedRun, wanted: &str) -> Result<StepId, Error> {
+fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId, Error> {
     let plan = saved.plan();
     if let Some(id) = plan.ids().find(|id| plan.step(*id).key == wanted) {
         return Ok(id);
@@ -161,7 +161,7 @@ fn find_step(saved: &SavedRun, wanted: &str) -> Result<StepId, Error> {
 }
 
 /// Fails if it is too late to skip or retry a step or its undo.
-fn must_be_open(saved: &SavedRun, id: StepId) -> Result<(), Error> {
+fn must_be_open(saved: &RunRecord, id: StepId) -> Result<(), Error> {
     let scheduler = saved.scheduler();
     if scheduler.may_still_start(id) || (is_idle(saved) && scheduler.awaits_decision_on_undo(id)) {
         return Ok(());
@@ -178,7 +178,7 @@ fn must_be_open(saved: &SavedRun, id: StepId) -> Result<(), Error> {
 }
 
 /// Warns if later steps depend on this step.
-fn warn_dependents(console: Console, saved: &SavedRun, id: StepId) {
+fn warn_dependents(console: Console, saved: &RunRecord, id: StepId) {
     let plan = saved.plan();
     let ensures = &plan.step(id).ensures;
     let advice = match law::kept_out(plan.step(id)) {

@@ -5,7 +5,7 @@ use crate::cli::console::Style;
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::{Snapshot, page};
 
 /// Prints the page.
@@ -14,7 +14,7 @@ pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
         return Err(Error::usage("a report is a page of HTML, and not JSON")
             .hint("`kup show RUN --json` has all that happened"));
     }
-    let saved = SavedRun::open(cli, run)?;
+    let saved = RunRecord::open(cli, run)?;
     let run = Snapshot::new(&saved);
     cli.console.text(&page(&run, &next_command::for_run(cli, &saved, run.alive), None));
     Ok(Exit::Done)

@@ -14,7 +14,7 @@ use crate::cli::next_command;
 use crate::commands::approve::print_approvals;
 use crate::commands::control::reason;
 use crate::plan::accept;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
 
@@ -26,7 +26,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit, Error> {
     let given = given.into_iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one.as_str())));
     let given: Vec<(&str, &str)> = given.collect();
     let why = reason((!why.is_empty()).then(|| why.join("; ")).as_deref())?;
-    let mut saved = SavedRun::open_unfinished(cli, run.as_deref(), "resume", &given)?;
+    let mut saved = RunRecord::open_unfinished(cli, run.as_deref(), "resume", &given)?;
     if !saved.is_paused() {
         must_be_idle(&saved)?;
     }
@@ -62,7 +62,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit, Error> {
 }
 
 /// Fails if another process is executing the run.
-pub(crate) fn must_be_idle(saved: &SavedRun) -> Result<(), Error> {
+pub(crate) fn must_be_idle(saved: &RunRecord) -> Result<(), Error> {
     if saved.is_alive() {
         let message = format!("another kup works on run {}", saved.id());
         return Err(Error::new(Exit::Locked, message).hint("wait for it, or look at it with `kup status`"));
@@ -71,7 +71,7 @@ pub(crate) fn must_be_idle(saved: &SavedRun) -> Result<(), Error> {
 }
 
 /// Fails if the run cannot continue without a node.
-fn can_exclude(saved: &SavedRun, node: &str) -> Result<(), Error> {
+fn can_exclude(saved: &RunRecord, node: &str) -> Result<(), Error> {
     let nodes = &saved.stored.inventory.nodes;
     let Some(known) = nodes.get(node) else {
         if saved.stored.inventory.excluded.iter().any(|excluded| excluded == node) {
@@ -90,7 +90,7 @@ fn can_exclude(saved: &SavedRun, node: &str) -> Result<(), Error> {
 }
 
 /// Fails if the run has nothing to do without these nodes.
-fn must_keep_work(saved: &SavedRun, without: &[String]) -> Result<(), Error> {
+fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<(), Error> {
     let names: Vec<&str> = without.iter().map(String::as_str).collect();
     if names.is_empty() || !saved.scheduler().changes_only(&names) {
         return Ok(());
@@ -103,7 +103,7 @@ fn must_keep_work(saved: &SavedRun, without: &[String]) -> Result<(), Error> {
 }
 
 /// Returns the exit code for a run that is over and cannot be continued. Returns `None` for any other run.
-pub(crate) fn exit_if_over(console: Console, saved: &SavedRun) -> Result<Option<Exit>, Error> {
+pub(crate) fn exit_if_over(console: Console, saved: &RunRecord) -> Result<Option<Exit>, Error> {
     let (exit, how) = match saved.outcome() {
         Some(Outcome::Done) => (Exit::Done, "is done: there is nothing left to do"),
         Some(Outcome::Compensated) => (Exit::Compensated, "was rolled back: it cannot be resumed"),
@@ -114,7 +114,7 @@ pub(crate) fn exit_if_over(console: Console, saved: &SavedRun) -> Result<Option<
 }
 
 /// Prints the accepted findings that no failed check of the run has reported.
-fn print_unreported(console: Console, saved: &SavedRun, accepted: &[Accepted]) {
+fn print_unreported(console: Console, saved: &RunRecord, accepted: &[Accepted]) {
     let findings = saved.summary().failures().into_iter().flat_map(|(_, failed)| &failed.failure.findings);
     let found: Vec<String> =
         findings.flat_map(|finding| finding.places.iter().map(|place| named(&finding.kind, place))).collect();
@@ -126,7 +126,7 @@ fn print_unreported(console: Console, saved: &SavedRun, accepted: &[Accepted]) {
 /// Rolls back a run.
 pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: bool) -> Result<Exit, Error> {
     let (console, why) = (cli.console, reason(why)?);
-    let saved = SavedRun::open_for_rollback(cli, run)?;
+    let saved = RunRecord::open_for_rollback(cli, run)?;
     let (name, scheduler) = (saved.id(), saved.scheduler());
     if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
         console.say(&format!("run {name} was rolled back already"));

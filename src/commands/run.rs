@@ -17,7 +17,7 @@ use crate::plan::accept;
 use crate::plan::output::{forecast_drains, nothing, print_findings, text};
 use crate::plan::params;
 use crate::record::key::RunKey;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::run::execute;
 use crate::run::request::RunRequest;
 use crate::run::stay;
@@ -41,7 +41,7 @@ pub(crate) fn run(cli: &Cli, command: &RunCommand) -> Result<Exit, Error> {
 }
 
 /// Continues the run of a key, or reports how it ended.
-fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: SavedRun) -> Result<Exit, Error> {
+fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord) -> Result<Exit, Error> {
     let (args, wanted) = (&command.args, command.plan.as_deref());
     let (console, run, hash) = (cli.console, saved.id(), &saved.stored.digest);
     if let Some(wanted) = wanted.filter(|wanted| !hash.starts_with(*wanted)) {

@@ -13,7 +13,7 @@ use crate::cli::escape::{one_line, printable};
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::record::key;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::{count, for_people, mode_word, typed_line};
 use serde_json::json;
 
@@ -37,7 +37,7 @@ fn list(cli: &Cli) -> Result<Exit, Error> {
     }
     for run in runs {
         let key = store.open(Some(&run)).ok().and_then(|folder| key::key_of(&folder)).unwrap_or_default();
-        let (state, title) = match SavedRun::open(cli, Some(&run)) {
+        let (state, title) = match RunRecord::open(cli, Some(&run)) {
             Ok(saved) => (state(&saved), saved.stored.plan.title),
             // An unreadable run must not prevent the others from being listed.
             Err(error) => ("unreadable", error.message),
@@ -57,7 +57,7 @@ fn list(cli: &Cli) -> Result<Exit, Error> {
     Ok(Exit::Done)
 }
 
-fn state(saved: &SavedRun) -> &'static str {
+fn state(saved: &RunRecord) -> &'static str {
     match saved.outcome() {
         Some(_) => mode_word(saved.state().mode),
         None if saved.is_alive() => "running",
@@ -79,7 +79,7 @@ fn prune(cli: &Cli, keep: usize) -> Result<Exit, Error> {
             continue;
         }
         // Keep runs that are unreadable or that can still be resumed or rolled back.
-        let Ok(saved) = SavedRun::open(cli, Some(&run)) else {
+        let Ok(saved) = RunRecord::open(cli, Some(&run)) else {
             console.say(&format!("{}: cannot be read, so it stays", printable(&run)));
             continue;
         };
@@ -106,7 +106,7 @@ fn is_old(folder: &Path) -> bool {
 
 /// Exports a run to a file.
 fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit, Error> {
-    let (console, saved) = (cli.console, SavedRun::open(cli, Some(run))?);
+    let (console, saved) = (cli.console, RunRecord::open(cli, Some(run))?);
     let name = saved.id();
     if saved.is_alive() {
         return Err(Error::new(Exit::Locked, format!("another kup works on run {name}"))
@@ -127,7 +127,7 @@ fn unpack(cli: &Cli, file: &Path) -> Result<Exit, Error> {
     let packed =
         runtime::journal::read_packed(file).map_err(|e| Error::of_file(Exit::Usage, "read", file, &e))?;
     let folder = store.unpack(&packed).map_err(|e| Error::usage(e.to_string()))?;
-    let saved = SavedRun::open(cli, Some(folder.run()));
+    let saved = RunRecord::open(cli, Some(folder.run()));
     // Do not keep a run that cannot be read.
     if saved.is_err() {
         store.remove(&folder)?;

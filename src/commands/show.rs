@@ -5,13 +5,13 @@ use crate::cli::console::Style;
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::reporter;
 
 /// Prints the events of a run.
 pub(crate) fn show(cli: &Cli, run: &str) -> Result<Exit, Error> {
     let console = cli.console;
-    let saved = SavedRun::open(cli, Some(run))?;
+    let saved = RunRecord::open(cli, Some(run))?;
     if console.style != Style::Json {
         let h = &saved.recorded.header;
         console.say(&one_line(&format!("run {}, begun {} by {} on {}", h.run, h.started, h.user, h.host)));

@@ -14,14 +14,14 @@ use crate::cli::next_command;
 use crate::plan::accept;
 use crate::plan::estimate::{Durations, about};
 use crate::record::place::Place;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::{
     Attempt, Snapshot, count, for_people, mode_word, node_lines, said_by, status_line, took,
 };
 
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
-    let (console, saved) = (cli.console, SavedRun::open(cli, run)?);
+    let (console, saved) = (cli.console, RunRecord::open(cli, run)?);
     let run = Snapshot::new(&saved);
     let left = run.time_left(|| Durations::before(cli, &saved.folder));
     let next = next_command::for_run(cli, &saved, run.alive);
@@ -84,7 +84,7 @@ fn print_nodes(console: Console, run: &Snapshot<'_>) {
 }
 
 /// Prints why the run is paused, the accepted findings, and the steps that a user wants to skip.
-fn print_decisions(console: Console, saved: &SavedRun) {
+fn print_decisions(console: Console, saved: &RunRecord) {
     let (plan, state) = (saved.plan(), saved.state());
     if let Some(why) = saved.pause() {
         console.result(&format!("{YELLOW}paused{RESET}: {}", one_line(why)));
@@ -139,7 +139,7 @@ fn print_active_steps(console: Console, run: &Snapshot<'_>) {
 }
 
 /// Prints the warnings and the failures of steps.
-fn print_problems(console: Console, saved: &SavedRun) {
+fn print_problems(console: Console, saved: &RunRecord) {
     let (plan, summary, say) = (saved.plan(), saved.summary(), |text: &str| console.result(text));
     // The plan already has the warnings of the checks before the run.
     for (id, step) in summary.steps.iter().filter(|(id, _)| !plan.step(**id).preflight) {

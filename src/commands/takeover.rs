@@ -8,7 +8,7 @@ use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::commands::approve::print_approvals;
 use crate::commands::resume::{exit_if_over, must_be_idle};
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::run::execute::{self, Claim};
 
 /// Takes over the lock and continues the run.
@@ -22,7 +22,7 @@ pub(crate) fn takeover(
         return Err(Error::usage("`--force` is empty").hint("write the reason for the readers of the report"));
     }
     let options = [("--force", force.as_deref().unwrap_or_default())];
-    let saved = SavedRun::open_unfinished(cli, run, "takeover", &options)?;
+    let saved = RunRecord::open_unfinished(cli, run, "takeover", &options)?;
     must_be_idle(&saved)?;
     saved.must_be_here("takeover")?;
     if let Some(exit) = exit_if_over(cli.console, &saved)? {

@@ -12,7 +12,7 @@ use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
 use crate::cli::next_command;
 use crate::plan::estimate::Durations;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::{Live, Snapshot, page, reporter};
 use crate::run::random_code::random_code;
 use crate::run::watch::{Page, serve};
@@ -26,7 +26,7 @@ const KEY_LENGTH: usize = 20;
 
 /// Prints the events of a run until no process executes it.
 pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
-    let (console, mut saved) = (cli.console, SavedRun::open(cli, run)?);
+    let (console, mut saved) = (cli.console, RunRecord::open(cli, run)?);
     saved.must_be_here("watch")?;
     let (mut reporter, mut printed) = (reporter(console), 0);
     loop {
@@ -47,7 +47,7 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
 
 /// Serves the page of a run on this machine until the process ends. Without a port, uses a free one.
 pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Result<Exit, Error> {
-    let (console, saved, key) = (cli.console, SavedRun::open(cli, run)?, random_code(KEY_LENGTH)?);
+    let (console, saved, key) = (cli.console, RunRecord::open(cli, run)?, random_code(KEY_LENGTH)?);
     saved.must_be_here("watch")?;
     let cannot = |what: &str, e: &std::io::Error| Error::environment(format!("cannot {what}: {}", reason(e)));
     // One thread is enough for a few readers, and leaves the others to the run.
@@ -78,7 +78,7 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
 /// A run whose page is served.
 struct ServedRun {
     cli: Cli,
-    saved: SavedRun,
+    saved: RunRecord,
     /// The expected durations of its steps, as known at its start.
     durations: Durations,
     /// The length of the journal when it was read, in bytes.
@@ -101,7 +101,7 @@ impl ServedRun {
     }
 }
 
-fn html(cli: &Cli, saved: &SavedRun, durations: &Durations) -> String {
+fn html(cli: &Cli, saved: &RunRecord, durations: &Durations) -> String {
     let run = Snapshot::new(saved);
     let mut next = next_command::for_run(cli, saved, run.alive);
     // An active run can wait for an approval, while its other steps continue.

@@ -10,7 +10,7 @@ use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::why::{Cause, Kind};
 use crate::report::{Snapshot, why_line};
 
@@ -20,11 +20,11 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit, Error> {
     let console = cli.console;
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (saved, node) = match words[..] {
-        [] => (SavedRun::open(cli, None)?, None),
-        [run, node, ..] => (SavedRun::open(cli, Some(run))?, Some(node)),
-        [one] => match SavedRun::open(cli, None) {
+        [] => (RunRecord::open(cli, None)?, None),
+        [run, node, ..] => (RunRecord::open(cli, Some(run))?, Some(node)),
+        [one] => match RunRecord::open(cli, None) {
             Ok(latest) if has_node(&latest.stored.plan, one) => (latest, Some(one)),
-            latest => match SavedRun::open(cli, Some(one)) {
+            latest => match RunRecord::open(cli, Some(one)) {
                 Ok(saved) => (saved, None),
                 // The word is neither a node nor a run. It is most likely a misspelled node.
                 Err(_) => (latest?, Some(one)),
@@ -80,7 +80,7 @@ fn has_node(plan: &Plan, node: &str) -> bool {
     plan.steps.iter().any(|step| step.node.as_deref() == Some(node))
 }
 
-fn unknown_node(saved: &SavedRun, node: &str) -> Error {
+fn unknown_node(saved: &RunRecord, node: &str) -> Error {
     const NAMED: usize = 8;
     let nodes: BTreeSet<&str> = saved.plan().steps.iter().filter_map(|step| step.node.as_deref()).collect();
     let more = if nodes.len() > NAMED { ", ..." } else { "" };

@@ -20,7 +20,7 @@ use crate::cli::escape::{one_line, shell_word};
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::record::key;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::{VERSION, line};
 use crate::run::stay;
 
@@ -136,7 +136,7 @@ impl ClusterLine {
     }
 
     /// Adds the state of a run.
-    pub(super) fn with_run(self, cli: &Cli, saved: &SavedRun) -> ClusterLine {
+    pub(super) fn with_run(self, cli: &Cli, saved: &RunRecord) -> ClusterLine {
         let (scheduler, summary, alive) = (saved.scheduler(), saved.summary(), saved.is_alive());
         let failure = || summary.failures().first().map(|(_, failed)| failed.failure.message.clone());
         let paused = || summary.pause().map(str::to_string).or_else(failure);
@@ -165,7 +165,7 @@ impl ClusterLine {
         // Without a person who decides, the next process continues the run.
         let mut next = match state == ClusterState::Paused && !stay::waits_for_a_person(saved) {
             true => Vec::new(),
-            false => next_command::of_run(cli, saved, &scheduler, alive),
+            false => next_command::for_run(cli, saved, alive),
         };
         if needs_new_run {
             // Outside of the fleet, a run would not count.

@@ -23,7 +23,7 @@ use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
 use crate::record::place::Place;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::run::control_socket::{Request, without_effect};
 use crate::run::random_code::random_code;
 
@@ -235,7 +235,7 @@ impl Drop for Elsewhere {
 impl Elsewhere {
     /// Leaves requests for the process of the run, and waits until it takes them. If the run is active, also waits until its
     /// journal confirms them, because a run that ends or pauses at this moment loses them.
-    pub(crate) fn leave(&self, saved: &SavedRun, requests: &[Request]) -> Result<(), Error> {
+    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[Request]) -> Result<(), Error> {
         let refused = |why: String| Error::usage(why).see_status(saved.id());
         let (mut scheduler, now) = (saved.scheduler().clone(), saved.now(false));
         for request in requests {
@@ -282,7 +282,7 @@ impl Elsewhere {
 }
 
 /// Opens the run of a key, or returns `None` if it has not begun.
-pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<SavedRun>, Error> {
+pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<RunRecord>, Error> {
     let store = SecretStore::connect(cli, namespace)?;
     let (secrets, reading) = (store.run(key), store.run(key));
     let copy = store.wait(async move { reading.read().await })?;
@@ -290,7 +290,7 @@ pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<Saved
 }
 
 /// Opens a run by its ID.
-pub(crate) fn open_id(cli: &Cli, namespace: &str, run: &str) -> Result<SavedRun, Error> {
+pub(crate) fn open_id(cli: &Cli, namespace: &str, run: &str) -> Result<RunRecord, Error> {
     let store = SecretStore::connect(cli, namespace)?;
     let (client, place, id) = (store.client.clone(), namespace.to_string(), run.to_string());
     let found = store.wait(async move {
@@ -304,11 +304,11 @@ pub(crate) fn open_id(cli: &Cli, namespace: &str, run: &str) -> Result<SavedRun,
     opened(cli, &store, secrets, &copy)
 }
 
-fn opened(cli: &Cli, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -> Result<SavedRun, Error> {
+fn opened(cli: &Cli, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -> Result<RunRecord, Error> {
     let root = cli.store()?.root().join("copies").join(random_code(16)?);
     let elsewhere =
         Elsewhere { store: store.clone(), secrets, is_alive: copy.is_alive(), copy: root.clone() };
-    let mut saved = SavedRun::load(cli, copy.restore(&Store::new(root))?)?;
+    let mut saved = RunRecord::load(cli, copy.restore(&Store::new(root))?)?;
     saved.place = Place::Elsewhere(Arc::new(elsewhere));
     Ok(saved)
 }

@@ -23,7 +23,7 @@ use crate::cli::exit::Exit;
 use crate::cli::loader;
 use crate::record::in_secrets::{self, Owner, SecretStore};
 use crate::record::place::{Place, is_locked, store_of};
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::run::execute::Claim;
 use crate::run::random_code::random_code;
 use crate::run::request::RunRequest;
@@ -126,7 +126,7 @@ impl RunKey {
 
     /// Returns the run of the key, or `None` if it has not begun. Fails if another process works on it, or if it was asked to
     /// do something else.
-    pub(crate) fn find(&self, cli: &Cli) -> Result<Option<SavedRun>, Error> {
+    pub(crate) fn find(&self, cli: &Cli) -> Result<Option<RunRecord>, Error> {
         let store = cli.store()?;
         let run = match &self.secrets {
             None if store.has_begun(&self.last.run) => self.last.run.clone(),
@@ -147,13 +147,13 @@ impl RunKey {
     }
 
     /// Reads the run, which must have begun.
-    pub(crate) fn saved(&self, cli: &Cli) -> Result<SavedRun, Error> {
+    pub(crate) fn saved(&self, cli: &Cli) -> Result<RunRecord, Error> {
         let run = self.run.get().ok_or(JournalError::NoRuns)?;
-        SavedRun::load(cli, cli.store()?.open(Some(run))?).map(|saved| self.owned(saved))
+        RunRecord::load(cli, cli.store()?.open(Some(run))?).map(|saved| self.owned(saved))
     }
 
     /// Marks a run in Secrets as the one of this process.
-    pub(crate) fn owned(&self, mut saved: SavedRun) -> SavedRun {
+    pub(crate) fn owned(&self, mut saved: RunRecord) -> RunRecord {
         saved.place = self.owner.get().map_or(saved.place, |owner| Place::Owned(owner.clone()));
         saved
     }
@@ -168,7 +168,7 @@ impl RunKey {
     }
 
     /// Takes the answers of people that were left in Secrets while no process worked on the run.
-    pub(crate) fn answers(&self, saved: &SavedRun) -> Result<Vec<Input>, Error> {
+    pub(crate) fn answers(&self, saved: &RunRecord) -> Result<Vec<Input>, Error> {
         self.owner.get().map_or(Ok(Vec::new()), |owner| owner.answers(&saved.stored.plan))
     }
 
@@ -212,7 +212,7 @@ impl RunKey {
         })
     }
 
-    fn must_be_same(&self, saved: &SavedRun) -> Result<(), Error> {
+    fn must_be_same(&self, saved: &RunRecord) -> Result<(), Error> {
         let run = saved.id();
         let failed = |e| Error::of_file(Exit::Environment, "read", &saved.folder.path().join(FILE), &e);
         let before = asked(&saved.folder).map_err(failed)?;
@@ -337,12 +337,12 @@ pub(crate) fn has_process(folder: &RunDir) -> bool {
 
 /// Opens the run of a key, or returns `None` if it has not begun. With `--journal`, reads it from Secrets. Many threads can
 /// do this at the same time.
-pub(crate) fn open(cli: &Cli, key: &str) -> Result<Option<SavedRun>, Error> {
+pub(crate) fn open(cli: &Cli, key: &str) -> Result<Option<RunRecord>, Error> {
     if let Some(namespace) = &cli.global.journal {
         return in_secrets::open(cli, namespace, key);
     }
     let store = cli.store()?;
-    run_of(&store, key).map(|run| SavedRun::load(cli, store.open(Some(&run))?)).transpose()
+    run_of(&store, key).map(|run| RunRecord::load(cli, store.open(Some(&run))?)).transpose()
 }
 
 /// Returns the path of the journal of the run on this machine with a key.

@@ -3,4 +3,4 @@
 pub(crate) mod in_secrets;
 pub(crate) mod key;
 pub(crate) mod place;
-pub(crate) mod saved_run;
+pub(crate) mod run_record;

@@ -12,7 +12,7 @@ use crate::cli::error::Error;
 use crate::cli::escape::{one_line, shell_word};
 use crate::record::in_secrets::{self, Elsewhere, Owner};
 use crate::record::key;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 
 /// Where a run is kept.
 #[derive(Clone)]
@@ -27,14 +27,14 @@ pub(crate) enum Place {
     Elsewhere(Arc<Elsewhere>),
 }
 
-impl SavedRun {
+impl RunRecord {
     /// Opens a run by its key, its ID or a prefix of the ID. Without one, opens the latest run. With `--journal`, opens the run
     /// with this key or ID of any machine.
-    pub(crate) fn open(cli: &Cli, run: Option<&str>) -> Result<SavedRun, Error> {
+    pub(crate) fn open(cli: &Cli, run: Option<&str>) -> Result<RunRecord, Error> {
         let store = cli.store()?;
-        let Some(name) = run else { return SavedRun::open_last(cli, &store) };
+        let Some(name) = run else { return RunRecord::open_last(cli, &store) };
         if let Some(folder) = store.get(name) {
-            let saved = SavedRun::load(cli, folder)?;
+            let saved = RunRecord::load(cli, folder)?;
             // Another machine may have continued the run since.
             if let Place::Copy { key, .. } = &saved.place
                 && cli.global.journal.is_some()
@@ -47,24 +47,24 @@ impl SavedRun {
         match (key::open(cli, name)?, &cli.global.journal) {
             (Some(saved), _) => Ok(saved),
             (None, Some(namespace)) => in_secrets::open_id(cli, namespace, name),
-            (None, None) => SavedRun::load(cli, store.open(run)?),
+            (None, None) => RunRecord::load(cli, store.open(run)?),
         }
     }
 
     /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
-    fn open_last(cli: &Cli, store: &Store) -> Result<SavedRun, Error> {
+    fn open_last(cli: &Cli, store: &Store) -> Result<RunRecord, Error> {
         if cli.global.journal.is_some() {
             return Err(Error::usage("with `--journal`, kup needs the name of the run").hint("give its key"));
         }
         match (store.open(None), store.last_without_header()?) {
-            (Err(JournalError::NoRuns), Some(damaged)) => SavedRun::load(cli, damaged),
+            (Err(JournalError::NoRuns), Some(damaged)) => RunRecord::load(cli, damaged),
             (Ok(last), Some(damaged)) => {
                 let run = one_line(damaged.run());
                 let text = format!("the newer run {run} has an empty or damaged journal");
                 cli.console.warn_always(&format!("{text}, so kup uses the run before it"));
-                SavedRun::load(cli, last)
+                RunRecord::load(cli, last)
             }
-            (last, _) => SavedRun::load(cli, last?),
+            (last, _) => RunRecord::load(cli, last?),
         }
     }
 
@@ -76,15 +76,15 @@ impl SavedRun {
         run: Option<&str>,
         words: &str,
         options: &[(&str, &str)],
-    ) -> Result<SavedRun, Error> {
-        let last = SavedRun::open(cli, run)?;
+    ) -> Result<RunRecord, Error> {
+        let last = RunRecord::open(cli, run)?;
         if run.is_some() || !last.has_ended() {
             return Ok(last);
         }
         let name = last.id();
         for run in cli.store()?.begun()?.iter().rev().filter(|run| *run != name) {
             // An unreadable run is an error and is not skipped, because it may be the run that the user means.
-            let earlier = SavedRun::open(cli, Some(run))?;
+            let earlier = RunRecord::open(cli, Some(run))?;
             if !earlier.has_ended() {
                 let options = options.iter().filter(|(_, value)| !value.is_empty());
                 let options: String =
@@ -104,8 +104,8 @@ impl SavedRun {
 
     /// Opens a run to roll it back. Without an ID, opens the last one, as `kup status` does. An earlier one always needs its ID,
     /// because it may be an upgrade that works.
-    pub(crate) fn open_for_rollback(cli: &Cli, run: Option<&str>) -> Result<SavedRun, Error> {
-        let saved = SavedRun::open(cli, run)?;
+    pub(crate) fn open_for_rollback(cli: &Cli, run: Option<&str>) -> Result<RunRecord, Error> {
+        let saved = RunRecord::open(cli, run)?;
         let scheduler = saved.scheduler();
         let has_nothing = match saved.outcome() {
             _ if run.is_some() => false,

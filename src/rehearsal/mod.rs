@@ -41,7 +41,7 @@ pub(crate) use self::report::{Summary, details};
 pub(crate) use self::witness::Witness;
 use crate::plan::laws;
 use crate::plan::planning::{Planned, Refusal};
-use crate::record::saved_run::SIMULATED;
+use crate::record::run_record::SIMULATED;
 use crate::run::request::RunRequest;
 use crate::run::simulation::Simulation;
 

@@ -21,7 +21,7 @@ use crate::cli::diff::diff;
 use crate::cli::error::Error;
 use crate::plan::laws;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
-use crate::record::saved_run::SIMULATED;
+use crate::record::run_record::SIMULATED;
 use crate::rehearsal::{Build, Witness, judge, messages};
 use crate::report::count;
 use crate::run::simulation::{Simulation, with_path};

@@ -12,7 +12,7 @@ use engine::scheduler::{Mode, Scheduler, StepState};
 
 use super::{count, first_of};
 use crate::cli::escape::one_line;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 
 /// The changes that a rollback has not undone.
 #[derive(Default)]
@@ -26,7 +26,7 @@ struct NotRolledBack {
 }
 
 /// Returns the lines for people. `alive` is true if a process executes the run.
-pub(crate) fn node_lines(saved: &SavedRun, alive: bool) -> Vec<String> {
+pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let (scheduler, summary) = (saved.scheduler(), saved.summary());
     let left = not_rolled_back(scheduler);
     let names = |nodes: &BTreeSet<String>| nodes.iter().map(String::as_str).collect::<Vec<&str>>().join(", ");

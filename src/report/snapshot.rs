@@ -7,12 +7,12 @@ use engine::scheduler::{Mode, StepState};
 
 use super::step_state;
 use crate::plan::estimate::{Durations, time_left};
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 
 /// A run at one moment.
 pub(crate) struct Snapshot<'a> {
     /// The record of the run.
-    pub(crate) saved: &'a SavedRun,
+    pub(crate) saved: &'a RunRecord,
     /// Whether a process is executing the run.
     pub(crate) alive: bool,
     /// The time since the start of the run, in milliseconds.
@@ -21,7 +21,7 @@ pub(crate) struct Snapshot<'a> {
 
 impl Snapshot<'_> {
     /// Looks at a run now.
-    pub(crate) fn new(saved: &SavedRun) -> Snapshot<'_> {
+    pub(crate) fn new(saved: &RunRecord) -> Snapshot<'_> {
         let alive = saved.is_alive();
         Snapshot { saved, alive, now: saved.now(alive) }
     }

@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::record::place::Place;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 
 const SOCKET: &str = "control.sock";
 /// The error for a request to a run that has just ended or paused.
@@ -117,7 +117,7 @@ impl Request {
     }
 
     /// Returns whether a newer journal of a run confirms that the request was carried out.
-    pub(crate) fn is_confirmed(&self, saved: &SavedRun, newer: &Records) -> bool {
+    pub(crate) fn is_confirmed(&self, saved: &RunRecord, newer: &Records) -> bool {
         let mut new = newer.events.iter().skip(saved.recorded.events.len());
         new.any(|(_, event)| self.is_confirmed_by(saved.plan(), event))
     }
@@ -166,7 +166,7 @@ impl Drop for Control {
 
 /// Starts to accept requests for a run, which can be active or paused. Fails if the socket cannot be created, for example
 /// because the path is too long or the file system does not support sockets.
-pub(crate) fn listen(saved: &SavedRun, inputs: Sender<Input>, is_paused: bool) -> Result<Control, String> {
+pub(crate) fn listen(saved: &RunRecord, inputs: Sender<Input>, is_paused: bool) -> Result<Control, String> {
     let path = saved.folder.path().join(SOCKET);
     // Remove the socket of a kup process that was killed. This is safe, because we hold the lock of the
     // journal.
@@ -220,7 +220,7 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
 }
 
 /// Sends requests to the process of a run. Waits until the journal of an active run confirms them.
-pub(crate) fn send(saved: &SavedRun, requests: &[Request]) -> Result<(), Error> {
+pub(crate) fn send(saved: &RunRecord, requests: &[Request]) -> Result<(), Error> {
     if let Place::Elsewhere(elsewhere) = &saved.place {
         return elsewhere.leave(saved, requests);
     }
@@ -243,7 +243,7 @@ fn ask(path: &Path, request: &Request) -> std::io::Result<Reply> {
     Ok(serde_json::from_str(&line)?)
 }
 
-fn send_one(saved: &SavedRun, request: &Request) -> Result<(), Error> {
+fn send_one(saved: &RunRecord, request: &Request) -> Result<(), Error> {
     let name = saved.id();
     let path = saved.folder.path().join(SOCKET);
     let unheard = |why: String| {

@@ -30,7 +30,7 @@ use crate::cli::next_command;
 use crate::plan::planning::Planned;
 use crate::record::key::RunKey;
 use crate::record::place::Place;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::rehearsal::Witness;
 use crate::run::approval::{Asker, Codes};
 use crate::run::control_socket::{self, Control};
@@ -106,7 +106,7 @@ fn begin(
     folder: &RunDir,
     stored: StoredPlan,
     key: Option<&RunKey>,
-) -> Result<(SavedRun, Journal), Error> {
+) -> Result<(RunRecord, Journal), Error> {
     let (now, who) = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), who());
     let header = Header {
         run: folder.run().to_string(),
@@ -126,7 +126,7 @@ fn begin(
     key.map_or(Ok(()), |key| key.assign(folder))?;
     let mut journal = folder.begin(&header, &stored.plan, environment.is_real())?;
     let recorded = folder.read(&stored)?;
-    let saved = SavedRun::new(cli, folder.clone(), stored, recorded);
+    let saved = RunRecord::new(cli, folder.clone(), stored, recorded);
     let Some(key) = key else { return Ok((saved, journal)) };
     key.publish(folder, &mut journal)?;
     Ok((key.owned(saved), journal))
@@ -179,7 +179,7 @@ pub(crate) enum Claim {
 /// Continues a saved run with these inputs for its scheduler.
 pub(crate) fn resume(
     cli: &Cli,
-    mut saved: SavedRun,
+    mut saved: RunRecord,
     mut inputs: Vec<Input>,
     claim: Claim,
 ) -> Result<Exit, Error> {
@@ -226,7 +226,7 @@ struct Execution<'a> {
     cli: &'a Cli,
     environment: &'a Environment,
     /// The record of the run, which gets each new event.
-    saved: SavedRun,
+    saved: RunRecord,
     session: Session,
     /// The journal, open at its end.
     journal: Journal,

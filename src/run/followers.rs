@@ -9,7 +9,7 @@ use runtime::action::Actions;
 use runtime::port::Ports;
 
 use crate::cli::console::Console;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::run::notify::{Notify, Owners, Silences};
 use crate::run::telemetry::Telemetry;
 
@@ -23,7 +23,7 @@ pub(crate) struct Followers {
 
 impl Followers {
     /// Starts the followers that the user has set up. This must be called inside a tokio runtime.
-    pub(crate) fn start(console: Console, run: &SavedRun, notify: Notify, ports: &Ports) -> Followers {
+    pub(crate) fn start(console: Console, run: &RunRecord, notify: Notify, ports: &Ports) -> Followers {
         let telemetry =
             Telemetry::start(run).inspect_err(|why| console.warn(&format!("OpenTelemetry: {why}")));
         let telemetry = telemetry.unwrap_or_default();

@@ -13,7 +13,7 @@ use crate::cli::next_command;
 use crate::plan::accept;
 use crate::plan::estimate::Durations;
 use crate::plan::output::{Verdict, only_checks};
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::{Report, count, reporter, took};
 
 /// Prints events as they happen, and collects the figures for the summary.
@@ -31,7 +31,7 @@ pub(crate) struct RunOutput {
 
 impl RunOutput {
     /// Creates the output of a run that starts or continues, with a live view if there is a terminal.
-    pub(crate) fn new(cli: &Cli, saved: &SavedRun, inventory: &Arc<Inventory>) -> RunOutput {
+    pub(crate) fn new(cli: &Cli, saved: &RunRecord, inventory: &Arc<Inventory>) -> RunOutput {
         let (console, start) = (cli.console, saved.summary().end);
         if console.style == Style::Human && !console.quiet {
             console.view.open(saved, inventory, || Durations::before(cli, &saved.folder));
@@ -61,7 +61,7 @@ impl RunOutput {
 
     /// Prints the outcome, the duration and the path of the journal, the nodes to look at, and the next commands. `is_rollback`
     /// is true if the user asked for a rollback.
-    pub(crate) fn summary(&self, cli: &Cli, saved: &SavedRun, outcome: Outcome, is_rollback: bool) {
+    pub(crate) fn summary(&self, cli: &Cli, saved: &RunRecord, outcome: Outcome, is_rollback: bool) {
         let (console, summary) = (self.console, saved.summary());
         let (time, changes) = (took(summary.end.saturating_sub(self.start)), count(self.changes, "change"));
         let left_out = match saved.left_out().join(", ").as_str() {

@@ -30,7 +30,7 @@ use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::loader;
-use crate::record::saved_run::{SIMULATED, SavedRun};
+use crate::record::run_record::{RunRecord, SIMULATED};
 
 /// The file in the folder of the run.
 const FILE: &str = "simulation.jsonl";
@@ -220,10 +220,10 @@ impl Simulation {
     pub(crate) async fn restore(
         &self,
         console: Console,
-        saved: &SavedRun,
+        saved: &RunRecord,
         ports: &Ports,
     ) -> Result<(), Error> {
-        let SavedRun { folder, stored, recorded, .. } = saved;
+        let RunRecord { folder, stored, recorded, .. } = saved;
         let plan = Arc::new(stored.plan.clone());
         // Repeat the planning too, because it took simulated time.
         let looking = read_only(ports.clone());

@@ -13,7 +13,7 @@ use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
 use crate::record::key::RunKey;
 use crate::record::place::Place;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::step_state;
 use crate::run::control_socket;
 use crate::run::execute;
@@ -49,7 +49,7 @@ pub(crate) fn stay(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit, Erro
 
 /// Returns whether a paused run needs the answer of a person. If a signal has paused it, or if it only waits for a time, the
 /// next process continues it.
-pub(crate) fn waits_for_a_person(saved: &SavedRun) -> bool {
+pub(crate) fn waits_for_a_person(saved: &RunRecord) -> bool {
     let is_running = |id| matches!(step_state(saved.scheduler(), id, false), StepState::Running { .. });
     let events = saved.recorded.events.iter().rev().map(|(_, event)| event);
     let mut since_start =
@@ -60,7 +60,7 @@ pub(crate) fn waits_for_a_person(saved: &SavedRun) -> bool {
 }
 
 /// Waits for the answer of a person. Returns `None` if a signal arrives first.
-fn answers(cli: &Cli, saved: &SavedRun) -> Result<Option<Vec<Input>>, Error> {
+fn answers(cli: &Cli, saved: &RunRecord) -> Result<Option<Vec<Input>>, Error> {
     let cannot = |e: std::io::Error| Error::environment(format!("cannot wait: {}", reason(&e)));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
     runtime.block_on(async {
@@ -110,7 +110,7 @@ fn replaces_earlier(input: &Input) -> bool {
 pub(crate) fn carry_out(
     cli: &Cli,
     key: &RunKey,
-    mut saved: SavedRun,
+    mut saved: RunRecord,
     inputs: Vec<Input>,
 ) -> Result<Exit, Error> {
     let report = |done: Result<(), Error>| match done {
@@ -161,6 +161,6 @@ pub(crate) fn carry_out(
 }
 
 /// Returns the exit code of a run that has ended, or `None` if it can continue.
-pub(crate) fn ended(saved: &SavedRun) -> Option<Exit> {
+pub(crate) fn ended(saved: &RunRecord) -> Option<Exit> {
     saved.outcome().filter(|outcome| *outcome != Outcome::Paused).map(|outcome| Exit::of(outcome, false))
 }

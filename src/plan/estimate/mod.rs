@@ -19,7 +19,7 @@ use runtime::journal::RunDir;
 use crate::cli::args::RunArgs;
 use crate::cli::config::Cli;
 use crate::cli::{compile, next_command};
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::{Activity, RunSummary, StepResult, without_node};
 
 /// The number of earlier runs among which kup looks for one with the same playbook.
@@ -63,11 +63,11 @@ impl Durations {
             earlier.as_str() != run && folder.is_ok_and(|folder| next_command::is_run_of(&folder, args))
         };
         let last = runs.iter().rev().take(MAX_EARLIER_RUNS).find(is_alike);
-        if let Some(saved) = last.and_then(|run| SavedRun::load(cli, store.open(Some(run)).ok()?).ok()) {
+        if let Some(saved) = last.and_then(|run| RunRecord::load(cli, store.open(Some(run)).ok()?).ok()) {
             let summary = saved.summary();
             // A run that has changed nothing only shows how long its checks took.
             if summary.steps.values().any(|step| step.result == StepResult::Changed) {
-                durations.measure(&saved.stored.plan, &saved.stored.inventory, &summary);
+                durations.measure(&saved.stored.plan, &saved.stored.inventory, summary);
                 durations.earlier_run = Some(saved.folder.run().to_string());
             }
         }

@@ -20,7 +20,7 @@ use super::text::Text;
 use super::{Report, Snapshot, clock, count, for_people, mode_word, took};
 use crate::cli::escape::{one_line, printable};
 use crate::plan::laws;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 use crate::report::why::Cause;
 
 const STYLE: &str = include_str!("page.css");
@@ -107,7 +107,7 @@ fn line(of: &str) -> String {
     text(&one_line(of))
 }
 
-fn facts(out: &mut String, saved: &SavedRun, run: &RunSummary) {
+fn facts(out: &mut String, saved: &RunRecord, run: &RunSummary) {
     let (header, plan) = (&saved.recorded.header, &saved.stored.plan);
     let of = |any: &[StepResult]| run.steps.values().filter(|step| any.contains(&step.result)).count();
     let tally = [
@@ -336,7 +336,7 @@ fn decisions(out: &mut String, run: &RunSummary) {
 }
 
 /// Returns the log of the run, escaped for HTML.
-fn log(saved: &SavedRun) -> String {
+fn log(saved: &RunRecord) -> String {
     let (mut reporter, mut out) = (Text::log(), String::new());
     for (at, event) in &saved.recorded.events {
         let lines = reporter.event(saved.plan(), *at, event);
@@ -347,7 +347,7 @@ fn log(saved: &SavedRun) -> String {
     out
 }
 
-fn hashes(out: &mut String, saved: &SavedRun) {
+fn hashes(out: &mut String, saved: &RunRecord) {
     let rows = [
         ("plan", saved.stored.digest.as_str()),
         ("journal", saved.recorded.chain()),

@@ -19,7 +19,7 @@ use ratatui::{Terminal, TerminalOptions, Viewport};
 
 use self::progress::Progress;
 use crate::plan::estimate::Durations;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 
 /// The minimum size of the terminal.
 const MIN_SIZE: Size = Size { width: 30, height: 8 };
@@ -64,7 +64,7 @@ impl LiveView {
     /// steps.
     pub(crate) fn open(
         &'static self,
-        run: &SavedRun,
+        run: &RunRecord,
         nodes: &Arc<Inventory>,
         durations: impl FnOnce() -> Durations,
     ) {

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 
 use super::Alertmanager;
 use crate::cli::console::Console;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 
 /// How long a silence lasts if kup does not renew it.
 const LIFETIME: Duration = Duration::from_secs(5 * 60);
@@ -42,7 +42,7 @@ impl Silences {
     /// Starts to keep the silences of a run. This must be called inside a tokio runtime. Returns `None` in a simulation.
     pub(crate) fn start(
         alertmanager: Alertmanager,
-        run: &SavedRun,
+        run: &RunRecord,
         ports: &Ports,
         console: Console,
     ) -> Option<Silences> {

@@ -26,7 +26,7 @@ use self::metrics::Metrics;
 use self::settings::{Settings, TraceParent};
 use self::spans::{Span, Spans};
 use crate::cli::compile::digest;
-use crate::record::saved_run::SavedRun;
+use crate::record::run_record::RunRecord;
 
 /// The file in the folder of a run with the span of the program that has started it.
 const PARENT: &str = "traceparent";
@@ -43,7 +43,7 @@ pub(crate) struct Telemetry {
 
 impl Telemetry {
     /// Starts to follow a run. Returns `None` if the user wants no telemetry, and the reason if it does not work.
-    pub(crate) fn start(run: &SavedRun) -> Result<Option<Telemetry>, String> {
+    pub(crate) fn start(run: &RunRecord) -> Result<Option<Telemetry>, String> {
         let Some(mut settings) = Settings::read(&variable)? else { return Ok(None) };
         let (folder, plan, earlier, start) =
             (&run.folder, run.plan(), &run.recorded.events, run.summary().end);

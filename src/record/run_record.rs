@@ -23,7 +23,7 @@ use crate::record::place::Place;
 use crate::report::RunSummary;
 
 /// The record of a run.
-pub(crate) struct SavedRun {
+pub(crate) struct RunRecord {
     /// The folder of the run.
     pub(crate) folder: RunDir,
     /// The plan and the inventory.
@@ -38,20 +38,20 @@ pub(crate) struct SavedRun {
     summary: RunSummary,
 }
 
-impl SavedRun {
+impl RunRecord {
     /// Reads a run from its folder.
-    pub(crate) fn load(cli: &Cli, folder: RunDir) -> Result<SavedRun, Error> {
+    pub(crate) fn load(cli: &Cli, folder: RunDir) -> Result<RunRecord, Error> {
         let failed = |e: JournalError| Error::from(e).in_run(&folder);
         let stored = folder.load().map_err(failed)?;
         let recorded = folder.read(&stored).map_err(failed)?;
-        Ok(SavedRun::new(cli, folder, stored, recorded))
+        Ok(RunRecord::new(cli, folder, stored, recorded))
     }
 
     /// Replays the events of a run.
-    pub(crate) fn new(cli: &Cli, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> SavedRun {
+    pub(crate) fn new(cli: &Cli, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> RunRecord {
         let (place, options) = (key::place_of(&folder), cli.global.of_run(&folder));
         let (scheduler, summary) = replay(&stored.plan, &mut recorded, &options);
-        SavedRun { folder, stored, recorded, place, options, scheduler, summary }
+        RunRecord { folder, stored, recorded, place, options, scheduler, summary }
     }
 
     /// Reads the journal again, because another process may have written to it.
@@ -198,7 +198,7 @@ impl SavedRun {
     }
 
     /// Lets this process use the files of failed steps as they are now, because a person continues the run.
-    pub(crate) fn with_repaired_files(mut self) -> SavedRun {
+    pub(crate) fn with_repaired_files(mut self) -> RunRecord {
         let repaired: Vec<String> = self.files_of_failed_steps().into_iter().map(str::to_string).collect();
         self.stored.plan.files.hashes.retain(|path, _| !repaired.contains(path));
         self
