@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::event::Failure;
 use crate::reason::Note;
 
-/// Transitional.
-pub const WARNING: &str = "; warning: ";
-
 /// A problem that a check has found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {

@@ -73,9 +73,6 @@ pub fn verb(name: &'static str, action: impl Action + 'static) -> Verb {
     (name, Arc::new(action))
 }
 
-/// The separator between a reason for waiting and its cause.
-pub const BECAUSE: &str = " <- ";
-
 /// If the next poll is at least this far away, kup need not run until then: the run pauses as soon as nothing else is
 /// left to do, and a resumed run polls again.
 pub const LONG_WAIT: Duration = Duration::from_secs(24 * 3600);

@@ -322,7 +322,7 @@ impl Server {
         let actions = stdlib::actions();
         let apply = actions.get("apply manifest").expect("a verb");
         let (then, before) = match apply.check(&cx).await? {
-            Check::Done(why) => return Ok((why, Value::None)),
+            Check::Done(why) => return Ok((why.to_string(), Value::None)),
             Check::Needs { desired: then, undo_state: before, .. } => (then, before),
         };
         let mut progress = apply.start(&cx, &before).await?;

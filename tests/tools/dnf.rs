@@ -150,7 +150,7 @@ impl System {
         let actions = stdlib::actions();
         let (action, cx) = (actions.get(verb).expect("a verb"), self.step(verb, args));
         match action.check(&cx).await.map_err(|f| f.message)? {
-            Check::Done(why) => Ok(Value::Text(why)),
+            Check::Done(why) => Ok(Value::Text(why.to_string())),
             Check::Needs { undo_state: before, .. } => {
                 action.start(&cx, &before).await.map_err(|f| f.message)?;
                 Ok(before)

@@ -253,7 +253,7 @@ async fn perform(world: &Shared, cx: &Context, verb: &str, forget: bool) -> Resu
     let actions = stdlib::actions();
     let action = actions.get(verb).unwrap();
     let before = match action.check(cx).await? {
-        Check::Done(why) => return Ok(why),
+        Check::Done(why) => return Ok(why.to_string()),
         Check::Needs { undo_state: before, .. } => before,
     };
     minute(world, Duration::from_secs(60));

@@ -171,7 +171,7 @@ async fn helm_upgrade_finds_a_chart_version_without_its_leading_v() {
         let done = verb.start(&cx, &before).await;
         let chart = format!("cert-manager-v{version}");
         assert_eq!(done, Ok(Progress::Done(Value::Text(chart.clone()))));
-        assert_eq!(verb.check(&cx).await, Ok(Check::Done(format!("cert-manager is at {chart}"))));
+        assert_eq!(verb.check(&cx).await, Ok(Check::Done(format!("cert-manager is at {chart}").into())));
         if version == "1.19.1" {
             verb.undo(&cx, &before).await.unwrap();
             let history = machine.must(&["history", "cert-manager", "--output", "json"]).await;

@@ -125,7 +125,7 @@ async fn begin(cx: &Context, verb: &str) -> Result<Progress, Failure> {
     let actions = stdlib::actions();
     let action = actions.get(verb).expect("a verb");
     match action.check(cx).await? {
-        Check::Done(why) => Ok(Progress::Done(Value::Text(why))),
+        Check::Done(why) => Ok(Progress::Done(Value::Text(why.to_string()))),
         Check::Needs { undo_state: before, .. } => action.start(cx, &before).await,
     }
 }
