@@ -368,8 +368,10 @@ impl<'a> Checker<'a> {
     /// Checks the default of a parameter of the playbook. As in `--set`, a node can be given by its name.
     pub(super) fn default_value(&mut self, written: &ast::Expr, ty: &Type) -> Checked {
         let (name, span) = (self.text(written.span), written.span);
+        let is_param =
+            |item: &ast::Item| matches!(item, ast::Item::Param(param) if self.text(param.name) == name);
         let is_known =
-            is_taken(name) || self.param_ids.contains_key(name) || self.broken_names.contains(name);
+            is_taken(name) || self.broken_names.contains(name) || self.root().ast.items.iter().any(is_param);
         if is_known || *ty.bare() != Type::Node || !matches!(written.kind, ast::ExprKind::Word) {
             return self.expr(&Frame::default(), written, Some(ty));
         }
