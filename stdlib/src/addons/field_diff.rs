@@ -1,5 +1,6 @@
 //! Describes the changes between two states of an object by the names of their fields. Removed fields come first.
 
+use indexmap::IndexMap;
 use serde_json::Value as Json;
 
 use crate::addons::ownership::LAST_APPLIED;
@@ -35,25 +36,27 @@ impl Changes {
             return self.changed.extend((from != to).then(|| shown(path)));
         };
         for (path, value) in &old {
-            match new.iter().find(|(other, _)| other == path) {
-                Some((_, other)) => self.compare(path, value, other),
+            match new.get(path) {
+                Some(other) => self.compare(path, value, other),
                 None => self.removed.push(shown(path)),
             }
         }
-        let added = new.iter().filter(|(path, _)| old.iter().all(|(other, _)| other != path));
-        self.added.extend(added.map(|(path, _)| shown(path)));
+        let added = new.keys().filter(|path| !old.contains_key(*path));
+        self.added.extend(added.map(|path| shown(path)));
     }
 }
 
 /// Returns the fields of a map, or the items of a list if all of them have a name. Each one comes with its path.
-fn children<'j>(path: &str, value: &'j Json) -> Option<Vec<(String, &'j Json)>> {
+fn children<'j>(path: &str, value: &'j Json) -> Option<IndexMap<String, &'j Json>> {
     let dot = if path.is_empty() { "" } else { "." };
     if let Json::Object(fields) = value {
         let fields = fields.iter().filter(|(key, _)| *key != LAST_APPLIED);
         return Some(fields.map(|(key, value)| (format!("{path}{dot}{key}"), value)).collect());
     }
     let item = |item: &'j Json| Some((format!("{path}[{}]", item.get("name")?.as_str()?), item));
-    value.as_array()?.iter().map(item).collect()
+    let items = value.as_array()?;
+    // If two items have the same name, the list is compared as a whole.
+    items.iter().map(item).collect::<Option<IndexMap<_, _>>>().filter(|named| named.len() == items.len())
 }
 
 fn shown(path: &str) -> String {
