@@ -64,6 +64,11 @@ impl Reason {
         parts(&self.sentence, &self.causes)
     }
 
+    /// Returns the causes, the most direct one first.
+    pub fn causes(&self) -> &[String] {
+        &self.causes
+    }
+
     /// Changes each part. The function also gets the index of the part.
     pub fn map(&self, change: impl Fn(usize, &str) -> String) -> Reason {
         let parts = self.parts().into_iter().enumerate().map(|(index, part)| change(index, part));
@@ -99,6 +104,14 @@ impl Failure {
             _ => part.to_string(),
         };
         self.continued(WAITING_FOR, &reason.map(subject))
+    }
+
+    /// Adds a remark to the end of the message, which is also the end of its last cause.
+    pub fn add_remark(&mut self, remark: &str) {
+        let last_cause = self.causes.iter_mut().flatten().next_back();
+        for text in last_cause.into_iter().chain([&mut self.message]) {
+            *text = format!("{text}; {remark}");
+        }
     }
 
     fn continued(mut self, words: &str, reason: &Reason) -> Failure {
@@ -259,6 +272,9 @@ mod tests {
         let failure = Failure::last("timed out after 5m").waiting_for(&waited);
         assert_eq!(failure.message, "timed out after 5m, waiting for w1 <- it is off");
         assert_eq!(stored(&failure).reason().parts(), ["timed out after 5m", "w1", "it is off"]);
+        let mut remarked = failure.clone();
+        remarked.add_remark("not retried");
+        assert_eq!(remarked.reason().parts(), ["timed out after 5m", "w1", "it is off; not retried"]);
         let longer = Failure { message: format!("{}; more", failure.message), ..failure };
         assert_eq!(longer.reason().parts(), [&longer.message]);
     }

@@ -42,11 +42,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     }
     let pods = api::all::<Pod>("list the pods", &kube).await?;
     let sick = pods.iter().filter(|pod| is_vendors(pod) && !api::is_finished(pod) && !is_left_out(cx, pod));
-    sick.filter_map(not_ready_anywhere).for_each(|why| findings.refuse_text(why.to_string()));
+    let sick: Vec<Reason> = sick.filter_map(not_ready_anywhere).collect();
+    findings.against.extend(sick.iter().map(Reason::to_string));
+    // The message ends with the causes of the last pod.
+    let causes = Some(sick.last().map_or(Vec::new(), |why| why.causes().to_vec()));
     let hint = "look at the device plugin or the GPU operator on that node, and at `nvidia-smi` there";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
     let concluded = findings.conclude(format!("nodes offer {}", count(offered, "GPU")), hint);
-    concluded.map_err(|failure| Failure { class: Class::Transient, ..failure })
+    concluded.map_err(|failure| Failure { class: Class::Transient, causes, ..failure })
 }
 
 #[cfg(test)]

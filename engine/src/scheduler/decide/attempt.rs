@@ -149,7 +149,7 @@ impl Scheduler {
         let is_failing = failure.class == Class::Transient && !failure.busy && !reads;
         if may_retry && is_failing && others > budget {
             may_retry = false;
-            failure.message = format!("{}; {}", failure.message, retry::spent(others));
+            failure.add_remark(&retry::spent(others));
         }
         if !may_retry {
             self.step_failed(now, step, attempt, failure);
