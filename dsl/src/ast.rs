@@ -1,7 +1,8 @@
 //! The syntax tree, before names and types are resolved. Names and strings are spans into the source, so the
 //! tree is small, owned and has no lifetime.
 
-use crate::program::Op;
+use serde::{Deserialize, Serialize};
+
 use crate::span::Span;
 
 /// The syntax tree of one file.
@@ -477,4 +478,32 @@ pub(crate) struct StepSelector {
     pub step: Step,
     /// The node after `on`.
     pub node: Option<Span>,
+}
+
+/// The binary operators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Op {
+    /// `==`
+    Eq,
+    /// `!=`
+    Ne,
+    /// `<`
+    Lt,
+    /// `<=`
+    Le,
+    /// `>`
+    Gt,
+    /// `>=`
+    Ge,
+    /// `and`
+    And,
+    /// `or`
+    Or,
+    /// `in`
+    In,
+    /// `+`
+    Add,
+    /// `-`, for numbers, durations, sizes and node sets
+    Sub,
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::ast::Op;
 use crate::span::Span;
 use crate::value::{Type, Value};
 
@@ -701,32 +702,4 @@ pub enum Func {
     File,
     /// `command("LINE") -> secret`
     Command,
-}
-
-/// The binary operators.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Op {
-    /// `==`
-    Eq,
-    /// `!=`
-    Ne,
-    /// `<`
-    Lt,
-    /// `<=`
-    Le,
-    /// `>`
-    Gt,
-    /// `>=`
-    Ge,
-    /// `and`
-    And,
-    /// `or`
-    Or,
-    /// `in`
-    In,
-    /// `+`
-    Add,
-    /// `-`, for numbers, durations, sizes and node sets
-    Sub,
 }

@@ -15,7 +15,6 @@ use crate::ast::*;
 use crate::diagnostic::Diagnostic;
 use crate::lexer::plain_line_ends;
 use crate::messages::Problem;
-use crate::program::Op;
 use crate::span::{FileId, Span};
 
 /// The operators from lowest to highest precedence.
