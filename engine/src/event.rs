@@ -331,7 +331,7 @@ pub enum Event {
     },
     /// A hook has ended.
     /// `{"type":"hook_ended","number":7,"scope":"workers/w1","step":"workers/w1/drain","attempt":2,
-    /// "end":"went","text":"told #ops"}`
+    /// "end":"went","text":"sent to #ops"}`
     HookEnded {
         /// Which hook, and for which scope or step.
         #[serde(flatten)]
@@ -427,7 +427,7 @@ pub struct Failure {
     pub message: String,
     /// The causes at the end of the message. `None` in the journals of older versions. See [`Failure::reason`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub causes: Option<Vec<String>>,
+    pub causes: Option<Box<[String]>>,
     /// The end of the command's output, if a command was run. Contains only printable text.
     #[serde(default, skip_serializing_if = "omits")]
     pub output: String,
@@ -464,7 +464,7 @@ impl Failure {
         Failure {
             class: Class::Transient,
             message: message.into(),
-            causes: Some(Vec::new()),
+            causes: Some(Box::default()),
             output: String::new(),
             hint: String::new(),
             certain: false,

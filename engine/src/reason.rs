@@ -108,7 +108,7 @@ impl Failure {
 
     /// Adds a remark to the end of the message, which is also the end of its last cause.
     pub fn add_remark(&mut self, remark: &str) {
-        let last_cause = self.causes.iter_mut().flatten().next_back();
+        let last_cause = self.causes.as_deref_mut().and_then(<[String]>::last_mut);
         for text in last_cause.into_iter().chain([&mut self.message]) {
             *text = format!("{text}; {remark}");
         }
@@ -117,14 +117,16 @@ impl Failure {
     fn continued(mut self, words: &str, reason: &Reason) -> Failure {
         if !reason.is_empty() {
             self.message = format!("{}{words}{reason}", self.message);
-            self.causes.get_or_insert_default().extend(reason.parts().into_iter().map(str::to_string));
+            let earlier = self.causes.take().unwrap_or_default().into_vec();
+            self.causes =
+                Some(earlier.into_iter().chain(reason.parts().into_iter().map(str::to_string)).collect());
         }
         self
     }
 
     /// Returns the message as a chain of causes.
     pub fn reason(&self) -> Reason {
-        let causes = self.causes.clone().unwrap_or_else(|| old::failure_causes(&self.message));
+        let causes = self.causes.clone().map_or_else(|| old::failure_causes(&self.message), Vec::from);
         Reason { sentence: self.message.clone(), causes, awaited: None }
     }
 }

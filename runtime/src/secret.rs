@@ -218,7 +218,7 @@ impl Secrets {
         }
         Failure {
             message: self.mask(failure.message),
-            causes: failure.causes.map(|causes| self.mask_all(causes)),
+            causes: failure.causes.map(|causes| self.mask_all(causes.into()).into()),
             output: self.mask_cut(self.mask(failure.output)),
             hint: self.mask(failure.hint),
             ..failure

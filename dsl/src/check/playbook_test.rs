@@ -214,7 +214,8 @@ impl<'a> Checker<'a> {
             match self.keep(value) {
                 None => {}
                 Some(Expr { kind: ExprKind::Literal(value), .. }) => {
-                    if options.insert(*option, value).is_some() {
+                    let earlier = options.insert(*option, value);
+                    if earlier.is_some() {
                         self.duplicate("argument", *name);
                     }
                 }

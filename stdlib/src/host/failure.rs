@@ -194,12 +194,7 @@ mod tests {
         for entry in &TABLE.failure {
             let found = known(&entry.example).unwrap_or_else(|| panic!("nothing knows: {}", entry.example));
             assert!(std::ptr::eq(found, entry), "`{}` is taken for {}", entry.example, found.name);
-            let class = match entry.class {
-                Class::Transient => Class::Transient,
-                Class::Unknown => Class::Unknown,
-                Class::Final => Class::Final,
-            };
-            assert_eq!(class_of(&entry.example), class, "{}", entry.name);
+            assert_eq!(class_of(&entry.example), entry.class, "{}", entry.name);
         }
     }
 

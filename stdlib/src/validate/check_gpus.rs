@@ -45,7 +45,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let sick: Vec<Reason> = sick.filter_map(not_ready_anywhere).collect();
     findings.against.extend(sick.iter().map(Reason::to_string));
     // The message ends with the causes of the last pod.
-    let causes = Some(sick.last().map_or(Vec::new(), |why| why.causes().to_vec()));
+    let causes = Some(sick.last().map(|why| why.causes().into()).unwrap_or_default());
     let hint = "look at the device plugin or the GPU operator on that node, and at `nvidia-smi` there";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
     let concluded = findings.conclude(format!("nodes offer {}", count(offered, "GPU")), hint);
