@@ -225,5 +225,5 @@ fn nodes_can_be_named_and_a_version_can_lose_its_prefix() {
     let kup = kup.with("named.kup", playbook.replace("\"w2\"", "\"w9\""));
     let refused = kup.run("plan named.kup --sim 1+3@v1.33.4");
     assert_ne!(refused.code, 0);
-    refused.says("K0603").says("w9");
+    refused.says("there is no node `w9`").says("--set some=VALUE");
 }

@@ -90,7 +90,8 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         args: step.args.clone(),
         timeout: std::time::Duration::from_millis(step.timeout),
         long: step.long,
-        gives: true,
+        // The recording has the output of commands, but not the result of a file, which kup computes itself.
+        gives: step.kind != dsl::program::Kind::File,
         again: false,
         has_new_settings: false,
     }

@@ -323,7 +323,7 @@ fn kubernetes_is_upgraded_and_rolled_back_with_dnf_and_versionlock() {
         system.change("check packages", &[version("v1.34.5")]).await.unwrap();
         // The locks do not prevent a download.
         let cx = system.step("download packages", &[version("v1.34.5")]);
-        assert!(matches!(begin(&cx, "download packages").await, Ok(Progress::Done(Value::None))));
+        assert_eq!(begin(&cx, "download packages").await, Ok(Progress::Done(Value::None)));
         let patch = [packages(&["kubeadm", "kubelet", "kubectl"]), version("v1.34.5")];
         let patch = system.change("install", &patch).await.unwrap();
         assert_eq!(system.locked(), [away, "kubectl-0:1.34.5-1.*", "kubelet-0:1.34.5-1.*"]);
