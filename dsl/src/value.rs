@@ -220,7 +220,7 @@ impl Type {
     }
 
     /// Returns the result of a step whose check has found its work done. The step has still changed something if an
-    /// earlier attempt did the work, for example before kup was killed. A field `changed` then says so.
+    /// earlier attempt did the work, for example before kup was killed. The field `changed` is then true.
     pub fn implied_result(&self, changed: bool) -> Value {
         let mut result = self.nothing();
         if let Value::Record(fields) = &mut result

@@ -177,7 +177,7 @@ impl Scheduler {
             && self.state.hooks.values().any(|open| can_prevent(&self.plan.hooks[open.fired.hook as usize]))
     }
 
-    /// Returns whether a run that is stopping will roll back or abort because the playbook says so in `on failure`, and
+    /// Returns whether a run that is stopping will roll back or abort because of the playbook's `on failure`, and
     /// not because a user asked for it.
     fn follows_on_failure(&self) -> bool {
         match self.run.after_stop {

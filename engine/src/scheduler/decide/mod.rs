@@ -47,7 +47,7 @@ pub(super) struct ActiveRun {
     cluster: ClusterWatch,
     drains: Drains,
     deadlocks: Deadlocks,
-    /// What the run has asked about lanes since the last one of their `each` opened.
+    /// The questions about lanes that the run has asked since the last one of their `each` opened.
     turns: BTreeMap<ScopeId, Turn>,
     /// Steps that are probably still running, but whose results the scheduler no longer waits for.
     abandoned: HashSet<StepId>,

@@ -6,7 +6,7 @@ use crate::event::Failure;
 use crate::plan::{Lanes, ScopeId};
 use crate::scheduler::{Operation, Scheduler};
 
-/// What the run knows about the turn of a lane.
+/// The known state of the turn of a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
     /// The question has no answer yet.

@@ -292,7 +292,7 @@ impl World {
         for gate in gates.into_iter().filter(|gate| self.questions.contains_key(gate)) {
             assert!(
                 happened(&|e| matches!(e, Event::ApprovalGiven { gate: given, .. } if *given == gate)),
-                "{event:?} although nobody has approved {gate:?}"
+                "{event:?} without an approval of {gate:?}"
             );
         }
         match event {
@@ -610,7 +610,7 @@ impl World {
             let (step, record) = (self.plan.step(id), self.scheduler.state().step(id));
             let is_left = self.done[id.0 as usize] && !self.is_undone_by_user(id);
             if record.state == StepState::Undone {
-                assert!(!is_left, "`{}` is said to be taken back, and still there", step.key);
+                assert!(!is_left, "`{}` counts as undone, but its change remains", step.key);
             }
             match outcome {
                 Outcome::Done => {
