@@ -95,7 +95,9 @@ impl System {
     fn dnf(&self, args: &[&str]) -> Output {
         let output = Program::new("dnf")
             // The other plugins of the host would search for their files in the wrong root directory.
-            .args(["--disableplugin=*", "--enableplugin=versionlock"])
+            .arg("--disableplugin=*")
+            // `--enableplugin` would win against a command that disables the locks.
+            .args((!args.contains(&"--disableplugin=versionlock")).then_some("--enableplugin=versionlock"))
             .args(["--releasever=9".to_string(), format!("--installroot={}", self.path("root"))])
             .arg(format!("--setopt=cachedir={}", self.path("cache")))
             .arg(format!("--setopt=reposdir={}", self.path("repos")))
