@@ -102,6 +102,6 @@ mod tests {
         let after = &rest[rest.find("\n\n").unwrap() + 1..];
         let row = |law: Law| format!("| `{}` | {} | {} |\n", law.name(), law.sentence(), law.code());
         let rows: String = Law::ALL.map(row).concat();
-        expect_file!["../dsl/reference.md"].assert_eq(&format!("{before}{TABLE}{rows}{after}"));
+        expect_file!["../../dsl/reference.md"].assert_eq(&format!("{before}{TABLE}{rows}{after}"));
     }
 }

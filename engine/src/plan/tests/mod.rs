@@ -217,7 +217,7 @@ fn verbs() -> Vec<Task> {
             &[("line", None), ("on", Some(here()))],
             Header {
                 kind: Kind::Command,
-                undo: vec![(UndoClass::OneWay("its changes are unknown".into()), None)],
+                undo: vec![(UndoClass::OneWay("nobody knows what it changes".into()), None)],
                 gives: Some(Type::Text),
                 ..changes.clone()
             },
