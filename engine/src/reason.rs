@@ -20,13 +20,11 @@ const WARNING: &str = "; warning: ";
 /// Why a step waits, with the chain of causes: `pod shop/db-1 <- PDB shop/db needs 2 healthy, has 1 <- pod shop/db-0 is not Ready`.
 /// It dereferences to this sentence. An empty reason means that the step does not wait.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "old::StoredReason")]
+#[serde(from = "old::StoredReason", into = "old::StoredReason")]
 pub struct Reason {
-    #[serde(rename = "reason")]
     sentence: String,
     causes: Vec<String>,
     /// The thing that the step waits for, if kup acts on it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub awaited: Option<Awaited>,
 }
 
@@ -193,11 +191,24 @@ like_text!(Note, sentence);
 mod old {
     use super::{Awaited, BECAUSE, Deserialize, Note, Reason, Serialize, WAITING_FOR, WARNING};
 
-    #[derive(Deserialize)]
+    /// A journal has only the sentence, unless it needs the parts to be read correctly.
+    #[derive(Clone, Serialize, Deserialize)]
     pub(super) struct StoredReason {
         reason: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
         causes: Option<Vec<String>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
         awaited: Option<Awaited>,
+    }
+
+    impl From<Reason> for StoredReason {
+        fn from(reason: Reason) -> StoredReason {
+            let plain = StoredReason { reason: reason.to_string(), causes: None, awaited: None };
+            match Reason::from(plain.clone()) == reason {
+                true => plain,
+                false => StoredReason { causes: Some(reason.causes), awaited: reason.awaited, ..plain },
+            }
+        }
     }
 
     impl From<StoredReason> for Reason {

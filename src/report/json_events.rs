@@ -67,9 +67,9 @@ impl Report for JsonEvents {
                 ("gate", _) => put("gate", plan.gate_key(read::<Gate>(value)).into()),
                 ("failure", _) => put("failure", failure(&read(value))),
                 ("value", _) => put("value", plain(&read::<Value>(value))),
-                ("causes" | "warnings", _) if value == json!([]) => {}
+                ("warnings", _) if value == json!([]) => {}
                 // Only kup needs these, to continue the work or to undo it.
-                ("before" | "handle" | "awaited", _) => {}
+                ("before" | "handle" | "awaited" | "causes", _) => {}
                 _ => put(&name, value),
             }
         }
@@ -77,6 +77,9 @@ impl Report for JsonEvents {
             Event::RunStarted => {
                 put("title", json!(plan.title));
                 put("steps", plan.steps.len().into());
+            }
+            Event::StepWaiting { reason, .. } if !reason.causes().is_empty() => {
+                put("causes", json!(reason.causes()))
             }
             Event::FindingAccepted(Accepted { found: false, .. }) => put("found", false.into()),
             _ => {}

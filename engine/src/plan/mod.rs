@@ -72,7 +72,7 @@ pub struct Plan {
     #[serde(default)]
     pub origins: IndexMap<String, String>,
     /// The steps, in the order of the text and of the lanes.
-    #[serde(deserialize_with = "old_plans::read_steps")]
+    #[serde(deserialize_with = "old_plans::read_steps", serialize_with = "old_plans::write_steps")]
     pub steps: Vec<Step>,
     /// The scopes. A parent comes before its children, and scope 0 is the playbook.
     pub scopes: Vec<Scope>,
