@@ -1,26 +1,38 @@
 #!/usr/bin/env bash
-# build.sh: builds the parts of the lab in $LAB. A stage is skipped if its result exists. To repeat it, remove the
-# result: bin/ (binaries), rootfs.base/ (Debian), repo/ (packages), rootfs/ (the root filesystem of the nodes with
-# version FROM), ctd/ (images).
+# build.sh [VERSION...]: builds the parts of the lab in $LAB for these versions of Kubernetes, or for FROM and TO. Each
+# version is built once, with the etcd and CoreDNS that its kubeadm installs. To repeat a stage, remove its result: bin/
+# (programs), rootfs.base/ (Debian), rootfs/ (the root filesystem of the nodes), repo/ (packages and releases), ctd/ (images).
 set -euo pipefail
 . "$(dirname "$0")/env.sh"
 mkdir -p "$LAB"/{bin,log,op/bin,ssh,tools,nodes}
 B=$LAB/bin
+PROGRAMS=(kubeadm kubelet kubectl kube-proxy kube-apiserver kube-controller-manager kube-scheduler)
+# The tools of this etcd serve all versions, because those of v3.5.24 cannot be built.
+ETCD_TOOLS=$B/etcd-3.6.5
+[ $# -gt 0 ] || set -- "$FROM" "$TO"
 t() { local s=$SECONDS what=$1; shift; "$@"; say "$what: $((SECONDS-s)) s"; }
 
-binaries() {
-  for v in "$FROM" "$TO"; do
-    "$HERE/go.sh" k8s "$v" "$B/v$v" kubeadm kubelet kubectl kube-proxy kube-apiserver kube-controller-manager kube-scheduler
-  done
-  "$HERE/go.sh" etcd "$ETCD_FROM" "$B/etcd-$ETCD_FROM" server   # the etcdctl of this version cannot be built
-  "$HERE/go.sh" etcd "$ETCD_TO" "$B/etcd-$ETCD_TO"
-  for v in "$DNS_FROM" "$DNS_TO"; do "$HERE/go.sh" module "$B/coredns-$v" . "github.com/coredns/coredns@$v"; done
+tools() {
+  "$HERE/go.sh" etcd "${ETCD_TOOLS##*-}" "$ETCD_TOOLS"
   for c in labsrv crictl; do ( cd "$HERE/tools/$c" && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w" -o "$B/$c" . ); done
-  # A new crictl must also get into the packages and the root filesystem.
-  cmp -s "$B/crictl" "$LAB/rootfs/usr/bin/crictl" || rm -rf "$LAB/repo/core:" "$LAB/rootfs/.done"
-  # Packages from before this change of debs.sh: kubeadm depended on cri-tools.
-  if grep -qs '^Depends: cri-tools' "$LAB/repo/core:/stable:/v${TO%.*}/deb/Packages"; then rm -rf "$LAB/repo/core:" "$LAB/rootfs/.done"; fi
   [ -x "$B/pause" ] || gcc -static -Os -o "$B/pause" "$HERE/tools/pause.c"
+}
+
+programs() { # programs VERSION
+  "$HERE/go.sh" k8s "$1" "$B/v$1" "${PROGRAMS[@]}"
+  local etcd dns; etcd=$(image "$1" etcd) dns=$(image "$1" coredns)
+  "$HERE/go.sh" etcd "${etcd%-*}" "$B/etcd-${etcd%-*}" server
+  "$HERE/go.sh" module "$B/coredns-$dns" . "github.com/coredns/coredns@$dns"
+}
+
+release() { # release VERSION: the programs as files with checksums, with the layout of dl.k8s.io
+  local d=$LAB/repo/release/v$1/bin/linux/amd64 etcd c; etcd=$(image "$1" etcd) etcd=${etcd%-*}
+  mkdir -p "$d" "$LAB/repo/etcd/$etcd"
+  for c in "${PROGRAMS[@]}"; do
+    [ -e "$d/$c.sha256" ] || { ln -f "$B/v$1/$c" "$d/"; sha256sum "$d/$c" | cut -d' ' -f1 | tr -d '\n' > "$d/$c.sha256"; }
+  done
+  ln -f "$B/etcd-$etcd/etcd" "$ETCD_TOOLS"/etcd{ctl,utl} "$LAB/repo/etcd/$etcd/"
+  ln -f "$B/crictl" "$LAB/repo/"
 }
 
 base() {
@@ -35,9 +47,10 @@ base() {
 }
 
 rootfs() {
-  [ -e "$LAB/rootfs/.done" ] && return
-  local n; for n in $NODES; do if "$HERE/node.sh" status "$n" > /dev/null; then die "$n stands on this root filesystem: run down.sh first"; fi; done
-  local r=$LAB/rootfs w
+  # Older labs have the packages of one version in it.
+  [ -e "$LAB/rootfs/.done" ] && [ ! -e "$LAB/rootfs/usr/bin/kubelet" ] && return
+  [ ! -e "/run/netns/${P}net" ] || die "nodes stand on this root filesystem: run down.sh first"
+  local r=$LAB/rootfs
   rm -rf "$r"; cp -a "$LAB/rootfs.base" "$r"; rm "$r/.done"
   # These units are useless in a container, or write the global sysctls of the host.
   for u in haproxy.service getty@.service console-getty.service systemd-pstore.service systemd-sysctl.service systemd-modules-load.service \
@@ -78,20 +91,15 @@ E
   mkdir -p "$r/etc/apt/keyrings"
   gpg --homedir "$LAB/gpg" --batch --export > "$r/etc/apt/keyrings/kubernetes-apt-keyring.gpg"
   rm -f "$r"/etc/apt/sources.list "$r"/etc/apt/sources.list.d/*
-  echo "deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] http://pkgs.k8s.lab/core:/stable:/v${FROM%.*}/deb/ /" > "$r/etc/apt/sources.list.d/kubernetes.list"
   echo 'APT::Periodic::Enable "0"; Acquire::Languages "none"; Acquire::Retries "1";' > "$r/etc/apt/apt.conf.d/90lab"
   echo 'nameserver 10.77.0.4' > "$r/etc/resolv.conf"    # there is no DNS server at this address
   rm -f "$r/etc/machine-id" "$r/var/lib/dbus/machine-id"; : > "$r/etc/machine-id"
   : > "$r/etc/hostname"; : > "$r/etc/fstab"
-  # kubelet, kubeadm and kubectl, held, as in the kubeadm documentation
-  mkdir "$r/debs"; cp "$LAB/repo/core:/stable:/v${FROM%.*}/deb/amd64/"*.deb "$r/debs/"
-  chroot "$r" sh -c 'dpkg --force-confold -i /debs/*.deb && apt-mark hold kubelet kubeadm kubectl' > "$LAB/log/rootfs.log" 2>&1
-  rm -rf "$r/debs"
-  chroot "$r" systemctl enable kubelet containerd ssh >> "$LAB/log/rootfs.log" 2>&1
+  chroot "$r" systemctl enable containerd ssh > "$LAB/log/rootfs.log" 2>&1
   touch "$r/.done"
 }
 
-imgbase() { # the libraries for Go binaries, and iptables and nft for kube-proxy
+imgbase() { # the libraries for Go binaries, iptables and nft for kube-proxy, and those of haproxy
   local r=$LAB/rootfs.base d=$LAB/cache/imgbase f
   rm -rf "$d"; mkdir -p "$d"/{etc,tmp,usr/bin,usr/sbin,usr/lib64,usr/lib/x86_64-linux-gnu,var/run,proc,sys,dev}; chmod 1777 "$d/tmp"
   ln -s usr/bin "$d/bin"; ln -s usr/sbin "$d/sbin"; ln -s usr/lib "$d/lib"; ln -s usr/lib64 "$d/lib64"
@@ -101,27 +109,24 @@ imgbase() { # the libraries for Go binaries, and iptables and nft for kube-proxy
   for f in iptables iptables-save iptables-restore ip6tables ip6tables-save ip6tables-restore ebtables; do ln -s xtables-nft-multi "$d/usr/sbin/$f"; done
   ln -s ../bin/kmod "$d/usr/sbin/modprobe"
   cp -a "$r/usr/lib/x86_64-linux-gnu/xtables" "$d/usr/lib/x86_64-linux-gnu/"
-  for f in /lib64/ld-linux-x86-64.so.2 $(chroot "$r" ldd /usr/sbin/xtables-nft-multi /usr/sbin/nft /usr/sbin/conntrack /usr/bin/dash /usr/bin/ls /usr/bin/kmod $(cd "$r" && printf '/%s\n' usr/lib/x86_64-linux-gnu/xtables/*.so) 2>/dev/null | grep -o '=> /lib[^ ]*' | cut -c4- | sort -u) \
+  for f in /lib64/ld-linux-x86-64.so.2 $(chroot "$r" ldd /usr/sbin/haproxy /usr/sbin/xtables-nft-multi /usr/sbin/nft /usr/sbin/conntrack /usr/bin/dash /usr/bin/ls /usr/bin/kmod $(cd "$r" && printf '/%s\n' usr/lib/x86_64-linux-gnu/xtables/*.so) 2>/dev/null | grep -o '=> /lib[^ ]*' | cut -c4- | sort -u) \
     /lib/x86_64-linux-gnu/libresolv.so.2 /lib/x86_64-linux-gnu/libpthread.so.0 /lib/x86_64-linux-gnu/libdl.so.2 /lib/x86_64-linux-gnu/libnss_files.so.2 /lib/x86_64-linux-gnu/libnss_dns.so.2; do
     cp -L "$r$f" "$d/usr$f" 2>/dev/null || true
   done
 }
 
-images() {
-  [ -e "$LAB/ctd/.done" ] && return
+images() { # images VERSION
+  [ -e "$LAB/ctd/.v$1" ] && return
   imgbase
-  local v b="base:$LAB/cache/imgbase" s=() c R=registry.k8s.io
-  for v in "$FROM" "$TO"; do
-    for c in kube-apiserver kube-controller-manager kube-scheduler kube-proxy; do s+=("$R/$c:v$v=$b,bin:$B/v$v/$c:/usr/local/bin/$c"); done
-  done
-  for v in "$ETCD_FROM" "$ETCD_TO"; do
-    s+=("$R/etcd:$v-0=$b,bin:$B/etcd-$ETCD_TO/etcdctl:/usr/local/bin/etcdctl,bin:$B/etcd-$ETCD_TO/etcdutl:/usr/local/bin/etcdutl,bin:$B/etcd-$v/etcd:/usr/local/bin/etcd")
-  done
-  for v in "$DNS_FROM" "$DNS_TO"; do s+=("$R/coredns/coredns:$v=$b,bin:$B/coredns-$v:/coredns"); done
-  s+=("$R/pause:3.10=bin:$B/pause:/pause" "$R/pause:3.10.1=bin:$B/pause:/pause" "localhost/web:1=bin:$B/labsrv:/labsrv" "localhost/web:2=bin:$B/labsrv:/labsrv")
+  local b="base:$LAB/cache/imgbase" s=() c R=registry.k8s.io etcd dns; etcd=$(image "$1" etcd) dns=$(image "$1" coredns)
+  for c in kube-apiserver kube-controller-manager kube-scheduler kube-proxy; do s+=("$R/$c:v$1=$b,bin:$B/v$1/$c:/usr/local/bin/$c"); done
+  s+=("$R/etcd:$etcd=$b,bin:$ETCD_TOOLS/etcdctl:/usr/local/bin/etcdctl,bin:$ETCD_TOOLS/etcdutl:/usr/local/bin/etcdutl,bin:$B/etcd-${etcd%-*}/etcd:/usr/local/bin/etcd")
+  s+=("$R/coredns/coredns:$dns=$b,bin:$B/coredns-$dns:/coredns" "localhost/haproxy:1=$b,bin:$LAB/rootfs.base/usr/sbin/haproxy:/haproxy")
+  for c in $(printf '%s\n' 3.10 "$(image "$1" pause)" | sort -u); do s+=("$R/pause:$c=bin:$B/pause:/pause"); done
+  s+=("localhost/web:1=bin:$B/labsrv:/labsrv" "localhost/web:2=bin:$B/labsrv:/labsrv")
   python3 "$HERE/images.py" "$LAB/cache/images.tar" "${s[@]}"
   # The images are imported once. Each node gets hard links to this store.
-  rm -rf "$LAB/ctd"; mkdir -p "$LAB/ctd" "$LAB/rootfs/var/lib/containerd"
+  mkdir -p "$LAB/ctd" "$LAB/rootfs/var/lib/containerd"
   LAB="$LAB" unshare -m --propagation private --pid --fork --kill-child=KILL bash -c '
     set -e; r=$LAB/rootfs
     mount --bind "$r" "$r"; mount --bind "$LAB/ctd" "$r/var/lib/containerd"
@@ -133,23 +138,29 @@ images() {
     for i in $(seq 20); do chroot "$r" ctr -n k8s.io images ls -q > "$LAB/log/images.list"; sleep 0.2; done
     kill $p; wait $p || true'
   rm -f "$LAB/cache/images.tar"
-  [ "$(grep -c . "$LAB/log/images.list")" -ge ${#s[@]} ] || die "images missing, see log/import.log"
-  touch "$LAB/ctd/.done"
+  for c in "${s[@]}"; do grep -qxF "${c%%=*}" "$LAB/log/images.list" || die "the image ${c%%=*} is missing, see log/import.log"; done
+  touch "$LAB/ctd/.v$1"
 }
 
 keys() {
   [ -s "$LAB/ssh/id_ed25519" ] || ssh-keygen -q -t ed25519 -N '' -C kup-lab -f "$LAB/ssh/id_ed25519"
   for k in rsa ecdsa ed25519; do [ -s "$LAB/ssh/ssh_host_${k}_key" ] || ssh-keygen -q -t $k -N '' -C lab-host -f "$LAB/ssh/ssh_host_${k}_key"; done
-  { for n in $NODES; do for k in rsa ecdsa ed25519; do echo "$n,$(node_ip "$n") $(cut -d' ' -f1,2 "$LAB/ssh/ssh_host_${k}_key.pub")"; done; done; } > "$LAB/ssh/known_hosts"
+  for k in rsa ecdsa ed25519; do echo "cp?,w?,$NET.* $(cut -d' ' -f1,2 "$LAB/ssh/ssh_host_${k}_key.pub")"; done > "$LAB/ssh/known_hosts"
+  [ -s "$LAB/gpg/pubring.kbx" ] && return
+  mkdir -p -m 700 "$LAB/gpg"
+  gpg --homedir "$LAB/gpg" --batch --passphrase '' --quick-gen-key 'kup lab (throw-away) <lab@localhost>' rsa2048 sign never 2>/dev/null
 }
 
-t "binaries" binaries
+t "tools" tools
 t "debootstrap" base
 keys
-[ -e "$LAB/repo/core:/stable:/v${TO%.*}/deb/InRelease" ] || t "packages and repositories" "$HERE/debs.sh"
 t "node root filesystem" rootfs
-t "images" images
+for v in "${@#v}"; do
+  t "v$v: programs" programs "$v"
+  release "$v"
+  t "v$v: packages" "$HERE/debs.sh" "$v"
+  t "v$v: images" images "$v"
+done
 [ -e "$LAB/disk.img" ] || { truncate -s "${DISK:-8G}" "$LAB/disk.img"; mkfs.ext4 -q -m 0 -E nodiscard,lazy_itable_init=0,lazy_journal_init=0 -N 262144 "$LAB/disk.img"; }
-for c in kubectl; do ln -sf "$B/v$TO/$c" "$LAB/op/bin/$c"; done
-for c in etcdctl etcdutl; do ln -sf "$B/etcd-$ETCD_TO/$c" "$LAB/op/bin/$c"; done
+ln -sf "$B/v$v/kubectl" "$ETCD_TOOLS"/etcd{ctl,utl} "$LAB/op/bin/"
 say "built; $(du -sh "$LAB" | cut -f1) in $LAB"

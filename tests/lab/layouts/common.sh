@@ -1,0 +1,113 @@
+# Functions that several layouts share.
+TOKEN=abcdef.0123456789abcdef KEY=$(printf 'kup-lab' | sha256sum | cut -c1-64)
+PKI=$RUN/pki
+
+kubelet_config() {
+  cat <<E
+apiVersion: kubelet.config.k8s.io/v1beta1
+kind: KubeletConfiguration
+cgroupDriver: systemd
+failCgroupV1: false
+imageGCHighThresholdPercent: 100
+evictionHard: {memory.available: 100Mi, nodefs.available: "5%", nodefs.inodesFree: "5%", imagefs.available: "0%"}
+E
+}
+
+proxy_config() {
+  cat <<E
+apiVersion: kubeproxy.config.k8s.io/v1alpha1
+kind: KubeProxyConfiguration
+mode: iptables
+clusterCIDR: $POD_CIDR
+conntrack: {maxPerCore: 0, min: 0}
+E
+}
+
+# kubeadm_config NODE ENDPOINT [LINES]: prints the configuration for `kubeadm init` or `kubeadm join`. LINES are further
+# settings of the cluster.
+kubeadm_config() {
+  local n=$1 endpoint=$2 ip registration; ip=$(node_ip "$n")
+  # From v1.35 on, kubeadm refuses the cgroups v1 of this machine.
+  registration="{kubeletExtraArgs: [{name: node-ip, value: $ip}], ignorePreflightErrors: [SystemVerification${IGNORE:+, $IGNORE}]}"
+  if [ "$n" = "$first" ]; then cat <<E
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+bootstrapTokens: [{token: $TOKEN, ttl: 24h0m0s}]
+certificateKey: $KEY
+localAPIEndpoint: {advertiseAddress: $ip, bindPort: 6443}
+nodeRegistration: $registration
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+clusterName: lab${CLUSTER#1}
+kubernetesVersion: v$FROM
+controlPlaneEndpoint: $endpoint
+networking: {podSubnet: $POD_CIDR, serviceSubnet: $SVC_CIDR}
+apiServer:
+  certSANs: [$API, $LB, localhost, 127.0.0.1]
+${3:-}
+---
+$(kubelet_config)
+---
+$(proxy_config)
+E
+  else cat <<E
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: JoinConfiguration
+discovery:
+  bootstrapToken: {apiServerEndpoint: "$endpoint", token: $TOKEN, unsafeSkipCAVerification: true}
+nodeRegistration: $registration
+E
+    case " $CPS " in *" $n "*) printf 'controlPlane:\n  certificateKey: %s\n  localAPIEndpoint: {advertiseAddress: %s, bindPort: 6443}\n' "$KEY" "$ip";; esac
+  fi
+}
+
+kubeadm() { # kubeadm NODE init|join FILE: runs kubeadm with the configuration in stdin, which it keeps in this file
+  local n=$1 act=$2 s=$SECONDS
+  put "$n" "$3"
+  on "$n" "chmod 600 $3; kubeadm $act --config $3 $([ "$act" = join ] || echo --upload-certs)" > "$LAB/log/kubeadm-$n.log" 2>&1 ||
+    { tail -20 "$LAB/log/kubeadm-$n.log" >&2; die "kubeadm $act on $n, see $LAB/log/kubeadm-$n.log"; }
+  on "$n" '[ ! -e /etc/kubernetes/admin.conf ] || install -D -m 600 /etc/kubernetes/admin.conf /root/.kube/config'
+  say "$n: kubeadm $act $((SECONDS-s)) s"
+}
+
+each() { # each FUNCTION NODE...: calls a function for all these nodes at the same time
+  local pids=() n p
+  for n in "${@:2}"; do "$1" "$n" & pids+=($!); done
+  for p in "${pids[@]}"; do wait "$p"; done
+}
+
+cert() { # cert NAME SUBJECT [NAMES]: creates $PKI/NAME.pem and NAME-key.pem. The first one, `ca`, signs the others.
+  local sign=()
+  mkdir -p "$PKI"
+  [ "$1" = ca ] || sign=(-CA "$PKI/ca.pem" -CAkey "$PKI/ca-key.pem" -addext basicConstraints=CA:FALSE -addext "extendedKeyUsage=serverAuth,clientAuth")
+  openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj "$2" "${sign[@]}" ${3:+-addext "subjectAltName=$3"} \
+    -keyout "$PKI/$1-key.pem" -out "$PKI/$1.pem" 2> "$LAB/log/openssl.log"
+}
+
+service() { # service NODE NAME COMMAND [LINES]: starts a systemd unit; LINES are further settings of the service
+  put "$1" "/etc/systemd/system/$2.service" <<E
+[Unit]
+Description=$2
+
+[Service]
+${4:-Restart=on-failure}
+ExecStart=$3
+RestartSec=5
+
+[Install]
+WantedBy=multi-user.target
+E
+  on "$1" "systemctl daemon-reload && systemctl enable --quiet --now --no-block $2"
+}
+
+install_etcd() { # install_etcd NODE
+  local v; v=$(image "$FROM" etcd)
+  on "$1" "cd /usr/local/bin && for p in etcd etcdctl etcdutl; do curl -fsSO http://pkgs.k8s.lab/etcd/${v%-*}/\$p && chmod 755 \$p; done"
+}
+
+members() { # members FORMAT: prints one text for each control plane host, with commas. FORMAT has %name and %ip.
+  local n one all=()
+  for n in $CPS; do one=${1//%name/$n}; all+=("${one//%ip/$(node_ip "$n")}"); done
+  (IFS=,; echo "${all[*]}")
+}
