@@ -88,6 +88,7 @@ fi
 
 say "style"
 cargo fmt --all --check
+tests/lab/matrix/page.py --check
 # With the profile of the tests, build scripts and procedural macros are compiled only once.
 cargo clippy --workspace --all-targets --locked --quiet --release -- -D warnings
 

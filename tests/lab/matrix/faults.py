@@ -1,0 +1,59 @@
+"""One fault at a random moment of a run."""
+
+import random
+import subprocess
+import threading
+import time
+
+from cluster import HERE, Cluster
+
+KINDS = ["power loss", "lost connection", "full disk", "dead mirror", "killed kup"]
+# How long a fault lasts, in seconds.
+DURATION = 45
+
+
+class Fault:
+    """The seed selects the kind, a step of the run, and a delay after the start of this step. The node of this step is hit."""
+
+    def __init__(self, cluster: Cluster, seed: int) -> None:
+        dice = random.Random(seed)
+        self.cluster, self.kind = cluster, KINDS[seed % len(KINDS)]
+        self.nodes = cluster.planes + cluster.workers
+        # An upgrade begins work in at least five steps on each node.
+        self.steps_left, self.delay = dice.randint(1, 5 * len(self.nodes)), dice.uniform(0, 5)
+        self.step, self.thread = None, None
+
+    def see(self, event: dict, kup: subprocess.Popen) -> None:
+        nodes = [part for part in event.get("step", "").split("/") if part in self.nodes]
+        if event.get("type") != "work_began" or not nodes:
+            return
+        self.steps_left -= 1
+        if self.steps_left == 0:
+            self.step = event["step"]
+            self.thread = threading.Thread(target=self.hit, args=(nodes[0], kup))
+            self.thread.start()
+
+    def hit(self, node: str, kup: subprocess.Popen) -> None:
+        time.sleep(self.delay)
+        print(f"fault: {self.kind} at {self.step}", flush=True)
+        if self.kind == "killed kup":
+            return kup.kill()
+        if self.kind == "power loss":
+            self.cluster.call(HERE / "node.sh", "kill", node)
+            time.sleep(DURATION)
+            self.cluster.call(HERE / "node.sh", "start", node)
+            return time.sleep(30)
+        ssh, mirror = "INPUT -p tcp --dport 22 -j REJECT --reject-with tcp-reset", f"OUTPUT -d {self.cluster.vars['REPO']} -j REJECT"
+        begin, end = {
+            "lost connection": (f"iptables -I {ssh}; pkill -KILL -f 'sshd:[ ]root'", f"iptables -D {ssh}"),
+            "dead mirror": (f"iptables -I {mirror}", f"iptables -D {mirror}"),
+            "full disk": ("fallocate -l $(df --output=avail -B1 / | tail -1) /full", "rm /full"),
+        }[self.kind]
+        self.cluster.on(node, begin, check=False)
+        time.sleep(DURATION)
+        self.cluster.on(node, end)
+
+    def wait(self) -> None:
+        """Waits until the fault is over."""
+        if self.thread:
+            self.thread.join()

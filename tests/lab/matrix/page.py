@@ -1,0 +1,80 @@
+#!/usr/bin/env python3
+"""page.py [--check]: prints the measured part of docs/compatibility.md from results.jsonl, or only checks it."""
+
+import collections
+import json
+import re
+import sys
+from pathlib import Path
+
+RESULTS = Path(__file__).resolve().parent / "results.jsonl"
+ROOT = RESULTS.parents[3]
+PAGE = ROOT / "docs/compatibility.md"
+PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.S)
+LAYOUTS = {"kubeadm": "kubeadm", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
+
+
+def minor(version: str) -> int:
+    return int(version.split(".")[1])
+
+
+def upgrades(passed: list[dict]) -> list[str]:
+    """Returns a table with each kind of upgrade that has passed, and each hop of kubeadm that has not."""
+    rows = {}
+    for result in passed:
+        if result["from"] != result["to"]:
+            command = result.get("command") or f"matrix/run {result['row']} {result['from']} {result['to']}"
+            key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
+            rows[key] = f"yes: `{command}`"
+    for old in range(32, 37):
+        rows.setdefault((0, old, old + 1), "no")
+    lines = ["| cluster | upgrade | proven, with this command of `tests/lab` |", "| --- | --- | --- |"]
+    for (layout, old, new), proof in sorted(rows.items()):
+        upgrade = f"a patch of v1.{old}" if old == new else f"v1.{old} to v1.{new}"
+        lines.append(f"| {list(LAYOUTS.values())[layout]} | {upgrade} | {proof} |")
+    return lines
+
+
+def numbers(results: list[dict]) -> str:
+    """Returns the sums of all upgrades that the matrix has counted, with their meaning."""
+    runs = [result for result in results if result.get("row") in ("hop", "hops")]
+    if not runs:
+        return "The matrix has counted no upgrade yet."
+    total = lambda key: sum(run.get(key, 0) for run in runs)
+    faults = collections.Counter(run["fault"]["kind"] for run in runs if "fault" in run)
+    kinds = " (" + ", ".join(f"{kind}: {count}" for kind, count in sorted(faults.items())) + ")" if faults else ""
+    failed, paused = len(runs) - total("passed"), sum(bool(run["pauses"]) for run in runs)
+    text = f"The matrix has counted {len(runs)} real upgrades by a minor version, {faults.total()} of them with a fault at a random moment{kinds}. "
+    text += f"{failed} failed, and {paused} needed a person for `kup resume`. "
+    text += f"Of {total('requests'):,} requests to a web service, {total('failed_requests'):,} failed. "
+    text += f"Of {total('objects'):,} objects that were written during the upgrades, {total('lost_objects')} were lost."
+    if failed == 0:
+        text += f" With 95% certainty, this means only that less than {1 - 0.05 ** (1 / len(runs)):.0%} of such upgrades fail."
+    return text
+
+
+def measured(results: list[dict]) -> str:
+    passed = [result for result in results if result["passed"]]
+    systems = sorted({system for result in passed for system in result["systems"]}, key=str.lower)
+    playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
+    lines = [f"kup is proven on real clusters with {', '.join(systems)}, for these upgrades:", "", *upgrades(passed), ""]
+    lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", "", numbers(results), ""]
+    return "\n".join(lines)
+
+
+def text() -> str:
+    results = [json.loads(line) for line in RESULTS.read_text().splitlines()]
+    new, count = PART.subn(lambda part: part[1] + measured(results) + part[2], PAGE.read_text())
+    assert count == 1, f"{PAGE} has no part that begins with <!-- measured -->"
+    return new
+
+
+def write() -> None:
+    PAGE.write_text(text())
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] != ["--check"]:
+        write()
+    elif text() != PAGE.read_text():
+        sys.exit("docs/compatibility.md differs from the results of the lab: run tests/lab/matrix/page.py")

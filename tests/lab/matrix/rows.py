@@ -1,0 +1,128 @@
+"""The rows of the matrix. Each one runs playbooks on a new cluster, and checks their results with kubectl."""
+
+import json
+import time
+
+from cluster import Cluster
+from faults import Fault
+
+PAUSED, KILLED = 3, -9
+
+
+def causes(status: dict) -> str:
+    """Returns the reasons of a pause in one line, down to the root cause."""
+    return "; ".join(filter(None, (text for cause in status["causes"] for text in (cause["text"], causes(cause)))))
+
+
+class Trial:
+    """Runs playbooks as a person would: after a pause, this person waits for the end of the fault and resumes."""
+
+    def __init__(self, cluster: Cluster, old: str, new: str, fault: Fault | None) -> None:
+        self.cluster, self.old, self.new, self.fault = cluster, old, new, fault
+        self.passed: list[str] = []
+        self.pauses: list[str] = []
+
+    def kup(self, *words: str) -> int:
+        print("$ kup", *words, flush=True)
+        kup = self.cluster.kup(*words)
+        with open(self.cluster.folder / "events.jsonl", "a") as log:
+            for line in kup.stdout:
+                print(line, end="", file=log, flush=True)
+                if self.fault and line.endswith("\n"):
+                    self.fault.see(json.loads(line), kup)
+        return kup.wait()
+
+    def run(self, playbook: str, approve: list | None = None, **parameters: str) -> None:
+        """`approve` has a function for each question of the playbook, which does what the question asks for."""
+        code = self.kup("run", playbook, "--yes", *[f"--set={name}={value}" for name, value in parameters.items()])
+        for work in approve or []:
+            assert code == PAUSED, f"{playbook} ends with {code}, and does not ask"
+            work()
+            code = self.kup("approve")
+        while self.fault and code in (PAUSED, KILLED) and len(self.pauses) < 3:
+            status = json.loads(self.cluster.kup("status").communicate()[0])
+            self.pauses.append("kup was killed" if code == KILLED else causes(status) or status["paused"])
+            self.fault.wait()
+            code = self.kup("resume", "--yes")
+        assert code == 0, f"{playbook} ends with {code}"
+        self.passed.append(playbook)
+
+    def upgrade(self, playbook: str, **parameters: str) -> None:
+        # From v1.35 on, kubeadm refuses cgroups v1.
+        if int(self.new.split(".")[1]) >= 35 and "cgroups v1" in self.cluster.systems():
+            parameters["ignore_preflight_errors"] = "SystemVerification"
+        self.run(playbook, target=self.new, **parameters)
+        self.expect(self.new)
+
+    def expect(self, version: str) -> None:
+        if self.fault:
+            self.fault.wait()
+        for node in self.cluster.nodes():
+            name = node["metadata"]["name"]
+            assert node["status"]["nodeInfo"]["kubeletVersion"] == version, f"{name} does not have {version}"
+            assert not node["spec"].get("unschedulable"), f"{name} is cordoned"
+        for node in self.cluster.planes:
+            answer = self.cluster.on(node, "curl -sk --retry 30 --retry-connrefused --retry-delay 2 https://127.0.0.1:6443/version")
+            assert json.loads(answer)["gitVersion"] == version, f"the API server of {node} does not have {version}"
+
+
+def hop(trial: Trial) -> None:
+    """std/kubeadm-minor to the next minor version"""
+    trial.upgrade("std/kubeadm-minor")
+
+
+def hops(trial: Trial) -> None:
+    """std/kubeadm-hops over several minor versions, which must all be built"""
+    trial.upgrade("std/kubeadm-hops")
+
+
+def patch(trial: Trial) -> None:
+    """a patch, the way back, and the same patch together with the operating system"""
+    trial.upgrade("std/kubeadm-patch")
+    trial.run("std/rollback-worker", to=trial.old)
+    trial.run("std/rollback-control-plane", to=trial.old, approve=[lambda: None])
+    trial.expect(trial.old)
+    trial.upgrade("std/kubeadm-and-os")
+
+
+def nodes(trial: Trial) -> None:
+    """a reboot of all nodes, a new machine for a worker, and a new key for the Secrets"""
+    cluster, worker = trial.cluster, trial.cluster.workers[-1]
+    boots = {node["status"]["nodeInfo"]["bootID"] for node in cluster.nodes()}
+    trial.run("std/node-reboot", always="true")
+    assert not boots & {node["status"]["nodeInfo"]["bootID"] for node in cluster.nodes()}, "a node did not reboot"
+
+    uid = ["get", "node", worker, "-o", "jsonpath={.metadata.uid}"]
+    before = cluster.kubectl(*uid)
+    trial.run("std/node-replace", old=worker, approve=[lambda: None])
+    assert cluster.kubectl(*uid) != before, f"{worker} is still the old node"
+    rotate_key(trial)
+
+
+def rotate_key(trial: Trial) -> None:
+    cluster, path = trial.cluster, "/etc/kubernetes/pki/encryption.yaml"
+
+    def config(*names: str) -> str:
+        keys = [{"name": name, "secret": name[0] * 43 + "="} for name in names]
+        resources = [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": keys}}, {"identity": {}}]}]
+        return json.dumps({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources})
+
+    for node in cluster.planes:
+        flag = f"/- kube-apiserver$/a\\    - --encryption-provider-config={path}"
+        cluster.on(node, f"cat > {path}; sed '{flag}' /etc/kubernetes/manifests/kube-apiserver.yaml > /root/new.yaml", text=config("old"))
+        cluster.on(node, "mv /root/new.yaml /etc/kubernetes/manifests/kube-apiserver.yaml")
+        cluster.on(node, "for i in $(seq 180); do pgrep -f encryption-provide[r] && curl -skf https://127.0.0.1:6443/readyz && exit; sleep 1; done; false")
+    time.sleep(20)
+    cluster.kubectl("create", "secret", "generic", "kept", "--from-literal=a=b")
+    rounds = {"added": config("old", "new"), "first": config("new", "old"), "only": config("new")}
+    for name, text in rounds.items():
+        (cluster.folder / name).write_text(text)
+    trial.run("std/encryption-key", path=path, **{name: f"file({name})" for name in rounds})
+    assert cluster.kubectl("get", "secret", "kept", "-o", "jsonpath={.data.a}") == "Yg==", "the Secret is lost"
+    etcd = "/etc/kubernetes/pki/etcd"
+    read = f"etcdctl --cacert {etcd}/ca.crt --cert {etcd}/server.crt --key {etcd}/server.key get /registry/secrets/default/kept -w fields"
+    stored = cluster.kubectl("-n", "kube-system", "exec", "etcd-" + cluster.planes[0], "--", *read.split())
+    assert "k8s:enc:aescbc:v1:new:" in stored, "the Secret does not have the new key"
+
+
+ROWS = {row.__name__: row for row in [hop, hops, patch, nodes]}
