@@ -6,8 +6,10 @@ use dsl::source::{BadScript, LoadError, Loader, Sources};
 use dsl::{Checked, check_any};
 use engine::hash::Sha256;
 use runtime::script;
+use stdlib::tables::Tables;
 
 use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 use crate::cli::loader;
 use crate::cli::shipped;
 
@@ -49,8 +51,15 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
     }
 }
 
-/// Reads and checks a playbook and all modules that it uses.
+/// Lets this process use the tables in the folder `$KUP_TABLES`, if they are newer than the built-in ones.
+pub(crate) fn use_tables() -> Result<(), Error> {
+    let folder = std::env::var_os("KUP_TABLES").filter(|folder| !folder.is_empty()).map(PathBuf::from);
+    Tables::read(folder.as_slice()).map(Tables::activate).map_err(|why| Error::from_text(Exit::Usage, &why))
+}
+
+/// Reads and checks a playbook and all modules that it uses, and chooses its tables.
 pub(crate) fn read(path: &Path, libraries: &[PathBuf]) -> Result<Checked, Error> {
+    use_tables()?;
     match shipped::find(path) {
         Some(playbook) => {
             let playbook = playbook?;

@@ -32,6 +32,7 @@ pub mod inventory;
 mod packages;
 mod release;
 pub mod sudo;
+pub mod tables;
 mod verb;
 
 pub use preflight::{is_addon, may_take, selects};
@@ -170,13 +171,15 @@ mod tests {
     }
 
     #[test]
-    fn every_table_has_the_date_of_its_last_update() {
-        for file in files(source(), "toml") {
-            let table: toml::Table = toml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
-            let day =
-                table.get("known_until").and_then(toml::Value::as_str).map(str::parse::<jiff::civil::Date>);
-            assert!(matches!(day, Some(Ok(_))), "{}: {day:?}", file.display());
-        }
+    fn every_table_has_a_date_and_can_be_replaced() {
+        let name = |path: &PathBuf| path.file_name().unwrap().to_string_lossy().into_owned();
+        let mut found: Vec<String> = files(source(), "toml").iter().map(name).collect();
+        let mut known: Vec<String> =
+            tables::Tables::default().all().into_iter().map(|table| table.name).collect();
+        found.sort();
+        known.sort();
+        assert_eq!(known, found, "add the table to `ALL` in tables.rs");
+        assert!(known.windows(2).all(|pair| pair[0] != pair[1]), "two tables have the same name");
     }
 
     #[test]

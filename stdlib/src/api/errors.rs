@@ -1,12 +1,10 @@
 //! Classifies error responses of the Kubernetes API with the table `errors.toml`: whether the
 //! error may go away by itself, and what the user can do. Errors that the table does not list are final.
 
-use std::sync::LazyLock;
-
 use engine::event::Class;
 use serde::Deserialize;
 
-use crate::release::table;
+use crate::tables::{DatedTable, table};
 
 /// An error response that the API is known to send.
 #[derive(Debug, Deserialize)]
@@ -31,11 +29,11 @@ pub(crate) struct KnownError {
 }
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     answer: Vec<KnownError>,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("errors.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("errors.toml");
 
 /// Returns the first table entry that matches a status code and a message.
 pub(crate) fn known(code: u16, message: &str) -> Option<&'static KnownError> {

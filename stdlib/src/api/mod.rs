@@ -19,7 +19,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
-mod errors;
+pub(crate) mod errors;
 mod lists;
 mod live_node;
 

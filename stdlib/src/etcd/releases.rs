@@ -1,17 +1,16 @@
 //! Checks etcd releases with a table: releases that can lose data, and the minimum releases for an upgrade to the next minor version.
 
-use std::sync::LazyLock;
-
 use dsl::value::{Minor, Version};
 use jiff::civil::Date;
 use serde::Deserialize;
 
 use crate::checks::{Findings, nameless};
 use crate::finding::ETCD_RELEASE;
-use crate::release::{self, Weight, numbers, table};
+use crate::release::{self, Weight, numbers};
+use crate::tables::{DatedTable, table};
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     known_until: Date,
     newest: String,
     bad: Vec<BadRelease>,
@@ -64,7 +63,7 @@ struct BundledMinor {
     source: String,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("releases.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("releases.toml");
 
 /// The hint for all findings of this table, if kubeadm upgrades etcd.
 pub(crate) const HINT: &str = "install a newer patch of etcd first. The newest patch of your Kubernetes minor version may contain it: see std/kubeadm-patch. \

@@ -1,13 +1,11 @@
 //! Classifies the failures of commands on a node. The exit code shows that a command failed, and
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
-use std::sync::LazyLock;
-
 use engine::event::{Class, Failure};
 use runtime::port::{Output, ShellError};
 use serde::Deserialize;
 
-use crate::release::table;
+use crate::tables::{DatedTable, table};
 
 /// A known failure of a tool.
 #[derive(Debug, Deserialize)]
@@ -46,11 +44,11 @@ impl KnownFailure {
 }
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     failure: Vec<KnownFailure>,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("failures.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("failures.toml");
 
 /// Returns the table entry that matches an output.
 pub(crate) fn known(text: &str) -> Option<&'static KnownFailure> {

@@ -5,8 +5,6 @@
 //! annotation next to it names the run that set it, because only this run knows what each node had before. The version skew
 //! policy applies to the emulated version.
 
-use std::sync::LazyLock;
-
 use dsl::value::{Minor, Version};
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize;
@@ -16,7 +14,8 @@ use crate::finding::VERSION_SKEW;
 use crate::kubeadm::configuration::{CLUSTER, merge, yaml};
 use crate::kubeadm::upgrade::{self, Component};
 use crate::kubeadm::{expected_pod, flags};
-use crate::release::{Dated, table};
+use crate::release::Dated;
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 /// The name of the flag.
@@ -43,7 +42,7 @@ pub(crate) struct Table {
 }
 
 /// The releases that can emulate the minor version before their own.
-pub(crate) static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("emulation.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("emulation.toml");
 
 /// An apiserver with the version of its program, and the minor version that it emulates.
 #[derive(Clone, Debug)]

@@ -2,7 +2,6 @@
 //! and a folder of patches. `kubeadm upgrade` removes all other settings of a pod.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
@@ -11,7 +10,8 @@ use crate::kubeadm::configuration::merge;
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::settings::{Holds, of_pod, usual};
 use crate::kubeadm::{emulation, flags};
-use crate::release::{Dated, table};
+use crate::release::Dated;
+use crate::tables::{DatedTable, table};
 
 /// The settings of a pod by name. Flags start with `--`. Other settings have names such as `the variable HTTP_PROXY`.
 pub(crate) type Settings = BTreeMap<String, String>;
@@ -32,7 +32,7 @@ pub(crate) struct Table {
 }
 
 /// The table of kubeadm's defaults.
-pub(crate) static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("flags.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("flags.toml");
 
 /// The name of the setting for the folder on the node in which etcd has its data.
 pub(crate) const DATA_FOLDER: &str = "the data folder";

@@ -1,7 +1,6 @@
 //! Decides whether a setting that kubeadm would lose is dangerous. `lost=allow` only permits the other losses.
 
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -11,10 +10,10 @@ use crate::host::facts::Facts;
 use crate::kubeadm::expected_pod::{self, Settings};
 use crate::kubeadm::flags;
 use crate::kubeadm::settings::{self, Holds};
-use crate::release::table;
+use crate::tables::{DatedTable, table};
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     loss: Vec<Loss>,
 }
 
@@ -29,7 +28,7 @@ struct Loss {
     effect: String,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("losses.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("losses.toml");
 
 /// Returns the effect if it is dangerous that a setting gets another value. `None` is a setting that is not there.
 pub(crate) fn effect(

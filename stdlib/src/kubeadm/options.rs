@@ -1,16 +1,15 @@
 //! The options of `kubeadm upgrade` that a playbook can set: `--patches`, `--skip-phases` and `--ignore-preflight-errors`.
 //! With `emulate=true`, kup adds those that keep everything but the control plane as it is.
 
-use std::sync::LazyLock;
-
 use dsl::value::Minor;
 use serde::Deserialize;
 
-use crate::release::{Dated, table};
+use crate::release::Dated;
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     #[serde(flatten)]
     dated: Dated,
     phase: Vec<Phase>,
@@ -26,7 +25,7 @@ struct Phase {
     kept: bool,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("phases.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("phases.toml");
 
 /// The phases that an upgrade with `emulate=true` leaves out: they change what the old version still needs.
 const SKIPPED_BY_EMULATION: [&str; 4] = ["upload-config/kubelet", "kubelet-config", "addon", "post-upgrade"];

@@ -1,8 +1,6 @@
 //! Finds the settings that the components of a node really use. `settings.toml` lists all places. A node that has its
 //! settings in the usual places costs one command.
 
-use std::sync::LazyLock;
-
 use engine::inventory::Node;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -15,11 +13,11 @@ use crate::host::facts::{self, Facts, Look};
 use crate::host::{systemd, try_together};
 use crate::kubeadm::configuration::merge;
 use crate::kubeadm::flags::{self, Flags};
-use crate::release::table;
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     kubelet: KubeletUnit,
     proxy: ProxyMap,
     place: Vec<Place>,
@@ -69,7 +67,7 @@ pub(crate) struct Runtime {
     default: String,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("settings.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("settings.toml");
 
 const KUBELET: &str = "kubelet";
 

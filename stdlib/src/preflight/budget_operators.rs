@@ -1,14 +1,12 @@
 //! The operators that create disruption budgets which allow no eviction, but still let a drain finish: they react to the drain.
 
-use std::sync::LazyLock;
-
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::Deserialize;
 
-use crate::release::table;
+use crate::tables::{DatedTable, table};
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     operator: Vec<Operator>,
 }
 
@@ -35,7 +33,7 @@ impl Operator {
     }
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("budget_operators.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("budget_operators.toml");
 
 /// Returns the operator that manages a budget, judging by the budget's owner, labels and selector.
 pub(crate) fn of(budget: &PodDisruptionBudget) -> Option<&'static Operator> {

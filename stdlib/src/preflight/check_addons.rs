@@ -2,7 +2,6 @@
 //! target and still supported by their vendors.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use dsl::value::Minor;
 use engine::finding::Finding;
@@ -15,11 +14,12 @@ use crate::checks::Findings;
 use crate::finding::ADDON;
 use crate::host::rancher::RKE2;
 use crate::kubeadm::registry::without_tag;
-use crate::release::{Dated, numbers, table};
+use crate::release::{Dated, numbers};
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     #[serde(flatten)]
     dated: Dated,
     addon: Vec<Addon>,
@@ -69,7 +69,7 @@ struct TestedRange {
     to: Minor,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("addons.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("addons.toml");
 
 /// Implements `check addons`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {

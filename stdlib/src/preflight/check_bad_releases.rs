@@ -1,17 +1,16 @@
 //! `check bad releases`: checks that the target is not a release with known serious bugs.
 
-use std::sync::LazyLock;
-
 use dsl::value::Version;
 use serde::Deserialize;
 
 use crate::checks::Findings;
 use crate::finding::BAD_RELEASE;
-use crate::release::{Dated, Weight, table};
+use crate::release::{Dated, Weight};
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     #[serde(flatten)]
     dated: Dated,
     release: Vec<BadRelease>,
@@ -27,7 +26,7 @@ struct BadRelease {
     source: String,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("bad_releases.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("bad_releases.toml");
 
 /// Implements `check bad releases`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {

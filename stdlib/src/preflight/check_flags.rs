@@ -1,8 +1,6 @@
 //! `check flags`: checks that no component uses a flag, a feature gate, a plugin or a version of a configuration that
 //! the target no longer accepts. The component would exit immediately after the upgrade.
 
-use std::sync::LazyLock;
-
 use dsl::value::Minor;
 use engine::inventory::Node;
 use indexmap::IndexMap;
@@ -18,13 +16,14 @@ use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::expected_pod;
 use crate::kubeadm::flags::{self, Flags, MANIFESTS};
 use crate::kubeadm::settings::{self, Holds, Kubelet};
-use crate::release::{Dated, table};
+use crate::release::Dated;
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 const GATES: &str = "feature-gates";
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     #[serde(flatten)]
     dated: Dated,
     flag: Vec<Flag>,
@@ -77,7 +76,7 @@ struct Removed {
     source: String,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("removed_flags.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("removed_flags.toml");
 
 /// Implements `check flags`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {

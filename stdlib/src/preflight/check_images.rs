@@ -2,7 +2,6 @@
 //! images of the target. Also reports nodes whose sandbox image comes from a registry that Kubernetes no longer uses.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use dsl::value::Minor;
 use serde::Deserialize;
@@ -14,11 +13,12 @@ use crate::host::facts;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::registry::{self, DEFAULT, text};
 use crate::kubeadm::settings::{self, Kubelet};
-use crate::release::{Dated, table};
+use crate::release::Dated;
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     #[serde(flatten)]
     dated: Dated,
     registry: Vec<RetiredRegistry>,
@@ -34,7 +34,7 @@ struct RetiredRegistry {
     source: String,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("registries.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("registries.toml");
 
 /// Implements `check images`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {

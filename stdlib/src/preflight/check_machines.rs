@@ -3,7 +3,6 @@
 //! container runtime, kernel and cgroup version, and a certificate with which the kubelet can start again.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use dsl::value::Minor;
 use engine::inventory::Node;
@@ -16,7 +15,8 @@ use crate::host::try_together;
 use crate::kubeadm::flags::{self, MANIFESTS};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::settings::{self, Holds, Kubelet};
-use crate::release::{Dated, Weight, numbers, table};
+use crate::release::{Dated, Weight, numbers};
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 /// The command that lists the active swap.
@@ -77,7 +77,7 @@ const GIB: f64 = 1_073_741_824.0;
 const MOST_CLOCK_OFFSET: f64 = 1.0;
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     #[serde(flatten)]
     dated: Dated,
     runtime: Vec<Runtime>,
@@ -111,7 +111,7 @@ struct Kernel {
     from: Minor,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("machines.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("machines.toml");
 
 /// Implements `check machines`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {

@@ -1,11 +1,10 @@
 //! The table of API versions that Kubernetes has removed, with the date of its last update.
 
-use std::sync::LazyLock;
-
 use dsl::value::Minor;
 use serde::Deserialize;
 
-use crate::release::{Dated, table};
+use crate::release::Dated;
+use crate::tables::{DatedTable, table};
 
 /// The table of removed APIs.
 #[derive(Deserialize)]
@@ -39,7 +38,7 @@ pub(crate) struct Kind {
 }
 
 /// The table of removed APIs.
-pub(crate) static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("removed_apis.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("removed_apis.toml");
 
 /// Returns the table entry of a version and a kind if the target no longer serves them.
 pub(crate) fn find(version: &str, kind: &str, to: Minor) -> Option<&'static Removed> {

@@ -1,13 +1,12 @@
 //! The table of Kubernetes minor releases (`versions.toml`), with the date of its last update.
 //! A release that is newer than the table is reported as unknown, but never rejected.
 
-use std::sync::LazyLock;
-
 use dsl::value::{Minor, Version};
 use engine::upgrade_path::ReleaseTable;
 use jiff::civil::Date;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+
+use crate::tables::{DatedTable, table};
 
 /// A minor release.
 #[derive(Debug, Deserialize)]
@@ -49,7 +48,7 @@ pub(crate) struct Table {
 }
 
 /// The table of minor releases.
-pub(crate) static RELEASES: LazyLock<Table> = LazyLock::new(|| table(include_str!("versions.toml")));
+pub(crate) static RELEASES: DatedTable<Table> = table!("versions.toml");
 
 impl Table {
     /// Returns the versions at which a cluster can stop during an upgrade.
@@ -84,11 +83,6 @@ impl Release {
     pub(crate) fn etcd_minor(&self) -> &str {
         self.etcd.rsplit_once('.').map_or(self.etcd.as_str(), |(minor, _)| minor)
     }
-}
-
-/// Reads a table that is part of the binary. A test reads all of them, so it is well formed.
-pub(crate) fn table<T: DeserializeOwned>(text: &str) -> T {
-    toml::from_str(text).expect("a table is well formed")
 }
 
 /// How current a table is whose facts depend on Kubernetes versions.

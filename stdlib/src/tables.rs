@@ -1,0 +1,324 @@
+//! The dated tables: facts that age faster than the program, such as bad releases and removed flags. Each table is built
+//! in, and a file with the same name and a newer date can replace it for this process.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use jiff::civil::Date;
+use runtime::syntax::toml_mistake;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::{api, etcd, host, kubeadm, preflight, release};
+
+/// All tables. A test fails if one is missing.
+static ALL: &[&dyn AnyTable] = &[
+    &api::errors::TABLE,
+    &etcd::releases::TABLE,
+    &host::failure::TABLE,
+    &kubeadm::emulation::TABLE,
+    &kubeadm::expected_pod::TABLE,
+    &kubeadm::losses::TABLE,
+    &kubeadm::options::TABLE,
+    &kubeadm::settings::TABLE,
+    &preflight::budget_operators::TABLE,
+    &preflight::check_addons::TABLE,
+    &preflight::check_bad_releases::TABLE,
+    &preflight::check_flags::TABLE,
+    &preflight::check_images::TABLE,
+    &preflight::check_machines::TABLE,
+    &preflight::removed_apis::TABLE,
+    &release::RELEASES,
+];
+
+static IN_USE: Mutex<Tables> = Mutex::new(Tables { newer: BTreeMap::new(), unused: Vec::new() });
+
+/// Declares the table of a file in the folder of the caller. Add it to [`ALL`].
+macro_rules! table {
+    ($name:literal) => {
+        $crate::tables::DatedTable::new($name, include_str!($name))
+    };
+}
+pub(crate) use table;
+
+/// A table that is parsed on its first use.
+pub(crate) struct DatedTable<T: 'static> {
+    name: &'static str,
+    built_in: &'static str,
+    parsed: Mutex<Option<&'static T>>,
+}
+
+impl<T> DatedTable<T> {
+    pub(crate) const fn new(name: &'static str, built_in: &'static str) -> DatedTable<T> {
+        DatedTable { name, built_in, parsed: Mutex::new(None) }
+    }
+}
+
+impl<T: DeserializeOwned> Deref for DatedTable<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        *lock(&self.parsed).get_or_insert_with(|| {
+            let in_use = lock(&IN_USE);
+            let text = in_use.newer.get(self.name).map_or(self.built_in, |file| &file.text);
+            // Callers keep references to rows, so a table is never freed.
+            Box::leak(Box::new(toml::from_str(text).expect("a table is checked before it is used")))
+        })
+    }
+}
+
+/// A table without the type of its rows.
+trait AnyTable: Sync {
+    /// Returns the name of the file, and the text that is built in.
+    fn built_in(&self) -> (&'static str, &'static str);
+    fn check(&self, text: &str) -> Result<(), toml::de::Error>;
+    fn forget(&self);
+}
+
+impl<T: DeserializeOwned + Sync> AnyTable for DatedTable<T> {
+    fn built_in(&self) -> (&'static str, &'static str) {
+        (self.name, self.built_in)
+    }
+
+    fn check(&self, text: &str) -> Result<(), toml::de::Error> {
+        toml::from_str::<T>(text).map(drop)
+    }
+
+    fn forget(&self) {
+        *lock(&self.parsed) = None;
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The checked text of a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableFile {
+    /// The name of the file, such as `bad_releases.toml`.
+    pub name: String,
+    /// Where the text comes from, for messages.
+    pub origin: String,
+    /// The day on which the table was last compared with its sources.
+    pub known_until: Date,
+    /// The text, with Unix line ends.
+    pub text: String,
+    rows: usize,
+}
+
+impl TableFile {
+    /// Checks a text for the table with this name. An error can have lines that start with `hint: `.
+    pub fn new(name: &str, origin: &str, text: &str) -> Result<TableFile, String> {
+        #[derive(Deserialize)]
+        struct Head {
+            known_until: Date,
+        }
+        let broken = |why: String| {
+            format!("cannot use the table `{name}` from {origin}: {why}\nhint: `kup tables` lists all tables")
+        };
+        let table = find(name).ok_or_else(|| broken("kup has no table with this name".to_string()))?;
+        let text = text.replace("\r\n", "\n");
+        let mistake = |e: toml::de::Error| broken(toml_mistake(&text, e.span(), e.message()));
+        let Head { known_until } = toml::from_str(&text).map_err(mistake)?;
+        table.check(&text).map_err(mistake)?;
+        let all: toml::Table = toml::from_str(&text).map_err(mistake)?;
+        let (keys, known) = (keys(&all), keys(&table.built_in().1.parse().unwrap_or_default()));
+        // The parser would skip a key with a typo, or one that only a newer kup understands.
+        if let Some(key) = keys.difference(&known).next() {
+            return Err(broken(format!("this version of kup does not know the key `{key}`")));
+        }
+        if let Some(key) = known.difference(&keys).find(|key| !key.contains("[]")) {
+            return Err(broken(format!("the key `{key}` is missing")));
+        }
+        let rows = all.values().filter_map(toml::Value::as_array).map(Vec::len).sum();
+        Ok(TableFile { name: name.to_string(), origin: origin.to_string(), known_until, text, rows })
+    }
+
+    /// Returns the table that this one replaces.
+    fn built_in(&self) -> TableFile {
+        built_in(find(&self.name).expect("`new` has found the name"))
+    }
+
+    /// Names the table with its date and its origin.
+    fn title(&self) -> String {
+        format!("the table `{}` of {} from {}", self.name, self.known_until, self.origin)
+    }
+}
+
+fn find(name: &str) -> Option<&'static dyn AnyTable> {
+    ALL.iter().copied().find(|table| table.built_in().0 == name)
+}
+
+fn built_in(table: &dyn AnyTable) -> TableFile {
+    let (name, text) = table.built_in();
+    TableFile::new(name, "kup itself", text).expect("a test reads all tables")
+}
+
+/// Returns the keys of a table at all depths, such as `newest` and `release[].from`.
+fn keys(table: &toml::Table) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for (key, value) in table {
+        let inner = value.as_table().into_iter().flat_map(keys).map(|inner| format!("{key}.{inner}"));
+        let rows = value.as_array().into_iter().flatten().filter_map(toml::Value::as_table);
+        found.extend(inner.chain(rows.flat_map(keys).map(|inner| format!("{key}[].{inner}"))));
+        found.insert(key.clone());
+    }
+    found
+}
+
+/// A choice of tables. By default, all are built in.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tables {
+    /// The tables that replace built-in ones, by their names.
+    pub newer: BTreeMap<String, TableFile>,
+    /// A sentence for each file that is older than the table in use.
+    pub unused: Vec<String>,
+}
+
+impl Tables {
+    /// Reads the `.toml` files of folders, and chooses the newest text of each table.
+    pub fn read(folders: &[PathBuf]) -> Result<Tables, String> {
+        let mut files = Vec::new();
+        for folder in folders {
+            files.extend(read_folder(folder)?);
+        }
+        files.sort_by_key(|file| std::cmp::Reverse(file.known_until));
+        let mut tables = Tables::default();
+        for file in files {
+            let other = tables.newer.get(&file.name).cloned();
+            let best = other.clone().unwrap_or_else(|| file.built_in());
+            if file.known_until < best.known_until {
+                tables.unused.push(format!(
+                    "{} is not used, because {} is newer",
+                    file.title(),
+                    best.title()
+                ));
+            } else if file.text == best.text {
+                continue;
+            } else if other.is_some() {
+                let hint = "hint: remove one of them, or give the right one a later `known_until`";
+                return Err(format!("{} differs from {}\n{hint}", file.title(), best.title()));
+            } else {
+                tables.newer.insert(file.name.clone(), file);
+            }
+        }
+        Ok(tables)
+    }
+
+    /// Returns the choice of this process.
+    pub fn in_use() -> Tables {
+        lock(&IN_USE).clone()
+    }
+
+    /// Lets all verbs of this process read these tables from now on.
+    pub fn activate(self) {
+        let before = std::mem::replace(&mut *lock(&IN_USE), self.clone());
+        if before.newer != self.newer {
+            ALL.iter().for_each(|table| table.forget());
+        }
+    }
+
+    /// Returns each table, whether it is built in or not.
+    pub fn all(&self) -> Vec<TableFile> {
+        let chosen = |table: &&dyn AnyTable| self.newer.get(table.built_in().0).cloned();
+        ALL.iter().map(|table| chosen(table).unwrap_or_else(|| built_in(*table))).collect()
+    }
+
+    /// Returns the texts of the tables that are not built in, by their names. A plan keeps them.
+    pub fn texts(&self) -> BTreeMap<String, String> {
+        self.newer.iter().map(|(name, file)| (name.clone(), file.text.clone())).collect()
+    }
+
+    /// Returns a sentence for each table that is not built in, and for each file that is not used.
+    pub fn notes(&self) -> Vec<String> {
+        let used = self.newer.values().map(|file| match file.built_in().rows {
+            rows if file.rows < rows => format!(
+                "kup uses {}; it replaces the whole built-in table, and has only {} of {rows} rows",
+                file.title(),
+                file.rows
+            ),
+            _ => format!("kup uses {}", file.title()),
+        });
+        used.chain(self.unused.iter().cloned()).collect()
+    }
+}
+
+fn read_folder(folder: &Path) -> Result<Vec<TableFile>, String> {
+    let failed =
+        |path: &Path, e: std::io::Error| format!("cannot read tables from `{}`: {e}", path.display());
+    let origin = format!("`{}`", folder.display());
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
+        let entry = entry.map_err(|e| failed(folder, e))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.ends_with(".toml") && !name.starts_with('.') {
+            let text = runtime::file::read_text(&entry.path()).map_err(|e| failed(&entry.path(), e))?;
+            files.push(TableFile::new(&name, &origin, &text)?);
+        }
+    }
+    if files.is_empty() {
+        return Err(format!("{origin} has no table\nhint: `kup tables` lists the names of the files"));
+    }
+    files.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAME: &str = "bad_releases.toml";
+
+    fn dated(day: &str) -> String {
+        let own = built_in(find(NAME).unwrap());
+        own.text.replace(&own.known_until.to_string(), day)
+    }
+
+    /// Reads one folder for each text.
+    fn read(texts: &[&str]) -> Result<Tables, String> {
+        let folders: Vec<_> = texts.iter().map(|_| tempfile::tempdir().unwrap()).collect();
+        for (folder, text) in folders.iter().zip(texts) {
+            std::fs::write(folder.path().join(NAME), text).unwrap();
+        }
+        Tables::read(&folders.iter().map(|folder| folder.path().to_path_buf()).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_newest_table_is_chosen_and_older_ones_are_named() {
+        let tables = read(&[&dated("2090-01-01"), &dated("2091-01-01"), &dated("2001-01-01")]).unwrap();
+        assert_eq!(tables.newer[NAME].known_until.to_string(), "2091-01-01");
+        assert_eq!(tables.unused.len(), 2);
+        let old = read(&[&dated("2001-01-01")]).unwrap();
+        assert!(old.newer.is_empty() && old.notes()[0].contains("from kup itself is newer"), "{old:?}");
+    }
+
+    #[test]
+    fn a_copy_of_a_built_in_table_changes_nothing() {
+        let copy = format!("\u{feff}{}", find(NAME).unwrap().built_in().1.replace('\n', "\r\n"));
+        assert_eq!(read(&[&copy]), Ok(Tables::default()));
+    }
+
+    #[test]
+    fn a_broken_table_is_refused_with_the_cause() {
+        let new = dated("2090-01-01");
+        for (text, cause) in [
+            (new.replace("\"refuse\"", "\"never\""), "unknown variant `never`"),
+            (new.replace("known_until", "until"), "missing field `known_until`"),
+            (format!("{new}\n[[relase]]\n"), "does not know the key `relase`"),
+            (format!("{new}\n[[release"), "line "),
+        ] {
+            let error = read(&[&text]).unwrap_err();
+            assert!(error.contains(cause) && error.contains(NAME), "{error}");
+        }
+        assert!(read(&[&new, &format!("{new}# other\n")]).unwrap_err().contains("differs from"));
+    }
+
+    #[test]
+    fn a_table_with_fewer_rows_is_named() {
+        let short = read(&["known_until = \"2090-01-01\"\nnewest = \"v1.40\"\nrelease = []\n"]).unwrap();
+        assert!(short.notes()[0].contains("has only 0 of"), "{:?}", short.notes());
+    }
+}
