@@ -7,6 +7,7 @@ mod doc;
 mod fleet;
 mod lsp;
 mod mcp;
+mod package;
 pub mod plan;
 mod record;
 mod rehearsal;

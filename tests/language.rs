@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{Kup, repository};
+use crate::support::{Kup, Ran, repository};
 
 /// What the examples of the reference need in a test, by their title. All other examples need nothing.
 const NEEDS: [(&str, &str); 4] = [
@@ -141,4 +141,78 @@ fn lines_of_older_tests_keep_their_meaning() {
                 test \"asks\" {\n  approve \"really?\"\n  answer \"x\"\n  expect paused \"really?\"\n  expect no run command ran\n}\n\n\
                 test \"joins\" {\n  join worker on=first(workers)\n  expect done\n  expect join on w1 ran\n}\n";
     Kup::new().with("lib.kup", text).run("test lib.kup").exits(0).says("2 passed");
+}
+
+/// Runs a command on the playbook `book.kup` with these lines.
+fn with_lines(lines: &str, command: &str) -> Ran {
+    Kup::new().with("book.kup", format!("playbook \"p\"\n{lines}\n")).run(command)
+}
+
+#[test]
+fn a_node_in_quotes_is_checked_like_a_node_without_them() {
+    for name in ["w9", "\"w9\""] {
+        let lines = format!("param x: node = {name}\nstage s {{ run command \"echo ${{x}}\" on=local }}");
+        let ran = with_lines(&lines, "plan book.kup --sim hosts:w1");
+        ran.exits(2).says("the default of `x` has no value here: there is no node `w9`");
+    }
+    let local = "param x: node = \"local\"\nstage s { run command \"date\" on=x }";
+    with_lines(local, "plan book.kup --sim hosts:w1").exits(0);
+}
+
+#[test]
+fn a_batch_includes_control_plane_nodes_if_it_only_writes_harmless_files() {
+    for (steps, is_serial) in [
+        ("write file \"/etc/motd\" text=\"x\"", false),
+        ("write file \"/etc/kubernetes/audit.yaml\" text=\"x\"", true),
+        ("write file \"/etc/motd\" text=\"x\"\n run command \"date\"", true),
+    ] {
+        let lines = format!("stage s {{ each node in nodes batch=100% {{ {steps} }} }}");
+        let plan = with_lines(&lines, "plan book.kup --sim 1+1@v1.33.4").exits(0);
+        assert_eq!(plan.stderr.contains("go one at a time"), is_serial, "{steps}\n{}", plan.stderr);
+    }
+}
+
+#[test]
+fn a_log_does_not_repeat_a_long_command_line() {
+    let lines =
+        format!("stage s {{ each node in nodes {{ run command \"true {}end\" }} }}", "word ".repeat(30));
+    let ran = with_lines(&lines, "run book.kup --sim hosts:a --yes")
+        .exits(0)
+        .prints("done run command \"true word");
+    assert_eq!(ran.stdout.matches("word end").count(), 1, "{}", ran.stdout);
+}
+
+#[test]
+fn a_step_can_say_that_it_needs_no_undo() {
+    for (block, code) in
+        [("", 2), ("{ allow no-undo \"a cache\" }", 0), ("{ allow undo-or-say-so \"a cache\" }", 0)]
+    {
+        let lines = format!("stage s {{ run command \"x\" on=local {block} }}\non failure {{ rollback }}");
+        let ran = with_lines(&lines, "check book.kup --deny warnings").exits(code);
+        assert_eq!(ran.stderr.contains("`allow no-undo \"reason\"`"), code == 2, "{}", ran.stderr);
+    }
+}
+
+#[test]
+fn what_authors_guess_works_or_is_explained() {
+    with_lines("stage s { etcd snapshot into=\"./s\" }", "check book.kup").exits(0);
+    with_lines("task a ()\n{\n run command \"x\" on=local\n}\nstage s { a }", "check book.kup").exits(0);
+    for (lane, hint) in [
+        ("workers order by is controller(node) { drain }", "must be one word"),
+        ("workers { run command \"x\" register=a }", "`let NAME = STEP`"),
+        ("workers { run command \"x\" ignore_errors=true }", "`|| true`"),
+        ("workers { drain force=true }", "`unmanaged=delete`"),
+        ("control_plane batch=3 { run command \"x\" }", "`batch` has no effect"),
+    ] {
+        with_lines(&format!("stage s {{ each node in {lane} }}"), "check book.kup").says(hint);
+    }
+}
+
+#[test]
+fn a_step_can_depend_on_whether_a_file_has_changed() {
+    let lines = "stage s { each node in nodes {\n let first = write file \"/etc/motd\" text=\"x\"\n \
+                 when first.changed { run command \"echo one\" }\n let again = write file \"/etc/motd\" text=\"x\"\n \
+                 when again.changed { run command \"echo two\" }\n} }";
+    let ran = with_lines(lines, "run book.kup --sim hosts:a --yes").exits(0);
+    ran.prints("done run command \"echo one\"").prints("skipped run command \"echo two\"");
 }

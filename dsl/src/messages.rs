@@ -190,6 +190,9 @@ impl Problem {
                 "put the `{` at the end of this line".into()
             }
             Problem::InvalidClause(word) => format!("`{word}`: {}", describe("word", word)?),
+            Problem::UnknownModule { path, .. } if path.starts_with("lib/") => {
+                "`kup add URL@TAG` adds a package to lib/ and kup.lock; `--path` gives the folder of a library".into()
+            }
             Problem::UnknownModule { path, .. } if !path.starts_with('.') && !path.starts_with("std/") => {
                 format!(
                     "write `./{path}` for a file in the same folder; `--path` gives the folder of a library"

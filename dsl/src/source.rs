@@ -18,6 +18,13 @@ pub trait Loader {
         Vec::new()
     }
 
+    /// Returns the way from the folder of a playbook to a file that one of its modules names, if this file is next to the
+    /// module.
+    fn file_of_module(&self, playbook: &str, module: &str, path: &str) -> Option<String> {
+        let _ = (playbook, module, path);
+        None
+    }
+
     /// Checks a script, which is written in another language. The script can use the variables in `names`.
     /// The default implementation accepts every script.
     fn script(&self, text: &str, names: &[&str]) -> Result<(), BadScript> {

@@ -50,7 +50,8 @@ fn of_arguments<'a>(files: &'a LocalFiles, args: &'a Arguments) -> impl Iterator
     args.values().flat_map(items).filter_map(Value::as_text).filter(|text| files.hashes.contains_key(*text))
 }
 
-fn items(value: &Value) -> &[Value] {
+/// Returns the items of a list, or the value itself.
+pub fn items(value: &Value) -> &[Value] {
     match value {
         Value::List(items) => items,
         value => std::slice::from_ref(value),

@@ -288,6 +288,36 @@ pub(crate) enum Command {
         #[command(subcommand)]
         action: FleetAction,
     },
+    /// Copies a package from git into lib/, and writes its hashes into kup.lock.
+    Add {
+        /// The repository and its tag, branch or commit; `URL//FOLDER@TAG` takes only a folder.
+        #[arg(value_name = "URL@TAG")]
+        source: String,
+        /// The folder in lib/ [default: the last part of the address].
+        #[arg(long)]
+        name: Option<String>,
+    },
+    /// Updates packages; first shows what changes in their files and in your plans.
+    Update(crate::commands::update::UpdateArgs),
+    /// Removes a package from lib/ and kup.lock.
+    Remove {
+        /// The package.
+        name: String,
+        /// Does not ask before the change.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Lists the dated tables, such as bad releases, or takes newer ones.
+    Tables {
+        /// A folder or `URL@TAG` with newer tables; kup copies them into lib/tables.
+        source: Option<String>,
+        /// Writes the built-in tables into a folder.
+        #[arg(long, value_name = "DIR", conflicts_with = "source")]
+        write: Option<PathBuf>,
+        /// Does not ask before it replaces lib/tables.
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Prints a page of the documentation, a verb, a module or a playbook; without a topic, a list of them.
     Doc {
         /// A page, e.g. `troubleshooting`; a verb, e.g. `kubeadm upgrade apply`; a module, e.g. `std/kubeadm`;

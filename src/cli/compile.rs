@@ -6,12 +6,12 @@ use dsl::source::{BadScript, LoadError, Loader, Sources};
 use dsl::{Checked, check_any};
 use engine::hash::Sha256;
 use runtime::script;
-use stdlib::tables::Tables;
 
+use crate::cli::config::{folder_of, normalized, relative, short};
 use crate::cli::error::Error;
-use crate::cli::exit::Exit;
 use crate::cli::loader;
 use crate::cli::shipped;
+use crate::package::{Project, tables};
 
 /// Loads unsaved texts first, then shipped modules and playbooks from the binary, and then files from disk.
 pub(crate) struct Files<'l, U> {
@@ -19,6 +19,33 @@ pub(crate) struct Files<'l, U> {
     pub(crate) unsaved: U,
     /// The folders of the libraries.
     pub(crate) libraries: &'l [PathBuf],
+    /// The packages.
+    pub(crate) project: Project,
+}
+
+impl<U> Files<'_, U> {
+    /// Returns the file of a playbook or a module.
+    fn find(&self, path: &str) -> Result<PathBuf, LoadError> {
+        let mut files: Vec<PathBuf> = match path.ends_with(".kup") || path.starts_with("std/") {
+            true => vec![PathBuf::from(path)],
+            // A module of a library or a package, such as `lib/x`.
+            false if path.split('/').any(|part| matches!(part, "" | "." | "..")) => Vec::new(),
+            false => {
+                let locked = Some(short(self.project.root.join(format!("{path}.kup"))));
+                let locked = locked.filter(|file| self.project.package_of(file).is_some());
+                self.libraries.iter().map(|dir| dir.join(format!("{path}.kup"))).chain(locked).collect()
+            }
+        };
+        files.retain(|file| self.project.locate(file).exists());
+        files.dedup_by_key(|file| normalized(file));
+        match files.as_slice() {
+            [] => Err(LoadError::NotFound),
+            [file] => Ok(file.clone()),
+            [first, second, ..] => {
+                Err(LoadError::Io(format!("it is both `{}` and `{}`", first.display(), second.display())))
+            }
+        }
+    }
 }
 
 impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
@@ -26,20 +53,19 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
         if let Some(text) = (self.unsaved)(path).or_else(|| shipped::text(path).map(str::to_string)) {
             return Ok(text);
         }
-        let files = match path.ends_with(".kup") || path.starts_with("std/") {
-            true => vec![PathBuf::from(path)],
-            // A module of a library, such as `lib/x`.
-            false if path.split('/').any(|part| matches!(part, "" | "." | "..")) => Vec::new(),
-            false => self.libraries.iter().map(|dir| dir.join(format!("{path}.kup"))).collect(),
-        };
-        let files: Vec<PathBuf> = files.into_iter().filter(|file| file.exists()).collect();
-        match files.as_slice() {
-            [] => Err(LoadError::NotFound),
-            [file] => loader::read(file, loader::PLAYBOOK).map_err(|e| LoadError::Io(e.message)),
-            [first, second, ..] => {
-                Err(LoadError::Io(format!("it is both `{}` and `{}`", first.display(), second.display())))
-            }
+        let file = self.project.locate(&self.find(path)?);
+        loader::read(&file, loader::PLAYBOOK).map_err(|e| LoadError::Io(e.message))
+    }
+
+    /// Outside of a package, a file next to the playbook comes first.
+    fn file_of_module(&self, playbook: &str, module: &str, path: &str) -> Option<String> {
+        if shipped::text(module).is_some() || Path::new(path).is_absolute() {
+            return None;
         }
+        let (module, folder) = (self.find(module).ok()?, folder_of(Path::new(playbook)).ok()?);
+        let (file, folder) = (normalized(&module.parent()?.join(path)), folder.canonicalize().ok()?);
+        let comes_first = self.project.package_of(&module).is_some() || !folder.join(path).exists();
+        (comes_first && self.project.locate(&file).is_file()).then(|| relative(&folder, &file))
     }
 
     fn shipped(&self) -> Vec<&'static str> {
@@ -51,31 +77,38 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
     }
 }
 
-/// Lets this process use the tables in the folder `$KUP_TABLES`, if they are newer than the built-in ones.
-pub(crate) fn use_tables() -> Result<(), Error> {
-    let folder = std::env::var_os("KUP_TABLES").filter(|folder| !folder.is_empty()).map(PathBuf::from);
-    Tables::read(folder.as_slice()).map(Tables::activate).map_err(|why| Error::from_text(Exit::Usage, &why))
+/// Verifies the packages of a playbook, and lets this process use their tables.
+pub(crate) fn open_project(playbook: &Path) -> Result<Project, Error> {
+    let project = Project::of(playbook)?;
+    project.verify()?;
+    tables::read(&project)?.activate();
+    Ok(project)
 }
 
-/// Reads and checks a playbook and all modules that it uses, and chooses its tables.
+/// Reads and checks a playbook and all modules that it uses, after [`open_project`].
 pub(crate) fn read(path: &Path, libraries: &[PathBuf]) -> Result<Checked, Error> {
-    use_tables()?;
+    let project = open_project(path)?;
     match shipped::find(path) {
         Some(playbook) => {
             let playbook = playbook?;
             // A module can have the same name. The path ends with `.kup` to distinguish them.
-            Ok(check(Path::new(&playbook.path()), playbook.text, libraries))
+            Ok(check_in(project, Path::new(&playbook.path()), playbook.text, libraries))
         }
-        None => Ok(check(path, &loader::read(path, loader::PLAYBOOK)?, libraries)),
+        None => Ok(check_in(project, path, &loader::read(path, loader::PLAYBOOK)?, libraries)),
     }
 }
 
-/// Checks a text as the content of a file.
+/// Checks a text as the content of a file. This does not verify its packages.
 pub(crate) fn check(path: &Path, text: &str, libraries: &[PathBuf]) -> Checked {
+    check_in(Project::of(path).unwrap_or_default(), path, text, libraries)
+}
+
+/// Does the same as [`check`], with the packages of a certain project.
+pub(crate) fn check_in(project: Project, path: &Path, text: &str, libraries: &[PathBuf]) -> Checked {
     // The path is only shown in messages, so invalid UTF-8 can be replaced.
     let name = path.to_string_lossy();
     let unsaved = |path: &str| (path == name).then(|| text.to_string());
-    check_any(&name, &Files { unsaved, libraries }, stdlib::PRELUDE)
+    check_any(&name, &Files { unsaved, libraries, project }, stdlib::PRELUDE)
 }
 
 /// Returns the digest of the user's own playbook and modules, or an empty text if there are none. Those of kup may change

@@ -1,6 +1,6 @@
 //! The global options, the output and the settings from the user's environment, which all commands share.
 
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use runtime::journal::Store;
 use runtime::lock::LockOwner;
@@ -62,6 +62,27 @@ pub(crate) fn folder_of(file: &Path) -> Result<PathBuf, Error> {
 pub(crate) fn short(path: PathBuf) -> PathBuf {
     let here = absolute(Path::new(".")).unwrap_or_default();
     path.strip_prefix(&here).map(Path::to_path_buf).unwrap_or(path)
+}
+
+/// Makes a path absolute and removes each `..`, without a look at the disk.
+pub(crate) fn normalized(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in absolute(path).unwrap_or_default().components() {
+        if part == Component::ParentDir {
+            plain.pop();
+        } else {
+            plain.push(part);
+        }
+    }
+    plain
+}
+
+/// Returns the way from a folder to a path, which starts with `./` or `../`. Both must be [`normalized`].
+pub(crate) fn relative(folder: &Path, path: &Path) -> String {
+    let mut above = folder.ancestors().enumerate();
+    let (up, rest) =
+        above.find_map(|(up, above)| Some((up, path.strip_prefix(above).ok()?))).unwrap_or((0, path));
+    format!("{}{}", if up == 0 { "./".to_string() } else { "../".repeat(up) }, rest.display())
 }
 
 /// Returns the user and the host, for the journal and the lock.

@@ -78,6 +78,9 @@ fn is_stdin(file: &Path) -> bool {
 
 /// Reads and checks a file. With `--fix`, fixes it first.
 fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>), Error> {
+    if is_stdin(file) || args.fix {
+        compile::open_project(file)?;
+    }
     match (is_stdin(file), args.fix) {
         (true, true) => {
             Err(Error::usage("`--fix` cannot write to stdin").hint("name the file instead of `-`"))

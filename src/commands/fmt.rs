@@ -15,6 +15,7 @@ use crate::cli::error::Error;
 use crate::cli::escape::printable;
 use crate::cli::exit::Exit;
 use crate::cli::loader::{PLAYBOOK, STDIN, playbooks, read, stdin};
+use crate::package::Project;
 use crate::report::{count, diagnostics_line, formatted_line};
 
 /// Formats files and all `.kup` files in folders. With `check`, only reports the files that would change.
@@ -22,6 +23,10 @@ pub(crate) fn fmt(console: Console, paths: &[PathBuf], check: bool) -> Result<Ex
     let mut wrong = false;
     for path in paths {
         for file in playbooks(path)? {
+            // A formatted file of a package would differ from kup.lock.
+            if file != *path && Project::of(&file).is_ok_and(|project| project.package_of(&file).is_some()) {
+                continue;
+            }
             wrong |= !one(console, &file, check).inspect_err(|error| console.error(error)).unwrap_or(false);
         }
     }

@@ -1,5 +1,6 @@
 //! The commands of kup, with one module for each command or group of similar commands.
 
+mod add;
 mod approve;
 mod capture;
 mod check;
@@ -24,6 +25,7 @@ mod show;
 mod status;
 mod takeover;
 mod test;
+pub(crate) mod update;
 mod watch;
 mod why;
 
@@ -38,6 +40,12 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {
         Command::Check(args) => check::check(cli.console, &args),
         Command::Fmt { paths, check } => fmt::fmt(cli.console, &paths, check),
         Command::New(args) => new::new(cli, &args),
+        Command::Add { source, name } => add::add(cli.console, &source, name.as_deref()),
+        Command::Update(args) => update::update(cli.console, &args),
+        Command::Remove { name, yes } => update::remove(cli.console, &name, yes),
+        Command::Tables { source: Some(source), yes, .. } => add::add_tables(cli.console, &source, yes),
+        Command::Tables { write: Some(folder), .. } => add::write_tables(cli.console, &folder),
+        Command::Tables { .. } => add::list_tables(cli.console),
         Command::Plan { args, markdown, untrusted } => plan::plan(cli, &args, markdown, untrusted),
         Command::Rehearse(args) => rehearse::rehearse(cli, &args),
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),

@@ -59,10 +59,15 @@ impl Workspace {
 
     /// Returns the text after applying the same fixes as `kup check --fix`.
     fn fixed(&self, document: &Document) -> String {
-        let (path, others) = (self.path(&document.uri), self.files());
+        let path = self.path(&document.uri);
+        let others = self.files(&path);
         let check = |text: &str| {
             let unsaved = |of: &str| if of == path { Some(text.to_string()) } else { others.load(of).ok() };
-            dsl::check_any(&path, &Files { unsaved, libraries: &[] }, stdlib::PRELUDE)
+            dsl::check_any(
+                &path,
+                &Files { unsaved, libraries: &[], project: Default::default() },
+                stdlib::PRELUDE,
+            )
         };
         fix(document.text().to_string(), check).text
     }

@@ -88,7 +88,8 @@ impl Workspace {
     pub(crate) fn rename(&self, params: RenameParams) -> Result<Option<WorkspaceEdit>, RenameError> {
         let RenameParams { text_document_position: at, new_name, .. } = params;
         let Some((analysis, document, byte)) = self.position(&at) else { return Ok(None) };
-        let spans = analysis.rename(byte, &new_name, &self.files())?;
+        let spans =
+            analysis.rename(byte, &new_name, &self.files(analysis.sources().path(dsl::span::FileId(0))))?;
         let edit = |span| TextEdit::new(document.range_of(span), new_name.clone());
         Ok(Some(edits(document, spans.into_iter().map(edit).collect())))
     }

@@ -16,6 +16,7 @@ use super::document::Document;
 use super::module_cache::ModuleCache;
 use super::uri;
 use crate::cli::compile::Files;
+use crate::package::Project;
 use crate::plan::example_clusters;
 
 /// The size in bytes up to which a playbook is planned after each change, to find broken laws. `kup check` judges larger
@@ -38,9 +39,10 @@ pub(crate) struct Workspace {
     pub(super) related: bool,
 }
 
-/// Returns the loader for the open documents and all files.
-fn files(open: &BTreeMap<String, Document>) -> impl Loader {
-    Files { unsaved: move |path: &str| Some(open.get(path)?.text().to_string()), libraries: &[] }
+/// Returns the loader for the open documents and all files, with the packages of the file `root`.
+fn files<'o>(open: &'o BTreeMap<String, Document>, root: &str) -> impl Loader + use<'o> {
+    let project = Project::of(root.as_ref()).unwrap_or_default();
+    Files { unsaved: move |path: &str| Some(open.get(path)?.text().to_string()), libraries: &[], project }
 }
 
 impl Workspace {
@@ -69,8 +71,8 @@ impl Workspace {
     }
 
     /// Returns the loader for all texts.
-    pub(crate) fn files(&self) -> impl Loader {
-        files(&self.open)
+    pub(crate) fn files(&self, root: &str) -> impl Loader + use<'_> {
+        files(&self.open, root)
     }
 
     /// Opens a document.
@@ -118,7 +120,7 @@ impl Workspace {
         for root in stale.iter().filter(|path| self.open.contains_key(*path)) {
             let analysis = self.analyses.entry(root.clone());
             let analysis = analysis.or_insert_with(|| Analysis::new(root, stdlib::PRELUDE));
-            analysis.read(&files(&self.open));
+            analysis.read(&files(&self.open, root));
             let text = self.open.get(root).map_or("", Document::text);
             if let Some(program) = analysis.program().filter(|_| text.len() < MAX_JUDGED_SIZE) {
                 let broken = example_clusters::judge(program);

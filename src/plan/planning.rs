@@ -115,6 +115,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let origins = params::origins(program, given).into_iter();
     plan.origins = origins.map(|(name, origin)| (name, origin.to_string())).collect();
     plan.accepted = accepted;
+    plan.files.tables = stdlib::tables::Tables::in_use().texts();
     if needs_sudo {
         let closed = stdlib::sudo::nodes_without_root(ports, &plan, &inventory).await;
         if !closed.is_empty() {

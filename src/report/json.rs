@@ -66,6 +66,9 @@ struct PlanLine {
     /// The steps that kup cannot judge, one for each line of the playbook.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     unjudged: Vec<UnjudgedLine>,
+    /// The dated tables that are not built in.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tables: Vec<crate::package::tables::TableLine>,
     /// The nodes that the run leaves out.
     left_out: Vec<String>,
     /// The only nodes for which an `each` has lanes.
@@ -187,6 +190,7 @@ pub(crate) fn plan_line(
         violations: violations.iter().map(|broken| ViolationLine::new(plan, sources, broken)).collect(),
         allowed: laws::allowed(plan).into_iter().map(AllowedLine::from).collect(),
         unjudged: unjudged.collect(),
+        tables: stdlib::tables::Tables::in_use().newer.values().map(Into::into).collect(),
         left_out: session.inventory.excluded.clone(),
         only: session.inventory.only.clone(),
         questions: questions.collect(),

@@ -1,7 +1,7 @@
 //! The events of a run as text, in two styles. A person at a terminal gets a heading for each stage and a row for
 //! each step that ended, waits or failed. Pipes and CI get one line for each event.
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 use engine::event::{Event, Failure, Fired, HookEnd};
 use engine::finding::Accepted;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
@@ -40,7 +40,15 @@ impl Report for Text {
         };
         let of_step = |id: &StepId, mark: Mark, row: &str, word: &str, text: &str| {
             let step = plan.step(*id);
-            let name = one_line(&step.text);
+            // A log has the whole command line where the step begins or fails.
+            let repeats =
+                matches!(word, "waits" | "slow" | "retries") || (is_log && matches!(word, "done" | "ok"));
+            let is_long = matches!(step.kind, Kind::Command | Kind::Query) && step.text.chars().count() > 120;
+            let name = one_line(&if repeats && is_long {
+                format!("{:.60}...", step.text)
+            } else {
+                step.text.clone()
+            });
             let (row, text) = (joined(&name, "  ", row), joined(&name, ": ", text));
             entry(step.node.as_deref().unwrap_or("-"), mark, &row, word, &text)
         };

@@ -183,6 +183,7 @@ pub(crate) fn resume(
     mut inputs: Vec<Input>,
     claim: Claim,
 ) -> Result<Exit, Error> {
+    crate::package::tables::use_those_of_run(cli.console, &saved.stored);
     let environment = Environment::of(&saved)?;
     environment.block_on(async {
         let secrets = secrets(&saved.stored.playbook_dir);

@@ -55,6 +55,7 @@ impl RunRequest {
         let params = params::read(&args)?;
         let accepted = accept::read(&args.accept, &args.why)?;
         let checked = compile::read(file, &args.path)?;
+        crate::package::tables::print(cli.console, &stdlib::tables::Tables::in_use());
         diagnostics::print(cli.console, &checked.sources, &checked.diagnostics);
         let Some(program) = checked.program else {
             return Err(match checked.diagnostics.is_empty() {

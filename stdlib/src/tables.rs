@@ -33,6 +33,8 @@ static ALL: &[&dyn AnyTable] = &[
     &release::RELEASES,
 ];
 
+const EXAMPLES: &str = "hint: `kup tables --write DIR` writes the built-in tables, as examples";
+
 static IN_USE: Mutex<Tables> = Mutex::new(Tables { newer: BTreeMap::new(), unused: Vec::new() });
 
 /// Declares the table of a file in the folder of the caller. Add it to [`ALL`].
@@ -116,9 +118,7 @@ impl TableFile {
         struct Head {
             known_until: Date,
         }
-        let broken = |why: String| {
-            format!("cannot use the table `{name}` from {origin}: {why}\nhint: `kup tables` lists all tables")
-        };
+        let broken = |why: String| format!("cannot use the table `{name}` from {origin}: {why}\n{EXAMPLES}");
         let table = find(name).ok_or_else(|| broken("kup has no table with this name".to_string()))?;
         let text = text.replace("\r\n", "\n");
         let mistake = |e: toml::de::Error| broken(toml_mistake(&text, e.span(), e.message()));
@@ -179,11 +179,12 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// Reads the `.toml` files of folders, and chooses the newest text of each table.
-    pub fn read(folders: &[PathBuf]) -> Result<Tables, String> {
+    /// Reads the `.toml` files of folders, and chooses the newest text of each table. Each folder comes with its path for
+    /// messages, which differs while a package is in a temporary folder.
+    pub fn read(folders: &[(PathBuf, PathBuf)]) -> Result<Tables, String> {
         let mut files = Vec::new();
-        for folder in folders {
-            files.extend(read_folder(folder)?);
+        for (folder, shown) in folders {
+            files.extend(read_folder(folder, shown)?);
         }
         files.sort_by_key(|file| std::cmp::Reverse(file.known_until));
         let mut tables = Tables::default();
@@ -232,24 +233,28 @@ impl Tables {
         self.newer.iter().map(|(name, file)| (name.clone(), file.text.clone())).collect()
     }
 
-    /// Returns a sentence for each table that is not built in, and for each file that is not used.
+    /// Returns a sentence for each table that is not built in.
     pub fn notes(&self) -> Vec<String> {
-        let used = self.newer.values().map(|file| match file.built_in().rows {
+        let note = |file: &TableFile| match file.built_in().rows {
             rows if file.rows < rows => format!(
                 "kup uses {}; it replaces the whole built-in table, and has only {} of {rows} rows",
                 file.title(),
                 file.rows
             ),
             _ => format!("kup uses {}", file.title()),
-        });
-        used.chain(self.unused.iter().cloned()).collect()
+        };
+        self.newer.values().map(note).collect()
     }
 }
 
-fn read_folder(folder: &Path) -> Result<Vec<TableFile>, String> {
-    let failed =
-        |path: &Path, e: std::io::Error| format!("cannot read tables from `{}`: {e}", path.display());
-    let origin = format!("`{}`", folder.display());
+fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, String> {
+    let failed = |path: &Path, e: std::io::Error| {
+        format!(
+            "cannot read tables from `{}`: {e}\nhint: check `$KUP_TABLES`, and the files in this folder",
+            path.display()
+        )
+    };
+    let origin = format!("`{}`", shown.display());
     let mut files = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
         let entry = entry.map_err(|e| failed(folder, e))?;
@@ -260,7 +265,7 @@ fn read_folder(folder: &Path) -> Result<Vec<TableFile>, String> {
         }
     }
     if files.is_empty() {
-        return Err(format!("{origin} has no table\nhint: `kup tables` lists the names of the files"));
+        return Err(format!("{origin} has no table\n{EXAMPLES}"));
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(files)
@@ -283,7 +288,7 @@ mod tests {
         for (folder, text) in folders.iter().zip(texts) {
             std::fs::write(folder.path().join(NAME), text).unwrap();
         }
-        Tables::read(&folders.iter().map(|folder| folder.path().to_path_buf()).collect::<Vec<_>>())
+        Tables::read(&folders.iter().map(|folder| (folder.path().into(), "here".into())).collect::<Vec<_>>())
     }
 
     #[test]
@@ -292,7 +297,7 @@ mod tests {
         assert_eq!(tables.newer[NAME].known_until.to_string(), "2091-01-01");
         assert_eq!(tables.unused.len(), 2);
         let old = read(&[&dated("2001-01-01")]).unwrap();
-        assert!(old.newer.is_empty() && old.notes()[0].contains("from kup itself is newer"), "{old:?}");
+        assert!(old.newer.is_empty() && old.unused[0].contains("from kup itself is newer"), "{old:?}");
     }
 
     #[test]

@@ -46,6 +46,7 @@ mod notify;
 mod operator_commands;
 mod os_patch;
 mod other_playbooks;
+mod packages;
 mod parameters;
 mod plan_output;
 mod provider_limits;

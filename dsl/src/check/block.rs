@@ -342,7 +342,11 @@ impl<'a> Checker<'a> {
                     false
                 }
                 PolicyKind::Allow(law, reason) => {
-                    let name = self.name(*law, Meaning::Law);
+                    let name = match self.name(*law, Meaning::Law) {
+                        // Plans and journals keep the name of the law.
+                        "no-undo" => "undo-or-say-so",
+                        name => name,
+                    };
                     if !LAWS.contains(&name) {
                         let problem = Problem::UnknownLaw(name.to_string()).at(*law);
                         self.found.push(problem.suggest(name, LAWS.iter().copied()));

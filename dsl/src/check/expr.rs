@@ -91,6 +91,11 @@ impl<'a> Checker<'a> {
             ast::ExprKind::Endless => return Err(Problem::TooLong.at(span)),
             ast::ExprKind::Quantity => self.quantity(span, want)?,
             ast::ExprKind::Version => self.version(frame, span, want)?,
+            ast::ExprKind::Text(text) if frame.module > 0 && want.map(Type::bare) == Some(&Type::Path) => {
+                let module = &self.loaded.modules[frame.module].path;
+                let own = self.loader.file_of_module(&self.root().path, module, text);
+                literal(Value::Text(own.unwrap_or_else(|| text.clone())), Type::Text, span)
+            }
             ast::ExprKind::Text(text) => literal(Value::Text(text.clone()), Type::Text, span),
             ast::ExprKind::Interpolated(parts) => {
                 let parts = parts.iter().map(|p| self.expr(frame, p, None)).collect();
@@ -372,9 +377,11 @@ impl<'a> Checker<'a> {
             |item: &ast::Item| matches!(item, ast::Item::Param(param) if self.text(param.name) == name);
         let is_known =
             is_taken(name) || self.broken_names.contains(name) || self.root().ast.items.iter().any(is_param);
-        if is_known || *ty.bare() != Type::Node || !matches!(written.kind, ast::ExprKind::Word) {
-            return self.expr(&Frame::default(), written, Some(ty));
-        }
+        let name = match &written.kind {
+            ast::ExprKind::Word if *ty.bare() == Type::Node && !is_known => name,
+            ast::ExprKind::Text(name) if *ty.bare() == Type::Node && name != LOCAL => name.as_str(),
+            _ => return self.expr(&Frame::default(), written, Some(ty)),
+        };
         let call = |func, of, ty| Expr { kind: ExprKind::Call(func, vec![of]), ty, span };
         let nodes = call(Func::Nodes, literal(Value::Text(name.to_string()), Type::Text, span), Type::Nodes);
         Ok(call(Func::First, nodes, Type::Node))

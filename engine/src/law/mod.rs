@@ -251,7 +251,7 @@ impl Judge<'_> {
             let Undo::OneWay(why) = &step.undo else { continue };
             if step.changes() && self.is_new(id, Law::UndoOrSaySo) {
                 let text = format!("after `{}`, a rollback is impossible: {why}", step.action);
-                let fix = "add an `undo` block to the step, or `allow undo-or-say-so \"reason\"`";
+                let fix = "add an `undo` block to the step, or `allow no-undo \"reason\"`";
                 self.report(Law::UndoOrSaySo, id, &[id], text, fix);
             }
         }

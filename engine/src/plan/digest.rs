@@ -22,11 +22,14 @@ pub struct LocalFiles {
     /// Whether a step refuses a file that has changed, because the user has asked for exactly this plan.
     #[serde(default)]
     pub are_fixed: bool,
+    /// The texts of the dated tables that replace built-in ones, by their names. A resumed run uses them again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tables: BTreeMap<String, String>,
 }
 
 impl LocalFiles {
     pub(super) fn is_empty(&self) -> bool {
-        self.hashes.is_empty()
+        self.hashes.is_empty() && self.tables.is_empty()
     }
 }
 
@@ -68,6 +71,9 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
     }
     for (path, hash) in &plan.files.hashes {
         writeln!(text, "file {path:?} {hash}")?;
+    }
+    for (name, table) in &plan.files.tables {
+        writeln!(text, "table {name:?} {table:?}")?;
     }
     if !plan.hosts.is_empty() {
         writeln!(text, "hosts {:?}", plan.hosts)?;

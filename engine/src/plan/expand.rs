@@ -508,7 +508,8 @@ impl<'p> Draft<'p> {
             is_control_plane(value) || (names_etcd && node(value).is_some_and(|node| node.etcd))
         };
         let is_only_servers = total > 0 && elements.iter().all(is_server);
-        let one_by_one = (is_only_servers || elements.iter().any(is_control_plane))
+        let one_by_one = (is_only_servers
+            || (elements.iter().any(is_control_plane) && !self.only_writes_files(each)))
             && !policies.allow(Law::OneControlPlaneAtATime.name());
         if one_by_one && batches.iter().any(|size| *size > 1) && !is_only_servers {
             self.note(each.over.span, Note::OneAtATime);
@@ -522,6 +523,19 @@ impl<'p> Draft<'p> {
         }
         let canary = canary.min(total);
         Some(Lanes { lanes: Vec::new(), batches, canary, soak, questions: Vec::new() })
+    }
+
+    /// Returns whether the lanes only write files that the control plane does not read, so that no node is interrupted.
+    fn only_writes_files(&self, each: &Each) -> bool {
+        each.body.0.iter().all(|stmt| {
+            let Stmt::Step(step) = stmt else { return false };
+            let Some(ExprKind::Literal(Value::Text(path))) = step.args.first().map(|path| &path.kind) else {
+                return false;
+            };
+            self.program.tasks[step.task.0 as usize].header.kind == program::Kind::File
+                && step.policy.undo.is_none()
+                && !["kube", "etcd", "rancher"].iter().any(|part| path.contains(part))
+        })
     }
 
     /// Sorts nodes by facts. Equal nodes stay in the order of the set.

@@ -78,8 +78,7 @@ pub(crate) fn judge(program: &Program) -> Vec<Diagnostic> {
     if !law::applies_to(program) {
         return Vec::new();
     }
-    let is_managed = program.tasks.iter().any(|task| PROVIDERS.contains(&task.module.as_str()));
-    let shapes: &[Shape] = if is_managed { &MANAGED } else { &SHAPES };
+    let shapes = shapes(program);
     let (middle, first) = (shapes.len() / 2, Versions::first());
     let plan = plan_without_probes(program, &shapes[middle].inventory(&first), &first.target);
     let versions = match &plan {
@@ -133,6 +132,38 @@ pub(crate) fn judge(program: &Program) -> Vec<Diagnostic> {
         }
     }
     found
+}
+
+fn shapes(program: &Program) -> &'static [Shape] {
+    let is_managed = program.tasks.iter().any(|task| PROVIDERS.contains(&task.module.as_str()));
+    if is_managed { &MANAGED } else { &SHAPES }
+}
+
+/// The plan of a playbook for an example cluster.
+pub(crate) struct Example {
+    pub(crate) description: String,
+    pub(crate) inventory: Inventory,
+    /// The plan, or the reason why there is none.
+    pub(crate) plan: Result<Plan, String>,
+}
+
+/// Plans a playbook for each example cluster. The first one has all kinds of nodes, and those that the playbook names.
+pub(crate) fn plans(program: &Program) -> Vec<Example> {
+    let (shapes, first, selection) = (shapes(program), Versions::first(), Selection::of(program));
+    let example = |shape: &Shape, has_named: bool, versions: &Versions| {
+        let mut inventory = shape.inventory(versions);
+        if has_named {
+            selection.add_nodes(&mut inventory);
+        }
+        let plan = plan_without_probes(program, &inventory, &versions.target).map_err(|found| {
+            found.first().map_or("a parameter has no value".to_string(), |error| error.message.clone())
+        });
+        Example { description: shape.describe(versions), inventory, plan }
+    };
+    let middle = &shapes[shapes.len() / 2];
+    let versions = example(middle, true, &first).plan.map_or(first, |plan| Versions::new(program, &plan));
+    let all = [(middle, true)].into_iter().chain(shapes.iter().map(|shape| (shape, false)));
+    all.map(|(shape, has_named)| example(shape, has_named, &versions)).collect()
 }
 
 /// Returns the lines that may be written for hosts outside of Kubernetes: those for the members of an external etcd, and all lines

@@ -41,6 +41,7 @@ pub(crate) fn markdown(
     fact("takes", timetable.as_ref().map(|times| times.whole.text()));
     fact("ends, if it starts now", timetable.as_ref().and_then(|times| times.ends.clone()));
     fact("approvals", plan.approval_count());
+    stdlib::tables::Tables::in_use().notes().into_iter().for_each(|note| fact("table", Some(note)));
     let mut out = format!("# {}\n\n", prose(&plan.title));
     if let Some(status) = status(request) {
         out.push_str(&format!("Status: {}\n\n", prose(status)));

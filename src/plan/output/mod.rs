@@ -79,6 +79,7 @@ fn describe(cli: &Cli, args: &RunArgs, request: &RunRequest, planned: &Planned) 
     if plan.has_work() {
         text.push_str(&format!("\nway back: {}\n", way_back(plan, timetable.as_ref())));
     }
+    text.extend(stdlib::tables::Tables::in_use().notes().iter().map(|note| format!("\n{note}")));
     printable(&text).trim_end().to_string()
 }
 

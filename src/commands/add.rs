@@ -1,0 +1,114 @@
+//! `kup add SOURCE` copies a package into `lib/`, and `kup tables` lists or replaces the dated tables.
+
+use std::fs;
+use std::path::Path;
+
+use stdlib::tables::Tables;
+
+use super::update::{confirm, finish, review};
+use crate::cli::atomic_write;
+use crate::cli::console::{Console, Style};
+use crate::cli::error::Error;
+use crate::cli::escape::{one_line, shell_word};
+use crate::cli::exit::Exit;
+use crate::package::change::Change;
+use crate::package::tables::{self, TABLES, TableLine};
+use crate::package::{Package, Project, is_name, source};
+use crate::report::typed_line;
+
+/// Adds a package. Without `name`, it gets the last part of its address.
+pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result<Exit, Error> {
+    let project = Project::here()?;
+    let wanted = source::parse(&project, address)?;
+    let name = &name.map_or_else(|| source::name(&wanted.source), str::to_string);
+    let other_name = format!("choose another name: `kup add {} --name NAME`", shell_word(address));
+    if !is_name(name) {
+        let message = format!("`{}` cannot be the name of a package", one_line(name));
+        return Err(Error::usage(message)
+            .hint("a name has lowercase letters, digits, `-` and `_`")
+            .hint(other_name));
+    }
+    if is_added(&project, name, &wanted, &other_name)? {
+        project.verify()?;
+        console.say(&format!("`{name}` is already added; `kup update {name}` looks for changes"));
+        return Ok(Exit::Done);
+    }
+    let mut change = Change::of(project)?;
+    let source = change.open(name, &wanted)?;
+    let package = change.fetch(name, &source, wanted)?;
+    finish(console, &change)?;
+    let is_module = |file: &&String| {
+        let text = fs::read_to_string(change.new.folder(name).join(file)).unwrap_or_default();
+        let has = |word: &str| text.lines().any(|line| line.starts_with(word));
+        has("task ") && !has("playbook ")
+    };
+    if let Some(module) = package.files.keys().filter(is_module).find_map(|file| file.strip_suffix(".kup")) {
+        console.say(&one_line(&format!("a playbook imports a module of it with `use lib/{name}/{module}`")));
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns whether the project has this package. Fails if something else has its name.
+fn is_added(project: &Project, name: &str, wanted: &Package, other_name: &str) -> Result<bool, Error> {
+    match project.packages.get(name) {
+        Some(old) if old.source != wanted.source => {
+            let message = format!("there is already a package `{name}`, from `{}`", old.source);
+            Err(Error::usage(message).hint(other_name).hint(format!("or first: `kup remove {name}`")))
+        }
+        Some(old) if old.reference != wanted.reference => {
+            let update = shell_word(&format!("{name}@{}", wanted.reference.as_deref().unwrap_or("HEAD")));
+            let message = format!("there is already a package `{name}`, at {}", old.version());
+            Err(Error::usage(message).hint(format!("to see what changes: `kup update {update}`")))
+        }
+        None if project.folder(name).symlink_metadata().is_ok() => {
+            let message = format!("`lib/{name}` exists, and is not a package in kup.lock");
+            Err(Error::usage(message).hint(format!("move it away, or {other_name}")))
+        }
+        old => Ok(old.is_some()),
+    }
+}
+
+/// Takes the tables of a folder or a repository as the package `tables`.
+pub(crate) fn add_tables(console: Console, address: &str, yes: bool) -> Result<Exit, Error> {
+    let project = Project::here()?;
+    if !project.packages.contains_key(TABLES) {
+        return add(console, address, Some(TABLES));
+    }
+    project.verify()?;
+    let wanted = source::parse(&project, address)?;
+    let mut change = Change::of(project)?;
+    let source = change.open(TABLES, &wanted)?;
+    change.fetch(TABLES, &source, wanted)?;
+    review(console, &change, &[])?;
+    confirm(console, &change, yes)
+}
+
+/// Lists the tables that a plan in this folder uses.
+pub(crate) fn list_tables(console: Console) -> Result<Exit, Error> {
+    let project = Project::here()?;
+    project.verify()?;
+    let tables = tables::read(&project)?;
+    for table in tables.all() {
+        console.result(&match console.style {
+            Style::Json => typed_line("table", &TableLine::from(&table)),
+            Style::Human | Style::Plain => {
+                one_line(&format!("{:22} {}  from {}", table.name, table.known_until, table.origin))
+            }
+        });
+    }
+    tables.unused.iter().for_each(|unused| console.warn_always(unused));
+    Ok(Exit::Done)
+}
+
+/// Writes the built-in tables into a folder, as a start for newer ones. It never replaces a file.
+pub(crate) fn write_tables(console: Console, folder: &Path) -> Result<Exit, Error> {
+    for table in Tables::default().all() {
+        let file = folder.join(&table.name);
+        let written = fs::create_dir_all(folder)
+            .and_then(|()| atomic_write::create(&file, table.text.as_bytes(), 0o666));
+        written.map_err(|e| Error::of_file(Exit::Usage, "write", &file, &e))?;
+    }
+    console.say("edit a table, set its `known_until` to today, and remove the files that you do not change");
+    console.next(&format!("kup tables {}", shell_word(&folder.to_string_lossy())));
+    Ok(Exit::Done)
+}

@@ -1,0 +1,110 @@
+//! The files of a package: lists, hashes, copies and compares them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use engine::hash::Sha256;
+
+use super::LOCK;
+use crate::cli::config::short;
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+
+/// The SHA-256 of each file, by its path in the package.
+pub(crate) type Hashes = BTreeMap<String, String>;
+
+/// The hash of a symbolic link, a pipe or a device. The lock file never has it.
+pub(crate) const NOT_A_FILE: &str = "";
+
+/// The file that the Finder of macOS leaves in each folder that it shows.
+const FINDER: &str = ".DS_Store";
+
+/// How a file differs from an earlier list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Difference {
+    Changed,
+    Missing,
+    Unknown,
+}
+
+impl Difference {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Difference::Changed => "changed",
+            Difference::Missing => "missing",
+            Difference::Unknown => "unknown",
+        }
+    }
+}
+
+/// Returns the files that differ between two lists.
+pub(crate) fn compare(old: &Hashes, new: &Hashes) -> Vec<(String, Difference)> {
+    let difference = |path: &String| match (old.get(path), new.get(path)) {
+        (None, _) => Some((path.clone(), Difference::Unknown)),
+        (_, None) => Some((path.clone(), Difference::Missing)),
+        (old, new) => (old != new).then(|| (path.clone(), Difference::Changed)),
+    };
+    old.keys().chain(new.keys()).collect::<BTreeSet<_>>().into_iter().filter_map(difference).collect()
+}
+
+/// Returns whether a path of a source is left out of the package. The files of git would act on the repository of the user,
+/// and a package has no packages of its own.
+pub(super) fn is_left_out(path: &str) -> bool {
+    path.split('/').any(|name| name.to_lowercase().starts_with(".git") || [LOCK, FINDER].contains(&name))
+}
+
+/// Returns the hashes of all files in a folder, which does not have to exist.
+pub(crate) fn hashes(folder: &Path) -> Result<Hashes, Error> {
+    let mut found = Hashes::new();
+    if folder.is_dir() {
+        add(folder, "", &mut found)
+            .map_err(|e| Error::of_file(Exit::Usage, "read", &short(folder.into()), &e))?;
+    }
+    Ok(found)
+}
+
+fn add(folder: &Path, prefix: &str, found: &mut Hashes) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let (kind, path) = (entry.file_type()?, format!("{prefix}{}", entry.file_name().to_string_lossy()));
+        if kind.is_dir() {
+            add(&entry.path(), &format!("{path}/"), found)?;
+        } else if !kind.is_file() {
+            found.insert(path, NOT_A_FILE.to_string());
+        } else if entry.file_name() != FINDER {
+            found.insert(path, hash(fs::read(entry.path())?));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the SHA-256 of a file. A text counts with Unix line ends, because git can change them in a checkout.
+fn hash(content: Vec<u8>) -> String {
+    let mut hash = Sha256::default();
+    match std::str::from_utf8(&content) {
+        Ok(text) if !text.contains('\0') => hash.update(text.replace("\r\n", "\n")),
+        _ => hash.update(&content),
+    }
+    hash.hex()
+}
+
+/// Returns the error for a link in a package. Its target is not in the lock file, and could change.
+pub(crate) fn not_a_file(path: &str) -> Error {
+    Error::usage(format!(
+        "`{}` is not a plain file: a package cannot have links or submodules",
+        one_line(path)
+    ))
+    .hint("replace it with a copy, or name a folder without it: `URL//FOLDER@TAG`")
+}
+
+/// Copies the files of a package, with their modes.
+pub(super) fn copy(files: &Hashes, from: &Path, to: &Path) -> io::Result<()> {
+    files.keys().try_for_each(|path| {
+        let target = to.join(path);
+        fs::create_dir_all(target.parent().unwrap_or(to))?;
+        fs::copy(from.join(path), target).map(drop)
+    })
+}
