@@ -21,19 +21,19 @@ use clap::Parser;
 use runtime::secret::without_secrets;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::cli::args::{self, Args, Command, FleetAction};
+use crate::cli::args::{Args, Command, FleetAction};
 use crate::cli::config::Cli;
 use crate::cli::console::Console;
 use crate::cli::exit::Exit;
-use crate::cli::{console, escape};
+use crate::cli::{console, escape, usage};
 
 /// Runs the command of this process.
 pub fn start() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
         Err(mut e) => {
-            let first = std::env::args_os().nth(1).and_then(|word| word.into_string().ok());
-            args::suggest_command(&mut e, first.as_deref());
+            let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+            let hint = usage::explain(&mut e, &words.collect::<Vec<_>>());
             // `--help` and `--version` also end up here, but they are not errors.
             if !e.use_stderr() {
                 console::to_stdout(|| e.print());
@@ -42,12 +42,8 @@ pub fn start() -> ExitCode {
                 return error.exit.into();
             }
             let _ = e.print();
-            match args::value_without_set(&e) {
-                Some(pair) if pair.starts_with('=') => {
-                    eprintln!("hint: write a parameter and its value without spaces: --set NAME=VALUE");
-                }
-                Some(pair) => eprintln!("hint: to set a parameter: --set {pair}"),
-                None => {}
+            if let Some(hint) = hint {
+                eprintln!("hint: {hint}");
             }
             return Exit::Usage.into();
         }
@@ -79,6 +75,9 @@ pub fn start() -> ExitCode {
 /// Returns whether the exit code of a command reports the state of the cluster. It stays the same if output is lost,
 /// because the journal has all events.
 fn executes_a_run(command: &Command) -> bool {
+    if let Command::Upgrade(args) = command {
+        return !args.dry_run && !args.markdown && args.run.args.clone().with_version().file.is_some();
+    }
     matches!(
         command,
         Command::Run(_)

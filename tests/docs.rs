@@ -209,8 +209,7 @@ fn the_help_has_the_expected_text() {
     let commands: Vec<String> = text
         .lines()
         .skip_while(|l| *l != "Commands:")
-        .skip(1)
-        .take_while(|l| !l.is_empty())
+        .take_while(|l| *l != "Options:")
         .filter_map(|l| l.strip_prefix("  ")?.split(' ').next().map(str::to_string))
         .filter(|c| !c.is_empty() && c != "help")
         .collect();

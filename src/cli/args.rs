@@ -4,14 +4,15 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::builder::Resettable::Reset;
-use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args as _, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
+use dsl::value::{Minor, Version};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::cli::escape::shell_word;
 use crate::cli::exit::Exit;
+use crate::cli::usage;
 use crate::run::simulation::with_path;
 
 /// The cluster that `--sim` simulates when it is given without a shape.
@@ -23,6 +24,7 @@ pub(crate) const FLEET: &str = "fleet.toml";
 /// Upgrades Kubernetes clusters from a playbook.
 #[derive(Debug, Parser)]
 #[command(name = "kup", version, about, after_help = Exit::table(), max_term_width = 100)]
+#[command(help_template = usage::template())]
 pub(crate) struct Args {
     /// Options of every command.
     #[command(flatten)]
@@ -32,42 +34,9 @@ pub(crate) struct Args {
     pub(crate) command: Command,
 }
 
-/// Returns a `name=value` that was given without `--set`.
-pub(crate) fn value_without_set(error: &clap::Error) -> Option<String> {
-    match (error.kind(), error.get(ContextKind::InvalidArg)) {
-        (ErrorKind::UnknownArgument, Some(ContextValue::String(word))) => {
-            (word.contains('=') && !word.starts_with('-')).then(|| shell_word(word))
-        }
-        _ => None,
-    }
-}
-
 /// Reads the number of an option. Such an option needs `allow_negative_numbers`, or clap reads `-4` as another option.
 fn whole_number<N: FromStr>(text: &str) -> Result<N, &'static str> {
     text.parse().map_err(|_| "write a number of at least 0")
-}
-
-/// Words that other tools use for a command of kup.
-const FOREIGN_WORDS: [(&str, &str); 10] = [
-    ("undo", "rollback"),
-    ("revert", "rollback"),
-    ("apply", "run"),
-    ("upgrade", "run"),
-    ("validate", "check"),
-    ("lint", "check"),
-    ("dry-run", "plan"),
-    ("list", "runs"),
-    ("ls", "runs"),
-    ("logs", "show"),
-];
-
-/// Corrects the command that clap suggests for a word of another tool. `first` is the first word after `kup`: an action such
-/// as `kup runs undo` has other words.
-pub(crate) fn suggest_command(error: &mut clap::Error, first: Option<&str>) {
-    let known = FOREIGN_WORDS.iter().find(|(word, _)| Some(*word) == first);
-    if let (ErrorKind::InvalidSubcommand, Some((_, command))) = (error.kind(), known) {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![command.to_string()]));
-    }
 }
 
 /// Options of every command.
@@ -129,6 +98,10 @@ pub(crate) enum Color {
 /// A command with its options.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Upgrades the cluster; without a version, lists the versions that it can reach.
+    Upgrade(UpgradeArgs),
+    /// Converts an Ansible inventory to a hosts file, and prints it.
+    Hosts(HostsArgs),
     /// Creates a playbook with a test; never replaces a file.
     New(NewArgs),
     /// Checks playbooks for mistakes, without a cluster.
@@ -318,7 +291,7 @@ pub(crate) enum Command {
         #[arg(long, short)]
         yes: bool,
     },
-    /// Prints a page of the documentation, a verb, a module or a playbook; without a topic, a list of them.
+    /// Prints a page of the documentation, a verb, a module or a playbook, or lists them.
     Doc {
         /// A page, e.g. `troubleshooting`; a verb, e.g. `kubeadm upgrade apply`; a module, e.g. `std/kubeadm`;
         /// or a playbook, e.g. `std/kubeadm-minor`.
@@ -365,7 +338,7 @@ pub(crate) enum Command {
         #[arg(long, hide = true)]
         stdio: bool,
     },
-    /// Starts a server on stdin and stdout with which agents can read and plan, but change nothing.
+    /// Starts a server on stdin and stdout with which agents can only read and plan.
     Mcp {
         /// The hosts file for plans; see `kup doc hosts`.
         #[arg(long, value_name = "FILE")]
@@ -384,11 +357,66 @@ impl Command {
     pub(crate) fn cluster(&self) -> String {
         match self {
             Command::Plan { args, .. } | Command::Run(RunCommand { args, .. }) => args.cluster(),
+            Command::Upgrade(args) => args.run.args.clone().with_version().cluster(),
             Command::Rehearse(args) => args.run.cluster(),
             Command::Capture { sim, .. } => RunArgs { sim: sim.clone(), ..RunArgs::default() }.cluster(),
             _ => String::new(),
         }
     }
+}
+
+/// The options of `kup upgrade`.
+#[derive(Debug, clap::Args)]
+#[command(mut_args(for_upgrade))]
+pub(crate) struct UpgradeArgs {
+    /// When nodes may change, e.g. "Thu 22:00-02:00 Europe/Berlin". Downloads and checks run before.
+    #[arg(long, value_name = "TIMES")]
+    pub(crate) window: Option<String>,
+    /// How many workers may fail before the run pauses.
+    #[arg(long, value_name = "NUMBER")]
+    #[arg(value_parser = whole_number::<u32>, allow_negative_numbers = true)]
+    pub(crate) failures: Option<u32>,
+    /// How long `kup rollback` can restore the old version, e.g. 7d.
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) way_back: Option<String>,
+    /// Only shows the plan, as `kup plan` does.
+    #[arg(long, conflicts_with_all = ["plan", "key"])]
+    pub(crate) dry_run: bool,
+    /// Only shows the plan, as Markdown for a change request.
+    #[arg(long, conflicts_with_all = ["json", "plan", "key"])]
+    pub(crate) markdown: bool,
+    /// The options of `kup run`. The version is in the place of the playbook.
+    #[command(flatten)]
+    pub(crate) run: RunCommand,
+}
+
+/// Adapts an option of `kup run` to `kup upgrade`, which chooses the playbook by the cluster.
+fn for_upgrade(arg: Arg) -> Arg {
+    let version = "The version to reach: v1.34.2, or v1.34 for its newest good patch";
+    match arg.get_id().as_str() {
+        "file" => arg.required_unless_present(Reset).value_name("VERSION").help(version),
+        "path" | "no_cluster" => arg.hide(true),
+        _ => arg,
+    }
+}
+
+/// The options of `kup hosts`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct HostsArgs {
+    /// A file in INI or YAML, a folder, or the output of `ansible-inventory --list`; `-` is stdin.
+    pub(crate) inventory: PathBuf,
+    /// Writes the bastions and keys of the inventory to a new file for `--ssh-config`.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) write_ssh_config: Option<PathBuf>,
+    /// Sets a variable for all hosts, e.g. ansible_user=ops. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(crate) set: Vec<String>,
+    /// Gives each host the name of the node with its address, in the cluster of the kubeconfig.
+    #[arg(long)]
+    pub(crate) match_nodes: bool,
+    /// Also converts the hosts that are in no group of the cluster.
+    #[arg(long)]
+    pub(crate) all: bool,
 }
 
 /// The options of `kup run`.
@@ -657,6 +685,15 @@ impl RunArgs {
         self
     }
 
+    /// Corrects `kup upgrade --sim VERSION` in the same way.
+    pub(crate) fn with_version(mut self) -> RunArgs {
+        let is_version = |text: &String| text.parse::<Version>().is_ok() || text.parse::<Minor>().is_ok();
+        if self.file.is_none() && self.sim.as_ref().is_some_and(is_version) {
+            self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
+        }
+        self
+    }
+
     /// Returns the command that does something with the same playbook, cluster and options.
     pub(crate) fn command(&self, verb: &str, global: &Global) -> String {
         global.complete(&self.words(verb))
@@ -708,70 +745,4 @@ impl RunArgs {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::CommandFactory;
-
-    #[test]
-    fn the_command_line_is_consistent() {
-        Args::command().debug_assert();
-    }
-
-    #[test]
-    fn a_negative_number_is_refused_with_what_is_allowed() {
-        for line in [
-            "kup rehearse a.kup --seeds -4",
-            "kup rehearse a.kup --seed -4",
-            "kup plan a.kup --sim --seed -4",
-            "kup runs prune --keep -4",
-        ] {
-            let error = Args::try_parse_from(line.split(' ')).unwrap_err().to_string();
-            assert!(
-                error.contains("'-4'") && error.contains("write a number of at least 0"),
-                "{line}: {error}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_proposed_command_has_the_same_hosts_and_cluster() {
-        let args = RunArgs {
-            file: Some("std/etcd-backup".into()),
-            hosts: Some("my hosts.toml".into()),
-            no_cluster: true,
-            only: vec!["db1".into(), "db2".into()],
-            ..RunArgs::default()
-        };
-        let global = Global { context: Some("blue".into()), ..Global::default() };
-        let run =
-            "kup run std/etcd-backup --only db1,db2 --hosts 'my hosts.toml' --no-cluster --context blue";
-        assert_eq!(args.command("run", &global), run);
-    }
-
-    #[test]
-    fn a_proposed_command_has_all_options() {
-        let line = "kup run a.kup --set a=1 --set b=2 --set-file c=c.txt --values v.toml --path lib --without w1 \
-                    --without w2 --only w3,w4 --sim 1+4 --fault F26@w2 --answer date=today --seed 3 --accept swap@w3 \
-                    --why off --approval-codes";
-        let Command::Run(run) = Args::parse_from(line.split(' ')).command else { panic!("not run") };
-        assert_eq!(run.args.words("run"), line);
-    }
-
-    #[test]
-    fn a_rehearsal_refuses_the_options_that_it_would_ignore() {
-        let parse = |more: &str| Args::try_parse_from(format!("kup rehearse {more}").split(' ')).is_ok();
-        assert!(["a.kup --seed 1", "a.kup --answer a=b", "a.kup --sim"].into_iter().all(parse));
-        let refused =
-            ["--sim 1+1", "a.kup --hosts h", "a.kup --sim --fault F26@w2", "a.kup --approval-codes"];
-        assert!(!refused.into_iter().any(parse));
-    }
-
-    #[test]
-    fn a_playbook_behind_sim_is_the_playbook() {
-        let args = Args::try_parse_from(["kup", "plan", "--sim", "a.kup"]).unwrap();
-        let Command::Plan { args, .. } = args.command else { panic!("not plan") };
-        let args = args.corrected();
-        assert_eq!(args.file.as_deref(), Some(std::path::Path::new("a.kup")));
-        assert_eq!(args.sim.as_deref(), Some(DEFAULT_SHAPE));
-    }
-}
+mod tests;

@@ -27,10 +27,11 @@ const WITH_JOURNAL: [&str; 10] =
     ["status", "why", "show", "report", "resume", "rollback", "approve", "retry", "skip", "abort"];
 
 /// Commands that connect to the cluster and its nodes.
-const CONNECTING: [&str; 8] = ["plan", "run", "resume", "rollback", "approve", "retry", "takeover", "fleet"];
+const CONNECTING: [&str; 9] =
+    ["upgrade", "plan", "run", "resume", "rollback", "approve", "retry", "takeover", "fleet"];
 
 /// Commands that need no runs.
-const WITHOUT_RUNS: [&str; 7] = ["check", "doc", "explain", "fmt", "new", "rbac", "test"];
+const WITHOUT_RUNS: [&str; 8] = ["check", "doc", "explain", "fmt", "hosts", "new", "rbac", "test"];
 
 impl Global {
     /// Returns the options for an existing run. Options of the current command line take precedence over the
@@ -123,11 +124,12 @@ impl Global {
     /// Completes a command of a hint. Its words begin after `kup`.
     fn complete_words(&self, words: &str) -> String {
         let (command, mut parts) = (format!("kup {words}"), words.split_whitespace());
-        if !["plan", "run"].contains(&parts.next().unwrap_or_default()) {
+        let verb = parts.next().unwrap_or_default();
+        if !["upgrade", "plan", "run"].contains(&verb) {
             return self.complete(&command);
         }
         // Without a playbook, this is only the name of a command or an option: `kup plan`, `kup run --key`.
-        if parts.next().is_none_or(|playbook| playbook.starts_with('-')) {
+        if verb != "upgrade" && parts.next().is_none_or(|playbook| playbook.starts_with('-')) {
             return command;
         }
         let has_cluster = ["--sim", "--hosts"].iter().any(|option| has_option(words, option));

@@ -20,6 +20,7 @@ use crate::cli::exit::Exit;
 use crate::cli::loader;
 use crate::cli::sudo::{self, NodePassword};
 use crate::cli::tool_env::with_cluster;
+use crate::record::cluster_name::ClusterName;
 use crate::record::run_record::{RunRecord, SIMULATED};
 use crate::run::simulation::Simulation;
 
@@ -135,8 +136,13 @@ impl Environment {
 
     /// Connects to the cluster and the nodes. This must be called inside [`Environment::block_on`].
     pub(crate) async fn connect(&self, cli: &Cli) -> Result<Ports, Error> {
+        Ok(self.connect_named(cli).await?.0)
+    }
+
+    /// Connects, and also returns the name of the cluster if it comes from a kubeconfig or a pod.
+    pub(crate) async fn connect_named(&self, cli: &Cli) -> Result<(Ports, Option<ClusterName>), Error> {
         let (api, passwords) = match self {
-            Environment::Simulated(simulation) => return Ok(simulation.start_for_run(cli.console)),
+            Environment::Simulated(simulation) => return Ok((simulation.start_for_run(cli.console), None)),
             Environment::Real { api, passwords, .. } => (*api, passwords),
         };
         // This folder is in memory, private to the user, and removed at the end of the session.
@@ -144,7 +150,7 @@ impl Environment {
         let passwords = sudo::passwords(cli, passwords).await?;
         let ssh = SshOptions { config: cli.global.ssh_config.clone(), sockets, passwords };
         if api == Api::Unused {
-            return Ok(live::ports(None, ssh));
+            return Ok((live::ports(None, ssh), None));
         }
         let is_chosen = cli.global.kubeconfig.is_some() || cli.global.context.is_some();
         let cluster = match live::connect(&cli.global.connection()).await {
@@ -159,9 +165,10 @@ impl Environment {
             Err(e) => return Err(unusable(e)),
         };
         let ports = live::ports(cluster.clone(), ssh);
-        let Some(cluster) = cluster else { return Ok(ports) };
+        let Some(cluster) = cluster else { return Ok((ports, None)) };
+        let name = Some(ClusterName::of(&cluster));
         let folder = cli.store().ok().map(|store| store.root().join("contexts"));
-        Ok(Ports { shells: with_cluster(ports.shells.clone(), cluster, folder), ..ports })
+        Ok((Ports { shells: with_cluster(ports.shells.clone(), cluster, folder), ..ports }, name))
     }
 
     /// Connects to the cluster and the nodes of a saved run. Fails if they are not those on which it began, or if

@@ -2,6 +2,7 @@
 
 pub(crate) mod args;
 pub(crate) mod atomic_write;
+pub(crate) mod cluster_kind;
 pub(crate) mod compile;
 pub(crate) mod config;
 pub(crate) mod connection_options;
@@ -18,3 +19,4 @@ pub(crate) mod next_command;
 pub(crate) mod shipped;
 pub(crate) mod sudo;
 pub(crate) mod tool_env;
+pub(crate) mod usage;

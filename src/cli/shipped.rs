@@ -1,8 +1,9 @@
 //! The playbooks that are included in the binary. `std/NAME` selects one wherever a playbook is expected.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::cli::error::Error;
+use crate::cli::loader;
 
 /// The prefix of shipped playbooks. Modules have the same prefix.
 const STD: &str = "std/";
@@ -39,6 +40,19 @@ const PLAYBOOKS: &[(&str, &str)] = &[
     ("workers-only", include_str!("../../playbooks/workers-only.kup")),
 ];
 
+/// The tests of the playbooks. They show on which cluster and with which values a copy of a playbook can run.
+const TESTS: &str = concat!(
+    include_str!("../../playbooks/tests/containerd.kup"),
+    include_str!("../../playbooks/tests/k3s-and-rke2.kup"),
+    include_str!("../../playbooks/tests/kubeadm-and-os.kup"),
+    include_str!("../../playbooks/tests/kubeadm-hops.kup"),
+    include_str!("../../playbooks/tests/kubeadm-minor.kup"),
+    include_str!("../../playbooks/tests/maintenance.kup"),
+    include_str!("../../playbooks/tests/managed.kup"),
+    include_str!("../../playbooks/tests/preflight.kup"),
+    include_str!("../../playbooks/tests/windows-workers.kup"),
+);
+
 /// A shipped playbook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shipped {
@@ -52,6 +66,31 @@ impl Shipped {
     /// Returns the path. It ends with `.kup`, because a module can have the same name.
     pub(crate) fn path(&self) -> String {
         format!("{STD}{}.kup", self.name)
+    }
+
+    /// Returns whether the playbook has a parameter.
+    pub(crate) fn has_param(&self, name: &str) -> bool {
+        self.text.contains(&format!("\nparam {name}:"))
+    }
+
+    /// Returns whether a text is a copy of the playbook: it still has its first line or its title.
+    fn is_copied_to(&self, text: &str) -> bool {
+        let title = self.text.lines().find(|line| line.starts_with("playbook "));
+        title.into_iter().chain(self.text.lines().next()).any(|line| text.contains(line))
+    }
+
+    /// Returns the lines with the cluster and the parameters of a test that succeeds and needs no other file.
+    fn test_setup(&self) -> Option<String> {
+        let header = format!("  playbook {STD}{}\n", self.name);
+        let fits =
+            |test: &&str| test.contains(&header) && test.contains("expect done") && !test.contains("sim(\"");
+        let lines = TESTS.split("\n}\n").find(fits)?.lines();
+        Some(
+            lines
+                .filter(|line| line.starts_with("  on ") || line.starts_with("  set "))
+                .collect::<Vec<_>>()
+                .join("\n"),
+        )
     }
 }
 
@@ -90,6 +129,21 @@ pub(crate) fn find(path: &Path) -> Option<Result<Shipped, Error>> {
 pub(crate) fn status(text: &str) -> Option<&str> {
     let mut head = text.lines().take_while(|line| line.starts_with('#'));
     head.find_map(|line| line.strip_prefix("# Status: "))
+}
+
+/// Returns the error for files or folders without a test. It has a first test, which passes for a copy of a shipped playbook.
+pub(crate) fn no_test(paths: &[PathBuf]) -> Error {
+    let files = loader::playbooks(paths.first().map_or(Path::new("."), PathBuf::as_path)).unwrap_or_default();
+    let copy = files.iter().find_map(|file| {
+        let text = runtime::file::read_text(file).ok()?;
+        let setup = all().find(|playbook| playbook.is_copied_to(&text))?.test_setup()?;
+        Some((format!("`{}`", file.display()), setup))
+    });
+    let any = "  on sim(3+2@v1.33.4)\n  # set NAME=VALUE, for each parameter without a default";
+    let (file, setup) = copy.unwrap_or(("your playbook".to_string(), any.to_string()));
+    Error::usage("there is no test").hint("`kup doc test-in-ci` explains tests; `kup check` needs none").hint(
+        format!("add this to the end of {file}:\n\ntest \"the run succeeds\" {{\n{setup}\n  expect done\n}}"),
+    )
 }
 
 #[cfg(test)]

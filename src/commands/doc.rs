@@ -1,12 +1,18 @@
 //! `kup doc [TOPIC]`: prints a page of the documentation, a verb, the verbs of a module, or a shipped playbook, as text
 //! or as JSON. With `--site`, writes everything as HTML pages.
 
-use std::fs;
 use std::path::Path;
+use std::sync::mpsc;
+use std::time::Duration;
+use std::{fs, thread};
 
 use dsl::explanation::explanations;
+use indexmap::IndexSet;
 use serde::Serialize;
 
+use crate::cli::args::RunArgs;
+use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
+use crate::cli::config::Cli;
 use crate::cli::console::{BOLD, Console, DIM, GREEN, RESET, Style};
 use crate::cli::error::Error;
 use crate::cli::escape::printable;
@@ -23,18 +29,13 @@ const MONITORING: [(&str, &str); 2] = [
 ];
 
 /// Prints the documentation of a topic, or a list of topics.
-pub(crate) fn doc(
-    console: Console,
-    words: &[String],
-    source: bool,
-    folder: Option<&Path>,
-) -> Result<Exit, Error> {
-    let reference = Reference::shipped();
+pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Path>) -> Result<Exit, Error> {
+    let (console, reference) = (cli.console, Reference::shipped());
     if let Some(folder) = folder {
         return write(console, &reference, folder);
     }
     if words.is_empty() {
-        all(console, &reference);
+        all(cli, &reference);
         return Ok(Exit::Done);
     }
     let topic = words.join(" ");
@@ -42,8 +43,15 @@ pub(crate) fn doc(
         console.result(text.trim_end());
         return Ok(Exit::Done);
     }
+    let other = pages::find_by_other_name(&topic);
+    // Programs still get the verbs with this name.
+    if let Some(page) = other.filter(|_| console.style != Style::Json) {
+        console.result(&page_text(page, source));
+        name_modules(console, &reference, &topic);
+        return Ok(Exit::Done);
+    }
     let is_in_reference = print_reference(console, &reference, &topic, source)?;
-    match (pages::find(&topic), is_in_reference) {
+    match (pages::find(&topic).or(other), is_in_reference) {
         (Some(page), true) => {
             console.say(&format!("note: there is also a page with this name: kup doc {}.md", page.topic()));
         }
@@ -52,6 +60,16 @@ pub(crate) fn doc(
         (None, false) => print_words(console, &reference, &topic)?,
     }
     Ok(Exit::Done)
+}
+
+/// Names the modules with verbs that begin with a word.
+fn name_modules(console: Console, reference: &Reference, word: &str) {
+    let verbs = reference.verbs().filter(|verb| verb.name.split(' ').next() == Some(word));
+    let commands: IndexSet<String> = verbs.map(|verb| format!("`kup doc {}`", verb.module)).collect();
+    if !commands.is_empty() {
+        console
+            .note(&format!("there are also verbs with this name: {}", Vec::from_iter(commands).join(", ")));
+    }
 }
 
 /// Prints an object as JSON, or its text for people.
@@ -153,7 +171,8 @@ fn same_name(playbook: &Playbook) -> String {
 }
 
 /// Lists all pages, playbooks and verbs. The JSON output has the verbs, the playbooks and the words of the language.
-fn all(console: Console, reference: &Reference) {
+fn all(cli: &Cli, reference: &Reference) {
+    let console = cli.console;
     if console.style == Style::Json {
         verbs(console, reference.verbs());
         reference.playbooks.iter().for_each(|p| console.result(&line(p)));
@@ -170,14 +189,35 @@ fn all(console: Console, reference: &Reference) {
         group.pages.iter().for_each(|(page, about)| row(&page.clear_topic(), about));
     }
     title("Playbooks; `kup run std/NAME` runs one, and `kup doc std/NAME` prints it as a start for your own");
-    for playbook in &reference.playbooks {
+    let kind = kind_of_cluster(cli);
+    let (fitting, others): (Vec<&Playbook>, Vec<&Playbook>) =
+        reference.playbooks.iter().partition(|playbook| kind.is_none_or(|kind| kind.fits(playbook.text)));
+    for playbook in fitting {
         let about = playbook.doc.lines().next().unwrap_or_default().trim();
         let status = shipped::status(playbook.text).and_then(|status| status.split('.').next());
         let status = status.map_or(String::new(), |word| format!("  {DIM}{word}{RESET}"));
         row(&playbook.name, &format!("{about}{status}"));
     }
+    if let Some(kind) = kind {
+        let names: Vec<&str> = others.iter().map(|playbook| playbook.name.as_str()).collect();
+        console.result(&format!(
+            "\n{DIM}Not for this cluster ({}): {}{RESET}",
+            kind.name(),
+            names.join(", ")
+        ));
+    }
     title("Verbs, the steps of a playbook");
     verbs(console, reference.verbs());
+}
+
+/// Returns the kind of the cluster in the kubeconfig, if it answers soon. People also read the documentation while their
+/// cluster is down. The request has its own thread, because a login plugin can block it.
+fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
+    const PATIENCE: Duration = Duration::from_secs(2);
+    let (sender, answer) = mpsc::channel();
+    let cli = Cli { global: cli.global.clone(), console: cli.console };
+    thread::spawn(move || sender.send(KnownCluster::read(&cli, &RunArgs::default())));
+    Some(answer.recv_timeout(PATIENCE).ok()?.ok()?.kind)
 }
 
 fn verbs<'v>(console: Console, verbs: impl IntoIterator<Item = &'v Verb>) {

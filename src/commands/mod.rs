@@ -10,6 +10,7 @@ mod doc;
 mod explain;
 mod fleet;
 mod fmt;
+mod hosts;
 mod lsp;
 mod man;
 mod mcp;
@@ -26,6 +27,7 @@ mod status;
 mod takeover;
 mod test;
 pub(crate) mod update;
+mod upgrade;
 mod watch;
 mod why;
 
@@ -37,6 +39,8 @@ use crate::cli::exit::Exit;
 /// Runs the command from the command line.
 pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {
     match command {
+        Command::Upgrade(args) => upgrade::upgrade(cli, args),
+        Command::Hosts(args) => hosts::hosts(cli, &args),
         Command::Check(args) => check::check(cli.console, &args),
         Command::Fmt { paths, check } => fmt::fmt(cli.console, &paths, check),
         Command::New(args) => new::new(cli, &args),
@@ -66,7 +70,7 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {
         Command::Show { run } => show::show(cli, &run),
         Command::Runs { action } => runs::runs(cli, action),
         Command::Test { paths, path, update } => test::test(cli.console, &paths, &path, update),
-        Command::Doc { words, source, site } => doc::doc(cli.console, &words, source, site.as_deref()),
+        Command::Doc { words, source, site } => doc::doc(cli, &words, source, site.as_deref()),
         Command::Fleet { action } => fleet::fleet(cli, &action),
         Command::Rbac { file, path, user } => rbac::rbac(cli.console, &file, &path, &user),
         Command::Explain { code } => explain::explain(cli.console, code.as_deref()),

@@ -1,7 +1,7 @@
 //! `kup new [FILE]`: creates a playbook with a test from a template, and a hosts file if ssh needs one. On a terminal, it
 //! asks what the options do not say. It never overwrites a file.
 
-mod hosts_file;
+pub(super) mod hosts_file;
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -161,20 +161,24 @@ fn read_cluster(cli: &Cli, args: &NewArgs) -> Result<Option<ClusterListing>, Err
     if !is_needed && !cli.console.can_ask() {
         return Ok(None);
     }
-    let api = if is_needed { Api::Required } else { Api::IfConfigured };
-    let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
-    let read = environment.block_on(async {
-        let Some(kube) = environment.connect(cli).await?.kube else { return Ok(None) };
-        let failed = |failure: engine::event::Failure| Error::environment(failure.message).hint(failure.hint);
-        list(&kube).await.map(Some).map_err(failed)
-    });
-    match read {
+    match list_nodes(cli, is_needed) {
         Err(error) if !is_needed => {
             cli.console.say(&format!("note: kup does not know your nodes: {}", printable(&error.message)));
             Ok(None)
         }
         read => read,
     }
+}
+
+/// Lists the nodes of the cluster. Returns `None` if there is no kubeconfig, and the cluster is not needed.
+pub(super) fn list_nodes(cli: &Cli, is_needed: bool) -> Result<Option<ClusterListing>, Error> {
+    let api = if is_needed { Api::Required } else { Api::IfConfigured };
+    let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
+    environment.block_on(async {
+        let Some(kube) = environment.connect(cli).await?.kube else { return Ok(None) };
+        let failed = |failure: engine::event::Failure| Error::environment(failure.message).hint(failure.hint);
+        list(&kube).await.map(Some).map_err(failed)
+    })
 }
 
 /// Returns the version to which an upgrade leads. Fails if kubeadm did not set up the cluster.
@@ -184,8 +188,9 @@ fn target(cluster: &ClusterListing) -> Result<String, Error> {
         (Some(version), next) if has_control_plane && version.vendor.is_empty() => {
             Ok(next.as_ref().unwrap_or(version).to_string())
         }
-        _ => Err(Error::usage("kubeadm did not set up this cluster")
-            .hint("`kup doc` lists the playbooks for k3s, RKE2, EKS, GKE and AKS")),
+        _ => Err(Error::usage("kubeadm did not set up this cluster").hint(
+            "`kup upgrade` chooses the playbook for k3s, RKE2, EKS, GKE and AKS, and `kup doc` lists them",
+        )),
     }
 }
 

@@ -15,6 +15,7 @@ use crate::cli::error::Error;
 use crate::cli::escape::{one_line, printable};
 use crate::cli::exit::Exit;
 use crate::cli::loader::playbooks;
+use crate::cli::shipped;
 use crate::rehearsal::playbook_test::{TestRun, run_test, shape};
 use crate::report::{Miss, count, diagnostics_line, tested_line};
 
@@ -32,8 +33,7 @@ pub(crate) fn test(
     }
     let Tally { passed, failed, broken, updated } = tally;
     if passed + failed + broken == 0 {
-        return Err(Error::usage("there is no test")
-            .hint("write one beside your tasks: `test \"what must hold\" { ... expect done }`"));
+        return Err(shipped::no_test(paths));
     }
     let mut parts = vec![format!("{passed} passed")];
     parts.extend((failed > 0).then(|| format!("{failed} failed")));

@@ -23,7 +23,7 @@ use crate::report::VERSION;
 pub(crate) struct Reference {
     /// The shipped modules with their verbs.
     pub(crate) modules: Vec<Module>,
-    /// The shipped playbooks.
+    /// The shipped playbooks, the experimental ones last.
     pub(crate) playbooks: Vec<Playbook>,
 }
 
@@ -134,7 +134,9 @@ impl Reference {
     /// Builds the reference. A test ensures that everything that is shipped has no errors.
     pub(crate) fn shipped() -> Reference {
         let modules = stdlib::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
-        Reference { modules, playbooks: shipped::all().map(Playbook::read).collect() }
+        let mut playbooks: Vec<Playbook> = shipped::all().map(Playbook::read).collect();
+        playbooks.sort_by_key(|playbook| shipped::status(playbook.text).is_some());
+        Reference { modules, playbooks }
     }
 
     /// Returns the verbs of all modules.

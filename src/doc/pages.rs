@@ -43,6 +43,15 @@ static PAGES: &[Page] = docs![
 static LANGUAGE: Page =
     Page { name: "language", path: "dsl/reference.md", text: include_str!("language.md") };
 
+/// Other names of pages, each with the name of its page: the old names of pages that were renamed or merged, such as
+/// `("guides/old", "guides/new")`, and words that people try. `kup doc` and the site lead from the first to the second.
+const OTHER_NAMES: &[(&str, &str)] = &[
+    ("maintenance-window", "guides/approvals-and-windows"),
+    ("rollback", "guides/roll-back"),
+    ("upgrade", "guides/upgrade-kubeadm"),
+    ("windows", "guides/approvals-and-windows"),
+];
+
 /// The path and the text of the table of pages.
 const TABLE: (&str, &str) = ("docs/README.md", include_str!("../../docs/README.md"));
 
@@ -73,9 +82,23 @@ pub(crate) fn groups() -> Vec<Group> {
 /// Finds a page by its name, the last word of its name, or its path: `guides/roll-back`, `roll-back`, `roll-back.md` or
 /// `docs/guides/roll-back.md`.
 pub(crate) fn find(topic: &str) -> Option<&'static Page> {
-    let name = topic.strip_suffix(".md").unwrap_or(topic);
-    let name = name.strip_prefix("docs/").unwrap_or(name);
-    all().find(|page| page.name == name || page.topic() == name || page.path == topic)
+    all().find(|page| is_named(page.name, topic) || page.path == topic)
+}
+
+/// Returns the other names of pages, each with its page.
+pub(crate) fn other_names() -> impl Iterator<Item = (&'static str, &'static Page)> {
+    OTHER_NAMES.iter().filter_map(|(other, name)| Some((*other, find(name)?)))
+}
+
+/// Finds a page by one of its other names, in the same forms as [`find`].
+pub(crate) fn find_by_other_name(topic: &str) -> Option<&'static Page> {
+    other_names().find(|(other, _)| is_named(other, topic)).map(|(_, page)| page)
+}
+
+fn is_named(name: &str, topic: &str) -> bool {
+    let topic = topic.strip_suffix(".md").unwrap_or(topic).replace(' ', "-");
+    let topic = topic.strip_prefix("docs/").unwrap_or(&topic);
+    name == topic || name.rsplit('/').next() == Some(topic)
 }
 
 /// Returns the pages with this text in a heading, or as the first word of a table row.
@@ -148,6 +171,17 @@ mod tests {
         assert_eq!(topics.len(), all().count(), "{topics:?}");
         for page in all() {
             assert!(page.text.starts_with("# "), "{} does not begin with its title", page.path);
+        }
+    }
+
+    #[test]
+    fn every_other_name_is_free_and_leads_to_a_page() {
+        for (other, name) in OTHER_NAMES {
+            assert!(all().all(|page| page.name != *other), "`{other}` is still a page");
+            assert_eq!(find_by_other_name(other).map(|page| page.name), Some(*name), "{other}");
+        }
+        for topic in ["guides/old-name", "old-name", "old name", "old-name.md", "docs/guides/old-name.md"] {
+            assert!(is_named("guides/old-name", topic), "{topic}");
         }
     }
 

@@ -49,7 +49,17 @@ pub(crate) fn files(reference: &Reference) -> Vec<(String, String)> {
     all.extend(reference.modules.iter().map(|one| page(file_of(one.name), one.name, module(one))));
     let contents = contents();
     all.push(page(file_of("index"), "Documentation", start(&all, &contents)));
-    all.into_iter().map(|page| (page.file.clone(), page.html(&contents))).collect()
+    let moved = pages::other_names().map(|(other, page)| (file_of(other), redirect(page)));
+    all.into_iter().map(|page| (page.file.clone(), page.html(&contents))).chain(moved).collect()
+}
+
+/// Returns a page that sends the browser to another one.
+fn redirect(to: &pages::Page) -> String {
+    let (file, title) = (file_of(to.name), escaped(to.title()));
+    format!(
+        "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{title} - kup</title>\n\
+         <meta http-equiv=\"refresh\" content=\"0; url={file}\">\n<a href=\"{file}\">{title}</a>\n</html>\n"
+    )
 }
 
 /// The groups of pages, each with its title. A page has its file, its title, and a few words about its use.
@@ -182,6 +192,11 @@ fn start(all: &[HtmlPage], contents: &Contents) -> String {
         out += &format!("<h2>{}</h2>\n{}", escaped(group), list(rows));
     }
     out += "</div>\n<ul id=found class=list hidden>\n";
+    for (other, page) in pages::other_names() {
+        let (file, words) = (file_of(page.name), other.trim_start_matches("guides/").replace('-', " "));
+        out +=
+            &format!("<li data-text=\"\"><a href=\"{file}\">{} ({words})</a></li>\n", escaped(page.title()));
+    }
     for HtmlPage { file, title, body } in all {
         for section in sections(body) {
             let link = format!("<a href=\"{file}#{}\">{}</a>", section.id, section.title);

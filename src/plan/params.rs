@@ -5,9 +5,15 @@ use std::path::Path;
 
 use dsl::eval::Data;
 use dsl::program::{Param, Program};
-use dsl::value::Secret;
+use dsl::value::{Secret, Value};
+use engine::inventory::Inventory;
 use engine::params::{self, GivenValue, Origin, RawValue};
+use engine::plan::Plan;
 use indexmap::IndexMap;
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use crate::cli::args::RunArgs;
 use crate::cli::config::{absolute, folder_of};
@@ -117,7 +123,7 @@ fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue>
 }
 
 /// Parses the `NAME=VALUE` pairs of an option.
-fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<String, String>, Error> {
+pub(crate) fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<String, String>, Error> {
     let mut pairs = IndexMap::new();
     for pair in given {
         let Some((name, value)) = pair.split_once('=') else {
@@ -168,11 +174,30 @@ fn data(value: toml::Value) -> Result<Data, &'static str> {
 
 /// Converts an error in the values of the parameters, with its hint.
 pub(crate) fn explained(wrong: &params::ParamError) -> Error {
-    Error::usage(wrong.message.clone()).hint(wrong.hint.clone())
+    let error = Error::usage(wrong.message.clone()).hint(wrong.hint.clone());
+    match wrong.message.starts_with("`target` has no value") {
+        true => error.hint("`kup upgrade` lists the versions that this cluster can reach"),
+        false => error,
+    }
+}
+
+/// Returns the day on which kup chooses patches. A simulated cluster gets the same ones as a real cluster.
+pub(crate) fn today() -> Date {
+    Timestamp::now().to_zoned(TimeZone::UTC).date()
+}
+
+/// Names the newest good patch if an upgrade leads to an older one. The versions of vendors follow their own dates.
+pub(crate) fn note_newer_patch(console: Console, plan: &Plan, inventory: &Inventory) {
+    let Some(Value::Version(target)) = plan.params.get("target") else { return };
+    let is_upgrade = inventory.version.as_ref().is_some_and(|now| now < target) && target.vendor.is_empty();
+    let newest = Patches::known().newest_good(target.minor(), DEFAULT_AGE, today());
+    if let Some(newest) = newest.ok().filter(|newest| is_upgrade && newest.version > *target) {
+        console.note(&format!("{} has a newer patch than {target}: {}", target.minor(), newest.version));
+    }
 }
 
 /// Prints the value and the source of each parameter on one line.
-pub(crate) fn print(console: Console, plan: &engine::plan::Plan) {
+pub(crate) fn print(console: Console, plan: &Plan) {
     if !plan.params.is_empty() {
         console.say(&format!("{CYAN}with{RESET} {}", one_line(&engine::plan::params(plan))));
     }

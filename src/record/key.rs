@@ -321,6 +321,11 @@ pub(crate) fn key_of(folder: &RunDir) -> Option<String> {
     asked(folder).ok().map(|asked| asked.key)
 }
 
+/// Returns the playbook of a run with a key, as it was written.
+pub(crate) fn playbook_of(folder: &RunDir) -> Option<String> {
+    asked(folder).ok().map(|asked| asked.playbook)
+}
+
 /// Returns where the run of a folder is kept.
 pub(super) fn place_of(folder: &RunDir) -> Place {
     let Ok(KeyedRequest { key, mut options, .. }) = asked(folder) else { return Place::Here };

@@ -30,7 +30,7 @@ mod host;
 pub mod hosts;
 pub mod inventory;
 mod packages;
-mod release;
+pub mod release;
 pub mod sudo;
 pub mod tables;
 mod verb;

@@ -31,6 +31,7 @@ static ALL: &[&dyn AnyTable] = &[
     &preflight::check_machines::TABLE,
     &preflight::removed_apis::TABLE,
     &release::RELEASES,
+    &release::patches::TABLE,
 ];
 
 const EXAMPLES: &str = "hint: `kup tables --write DIR` writes the built-in tables, as examples";

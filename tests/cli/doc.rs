@@ -1,5 +1,6 @@
 //! `kup doc`: the documentation of verbs as text, as JSON and as HTML pages.
 
+use super::new_templates::{api, with_cluster};
 use crate::support::Kup;
 
 #[test]
@@ -53,4 +54,40 @@ fn doc_prints_the_files_for_prometheus_and_grafana() {
     let kup = Kup::new();
     kup.run("doc alerts.yml").exits(0).prints("alert: KupWaitsForPerson");
     kup.run("doc grafana-dashboard.json").exits(0).prints("kup_nodes_left");
+}
+
+#[test]
+fn the_help_begins_with_six_commands() {
+    let help = Kup::new().run("--help").exits(0).stdout;
+    let first = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let names: Vec<&str> = first.map_while(|line| line.split_whitespace().next()).collect();
+    assert_eq!(names, ["upgrade", "plan", "run", "status", "resume", "rollback"]);
+}
+
+#[test]
+fn the_list_has_the_playbooks_that_fit_the_cluster_and_experimental_ones_last() {
+    let playbooks = |kup: Kup| -> Vec<String> {
+        let list = kup.run("doc").exits(0).stdout;
+        list.lines().filter(|line| line.starts_with("std/")).map(str::to_string).collect()
+    };
+    let has = |rows: &[String], name: &str| rows.iter().any(|row| row.starts_with(name));
+    let all = playbooks(Kup::new());
+    assert!(has(&all, "std/k3s ") && has(&all, "std/kubeadm-minor "), "{all:#?}");
+    assert!(all.is_sorted_by_key(|row| row.ends_with("experimental")), "{all:#?}");
+    let api = api("v1.33.4-eks-3025e55");
+    let fitting = playbooks(with_cluster(&api));
+    assert!(has(&fitting, "std/eks ") && has(&fitting, "std/validate "), "{fitting:#?}");
+    assert!(!has(&fitting, "std/kubeadm") && !has(&fitting, "std/etcd") && !has(&fitting, "std/gke"));
+    assert_eq!(playbooks(Kup::new().with("kc", "broken").env("KUBECONFIG", "kc")), all);
+}
+
+#[test]
+fn a_copied_playbook_gets_a_test_that_passes() {
+    for name in ["kubeadm-minor", "eks"] {
+        let text = Kup::new().run(&format!("doc std/{name}.kup")).exits(0).stdout;
+        let kup = Kup::new().with("my.kup", &text);
+        let error = kup.run("test").exits(2).stderr;
+        let (_, test) = error.split_once("my.kup`:\n").expect(&error);
+        kup.with("my.kup", text + test).run("test").exits(0).says("1 passed");
+    }
 }

@@ -112,3 +112,26 @@ fn a_plan_hash_with_four_characters_is_too_short() {
     let ran = kup.run(&format!("run up.kup --yes --sim --set target=v1.34.2 --plan {piece}")).exits(4);
     ran.says("is too short to mean one plan");
 }
+
+#[test]
+fn a_parameter_that_is_written_as_an_option_leads_to_set() {
+    let kup = Kup::new();
+    for line in ["plan std/kubeadm-minor --target v1.34.2", "rehearse std/kubeadm-minor --target=v1.34.2"] {
+        let ran = kup.run(line).exits(2).says("--set target=v1.34.2");
+        assert!(!ran.stderr.contains("tip:"), "{}", ran.stderr);
+    }
+    kup.run("run std/kubeadm-minor --way-back 7d").exits(2).says("--set way_back=7d");
+    kup.run("upgrade v1.34 --batch 3").exits(2).says("--set batch=3");
+    kup.run("run std/kubeadm-minor --dry-run").exits(2).says("`kup plan`");
+    assert!(!kup.run("run up.kup --password hunter2").exits(2).stderr.contains("hunter2"));
+}
+
+#[test]
+fn a_missing_or_old_target_leads_to_the_newest_versions() {
+    let kup = Kup::new();
+    kup.run("plan std/kubeadm-minor --sim 1+1@v1.33.4")
+        .exits(2)
+        .says("`kup upgrade --sim 1+1@v1.33.4` lists");
+    let ran = kup.run("plan std/kubeadm-patch --sim 1+1@v1.33.4 --set target=v1.33.5").exits(0);
+    ran.says("v1.33 has a newer patch than v1.33.5: v1.33.13");
+}

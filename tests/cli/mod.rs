@@ -2,6 +2,7 @@
 
 mod accept;
 mod addon;
+mod ansible_inventories;
 mod approval_codes;
 mod approve;
 mod before_after;
@@ -70,6 +71,7 @@ mod telemetry;
 mod test;
 mod undo_again;
 mod upgrade;
+mod upgrade_command;
 mod watch;
 mod why;
 mod windows_workers;

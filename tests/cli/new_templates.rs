@@ -8,7 +8,7 @@ use crate::support::terminal::Terminal;
 use crate::support::web::Web;
 
 /// Starts the API server of a cluster with one control plane node and one worker.
-fn api(version: &'static str) -> Web {
+pub(super) fn api(version: &'static str) -> Web {
     Web::answering(move |came| {
         let node = |name: &str, labels: &str, address: &str| {
             format!(
@@ -28,7 +28,7 @@ fn api(version: &'static str) -> Web {
 }
 
 /// Returns an environment whose kubeconfig leads to an API server.
-fn with_cluster(api: &Web) -> Kup {
+pub(super) fn with_cluster(api: &Web) -> Kup {
     let kubeconfig = format!(
         "apiVersion: v1\nkind: Config\ncurrent-context: lab\nclusters: [{{name: lab, cluster: {{server: 'http://{}'}}}}]\n\
          users: [{{name: ann, user: {{}}}}]\ncontexts: [{{name: lab, context: {{cluster: lab, user: ann}}}}]\n",

@@ -52,13 +52,13 @@ pub(super) fn pattern(node: &ListedNode, destination: &str) -> String {
 }
 
 /// Returns the name and the addresses of a node, each with its kind.
-fn addresses(node: &ListedNode) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn addresses(node: &ListedNode) -> impl Iterator<Item = (&str, &str)> {
     let others = node.addresses.iter().map(|(kind, address)| (kind.as_str(), address.as_str()));
     std::iter::once((NAME, node.name.as_str())).chain(others).filter(|(_, value)| !value.is_empty())
 }
 
 /// Formats a host. Fields with their default are left out.
-fn entry(name: &str, ssh: &str, roles: &[Role]) -> String {
+pub(crate) fn entry(name: &str, ssh: &str, roles: &[Role]) -> String {
     let mut text = format!("\n[[host]]\nname = {name:?}\n");
     if ssh != name {
         text.push_str(&format!("ssh = {ssh:?}\n"));
@@ -75,7 +75,7 @@ fn entry(name: &str, ssh: &str, roles: &[Role]) -> String {
 }
 
 /// Returns the text if kup can read it as a hosts file.
-fn checked(text: String) -> Result<String, Error> {
+pub(crate) fn checked(text: String) -> Result<String, Error> {
     hosts::parse(&text).map(|_| text).map_err(|why| Error::from_text(Exit::Usage, &why))
 }
 

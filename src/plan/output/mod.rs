@@ -204,6 +204,7 @@ fn print_notes(console: Console, request: &RunRequest, planned: &Planned) {
     for Accepted { finding, .. } in plan.accepted.iter().filter(|accepted| !accepted.found) {
         note(&format!("`{}` is accepted, but no check reports it now", one_line(finding)));
     }
+    crate::plan::params::note_newer_patch(console, plan, &planned.session.inventory);
     planned.rehearsed.notes.iter().for_each(|text| note(&one_line(text)));
     let set = |span| one_line(request.sources.slice(span));
     for span in &plan.unmatched {

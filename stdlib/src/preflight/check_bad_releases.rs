@@ -33,10 +33,19 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     judge(&args::version(cx, "to")?)
 }
 
+/// Returns the bug for which this check refuses a release.
+pub(crate) fn why_refused(version: &Version) -> Option<&'static str> {
+    bugs_of(version).find(|bad| bad.weight == Weight::Refuse).map(|bad| bad.what.as_str())
+}
+
+fn bugs_of(version: &Version) -> impl Iterator<Item = &'static BadRelease> {
+    let release = version.release();
+    TABLE.release.iter().filter(move |bad| bad.from <= release && release < bad.fixed)
+}
+
 fn judge(to: &Version) -> Result<Note, Failure> {
     let mut findings = Findings::default();
-    let release = to.release();
-    for bad in TABLE.release.iter().filter(|bad| bad.from <= release && release < bad.fixed) {
+    for bad in bugs_of(to) {
         let text = format!("{to}: {}, until {}; see {}", bad.what, bad.fixed, bad.source);
         findings.put(bad.weight == Weight::Refuse, BAD_RELEASE.at(&to.to_string(), text));
     }

@@ -1,6 +1,8 @@
 //! The table of Kubernetes minor releases (`versions.toml`), with the date of its last update.
 //! A release that is newer than the table is reported as unknown, but never rejected.
 
+pub mod patches;
+
 use dsl::value::{Minor, Version};
 use engine::upgrade_path::ReleaseTable;
 use jiff::civil::Date;

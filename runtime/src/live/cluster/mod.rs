@@ -123,6 +123,11 @@ async fn connect_to(mut source: Source) -> Result<Cluster, ConnectError> {
 }
 
 impl Cluster {
+    /// Returns the name of the context. The cluster in which kup runs as a pod has none.
+    pub fn context(&self) -> Option<&str> {
+        self.origin.0.context.as_deref()
+    }
+
     /// Requests the version of the API server.
     pub async fn reach(&self) -> Result<String, ConnectError> {
         let asked = tokio::time::timeout(Duration::from_secs(15), self.client.apiserver_version()).await;

@@ -1,0 +1,138 @@
+//! Finds out how a cluster was set up, and which shipped playbooks fit it. This asks only the API.
+
+use std::collections::BTreeSet;
+
+use dsl::value::Version;
+use engine::inventory::{Inventory, Node};
+
+use crate::cli::args::{Global, RunArgs};
+use crate::cli::config::Cli;
+use crate::cli::environment::Environment;
+use crate::cli::error::Error;
+use crate::record::cluster_name::ClusterName;
+
+/// How a cluster was set up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClusterKind {
+    Kubeadm,
+    /// A self-built cluster, whose components are systemd units.
+    Binaries,
+    K3s,
+    Rke2,
+    Eks,
+    Gke,
+    Aks,
+}
+
+/// A cluster of a known kind, as its API shows it.
+pub(crate) struct KnownCluster {
+    pub(crate) name: ClusterName,
+    pub(crate) kind: ClusterKind,
+    /// The lowest version of its API servers.
+    pub(crate) version: Version,
+    /// The nodes, except those of `--without`.
+    pub(crate) inventory: Inventory,
+}
+
+impl KnownCluster {
+    /// Reads the cluster of a run. The hosts file and the sudo password are left for the plan, so that kup asks only once.
+    pub(crate) fn read(cli: &Cli, args: &RunArgs) -> Result<KnownCluster, Error> {
+        let global = Global { ask_sudo_password: false, sudo_password: None, ..cli.global.clone() };
+        let cli = Cli { global, console: cli.console };
+        let environment = Environment::new(&RunArgs { hosts: None, ..args.clone() })?;
+        let (inventory, name) = environment.block_on(async {
+            let (ports, name) = environment.connect_named(&cli).await?;
+            let kube = ports.kube.ok_or_else(|| {
+                Error::usage("without a cluster, kup cannot choose a playbook")
+                    .hint("name the playbook with `kup run`; `kup doc` lists them")
+            })?;
+            let read = stdlib::inventory::cluster(&kube).await;
+            Ok((read.map_err(|failure| Error::environment(failure.message).hint(failure.hint))?, name))
+        })?;
+        let name = name.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
+        let inventory = inventory.without(&args.without);
+        let version = inventory.version.clone().ok_or_else(|| unknown("the API reports no version"))?;
+        Ok(KnownCluster { name, kind: ClusterKind::of(&inventory, &version)?, version, inventory })
+    }
+
+    /// Returns the versions of all API servers and kubelets.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
+        let nodes = self.inventory.nodes.values();
+        nodes.flat_map(|node| node.kubelet.iter().chain(&node.apiserver)).chain([&self.version])
+    }
+}
+
+impl ClusterKind {
+    fn of(inventory: &Inventory, version: &Version) -> Result<ClusterKind, Error> {
+        let nodes = || inventory.nodes.values();
+        let kubelets = nodes().filter_map(|node| node.kubelet.as_ref());
+        // RKE2 also has static pods, and only its kubelets show the name.
+        let rancher = |one: &Version| ["+k3s", "+rke2"].into_iter().find(|name| one.vendor.starts_with(name));
+        let families: BTreeSet<Option<&str>> = kubelets.map(rancher).collect();
+        let is_of_aks = |node: &Node| node.labels.contains_key("kubernetes.azure.com/cluster");
+        Ok(match Vec::from_iter(families)[..] {
+            [Some("+k3s")] => ClusterKind::K3s,
+            [Some(_)] => ClusterKind::Rke2,
+            [_, _, ..] => {
+                return Err(unknown(
+                    "the kubelets are from different distributions; see `kubectl get nodes`",
+                ));
+            }
+            _ if nodes().any(|node| node.apiserver.is_some()) => ClusterKind::Kubeadm,
+            _ if version.vendor.starts_with("-eks") => ClusterKind::Eks,
+            _ if version.vendor.starts_with("-gke") => ClusterKind::Gke,
+            _ if nodes().any(is_of_aks) => ClusterKind::Aks,
+            _ if version.vendor.is_empty() => ClusterKind::Binaries,
+            _ => return Err(unknown(&format!("kup does not know the distribution of {version}"))),
+        })
+    }
+
+    /// Returns the name of the module for this kind, without `std/`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            ClusterKind::Kubeadm => "kubeadm",
+            ClusterKind::Binaries => "binaries",
+            ClusterKind::K3s => "k3s",
+            ClusterKind::Rke2 => "rke2",
+            ClusterKind::Eks => "eks",
+            ClusterKind::Gke => "gke",
+            ClusterKind::Aks => "aks",
+        }
+    }
+
+    /// Returns whether all modules of a playbook work on such a cluster.
+    pub(crate) fn fits(self, playbook: &str) -> bool {
+        let lines = playbook.lines().filter_map(|line| line.strip_prefix("use "));
+        lines.flat_map(|line| line.split(", ")).all(|module| match module.trim_start_matches("std/") {
+            "kubeadm" | "reconfigure" | "replace" | "rollback" => self == ClusterKind::Kubeadm,
+            "etcd" => [ClusterKind::Kubeadm, ClusterKind::Binaries].contains(&self),
+            "os" => ![ClusterKind::Eks, ClusterKind::Gke, ClusterKind::Aks].contains(&self),
+            name @ ("binaries" | "k3s" | "rke2" | "eks" | "gke" | "aks") => name == self.name(),
+            _ => true,
+        })
+    }
+}
+
+fn unknown(why: &str) -> Error {
+    Error::environment(format!("cannot choose a playbook for this cluster: {why}"))
+        .hint("if one of the playbooks in `kup doc` fits, name it with `kup run`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kind(api: &str, kubelets: &[&str]) -> Result<ClusterKind, String> {
+        let node = |one: &&str| (one.to_string(), Node { kubelet: one.parse().ok(), ..Node::default() });
+        let inventory = Inventory { nodes: kubelets.iter().map(node).collect(), ..Inventory::default() };
+        ClusterKind::of(&inventory, &api.parse().unwrap()).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn a_mixed_or_unknown_cluster_gets_no_playbook() {
+        assert_eq!(kind("v1.33.4+k3s1", &["v1.33.4+k3s1", "v1.32.1+k3s2"]), Ok(ClusterKind::K3s));
+        let mixed = kind("v1.33.4+k3s1", &["v1.33.4+k3s1", "v1.33.4"]).unwrap_err();
+        assert!(mixed.contains("different distributions"), "{mixed}");
+        assert!(kind("v1.33.4+k0s", &["v1.33.4+k0s"]).unwrap_err().ends_with("distribution of v1.33.4+k0s"));
+    }
+}

@@ -1,0 +1,100 @@
+//! The groups of commands in `kup --help`, and the hints for a command line that clap refuses.
+
+use clap::Subcommand;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+
+use crate::cli::args::Command;
+use crate::cli::console::{BOLD, RESET};
+use crate::cli::escape::shell_word;
+use crate::cli::shipped;
+
+/// The groups of `kup --help`, each with its commands. Add a new command here.
+const GROUPS: [(&str, &str); 7] = [
+    ("Commands", "upgrade plan run status resume rollback"),
+    ("Prepare and practise", "hosts rbac check-apis rehearse capture sim"),
+    ("Control a run", "approve pause retry skip abort takeover"),
+    ("Look at runs", "why watch report show runs"),
+    ("Upgrade many clusters", "fleet"),
+    ("Write playbooks", "new check fmt test add update explain"),
+    ("Documentation and tools", "doc completion man lsp mcp"),
+];
+
+/// Words that other tools use for a command of kup.
+const FOREIGN_WORDS: [(&str, &str); 9] = [
+    ("undo", "rollback"),
+    ("revert", "rollback"),
+    ("apply", "run"),
+    ("validate", "check"),
+    ("lint", "check"),
+    ("dry-run", "plan"),
+    ("list", "runs"),
+    ("ls", "runs"),
+    ("logs", "show"),
+];
+
+/// Returns the template of `kup --help`, because clap has no groups for commands.
+pub(super) fn template() -> String {
+    let all = Command::augment_subcommands(clap::Command::new("kup"));
+    let mut text = String::from("{about}\n\n{usage-heading} {usage}\n");
+    for (title, names) in GROUPS {
+        text += &format!("\n{BOLD}{title}:{RESET}\n");
+        for command in names.split(' ').filter_map(|name| all.find_subcommand(name)) {
+            let about = command.get_about().cloned().unwrap_or_default();
+            text += &format!("  {BOLD}{:<10}{RESET}  {about}\n", command.get_name());
+        }
+    }
+    text + &format!("\n{BOLD}Options:{RESET}\n{{options}}{{after-help}}")
+}
+
+/// Corrects the tips of clap, and returns a hint of kup if there is one. `words` are those after `kup`.
+pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<String> {
+    // Only the first word counts: an action such as `kup runs undo` has other words.
+    let foreign = FOREIGN_WORDS.iter().find(|(word, _)| words.first().is_some_and(|first| first == word));
+    if let (ErrorKind::InvalidSubcommand, Some((_, command))) = (error.kind(), foreign) {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![command.to_string()]));
+    }
+    if error.kind() != ErrorKind::UnknownArgument {
+        return None;
+    }
+    let word = error.get(ContextKind::InvalidArg)?.to_string();
+    if word.starts_with("--") {
+        let hint = for_option(&word, words)?;
+        error.remove(ContextKind::Suggested);
+        error.remove(ContextKind::SuggestedArg);
+        Some(hint)
+    } else if word.starts_with('=') {
+        Some("write a parameter and its value without spaces: --set NAME=VALUE".to_string())
+    } else {
+        let is_pair = word.contains('=') && !word.starts_with('-');
+        is_pair.then(|| format!("to set a parameter: --set {}", shell_word(&word)))
+    }
+}
+
+/// Returns the hint for an unknown option that is a parameter of a shipped playbook, such as `--target v1.34.2`.
+fn for_option(option: &str, words: &[String]) -> Option<String> {
+    let command =
+        words.iter().find(|word| ["upgrade", "plan", "run", "rehearse"].contains(&word.as_str()))?;
+    if option == "--dry-run" && command == "run" {
+        return Some("`kup plan` shows what a run would do".to_string());
+    }
+    let name = option.trim_start_matches('-').replace('-', "_");
+    shipped::all().find(|playbook| playbook.has_param(&name))?;
+    let joined = words.iter().find_map(|word| word.strip_prefix(option)?.strip_prefix('='));
+    let next = words.iter().skip_while(|word| *word != option).nth(1).filter(|word| !word.starts_with('-'));
+    let value = joined.or(next.map(String::as_str)).unwrap_or("VALUE");
+    Some(format!("to set a parameter: --set {}", shell_word(&format!("{name}={value}"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_is_in_one_group() {
+        let all = Command::augment_subcommands(clap::Command::new("kup"));
+        for name in all.get_subcommands().filter(|one| !one.is_hide_set()).map(clap::Command::get_name) {
+            let found = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).filter(|one| *one == name);
+            assert_eq!(found.count(), 1, "add `{name}` to one of the GROUPS");
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! `kup hosts INVENTORY`: prints an Ansible inventory as a hosts file. It copies no passwords, and names what it leaves out.
+
+mod files;
+mod inventory;
+mod ssh;
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use indexmap::IndexSet;
+use stdlib::hosts::Role;
+
+use self::inventory::{ALL, Inventory, Variables, is_secret, lookup};
+use self::ssh::Login;
+use super::new::{self, hosts_file};
+use crate::cli::args::HostsArgs;
+use crate::cli::atomic_write;
+use crate::cli::config::Cli;
+use crate::cli::error::Error;
+use crate::cli::escape::shell_word;
+use crate::cli::exit::Exit;
+use crate::plan::params::pairs;
+
+/// The variables for the name of a node in Kubespray and kubeasz, if it is not the name in the inventory.
+const NODE_NAMES: [&str; 2] = ["kube_override_hostname", "k8s_nodename"];
+
+/// A host of the inventory.
+struct Host {
+    /// The name of its node.
+    name: String,
+    login: Login,
+    roles: Vec<Role>,
+    groups: Vec<String>,
+    /// The names and addresses that its node can have.
+    addresses: Vec<String>,
+}
+
+/// What the name of a group says about its hosts.
+#[derive(PartialEq)]
+enum Meaning {
+    Role(Role),
+    /// They are nodes, with any role.
+    Cluster,
+    Bastion,
+}
+
+/// Converts an inventory.
+pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit, Error> {
+    let (console, inventory) = (cli.console, files::read(&args.inventory)?);
+    let set = pairs("--set", "VALUE", &args.set)?.into_iter().map(|(name, value)| (name, value.into()));
+    let mistake =
+        |why: String| Error::from_text(Exit::Usage, &format!("`{}`: {why}", args.inventory.display()));
+    let mut notes = inventory.notes.clone();
+    let (mut hosts, bastions) = select(&inventory, &set.collect(), args.all, &mut notes).map_err(mistake)?;
+    if args.match_nodes {
+        match_nodes(cli, &mut hosts, &mut notes)?;
+    } else if hosts.iter().any(|host| host.name.parse::<IpAddr>().is_ok()) {
+        notes.insert(
+            "some hosts have an address as their name; if their nodes have other names, add `--match-nodes`"
+                .into(),
+        );
+    }
+    let config = ssh::config(hosts.iter().map(|host| &host.login).chain(&bastions)).map_err(mistake)?;
+    let mut text = String::from("# From an Ansible inventory. `kup doc hosts` explains this file.\n");
+    if !config.is_empty() {
+        text.push_str(
+            "# These hosts need this configuration of ssh, for example with `--ssh-config FILE`:\n",
+        );
+        text.extend(config.lines().map(|line| format!("#   {line}\n")));
+    }
+    text.extend(hosts.iter().map(Host::entry));
+    let text = hosts_file::checked(text)?;
+    let mut next = String::from("kup upgrade --hosts hosts.toml");
+    if let Some(file) = &args.write_ssh_config {
+        write_config(file, &config)?;
+        next += &format!(" --ssh-config {}", shell_word(&file.to_string_lossy()));
+    } else if !config.is_empty() {
+        notes.insert(
+            "ssh needs the bastion or the key of the inventory: add `--write-ssh-config ssh_config`".into(),
+        );
+    }
+    console.text(&text);
+    notes.iter().for_each(|note| console.warn(note));
+    if hosts.iter().any(|host| !host.roles.is_empty()) {
+        console.say(&format!(
+            "if you have saved this as hosts.toml, continue with: {}",
+            cli.global.complete(&next)
+        ));
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns the hosts for the hosts file, and the bastions. If the inventory has a cluster, other hosts are left out, because
+/// kup refuses hosts that do not belong to it.
+fn select(
+    inventory: &Inventory,
+    set: &Variables,
+    all: bool,
+    notes: &mut IndexSet<String>,
+) -> Result<(Vec<Host>, Vec<Login>), String> {
+    let mut found = Vec::new();
+    for name in inventory.hosts.keys() {
+        let groups = inventory.groups_of(name)?;
+        let meanings: Vec<Meaning> = groups.iter().filter_map(|group| meaning(group, inventory)).collect();
+        found.push((name, groups, meanings));
+    }
+    let is_member = |meanings: &[Meaning]| meanings.iter().any(|meaning| *meaning != Meaning::Bastion);
+    let takes_all = all || !found.iter().any(|(.., meanings)| is_member(meanings));
+    let (mut hosts, mut bastions, mut outside) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, groups, meanings) in found {
+        let mut variables = inventory.variables(name, &groups);
+        variables.extend(set.clone());
+        let of_host = |why: String| format!("host `{name}`: {why}");
+        let is_bastion = name == "bastion" || meanings.contains(&Meaning::Bastion);
+        if is_bastion {
+            bastions.push(Login::of(&variables, notes).map_err(of_host)?);
+        }
+        if is_member(&meanings) || (takes_all && !is_bastion) {
+            hosts.extend(Host::new(&variables, &groups, &meanings, notes).map_err(of_host)?);
+        } else if !is_bastion {
+            outside.push(name.as_str());
+        }
+    }
+    if !outside.is_empty() {
+        notes.insert(format!(
+            "left out, because they are in no group of the cluster: {}; `--all` keeps them",
+            outside.join(", ")
+        ));
+    }
+    if let [bastion, others @ ..] = &bastions[..] {
+        hosts.iter_mut().for_each(|host| host.login.through(bastion));
+        notes.extend(
+            others.first().map(|_| format!("there are several bastions, and kup uses {}", bastion.address)),
+        );
+    }
+    match hosts.is_empty() {
+        true => {
+            Err("it has no host that ssh reaches\nhint: lines that begin with `#` are comments".to_string())
+        }
+        false => Ok((hosts, bastions)),
+    }
+}
+
+/// Returns the meaning of the usual names of groups, such as `kube_control_plane`, `k3s-masters` or `agent`.
+fn meaning(group: &str, inventory: &Inventory) -> Option<Meaning> {
+    let name = group.to_lowercase().replace(['-', '_'], "");
+    let short =
+        ["kubernetes", "kube", "k8s", "k3s", "rke2"].iter().find_map(|prefix| name.strip_prefix(prefix));
+    // Many inventories without Kubernetes also have `servers`.
+    let has_k3s = ["agent", "agents", "k3s_cluster"].iter().any(|name| inventory.groups.contains_key(*name));
+    Some(match short.unwrap_or(&name).trim_end_matches('s').trim_end_matches("node") {
+        "controlplane" | "master" | "controller" | "cp" => Meaning::Role(Role::ControlPlane),
+        "server" if short.is_some() || has_k3s => Meaning::Role(Role::ControlPlane),
+        "etcd" => Meaning::Role(Role::Etcd),
+        "" if !name.trim_end_matches('s').ends_with("node") => Meaning::Cluster,
+        "" | "worker" | "agent" | "minion" => Meaning::Role(Role::Worker),
+        "cluster" => Meaning::Cluster,
+        "bastion" => Meaning::Bastion,
+        _ => return None,
+    })
+}
+
+impl Host {
+    /// Returns `None` if Ansible does not reach the host with ssh.
+    fn new(
+        variables: &Variables,
+        groups: &[&str],
+        meanings: &[Meaning],
+        notes: &mut IndexSet<String>,
+    ) -> Result<Option<Host>, String> {
+        let own = lookup(variables, &["inventory_hostname"])?.unwrap_or_default();
+        let connection = lookup(variables, &["ansible_connection"])?;
+        if let Some(other) =
+            connection.filter(|kind| !["ssh", "smart", "paramiko"].iter().any(|ssh| kind.ends_with(ssh)))
+        {
+            notes.insert(format!("{own} is left out, because its connection is `{other}` and not ssh"));
+            return Ok(None);
+        }
+        for name in variables.keys().filter(|name| name.starts_with("ansible_") && is_secret(name)) {
+            let is_for_sudo = name.contains("become") || name.contains("sudo");
+            let instead = if is_for_sudo { "use `--ask-sudo-password`" } else { "kup logs in with a key" };
+            notes.insert(format!("`{name}` is not copied: {instead}; see `kup doc access`"));
+        }
+        let mut roles = vec![Role::ControlPlane, Role::Etcd, Role::Worker];
+        roles.retain(|role| meanings.contains(&Meaning::Role(*role)));
+        // For Ansible, a control plane node that runs pods is also a worker.
+        if roles.contains(&Role::ControlPlane) {
+            roles.retain(|role| *role != Role::Worker);
+        }
+        let name =
+            lookup(variables, &NODE_NAMES)?.unwrap_or(own.clone()).to_lowercase().replace(['_', ':'], "-");
+        let login = Login::of(variables, notes)?;
+        let inner = ["ip", "access_ip"].into_iter().filter_map(|name| lookup(variables, &[name]).ok()?);
+        let addresses = inner.chain([login.address.clone(), own, name.clone()]).collect();
+        let groups = groups.iter().filter(|group| ![ALL, "ungrouped"].contains(group));
+        Ok(Some(Host { name, login, roles, groups: groups.map(ToString::to_string).collect(), addresses }))
+    }
+
+    /// Formats the host. The labels of its groups have a prefix, so that they replace no label of its node.
+    fn entry(&self) -> String {
+        let labels: Vec<String> =
+            self.groups.iter().map(|group| format!("\"group/{group}\" = \"yes\"")).collect();
+        let labels =
+            if labels.is_empty() { String::new() } else { format!("labels = {{ {} }}\n", labels.join(", ")) };
+        hosts_file::entry(&self.name, &self.login.destination(), &self.roles) + &labels
+    }
+}
+
+/// Gives each host the name of the node that has one of its names or addresses.
+fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> Result<(), Error> {
+    let cluster = new::list_nodes(cli, true)?.map(|cluster| cluster.nodes).unwrap_or_default();
+    for host in hosts {
+        let nodes = cluster.iter().filter(|node| {
+            hosts_file::addresses(node).any(|(_, one)| host.addresses.iter().any(|own| own == one))
+        });
+        match nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()[..] {
+            [] => drop(notes.insert(format!("no node has the name or the address of {}", host.name))),
+            [node] => host.name = node.to_string(),
+            ref several => {
+                return Err(Error::usage(format!(
+                    "host `{}` fits several nodes: {}",
+                    host.name,
+                    several.join(", ")
+                ))
+                .hint("compare the inventory with `kubectl get nodes -o wide`, and check `--context`"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Writes the configuration of ssh, unless the file has it already. It never replaces a file.
+fn write_config(file: &Path, config: &str) -> Result<(), Error> {
+    // With `--ssh-config`, ssh reads no other configuration by itself.
+    let text = format!("{config}Host *\n  Include ~/.ssh/config /etc/ssh/ssh_config\n");
+    if runtime::file::read_text(file).is_ok_and(|before| before == text) {
+        return Ok(());
+    }
+    atomic_write::create(file, text.as_bytes(), 0o600).map_err(|e| {
+        Error::of_file(Exit::Usage, "write", file, &e).hint("name a new file; kup never replaces one")
+    })
+}

@@ -1,0 +1,115 @@
+//! How ssh reaches a host of an Ansible inventory. The address, the user and the port go into the hosts file. Bastions and
+//! keys go into a configuration of ssh.
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::inventory::{Variables, is_secret, lookup};
+
+/// The login at a host.
+pub(super) struct Login {
+    pub(super) address: String,
+    user: Option<String>,
+    port: Option<String>,
+    /// A line with `ProxyJump` or `ProxyCommand`.
+    proxy: Option<String>,
+    keys: Vec<String>,
+}
+
+impl Login {
+    /// Reads the variables of a host. Ansible prefers their old names, such as `ansible_ssh_host`.
+    pub(super) fn of(variables: &Variables, notes: &mut IndexSet<String>) -> Result<Login, String> {
+        let get = |names: &[&str]| lookup(variables, names);
+        let mut login = Login {
+            address: get(&["ansible_ssh_host", "ansible_host", "inventory_hostname"])?.unwrap_or_default(),
+            user: get(&["ansible_ssh_user", "ansible_user"])?,
+            port: get(&["ansible_ssh_port", "ansible_port"])?,
+            proxy: None,
+            keys: Vec::from_iter(get(&["ansible_ssh_private_key_file", "ansible_private_key_file"])?),
+        };
+        for name in ["ansible_ssh_args", "ansible_ssh_common_args", "ansible_ssh_extra_args"] {
+            let words = shlex::split(&get(&[name])?.unwrap_or_default());
+            let mut words = words.ok_or(format!("a quote in `{name}` is not closed"))?.into_iter().peekable();
+            while let Some(word) = words.next() {
+                let (flag, rest) =
+                    word.split_at_checked(2).filter(|_| word.starts_with('-')).unwrap_or(("-?", "?"));
+                let value = words.next_if(|next| rest.is_empty() && !next.starts_with('-'));
+                if let Err(option) = login.add_option(flag, value.as_deref().unwrap_or(rest)) {
+                    notes.insert(format!("`{option}` in `{name}` is not copied; if you need it, add it to your ssh configuration"));
+                }
+            }
+        }
+        if login.port.as_ref().is_some_and(|port| port.parse::<u16>().is_err()) {
+            return Err("its port is not a number from 0 to 65535".to_string());
+        }
+        let is_plain = |text: &String| !text.contains(|c: char| c.is_whitespace() || c.is_control());
+        let has_breaks = login.proxy.iter().chain(&login.keys).any(|text| text.contains(char::is_control));
+        if has_breaks || !login.user.iter().chain([&login.address]).all(is_plain) {
+            return Err("its address or user has a space, or an option of ssh has several lines".to_string());
+        }
+        Ok(login)
+    }
+
+    /// Adds an option of ssh. As for ssh, the first value counts. Fails with the name of an option that kup does not copy.
+    fn add_option(&mut self, flag: &str, value: &str) -> Result<(), String> {
+        let (name, value) = match flag {
+            "-o" => value.split_once(['=', ' ']).unwrap_or(("-o", "")),
+            _ => (flag, value),
+        };
+        let value = value.trim_start_matches(['=', ' ']).to_string();
+        // The variables of the group `all` also reach the bastion, which cannot be its own bastion.
+        let is_itself =
+            value.rsplit(['@', '/']).next().and_then(|host| host.split(':').next()) == Some(&self.address);
+        let (field, value) = match (name, name.to_lowercase().as_str()) {
+            ("-J", _) | (_, "proxyjump") if is_itself => return Ok(()),
+            ("-J", _) | (_, "proxyjump") => (&mut self.proxy, format!("ProxyJump {value}")),
+            // Other programs than ssh take passwords and tokens as arguments.
+            (_, "proxycommand") if value == "none" || (value.starts_with("ssh ") && !is_secret(&value)) => {
+                (&mut self.proxy, format!("ProxyCommand {value}"))
+            }
+            ("-l", _) | (_, "user") => (&mut self.user, value),
+            ("-p", _) | (_, "port") => (&mut self.port, value),
+            ("-i", _) | (_, "identityfile") => {
+                self.keys.push(value);
+                return Ok(());
+            }
+            _ => return Err(name.to_string()),
+        };
+        field.get_or_insert(value);
+        Ok(())
+    }
+
+    /// Leads the login through a bastion, unless it has its own.
+    pub(super) fn through(&mut self, bastion: &Login) {
+        if self.address != bastion.address {
+            self.proxy.get_or_insert(format!("ProxyJump {}", bastion.destination()));
+        }
+    }
+
+    /// Returns the destination for ssh.
+    pub(super) fn destination(&self) -> String {
+        let user = self.user.as_ref().map_or(String::new(), |user| format!("{user}@"));
+        match (&self.address, &self.port) {
+            (address, None) => format!("{user}{address}"),
+            (address, Some(port)) if address.contains(':') => format!("ssh://{user}[{address}]:{port}"),
+            (address, Some(port)) => format!("ssh://{user}{address}:{port}"),
+        }
+    }
+}
+
+/// Returns the configuration of ssh for some logins. It is empty if they need none.
+pub(super) fn config<'l>(logins: impl Iterator<Item = &'l Login>) -> Result<String, String> {
+    let mut blocks: IndexMap<String, IndexSet<&str>> = IndexMap::new();
+    let mut proxies = IndexMap::new();
+    for Login { address, proxy, keys, .. } in logins {
+        if *proxies.entry(address).or_insert(proxy) != proxy {
+            return Err(format!("two hosts have the address {address}, but different bastions"));
+        }
+        let lines = proxy.iter().cloned().chain(keys.iter().map(|key| format!("IdentityFile \"{key}\"")));
+        blocks.entry(lines.map(|line| format!("  {line}\n")).collect()).or_default().insert(address);
+    }
+    blocks.shift_remove("");
+    let block = |(lines, hosts): (String, IndexSet<&str>)| {
+        format!("Host {}\n{lines}", Vec::from_iter(hosts).join(" "))
+    };
+    Ok(blocks.into_iter().map(block).collect())
+}

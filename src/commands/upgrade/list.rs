@@ -1,0 +1,146 @@
+//! `kup upgrade` without a version: makes a plan for the newest good patch of each minor version, and prints the verdicts.
+
+use dsl::value::{Minor, Version};
+use runtime::port::Ports;
+use serde::Serialize;
+
+use super::target::{Target, Wanted};
+use super::{Options, dry_run_line, with_target};
+use crate::cli::args::RunArgs;
+use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
+use crate::cli::config::Cli;
+use crate::cli::console::{BOLD, Console, RESET, Style};
+use crate::cli::environment::Environment;
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::plan::output::{Verdict, forecast_drains};
+use crate::report::{count, typed_line};
+use crate::run::request::RunRequest;
+
+/// The verdict of a version for which kup has no plan.
+const NOT_CHECKED: &str = "not_checked";
+
+/// A version that the cluster can reach. `docs/json.md` documents its fields.
+#[derive(Serialize)]
+struct Row {
+    version: String,
+    /// The number of minor versions between the cluster and this version.
+    minors: u32,
+    playbook: Option<String>,
+    /// The verdict of its plan, or `not_checked`.
+    verdict: &'static str,
+    /// What blocks the upgrade, its warnings, or why it was not checked.
+    reasons: Vec<String>,
+    #[serde(skip)]
+    args: Option<RunArgs>,
+}
+
+/// Prints the versions that a cluster can reach. If kup cannot make plans, for example without ssh, it still prints them all.
+pub(super) fn list(
+    cli: &Cli,
+    cluster: &KnownCluster,
+    args: &RunArgs,
+    options: &Options,
+) -> Result<Exit, Error> {
+    let (console, environment) = (cli.console, Environment::new(args)?);
+    let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
+    if console.style != Style::Json {
+        console.result(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
+        console.result(&format!("version: {} ({})", cluster.version, cluster.kind.name()));
+    }
+    if rows.is_empty() {
+        console.say("kup knows no newer version; if there is one, name it after `kup upgrade`");
+        return Ok(Exit::Done);
+    }
+    let mut printed = 0;
+    let checked = environment.block_on(async {
+        let ports = environment.connect(cli).await?;
+        for row in &mut rows {
+            row.check(cli, &environment, &ports).await?;
+            row.print(console);
+            printed += 1;
+        }
+        Ok(())
+    });
+    rows[printed..].iter().for_each(|row| row.print(console));
+    checked?;
+    for row in rows.into_iter().filter(|row| row.minors <= 1 && row.verdict != NOT_CHECKED) {
+        let args = row.args.map(|args| RunArgs { file: Some(row.version.into()), ..args });
+        args.into_iter().for_each(|args| console.next(&dry_run_line(cli, args)));
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns the minor versions with a newer release than some part of the cluster has. Only kubeadm has a playbook for several.
+fn minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
+    let now = cluster.version.minor;
+    let first = if cluster.kind == ClusterKind::Eks { now + 1 } else { now };
+    let last = if cluster.kind == ClusterKind::Kubeadm { u32::MAX } else { now + 1 };
+    let known = cluster.inventory.releases.releases.iter().map(|release| release.minor());
+    known.filter(move |minor| (first..=last).contains(&minor.minor)).filter(|minor| {
+        let target = Target::choose(cluster, &Wanted::Newest(*minor)).ok();
+        let version = target.and_then(|target| target.version.parse::<Version>().ok());
+        version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
+    })
+}
+
+impl Row {
+    fn new(cluster: &KnownCluster, minor: Minor, args: &RunArgs, options: &Options) -> Row {
+        let (version, minors) = (minor.to_string(), minor.minor - cluster.version.minor);
+        let mut row =
+            Row { version, minors, playbook: None, verdict: NOT_CHECKED, reasons: Vec::new(), args: None };
+        let args = Target::choose(cluster, &Wanted::Newest(minor)).and_then(|target| {
+            (row.version, row.playbook) =
+                (target.version.clone(), Some(format!("std/{}", target.playbook.name)));
+            with_target(args, &target, options)
+        });
+        match args {
+            Ok(args) => row.args = Some(args),
+            Err(error) => row.reasons = [vec![error.message], error.hints].concat(),
+        }
+        row
+    }
+
+    /// Makes the plan, and keeps its verdict.
+    async fn check(&mut self, cli: &Cli, environment: &Environment, ports: &Ports) -> Result<(), Error> {
+        let Some(args) = &self.args else { return Ok(()) };
+        // All plans share one connection, and the hosts file can be a pipe.
+        let mut request = RunRequest::read(cli, &RunArgs { hosts: None, sim: None, ..args.clone() })?;
+        request.environment = environment.clone();
+        let given = request.given()?;
+        let open = engine::params::open(&request.program, &given);
+        self.reasons.extend(open.map(|param| format!("add `--set {}=VALUE`: {}", param.name, param.doc)));
+        if !self.reasons.is_empty() {
+            return Ok(());
+        }
+        let planned = request.plan_with(ports, &given).await;
+        let mut planned = planned.map_err(|refusal| request.error(cli.console, refusal))?;
+        forecast_drains(&mut planned).await;
+        let verdict = Verdict::of_plan(&planned, &[]);
+        let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
+        self.reasons = reasons.iter().map(|reason| format!("{}: {}", reason.about, reason.text)).collect();
+        self.verdict = verdict.word();
+        Ok(())
+    }
+
+    fn print(&self, console: Console) {
+        /// How many reasons a row shows. The plan has all of them.
+        const SHOWN: usize = 3;
+        if console.style == Style::Json {
+            return console.result(&typed_line("upgrade_target", self));
+        }
+        let distance =
+            if self.minors == 0 { "patch".to_string() } else { count(self.minors as usize, "minor") };
+        let verdict = match self.verdict {
+            "not_ready" => format!("{} to do first", count(self.reasons.len(), "thing")),
+            "ready_with_warnings" => format!("ready with {}", count(self.reasons.len(), "warning")),
+            word => word.replace('_', " "),
+        };
+        console.result(&format!("  {BOLD}{:<9}{RESET}  {distance:<8}  {verdict}", self.version));
+        // Warnings are long, and most of them are the same for all versions.
+        for reason in self.reasons.iter().take(SHOWN).filter(|_| !self.verdict.starts_with("ready")) {
+            console.result(&format!("      {}", one_line(reason)));
+        }
+    }
+}

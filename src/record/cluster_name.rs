@@ -1,0 +1,80 @@
+//! The name of a cluster in questions, plans, reports and lists.
+
+use std::fmt;
+
+use engine::inventory::Inventory;
+use runtime::live;
+use serde::{Deserialize, Serialize};
+
+use crate::cli::args::RunArgs;
+use crate::cli::escape::one_line;
+use crate::report::count;
+
+/// The name of a cluster. It is displayed as `prod-eu1 (https://10.0.0.10:6443)` or `3+5@v1.33.4 (simulated)`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ClusterName {
+    /// The context of the kubeconfig, the value of `--sim`, or the file of plain hosts. Empty in runs of older versions.
+    pub(crate) name: String,
+    /// The address of the API. Empty for plain hosts and simulated clusters.
+    pub(crate) server: String,
+    pub(crate) simulated: bool,
+}
+
+impl ClusterName {
+    /// Returns the name of a real cluster. A pod has no context, so there the address is the name.
+    pub(crate) fn of(cluster: &live::Cluster) -> ClusterName {
+        let server = without_login(&cluster.server);
+        ClusterName { name: cluster.context().unwrap_or(&server).to_string(), server, simulated: false }
+    }
+
+    /// Returns the name of a simulated cluster, or of hosts without a cluster.
+    pub(crate) fn without_kubeconfig(args: &RunArgs) -> ClusterName {
+        let hosts = args.hosts.as_ref().map(|file| file.display().to_string());
+        let name = args.sim.clone().or(hosts).unwrap_or_default();
+        ClusterName { name, server: String::new(), simulated: args.sim.is_some() }
+    }
+
+    /// Returns the name without the address.
+    pub(crate) fn short(&self) -> String {
+        let name = if self.name.is_empty() { "an unnamed cluster".to_string() } else { one_line(&self.name) };
+        if self.simulated { format!("{name} (simulated)") } else { name }
+    }
+
+    /// Returns the name with the number of nodes: `prod-eu1 (https://10.0.0.10:6443), 43 nodes`.
+    pub(crate) fn with_size(&self, inventory: &Inventory) -> String {
+        let outside = inventory.nodes.values().filter(|node| node.outside_cluster).count();
+        let all = inventory.nodes.len() + inventory.excluded.len();
+        match (inventory.cluster.is_empty(), outside) {
+            (true, _) => format!("{self}, {} without Kubernetes", count(all, "host")),
+            (false, 0) => format!("{self}, {}", count(all, "node")),
+            (false, _) => format!("{self}, {} and {}", count(all - outside, "node"), count(outside, "host")),
+        }
+    }
+}
+
+impl fmt::Display for ClusterName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.server.is_empty() || self.server == self.name {
+            true => write!(f, "{}", self.short()),
+            false => write!(f, "{} ({})", self.short(), one_line(&self.server)),
+        }
+    }
+}
+
+/// Removes the user and the password from an address.
+fn without_login(server: &str) -> String {
+    let Some((scheme, rest)) = server.split_once("://") else { return server.to_string() };
+    let login = rest.split('/').next().and_then(|host| host.rfind('@')).map_or(0, |at| at + 1);
+    format!("{scheme}://{}", &rest[login..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_has_no_password() {
+        assert_eq!(without_login("https://ann:p@ss@api:6443/k8s/a@b"), "https://api:6443/k8s/a@b");
+        assert_eq!(without_login("https://api:6443"), "https://api:6443");
+    }
+}

@@ -1,0 +1,176 @@
+//! Chooses the newest good patch of a minor: the newest one in `patches.toml` that is not known as bad and not too young.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use dsl::value::{Minor, Version};
+use jiff::civil::Date;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+
+use super::RELEASES;
+use crate::preflight::check_bad_releases::why_refused;
+use crate::tables::{DatedTable, table};
+
+/// How old a patch must be, unless the user sets another age. Most regressions are reported in the first days.
+pub const DEFAULT_AGE: Duration = Duration::from_secs(7 * DAY);
+
+const DAY: u64 = 24 * 3600;
+
+/// Patches appear every month, so an older table probably lacks one.
+const MAX_TABLE_AGE: Duration = Duration::from_secs(35 * DAY);
+
+pub(crate) static TABLE: DatedTable<Patches> = table!("patches.toml");
+
+/// The releases from which kup chooses.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Patches {
+    /// The day on which the table was last compared with its sources.
+    pub known_until: Date,
+    /// The day of each release.
+    #[serde(rename = "patch", deserialize_with = "rows")]
+    pub released: BTreeMap<Version, Date>,
+    /// Releases that the user has marked as bad, in addition to those that kup knows.
+    #[serde(skip)]
+    pub bad: Vec<Version>,
+}
+
+/// The newest good patch of a minor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Choice {
+    /// The patch.
+    pub version: Version,
+    /// The day of its release.
+    pub released: Date,
+    /// Why kup has chosen it, and not a newer one. It is the end of a sentence that begins with "the version is".
+    pub reason: String,
+    /// Why newer fixes may be missing: the table is old, or the minor has no support any more.
+    pub warning: Option<String>,
+}
+
+impl Patches {
+    /// Returns the releases that kup knows.
+    pub fn known() -> Patches {
+        Patches::clone(&TABLE)
+    }
+
+    /// Returns the newest patch of a minor that is not known as bad, and has at least this age. Fails with the reason if
+    /// there is none.
+    pub fn newest_good(&self, minor: Minor, age: Duration, today: Date) -> Result<Choice, String> {
+        let mut left_out = Vec::new();
+        for (version, released) in self.of(minor).rev() {
+            let is_young = time_between(*released, today).is_none_or(|time| time < age);
+            if let Some(why) = self.why_bad(version) {
+                left_out.push(format!("{version} {why}"));
+            } else if is_young {
+                let days = age.as_secs().div_ceil(DAY);
+                left_out.push(format!("{version} of {released} is younger than {days}d"));
+            } else {
+                left_out.insert(0, format!("the newest good patch of {minor}, released on {released}"));
+                let (reason, warning) = (left_out.join("; "), self.warning(minor, today));
+                return Ok(Choice { version: version.clone(), released: *released, reason, warning });
+            }
+        }
+        Err(match left_out.is_empty() {
+            true => format!("kup's table of patches ({}) has no release of {minor}", self.known_until),
+            false => format!("{minor} has no good patch: {}", left_out.join("; ")),
+        })
+    }
+
+    /// Returns the newest good patch of each minor that has one, the oldest minor first.
+    pub fn newest_of_each(&self, age: Duration, today: Date) -> Vec<Choice> {
+        let minors: BTreeSet<Minor> = self.released.keys().map(Version::minor).collect();
+        minors.into_iter().filter_map(|minor| self.newest_good(minor, age, today).ok()).collect()
+    }
+
+    /// Returns why a release must not be installed, as the end of a sentence. Bugs that affect only some clusters do not
+    /// count, because all patches of a minor can have one. `check bad releases` warns of them.
+    pub fn why_bad(&self, version: &Version) -> Option<String> {
+        let marked = self.bad.contains(&version.release()).then(|| "is marked as bad".to_string());
+        marked.or_else(|| why_refused(version).map(|what| format!("is known as bad ({what})")))
+    }
+
+    /// Returns the releases of a minor, the oldest first.
+    fn of(&self, minor: Minor) -> impl DoubleEndedIterator<Item = (&Version, &Date)> {
+        self.released.iter().filter(move |(version, _)| version.minor() == minor && !version.is_prerelease())
+    }
+
+    fn warning(&self, minor: Minor, today: Date) -> Option<String> {
+        let until = self.known_until;
+        if let Some(release) = RELEASES.of(minor).filter(|release| release.eol < until) {
+            return Some(format!("{minor} gets no more patches: its support ended on {}", release.eol));
+        }
+        let is_old = time_between(until, today).is_some_and(|time| time > MAX_TABLE_AGE);
+        is_old.then(|| format!("kup's table of patches is from {until}, so {minor} may have a newer patch"))
+    }
+}
+
+fn rows<'d, D: Deserializer<'d>>(source: D) -> Result<BTreeMap<Version, Date>, D::Error> {
+    #[derive(Deserialize)]
+    struct Row {
+        version: Version,
+        released: Date,
+    }
+    let mut days = BTreeMap::new();
+    for row in Vec::<Row>::deserialize(source)? {
+        if days.insert(row.version.clone(), row.released).is_some() {
+            return Err(D::Error::custom(format!("duplicate patch `{}`", row.version)));
+        }
+    }
+    Ok(days)
+}
+
+/// Returns the time between two days, or `None` if the first one is later.
+fn time_between(first: Date, last: Date) -> Option<Duration> {
+    Duration::try_from(last.duration_since(first)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn choose(patches: &Patches, minor: &str, today: &str) -> Result<Choice, String> {
+        patches.newest_good(minor.parse().unwrap(), DEFAULT_AGE, today.parse().unwrap())
+    }
+
+    #[test]
+    fn a_patch_is_chosen_from_the_day_on_which_it_is_old_enough() {
+        let young = choose(&TABLE, "v1.36", "2026-12-14").unwrap();
+        assert_eq!(young.version.to_string(), "v1.36.7");
+        let reason = "the newest good patch of v1.36, released on 2026-11-25; v1.36.8 of 2026-12-08 is younger than 7d";
+        assert_eq!((young.reason.as_str(), young.warning), (reason, None));
+        assert_eq!(choose(&TABLE, "v1.36", "2026-12-15").unwrap().version.to_string(), "v1.36.8");
+    }
+
+    #[test]
+    fn a_bad_release_is_left_out() {
+        let mut patches = Patches { bad: vec!["v1.36.8".parse().unwrap()], ..Patches::known() };
+        let choice = choose(&patches, "v1.36", "2026-12-20").unwrap();
+        assert_eq!(choice.version.to_string(), "v1.36.7");
+        assert!(choice.reason.ends_with("; v1.36.8 is marked as bad"), "{}", choice.reason);
+        patches.released = [("v1.30.0".parse().unwrap(), Date::constant(2024, 4, 17))].into();
+        let error = choose(&patches, "v1.30", "2026-12-20").unwrap_err();
+        assert!(error.starts_with("v1.30 has no good patch: v1.30.0 is known as bad (`kubeadm"), "{error}");
+    }
+
+    #[test]
+    fn missing_knowledge_is_named() {
+        let warning = |minor, today| choose(&TABLE, minor, today).unwrap().warning.unwrap();
+        assert!(warning("v1.37", "2099-01-01").ends_with("so v1.37 may have a newer patch"));
+        assert_eq!(
+            warning("v1.33", "2026-12-20"),
+            "v1.33 gets no more patches: its support ended on 2026-06-28"
+        );
+        assert!(choose(&TABLE, "v1.99", "2026-12-20").unwrap_err().ends_with("has no release of v1.99"));
+    }
+
+    #[test]
+    fn the_table_ends_with_the_same_patches_as_the_table_of_minors() {
+        let newest = TABLE.newest_of_each(Duration::ZERO, TABLE.known_until);
+        let newest: Vec<Version> = newest.into_iter().map(|choice| choice.version).collect();
+        assert_eq!(newest, RELEASES.upgrade_releases().releases);
+        for minor in newest.iter().map(Version::minor) {
+            assert!(TABLE.of(minor).map(|(_, day)| day).is_sorted(), "{minor}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! `kup upgrade`: the list of versions, the choice of the playbook, and the equal `kup run` command.
+
+use super::new_templates::{api, with_cluster};
+use crate::support::{Kup, Ran};
+
+const SIM: &str = "--sim 1+1@v1.33.4";
+
+/// Returns the equal command, without `kup`.
+fn same_as(ran: &Ran) -> &str {
+    ran.stderr.lines().find_map(|line| line.strip_prefix("same as: kup ")).expect(&ran.stderr)
+}
+
+fn shape(more: &str, workers: &str) -> String {
+    format!(
+        "version = \"v1.33.4\"\ncontrol_plane = 1\n{more}\n[[pool]]\nname = \"w\"\ncount = 1\nversion = \"{workers}\"\n"
+    )
+}
+
+#[test]
+fn the_playbook_fits_the_cluster_and_the_distance() {
+    let kup = Kup::new()
+        .with("units.toml", shape("components = \"systemd\"", "v1.33.4"))
+        .with("half.toml", shape("", "v1.32.4"))
+        .with("old.toml", shape("", "v1.30.4"));
+    for (version, sim, expected) in [
+        ("v1.33.5", "1+1@v1.33.4", "kubeadm-patch --set target=v1.33.5"),
+        ("1.34.2", "1+1@v1.33.4", "kubeadm-minor --set target=v1.34.2"),
+        ("v1.35.1", "1+1@v1.33.4", "kubeadm-hops --set target=v1.35.1"),
+        ("v1.33.5", "half.toml", "kubeadm-minor --set target=v1.33.5"),
+        ("v1.34.2", "old.toml", "kubeadm-hops --set target=v1.34.2"),
+        ("v1.34.2", "units.toml", "binaries --set target=v1.34.2"),
+        ("v1.34", "1+1@v1.33.7+k3s3", "k3s --set target=v1.34.13+k3s1"),
+        ("v1.33.7", "1+1@v1.33.7+k3s3", "k3s --set target=v1.33.7+k3s3"),
+        ("v1.34.2+rke2r2", "1+1@v1.33.7+rke2r3", "rke2 --set target=v1.34.2+rke2r2"),
+        ("v1.34", "0+1@v1.33.4-eks", "eks --set target=v1.34"),
+        ("v1.34.2-gke.1036000", "0+1@v1.33.4-gke", "gke --set target=v1.34.2-gke.1036000"),
+        ("v1.34", "0+1@v1.33.4-aks", "aks --set target=v1.34.13"),
+        ("v1.33", "1+1@v1.33.40", "kubeadm-patch --set target=v1.33.40"),
+    ] {
+        // Without a terminal and `--yes`, kup stops before the plan.
+        let ran = kup.run(&format!("upgrade {version} --sim {sim}")).exits(2).says("--dry-run` first");
+        assert_eq!(same_as(&ran), format!("run std/{expected} --sim {sim}"));
+    }
+}
+
+#[test]
+fn a_dry_run_has_the_plan_of_the_equal_command_and_changes_nothing() {
+    let kup = Kup::new();
+    let ran = kup.run(&format!("upgrade v1.34 {SIM} --way-back 7d --set batch=2 --dry-run --json")).exits(0);
+    let ran = ran.says("v1.34.13 is the newest good patch of v1.34");
+    let plan = &ran.json()[0];
+    assert_eq!((&plan["params"]["target"], &plan["params"]["way_back"]), (&"v1.34.13".into(), &"7d".into()));
+    assert_eq!(kup.run(&format!("{} --json", same_as(&ran))).exits(0).json()[0]["hash"], plan["hash"]);
+    kup.run(&format!("upgrade v1.33.5 {SIM} --markdown")).exits(0).prints("# ");
+    assert!(!kup.state().join("runs").exists());
+}
+
+#[test]
+fn the_window_and_the_failures_are_parameters_of_the_playbook() {
+    let window = "Thu 22:00-02:00 Europe/Berlin";
+    for version in ["v1.33.5", "v1.34.2", "v1.35.1"] {
+        let args = ["upgrade", version, "--sim", "1+1@v1.33.4", "--window", window, "--failures", "2"];
+        let ran = Kup::new().run_args(&[&args[..], &["--dry-run", "--json"]].concat()).exits(0);
+        let ran = ran.says(&format!("--set 'window={window}' --set failures=2"));
+        let plan = &ran.json()[0];
+        assert_eq!((&plan["windows"][0]["window"], &plan["params"]["failures"]), (&window.into(), &2.into()));
+    }
+}
+
+#[test]
+fn the_same_command_with_a_key_continues_its_run() {
+    let kup = Kup::new();
+    let line = "upgrade v1.34 --sim 1+1@v1.33.4 --key night --yes";
+    kup.run(line).exits(0).says("std/kubeadm-minor --set target=v1.34.13").says("--key night --yes");
+    let again = kup.run(line).exits(0).says("has already ended");
+    assert!(!again.stderr.contains("newest good patch"), "the key decides: {}", again.stderr);
+    kup.run(&line.replace("v1.34", "v1.34.2")).exits(2).says("has the key `night`");
+}
+
+#[test]
+fn the_list_has_the_newest_patch_of_each_minor_with_its_verdict() {
+    let kup = Kup::new();
+    let rows = kup.run("upgrade --sim 1+1@v1.35.1 --json").exits(0).json();
+    let playbooks: Vec<&str> = rows.iter().filter_map(|row| row["playbook"].as_str()).take(3).collect();
+    assert_eq!(playbooks, ["std/kubeadm-patch", "std/kubeadm-minor", "std/kubeadm-hops"]);
+    assert!(rows.iter().all(|row| row["verdict"].as_str().unwrap().starts_with("ready")), "{rows:#?}");
+    let ran = kup.run("upgrade --sim 1+2@v1.33.13+k3s1 --without w2").exits(0);
+    let ran =
+        ran.prints("(simulated), 3 nodes").prints("v1.33.13+k3s1 (k3s)").prints("v1.34.13+k3s1  1 minor");
+    assert!(!ran.stdout.contains("patch") && !ran.stdout.contains("v1.35"), "{}", ran.stdout);
+    kup.run(ran.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap()).exits(0);
+}
+
+#[test]
+fn the_list_names_what_is_in_the_way() {
+    let budget =
+        "[[workload]]\nname = \"db\"\nreplicas = 1\n[[budget]]\nname = \"db\"\nmax_unavailable = 0\n";
+    let kup = Kup::new().with("s.toml", shape("components = \"systemd\"", "v1.33.4") + budget);
+    kup.run("upgrade --sim s.toml").exits(0).prints(" to do first\n").prints("default/db");
+    kup.run("upgrade --sim 0+1@v1.33.4-eks").exits(0).prints("not checked").prints("--set cluster=");
+    kup.run("upgrade --sim 0+1@v1.33.4-gke").exits(0).prints("gcloud container get-server-config");
+    // The versions are also listed if there is no plan.
+    kup.run(&format!("upgrade {SIM} --without w9")).exits(8).prints("v1.34.13   1 minor   not checked");
+}
+
+#[test]
+fn mistakes_are_explained() {
+    let kup = Kup::new();
+    for (line, piece) in [
+        ("v1.33.5 --way-back 7d", "`--way-back` does not work with std/kubeadm-patch"),
+        ("newest", "`kup upgrade --sim 1+1@v1.33.4"),
+        ("std/kubeadm-minor", "`kup run std/kubeadm-minor --sim"),
+        ("--set target=v1.34.2", "`kup upgrade v1.34.2 --sim"),
+        ("--yes", "no version was given"),
+        ("v1.99", "has no release of v1.99"),
+        ("v1.34 --failures -1", "write a number of at least 0"),
+    ] {
+        kup.run(&format!("upgrade {line} {SIM}")).exits(2).says(piece);
+    }
+    kup.run(&format!("upgrade v1.32.9 {SIM} --yes")).exits(4).says("newer than v1.32.9");
+    kup.run("upgrade --sim v1.34.2").exits(2).says("--set target=v1.34.2 --sim 3+5@v1.33.4");
+    kup.run("upgrade v1.34 --sim hosts:a,b").exits(2).says("without a cluster");
+    kup.run("upgrade").exits(8).says("add `--sim`");
+    let api = api("v1.33.4+k0s");
+    with_cluster(&api).run("upgrade v1.34 --yes").exits(8).says("distribution of v1.33.4+k0s");
+}
