@@ -11,6 +11,7 @@ use crate::etcd::Data;
 use crate::faults::{self, Fault};
 use crate::managed::Managed;
 use crate::node::{self, Node, NodeShells, Release, Role, first_static_pods, set_up_etcd_services};
+use crate::scenario::Answer;
 use crate::shape::{Components, Distribution, EtcdPlace, Member, PackageManager, Shape, System};
 use crate::world::{Shared, World, lock};
 use crate::{api, controllers, initial_objects, kubelet_sync, scenario};
@@ -76,6 +77,13 @@ impl Cluster {
             clock: Arc::new(self.clock()),
             http: None,
         }
+    }
+
+    /// Adds faults and answers while the cluster is running.
+    pub fn add(&self, faults: &[Fault], answers: &[Answer]) {
+        let mut world = lock(&self.world);
+        faults.iter().for_each(|fault| faults::add(&mut world, fault));
+        world.shape.answers.extend_from_slice(answers);
     }
 
     /// Returns a sentence for each fault that has not occurred, with the reason or what the fault does.

@@ -191,6 +191,7 @@ async fn report(shared: Shared, name: String, heartbeat: Heartbeat, wait: Durati
     let now = world.clock.stamp();
     let kernel = world.nodes.get(&name).map(|node| node.kernel()).unwrap_or_default();
     let runtime = world.nodes.get(&name).map(|node| format!("containerd://{}", node.packages.containerd()));
+    let machine = world.nodes.get(&name).map(|node| node.machine_id.clone());
     let mut gpus = false;
     world.store.update("nodes", "", &name, |node| {
         if heartbeat.silent.is_some() {
@@ -201,6 +202,7 @@ async fn report(shared: Shared, name: String, heartbeat: Heartbeat, wait: Durati
         } else {
             node["status"]["nodeInfo"]["kubeletVersion"] = json!(heartbeat.version);
             node["status"]["nodeInfo"]["bootID"] = json!(heartbeat.boot);
+            node["status"]["nodeInfo"]["machineID"] = json!(machine);
             node["status"]["nodeInfo"]["kernelVersion"] = json!(kernel);
             node["status"]["nodeInfo"]["containerRuntimeVersion"] = json!(runtime);
             healthy(node, &now);
@@ -315,7 +317,9 @@ async fn update_mirror_pod(
     let name = format!("{}-{}", key.1, key.0);
     let old = world.store.get("pods", "kube-system", &name);
     let same = old.is_some_and(|p| p["metadata"]["annotations"]["kubernetes.io/config.hash"] == process.hash);
-    if !same {
+    // After a restore of etcd, the mirror pod can be an older one. The kubelet needs the manifest to replace it.
+    let has_manifest = world.nodes.get(&key.0).is_some_and(|node| node.files.exists(&manifest_path(&key.1)));
+    if !same && (process.up || has_manifest || old.is_none()) {
         world.store.remove("pods", "kube-system", &name);
         let pod = mirror_pod(&world, &key.0, &key.1, process);
         world.store.insert("pods", pod);
@@ -495,12 +499,8 @@ async fn kubelet_and_api_up(shared: &Shared, node: &str) {
 }
 
 async fn wait_until(shared: &Shared, reached: impl Fn(&World) -> bool) {
-    let mut changes = {
-        let world = lock(shared);
-        if reached(&world) {
-            return;
-        }
-        world.watch_nodes()
-    };
-    while changes.changed().await.is_ok() && !reached(&lock(shared)) {}
+    while !reached(&lock(shared)) {
+        let waiters = lock(shared).node_waiters.clone();
+        waiters.notified().await;
+    }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use indexmap::IndexMap;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::api::{Snapshot, Store};
 use crate::clock::Clock;
@@ -66,6 +66,9 @@ pub struct World {
     /// Whether a command of the user has drained a node. The simulation does not wait for disruption budgets then.
     pub(crate) has_own_drains: bool,
     node_changes: watch::Sender<u64>,
+    /// Reports the same changes, and wakes the tasks in the order in which they began to wait. A `watch` channel wakes them
+    /// in a random order, so the same seed would not give the same run.
+    pub(crate) node_waiters: Arc<Notify>,
 }
 
 /// A static pod as the container runtime reports it. Its mirror pod in the API is updated later.
@@ -174,6 +177,7 @@ impl World {
     /// such change.
     pub fn nodes_changed(&self) {
         self.node_changes.send_modify(|n| *n += 1);
+        self.node_waiters.notify_waiters();
     }
 
     /// Returns a channel that reports changes of nodes, kubelets and static pods.

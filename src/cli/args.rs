@@ -139,7 +139,7 @@ pub(crate) enum Command {
         #[arg(long)]
         untrusted: bool,
     },
-    /// Rehearses a playbook on a simulated cluster, many times and with faults.
+    /// Rehearses a playbook on a copy of the cluster, many times and with faults.
     Rehearse(RehearseArgs),
     /// Prints a copy of the cluster, which `--sim` can simulate. It has no Secrets.
     Capture {
@@ -541,10 +541,10 @@ pub(crate) enum FaultCount {
 
 /// Adapts an option of `kup run` to `kup rehearse`, which always simulates, and chooses the faults itself.
 fn for_rehearsal(arg: Arg) -> Arg {
-    let shape = "The cluster: a file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION";
+    let shape = "The cluster: a file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION [default: a copy of the cluster of the kubeconfig]";
     match arg.get_id().as_str() {
         "file" => arg.required_unless_present(Reset).required(true),
-        "sim" => arg.default_value(DEFAULT_SHAPE).help(shape),
+        "sim" => arg.help(shape),
         "seed" => {
             arg.requires(Reset).conflicts_with("seeds").help("Repeats only the rehearsal with this seed")
         }
@@ -646,7 +646,7 @@ pub(crate) struct RunArgs {
     /// Runs an `each` only for these nodes, for example new ones: w6,w7.
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
-    /// Uses a simulated cluster in virtual time: CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, or a .toml file.
+    /// Uses a simulated cluster in virtual time: CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, a .toml file, or run:ID for the cluster of a simulated run.
     #[arg(long, value_name = "SHAPE", num_args = 0..=1, default_missing_value = DEFAULT_SHAPE)]
     pub(crate) sim: Option<String>,
     /// Adds a fault to the simulated cluster, e.g. F26@w2. Can be repeated.

@@ -39,7 +39,7 @@ impl KnownCluster {
     pub(crate) fn read(cli: &Cli, args: &RunArgs) -> Result<KnownCluster, Error> {
         let global = Global { ask_sudo_password: false, sudo_password: None, ..cli.global.clone() };
         let cli = Cli { global, console: cli.console };
-        let environment = Environment::new(&RunArgs { hosts: None, ..args.clone() })?;
+        let environment = Environment::new(&cli, &RunArgs { hosts: None, ..args.clone() })?;
         let (inventory, name) = environment.block_on(async {
             let (ports, name) = environment.connect_named(&cli).await?;
             let kube = ports.kube.ok_or_else(|| {

@@ -17,7 +17,7 @@ use crate::cli::config::{absolute, short};
 use crate::cli::escape::{one_line, shell_word};
 use crate::cli::next_command;
 use crate::record::run_record::save_for_proposals;
-use crate::run::simulation::Simulation;
+use crate::run::simulation::{Simulation, on_same_cluster};
 
 /// The file in the folder of the run.
 const FILE: &str = "options.json";
@@ -46,7 +46,7 @@ impl Global {
         let cluster = match next_command::load(folder) {
             Some(args) => args.cluster(),
             // Packed runs and those of kup 0.1.0 have no command. They must not lead to a real cluster either.
-            None if Simulation::is_saved(folder) => " --sim".to_string(),
+            None if Simulation::is_saved(folder) => on_same_cluster(RunArgs::default(), folder).cluster(),
             None => String::new(),
         };
         Global {

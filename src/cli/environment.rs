@@ -22,7 +22,7 @@ use crate::cli::sudo::{self, NodePassword};
 use crate::cli::tool_env::with_cluster;
 use crate::record::cluster_name::ClusterName;
 use crate::record::run_record::{RunRecord, SIMULATED};
-use crate::run::simulation::Simulation;
+use crate::run::simulation::{Simulation, runs_on_cluster};
 
 /// The environment of a run.
 #[derive(Clone, Debug)]
@@ -55,10 +55,9 @@ pub(crate) enum Api {
 
 impl Environment {
     /// Reads the environment of a new run from the command line.
-    pub(crate) fn new(args: &RunArgs) -> Result<Environment, Error> {
-        if let Some(shape) = &args.sim {
-            let simulation = Simulation::parse(shape, args.seed.unwrap_or(0), &args.fault)?;
-            return Ok(Environment::Simulated(Box::new(simulation.with_answers(&args.answer)?)));
+    pub(crate) fn new(cli: &Cli, args: &RunArgs) -> Result<Environment, Error> {
+        if let Some(sim) = &args.sim {
+            return Ok(Environment::Simulated(Box::new(Simulation::read(cli, sim, args)?)));
         }
         let hosts = args.hosts.as_deref().map(read_hosts).transpose()?;
         let api = match (args.no_cluster, &hosts) {
@@ -93,6 +92,7 @@ impl Environment {
                 .map_err(|e| Error::environment(format!("cannot start threads: {}", loader::reason(&e))))?,
         };
         let done = runtime.block_on(command);
+        self.simulation().inspect(|simulation| simulation.unlock());
         // Do not drop the runtime. Closing every connection would only take time, and they end with the process.
         std::mem::forget(runtime);
         done
@@ -119,7 +119,12 @@ impl Environment {
         }
     }
 
-    /// Returns a name for the journal or the nodes of a run. In a simulation it is always the same, so that the
+    /// Notes that a saved run starts or continues now. Returns its name on the nodes.
+    pub(crate) fn enter(&self, saved: &RunRecord) -> Result<String, Error> {
+        self.simulation().map_or_else(|| Ok(saved.id().to_string()), |simulation| simulation.enter(saved))
+    }
+
+    /// Returns a name for the journal of a run. In a simulation it is always the same, so that the
     /// same seed produces the same journal.
     pub(crate) fn name(&self, real: &str) -> String {
         if self.is_real() { real.to_string() } else { SIMULATED.to_string() }
@@ -142,7 +147,7 @@ impl Environment {
     /// Connects, and also returns the name of the cluster if it comes from a kubeconfig or a pod.
     pub(crate) async fn connect_named(&self, cli: &Cli) -> Result<(Ports, Option<ClusterName>), Error> {
         let (api, passwords) = match self {
-            Environment::Simulated(simulation) => return Ok((simulation.start_for_run(cli.console), None)),
+            Environment::Simulated(simulation) => return Ok((simulation.connect(cli, None).await?, None)),
             Environment::Real { api, passwords, .. } => (*api, passwords),
         };
         // This folder is in memory, private to the user, and removed at the end of the session.
@@ -179,13 +184,20 @@ impl Environment {
         saved: &RunRecord,
         inputs: &[Input],
     ) -> Result<Ports, Error> {
-        let ports = self.connect(cli).await?;
+        let undoes = inputs.iter().any(|input| matches!(input, Input::Rollback { .. }));
         if let Environment::Simulated(simulation) = self {
-            simulation.restore(cli.console, saved, &ports).await?;
+            let ports = simulation.connect(cli, Some(saved)).await?;
+            // A drill continues, but must not hide what happens on real machines.
+            if runs_on_cluster(&saved.folder).len() > 1
+                && let Err(Error { message, hints, .. }) = must_be_same_machines(&ports, saved, undoes).await
+            {
+                cli.console
+                    .warn(&format!("on real machines, kup stops here: {message}; {}", hints.join("; ")));
+            }
             return Ok(ports);
         }
+        let ports = self.connect(cli).await?;
         must_be_same_cluster(cli, &ports, saved).await?;
-        let undoes = inputs.iter().any(|input| matches!(input, Input::Rollback { .. }));
         must_be_same_machines(&ports, saved, undoes).await?;
         match stdlib::sudo::nodes_without_root(&ports, &saved.stored.plan, &saved.stored.inventory).await {
             closed if closed.is_empty() => Ok(ports),

@@ -18,6 +18,7 @@ use crate::cli::escape::{one_line, shell_word};
 use crate::record::run_record::{RunRecord, save_for_proposals};
 use crate::report::why::words;
 use crate::report::{RunSummary, node_lines};
+use crate::run::simulation::on_same_cluster;
 
 /// The file in the folder of the run. It contains local paths, so `kup runs pack` leaves it out.
 const FILE: &str = "command.json";
@@ -180,7 +181,7 @@ fn skip_of_failed_undo(saved: &RunRecord) -> Option<String> {
 }
 
 /// Returns the command that runs the playbook only for nodes that joined during the run or were left out, if no later run has
-/// included them. A simulated cluster ends with its run, so nothing can follow.
+/// included them. A simulated cluster does not need it.
 fn only_for(cli: &Cli, saved: &RunRecord, mut nodes: Vec<String>) -> Option<String> {
     if nodes.is_empty() || saved.is_simulated() {
         return None;
@@ -283,5 +284,6 @@ pub(crate) fn is_run_of(folder: &RunDir, args: &RunArgs) -> bool {
 /// Returns the options that started a run, with paths relative to the current folder. They do not include `--key`, because
 /// the key belongs to that run: kup refuses it for another request. Runs of kup 0.1.0 have no such file.
 pub(crate) fn load(folder: &RunDir) -> Option<RunArgs> {
-    Some(folder.read_json::<RunArgs>(FILE).ok()?.with_paths(short))
+    let args = folder.read_json::<RunArgs>(FILE).ok()?.with_paths(short);
+    Some(if args.sim.is_some() { on_same_cluster(args, folder) } else { args })
 }

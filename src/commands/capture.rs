@@ -1,5 +1,6 @@
 //! `kup capture`: writes a copy of a cluster as a shape file, which `--sim` simulates.
 
+use runtime::live::{self, ConnectError, SshOptions};
 use runtime::readonly::read_only;
 use sim::Shape;
 
@@ -14,24 +15,61 @@ use crate::rehearsal::capture::{Copied, copy, hide_names, text};
 /// Prints the shape file of a cluster to stdout, and its differences from the cluster to stderr.
 /// `sim` selects a simulated cluster.
 pub(crate) fn capture(cli: &Cli, sim: Option<&str>, anonymous: bool) -> Result<Exit, Error> {
+    let (_, mut copied) = copy_cluster(cli, sim)?.map_err(|missing| no_kubeconfig(&missing))?;
+    if anonymous {
+        hide_names(&mut copied.shape);
+    }
+    cli.console.text(&shape_file(&copied)?);
+    print_differences(cli, &copied);
+    Ok(Exit::Done)
+}
+
+/// Copies the cluster of the kubeconfig, or a simulated one. Returns its name and the copy, or why there is no kubeconfig.
+pub(super) fn copy_cluster(cli: &Cli, sim: Option<&str>) -> Result<Result<(String, Copied), String>, Error> {
     let args = RunArgs { sim: sim.map(str::to_string), ..RunArgs::default() };
-    let environment = Environment::new(&args)?;
-    let Copied { mut shape, differences } = environment.block_on(async {
-        let Some(kube) = read_only(environment.connect(cli).await?).kube else {
+    let environment = Environment::new(cli, &args)?;
+    let unusable = |e: ConnectError| Error::from_text(Exit::Environment, &e.to_string());
+    environment.block_on(async {
+        let (name, ports) = match sim {
+            Some(sim) => (format!("the simulated cluster {sim}"), environment.connect(cli).await?),
+            None => match live::connect(&cli.global.connection()).await {
+                Err(ConnectError::Missing(why)) => return Ok(Err(why)),
+                connected => {
+                    let cluster = connected.map_err(unusable)?;
+                    cluster.reach().await.map_err(unusable)?;
+                    let context = cluster.for_tools().map_err(unusable)?.map(|access| access.context);
+                    let name = context.as_deref().unwrap_or("the cluster of this pod");
+                    (
+                        format!("{name} ({})", cluster.server),
+                        live::ports(Some(cluster), SshOptions::default()),
+                    )
+                }
+            },
+        };
+        let Some(kube) = read_only(ports).kube else {
             return Err(Error::usage("these hosts have no cluster")
                 .hint("a simulation of hosts needs only their names: `--sim hosts:db1,db2`"));
         };
-        copy(&kube).await.map_err(|failure| Error::environment(failure.message).hint(failure.hint))
-    })?;
-    if anonymous {
-        hide_names(&mut shape);
-    }
-    let text = text(&shape);
+        let copied =
+            copy(&kube).await.map_err(|failure| Error::environment(failure.message).hint(failure.hint))?;
+        Ok(Ok((name, copied)))
+    })
+}
+
+/// Returns the error for a missing kubeconfig.
+pub(super) fn no_kubeconfig(why: &str) -> Error {
+    Error::environment(format!("no kubeconfig: {why}")).hint("give one with `--kubeconfig FILE`")
+}
+
+/// Returns the text of the shape file. Fails if the simulator would refuse it.
+pub(super) fn shape_file(copied: &Copied) -> Result<String, Error> {
+    let text = text(&copied.shape);
     Shape::from_toml(&text)
         .map_err(|why| Error::environment(format!("kup cannot simulate this cluster: {why}")))?;
-    cli.console.text(&text);
-    for difference in differences.sentences() {
-        cli.console.note(&printable(&difference));
-    }
-    Ok(Exit::Done)
+    Ok(text)
+}
+
+/// Prints how the copy differs from the cluster.
+pub(super) fn print_differences(cli: &Cli, copied: &Copied) {
+    copied.differences.sentences().for_each(|difference| cli.console.note(&printable(&difference)));
 }

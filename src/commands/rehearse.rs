@@ -1,84 +1,199 @@
-//! `kup rehearse FILE`: runs a playbook many times on a simulated cluster, with faults that depend on a seed.
+//! `kup rehearse FILE`: runs a playbook many times on a copy of the cluster, with faults that depend on a seed.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::sync::Mutex;
 
 use clap::ValueEnum;
 
-use crate::cli::args::{RehearseArgs, RunArgs};
-use crate::cli::config::Cli;
-use crate::cli::console::{CYAN, RESET, Style};
-use crate::cli::environment::Environment;
+use super::capture::{copy_cluster, no_kubeconfig, print_differences, shape_file};
+use crate::cli::args::{DEFAULT_SHAPE, Global, RehearseArgs, RunArgs};
+use crate::cli::atomic_write;
+use crate::cli::compile::digest;
+use crate::cli::config::{Cli, short};
+use crate::cli::console::{CYAN, Console, RESET, Style};
 use crate::cli::error::Error;
 use crate::cli::escape::{one_line, printable};
 use crate::cli::exit::Exit;
-use crate::plan::output::{Timetable, drains_for_estimate, print_findings};
+use crate::plan::output::{Timetable, Verdict, drains_for_estimate, print_findings};
 use crate::rehearsal::{Build, Rehearsals, Summary, choose, details, obstacle, side_by_side};
 use crate::report::{EstimateLine, count, typed_line};
 use crate::run::request::RunRequest;
+use crate::run::simulation::is_of_run;
+
+/// A command with the simulated cluster that it rehearses.
+struct Job<'j> {
+    cli: Cli,
+    args: &'j RehearseArgs,
+    /// The options of each run. They always have `--sim`, so no proposed command with `--yes` reaches a real cluster.
+    run: RunArgs,
+    /// The name of the cluster, for people.
+    cluster: String,
+}
 
 /// Rehearses a playbook, and prints a report. With `--seed`, repeats a single rehearsal.
 pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit, Error> {
-    let (console, run_args) = (cli.console, RunArgs { seed: None, ..args.run.clone() });
-    let request = RunRequest::read(cli, &run_args)?;
-    let Environment::Simulated(simulation) = &request.environment else {
-        return Err(Error::usage("a rehearsal needs a simulated cluster").hint("add `--sim cluster.toml`"));
-    };
-    let given = request.values(console)?;
-    let (build, ready) = (Build::default(), Mutex::default());
-    let mut rehearsals = Rehearsals { request: &request, simulation, given: &given, build, ready };
-    // A check that fails without faults would block all rehearsals.
-    let (start, planned) = rehearsals.start(0, Vec::new());
-    let mut planned = planned.map_err(|refusal| request.error(console, refusal))?;
-    simulation.warn_of_unused_answers(console, &planned.plan);
-    if obstacle(&planned).is_some() {
-        sim::runtime().block_on(print_findings(cli, &run_args, &request, &planned, "rehearse"));
-        return Ok(Exit::Blocked);
-    }
-    // The text about a single rehearsal has no estimate.
-    let times = match args.run.seed.is_some() && console.style != Style::Json {
-        true => None,
-        // Requests take simulated time. In their own runtime, they do not delay the run of the first rehearsal.
-        false => sim::runtime().block_on(async {
-            planned.drains = drains_for_estimate(&planned, &start.cluster.ports()).await;
-            // Earlier runs on real machines show how long this one will take on them.
-            let real = RunArgs { sim: None, ..run_args.clone() };
-            Timetable::new(cli, &real, &planned)
-        }),
-    };
-    // The rehearsal with seed 0 has no faults either, so it continues with this cluster.
-    let continues = args.run.seed.unwrap_or(0) == 0;
-    rehearsals.ready = Mutex::new(continues.then_some((start, planned)));
-    let rehearse = |seed: u64| rehearsals.rehearse(seed, choose(simulation.shape(), seed, args.faults));
-    let estimate = times.as_ref().map(EstimateLine::from);
-    let (summary, next) = match args.run.seed {
-        Some(seed) => {
-            let one = rehearse(seed);
-            if console.style != Style::Json {
-                console.result(&details(&one));
-            }
-            let fault = one.faults.iter().map(ToString::to_string).collect();
-            let same = RunArgs { fault, seed: Some(seed), ..run_args };
-            (Summary::new(&[one], estimate), format!("{} --yes", same.command("run", &cli.global)))
+    let (sim, cluster) = choose_cluster(cli, args.run.sim.as_deref())?;
+    let run = RunArgs { seed: None, sim: Some(sim), ..args.run.clone() };
+    let global = Global { cluster: run.cluster(), ..cli.global.clone() };
+    Job { cli: Cli { console: Console::new(&global), global }, args, run, cluster }.perform()
+}
+
+/// Prints which cluster is rehearsed. Returns its value for `--sim`, and its name.
+fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String), Error> {
+    let chosen = |sim: &str, name: String| {
+        let line = format!("cluster: {}", one_line(&name));
+        if cli.console.style == Style::Json {
+            cli.console.say(&line)
+        } else {
+            cli.console.result(&line)
         }
-        None => {
-            let file = one_line(&run_args.file.clone().unwrap_or_default().to_string_lossy());
-            console
-                .say(&format!("{CYAN}rehearsing{RESET} {file} with {}", count(args.seeds as usize, "seed")));
-            let summary = Summary::new(&side_by_side(&(0..=args.seeds), rehearse), estimate);
-            if console.style != Style::Json {
-                console.result(&summary.text());
-                times.iter().for_each(|times| console.result(&printable(&times.on_real_machines())));
-            }
-            let faults = args.faults.and_then(|faults| faults.to_possible_value());
-            let faults = faults.map_or(String::new(), |faults| format!(" --faults {}", faults.get_name()));
-            let command = run_args.command("rehearse", &cli.global);
-            let next = format!("{command}{faults} --seed {}", summary.remarkable_seed());
-            (summary, next)
+        (sim.to_string(), name)
+    };
+    if let Some(sim) = sim.filter(|sim| !is_of_run(sim)) {
+        return Ok(chosen(sim, format!("simulated, {sim}")));
+    }
+    let (name, copied) = match copy_cluster(cli, sim)? {
+        Ok(copied) => copied,
+        Err(why) if cli.global.kubeconfig.is_some() || cli.global.context.is_some() => {
+            return Err(no_kubeconfig(&why).hint("or rehearse the example cluster: add `--sim`"));
+        }
+        Err(why) => {
+            let name = format!("the example cluster {DEFAULT_SHAPE}, because there is no kubeconfig: {why}");
+            return Ok(chosen(DEFAULT_SHAPE, name));
         }
     };
-    if console.style == Style::Json {
-        console.result(&typed_line("rehearsal", &summary));
+    let (shape, file) = (&copied.shape, save_copy(cli, &shape_file(&copied)?)?);
+    let nodes = count(shape.control_plane + shape.workers(), "node");
+    let chosen = chosen(&file, format!("a copy of {name}, {nodes}, {}", shape.version));
+    print_differences(cli, &copied);
+    Ok(chosen)
+}
+
+/// Saves the copy of a cluster next to the runs, so that a seed repeats its run after the cluster has changed. Returns the path.
+fn save_copy(cli: &Cli, text: &str) -> Result<String, Error> {
+    let folder = cli.store()?.root().join("copies");
+    let path = folder.join(format!("{:.12}.toml", digest(text)));
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+    // `replace` needs a file, and another kup can read this one now.
+    made.and_then(|()| std::fs::File::options().append(true).create(true).open(&path))
+        .map_err(|e| Error::of_file(Exit::Environment, "write", &path, &e))?;
+    atomic_write::replace(&path, text)?;
+    Ok(short(path).to_string_lossy().into_owned())
+}
+
+impl Job<'_> {
+    fn perform(&self) -> Result<Exit, Error> {
+        let (cli, console, args) = (&self.cli, self.cli.console, self.args);
+        let request = RunRequest::read(cli, &self.run)?;
+        let simulation = request.environment.simulation().expect("the options have `--sim`");
+        let given = request.values(console)?;
+        let (build, ready) = (Build::default(), Mutex::default());
+        let mut rehearsals = Rehearsals { request: &request, simulation, given: &given, build, ready };
+        // A check that fails without faults would block all rehearsals.
+        let (start, planned) = rehearsals.start(0, Vec::new());
+        let mut planned = planned.map_err(|refusal| request.error(console, refusal))?;
+        simulation.warn_of_unused_answers(console, &planned.plan);
+        if obstacle(&planned).is_some() {
+            let verdict =
+                sim::runtime().block_on(print_findings(cli, &self.run, &request, &planned, "rehearse"));
+            self.print_preparations(&findings(&verdict));
+            return Ok(Exit::Blocked);
+        }
+        // The text about a single rehearsal has no estimate.
+        let times = match args.run.seed.is_some() && console.style != Style::Json {
+            true => None,
+            // Requests take simulated time. In their own runtime, they do not delay the run of the first rehearsal.
+            false => sim::runtime().block_on(async {
+                planned.drains = drains_for_estimate(&planned, &start.cluster.ports()).await;
+                // Earlier runs on real machines show how long this one will take on them.
+                Timetable::new(cli, &RunArgs { sim: None, ..self.run.clone() }, &planned)
+            }),
+        };
+        let verdict = Verdict::of_plan(&planned, &[]);
+        // The rehearsal with seed 0 has no faults either, so it continues with this cluster.
+        let continues = args.run.seed.unwrap_or(0) == 0;
+        rehearsals.ready = Mutex::new(continues.then_some((start, planned)));
+        let (mut summary, next) = match args.run.seed {
+            Some(seed) => self.one(&rehearsals, seed, times.as_ref()),
+            None => self.all(&rehearsals, times.as_ref(), &verdict),
+        };
+        if console.style == Style::Json {
+            summary.cluster.clone_from(&self.cluster);
+            console.result(&typed_line("rehearsal", &summary));
+        }
+        console.next(&next);
+        Ok(if summary.is_good() { Exit::Done } else { Exit::Usage })
     }
-    console.next(&next);
-    Ok(if summary.is_good() { Exit::Done } else { Exit::Usage })
+
+    /// Repeats the rehearsal with one seed. Returns its summary and the next command.
+    fn one(&self, rehearsals: &Rehearsals<'_>, seed: u64, times: Option<&Timetable>) -> (Summary, String) {
+        let one = rehearsals.rehearse(seed, choose(rehearsals.simulation.shape(), seed, self.args.faults));
+        self.print(&details(&one));
+        (Summary::new(&[one], times.map(EstimateLine::from)), self.run_command(rehearsals, seed))
+    }
+
+    /// Rehearses with all seeds. Returns the summary and the next command.
+    fn all(
+        &self,
+        rehearsals: &Rehearsals<'_>,
+        times: Option<&Timetable>,
+        verdict: &Verdict,
+    ) -> (Summary, String) {
+        let (cli, RehearseArgs { seeds, faults, .. }) = (&self.cli, self.args);
+        let file = one_line(&self.run.file.clone().unwrap_or_default().to_string_lossy());
+        cli.console.say(&format!("{CYAN}rehearsing{RESET} {file} with {}", count(*seeds as usize, "seed")));
+        let rehearse =
+            |seed: u64| rehearsals.rehearse(seed, choose(rehearsals.simulation.shape(), seed, *faults));
+        let mut summary = Summary::new(&side_by_side(&(0..=*seeds), rehearse), times.map(EstimateLine::from));
+        self.print(&summary.text());
+        times.iter().for_each(|times| self.print(&printable(&times.on_real_machines())));
+        summary.prepare.extend(findings(verdict));
+        let practice = summary.usual_pause().map(|seed| self.run_command(rehearsals, seed));
+        summary
+            .prepare
+            .extend(practice.map(|command| format!("practise the most frequent pause: `{command}`")));
+        let plan = RunArgs { sim: None, answer: Vec::new(), ..self.run.clone() }.command("plan", &cli.global);
+        let has_cluster = rehearsals.simulation.shape().has_cluster();
+        let hosts = if has_cluster { "" } else { " --hosts FILE --no-cluster" };
+        summary
+            .prepare
+            .push(format!("check the real machines, which a rehearsal does not see: `{plan}{hosts}`"));
+        self.print_preparations(&summary.prepare);
+        let faults = faults.and_then(|faults| faults.to_possible_value());
+        let faults = faults.map_or(String::new(), |faults| format!(" --faults {}", faults.get_name()));
+        let command = self.run.command("rehearse", &cli.global);
+        let next = format!("{command}{faults} --seed {}", summary.remarkable_seed());
+        (summary, next)
+    }
+
+    /// Returns the command that shows each step of the rehearsal with a seed.
+    fn run_command(&self, rehearsals: &Rehearsals<'_>, seed: u64) -> String {
+        let faults = choose(rehearsals.simulation.shape(), seed, self.args.faults);
+        let fault = faults.iter().map(ToString::to_string).collect();
+        let same = RunArgs { fault, seed: Some(seed), ..self.run.clone() };
+        format!("{} --yes", same.command("run", &self.cli.global))
+    }
+
+    fn print_preparations(&self, all: &[String]) {
+        let lines: String = all.iter().map(|text| format!("\n  - {}", one_line(text))).collect();
+        self.print(&format!("to prepare:{lines}"));
+    }
+
+    /// Prints a part of the report for people.
+    fn print(&self, text: &str) {
+        if self.cli.console.style != Style::Json {
+            self.cli.console.result(text);
+        }
+    }
+}
+
+/// Returns what the checks and the forecast of the drains have found without faults.
+fn findings(verdict: &Verdict) -> Vec<String> {
+    verdict
+        .blockers
+        .iter()
+        .chain(&verdict.warnings)
+        .map(|found| format!("{}: {}", found.about, found.text))
+        .collect()
 }

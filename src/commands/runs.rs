@@ -1,6 +1,7 @@
 //! `kup runs`: lists all runs, with the latest one last. `kup runs prune`, `pack` and `unpack` remove, export and
 //! import runs.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use crate::cli::next_command;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::report::{count, for_people, mode_word, typed_line};
+use crate::run::simulation::runs_on_cluster;
 use serde_json::json;
 
 /// Performs an action on the stored runs. Without one, lists them.
@@ -88,13 +90,19 @@ fn prune(cli: &Cli, keep: usize) -> Result<Exit, Error> {
             titles.push(one_line(&saved.stored.plan.title));
         }
     }
-    let many = over.len().saturating_sub(keep);
+    over.truncate(over.len().saturating_sub(keep));
+    // kup needs all runs on a simulated cluster to rebuild it.
+    let old: HashSet<String> = over.iter().map(|folder| folder.run().to_string()).collect();
+    let stays = |run: &String| !old.contains(run) && store.get(run).is_some();
+    let removed =
+        over.into_iter().zip(titles).filter(|(folder, _)| !runs_on_cluster(folder).iter().any(stays));
+    let (over, titles): (Vec<_>, Vec<_>) = removed.unzip();
     store.remove_all(&unused)?;
-    store.remove_all(&over[..many])?;
-    for (folder, title) in over[..many].iter().zip(titles) {
+    store.remove_all(&over)?;
+    for (folder, title) in over.iter().zip(titles) {
         console.result(&format!("removed {}  {title}", printable(folder.run())));
     }
-    console.say(&format!("{} removed", count(many, "run")));
+    console.say(&format!("{} removed", count(over.len(), "run")));
     Ok(Exit::Done)
 }
 

@@ -140,7 +140,8 @@ impl Planner<'_> {
     fn plan(&self, cluster: &Cluster) -> Result<Row, Error> {
         let args = self.fleet.run_args(cluster);
         let cli = Cli { global: self.fleet.global(cluster, &self.cli.global), console: self.cli.console };
-        let (environment, accepted) = (Environment::new(&args)?, accept::read(&args.accept, &args.why)?);
+        let (environment, accepted) =
+            (Environment::new(&cli, &args)?, accept::read(&args.accept, &args.why)?);
         let row = async {
             let (ports, hosts) = (environment.connect(&cli).await?, environment.hosts());
             let request = PlanRequest {

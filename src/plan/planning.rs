@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use dsl::diagnostic::Diagnostic;
 use dsl::program::{Effect, Kind, Program};
+use engine::claim::Name;
 use engine::event::Failure;
 use engine::finding::Accepted;
 use engine::inventory::Inventory;
@@ -139,12 +140,14 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
 }
 
 /// Returns whether a plan can run without a node that does not answer: it changes nothing in the cluster, and each step works on
-/// another node. A step without a node may read all of them, and the steps for etcd need all its members.
+/// another node. A step without a node may read all of them, and all steps for etcd but a snapshot need all its members.
 fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
     let is_elsewhere =
         |step: &Step| !step.touches_cluster() && step.node.as_deref().is_some_and(|node| node != lost);
+    let saves = |step: &Step| step.ensures.iter().any(|claim| claim.name == Name::Snapshot);
+    let needs_member = inventory.nodes[lost].etcd && !plan.steps.iter().all(saves);
     // A plan can be empty only because kup does not know enough about the node.
-    !plan.steps.is_empty() && plan.steps.iter().all(is_elsewhere) && !inventory.nodes[lost].etcd
+    !plan.steps.is_empty() && plan.steps.iter().all(is_elsewhere) && !needs_member
 }
 
 /// Leaves out a failed check of disruption budgets if the plan has drains, but none of them has work. In a plan without drains,

@@ -21,6 +21,9 @@ const MAX_REASON: usize = 110;
 /// The summary of several rehearsals, as `kup rehearse --json` prints it.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
+    /// The cluster that was rehearsed, for people.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) cluster: String,
     /// The number of rehearsals.
     rehearsals: usize,
     /// How many of them reached their end.
@@ -38,6 +41,9 @@ pub(crate) struct Summary {
     /// How long the run takes on real machines without faults, if it changes something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimate: Option<EstimateLine>,
+    /// What to do before the real run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) prepare: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -90,6 +96,25 @@ impl Rehearsal {
         mistakes
     }
 
+    /// Returns what to do about the problems of a run that has no faults.
+    fn preparations(&self) -> Vec<String> {
+        if !self.faults.is_empty() || self.seed != 0 {
+            return Vec::new();
+        }
+        let outage = self.worst.as_ref().filter(|worst| worst.ready == 0).map(|worst| {
+            let time = took(WorstMoment::new(self.seed, worst).ms);
+            format!(
+                "{} has no ready replica for {time}: give it more replicas and a disruption budget, or tell its owners",
+                worst.workload
+            )
+        });
+        self.mistakes()
+            .into_iter()
+            .map(|mistake| format!("fix this first: {mistake}"))
+            .chain(outage)
+            .collect()
+    }
+
     fn fault_names(&self) -> Vec<String> {
         self.faults.iter().map(ToString::to_string).collect()
     }
@@ -113,6 +138,8 @@ impl Summary {
         let moments = all.iter().filter_map(|one| Some((one.seed, one.worst.as_ref()?)));
         let worst = moments.max_by_key(|(seed, worst)| (worst.severity(), Reverse(*seed)));
         Summary {
+            cluster: String::new(),
+            prepare: all.iter().flat_map(Rehearsal::preparations).collect(),
             rehearsals: all.len(),
             finished: finished.len(),
             median_ms: finished.get(finished.len() / 2).map_or(0, |(time, _)| *time),
@@ -134,6 +161,11 @@ impl Summary {
         let stopped = self.stopped.first().map(|group| group.seed);
         let longest = self.longest.as_ref().map(|run| run.seed);
         self.broken.first().map(|one| one.seed).or(stopped).or(longest).unwrap_or_default()
+    }
+
+    /// Returns the seed of a rehearsal that paused for the most frequent reason.
+    pub(crate) fn usual_pause(&self) -> Option<u64> {
+        self.stopped.iter().find(|group| group.end == End::Paused).map(|group| group.seed)
     }
 
     /// Returns the report for people.

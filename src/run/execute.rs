@@ -39,7 +39,7 @@ use crate::run::notify::Notify;
 use crate::run::output::RunOutput;
 use crate::run::request::RunRequest;
 use crate::run::signal::Interrupts;
-use crate::run::simulation::Simulation;
+use crate::run::simulation::{Simulation, explain_backups};
 
 /// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
 pub(crate) async fn start(
@@ -88,13 +88,12 @@ pub(crate) async fn start(
             return Err(error);
         }
     };
-    let session = Session { run_id: environment.name(&id), ..session };
+    let session = Session { run_id: environment.enter(&saved)?, ..session };
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
     let claim = key.map_or(Claim::Own, RunKey::claim);
     let ended =
         Execution { cli, environment, saved, session, journal, claim }.run(lock, inputs, notify).await;
-    let missed = environment.simulation().and_then(Simulation::started).map(sim::Cluster::missed_faults);
-    missed.iter().flatten().for_each(|missed| cli.console.warn(missed));
+    environment.simulation().inspect(|simulation| simulation.warn_of_missed_faults(cli.console));
     ended
 }
 
@@ -132,8 +131,8 @@ fn begin(
     Ok((key.owned(saved), journal))
 }
 
-/// Takes the lock of a cluster for a run. `dir` is the store for real machines. A simulated cluster belongs to a single
-/// run, so its lock is in the folder of this run.
+/// Takes the lock of a cluster for a run. `dir` is the store for real machines. A simulated cluster has its own
+/// lock, so this one is in the folder of the run.
 async fn take_lock(
     cli: &Cli,
     ports: &Ports,
@@ -215,7 +214,7 @@ pub(crate) fn resume(
         // Errors are ignored here, because steps that need a missing secret report it. All readable secrets
         // must be known, so that they can be hidden in the output of other steps.
         let _ = secrets.reveal_all(saved.plan()).await;
-        let (run_id, playbook_dir) = (environment.name(saved.id()), saved.stored.playbook_dir.clone());
+        let (run_id, playbook_dir) = (environment.enter(&saved)?, saved.stored.playbook_dir.clone());
         let session = Session { run_id, playbook_dir, ports, inventory, secrets };
         let environment = &environment;
         Execution { cli, environment, saved, session, journal, claim }.run(lock, inputs, notify).await
@@ -291,6 +290,7 @@ impl Execution<'_> {
             }
             Ok(outcome) => {
                 output.summary(self.cli, &self.saved, outcome, is_rollback);
+                explain_backups(console, &self.saved);
                 Ok(exit)
             }
             Err(error) => Err(self.error(error, output.has_begun)),

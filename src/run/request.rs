@@ -51,7 +51,7 @@ impl RunRequest {
             return Err(Error::usage("no playbook was given")
                 .hint("name one, e.g. `kup run std/kubeadm-minor --sim --set target=v1.34.4`"));
         };
-        let environment = Environment::new(&args)?;
+        let environment = Environment::new(cli, &args)?;
         let params = params::read(&args)?;
         let accepted = accept::read(&args.accept, &args.why)?;
         let checked = compile::read(file, &args.path)?;

@@ -1,6 +1,7 @@
 //! The simulated cluster of a run, or the simulated hosts without a cluster. Its parameters are stored next to the
-//! journal, so that another kup process can continue the run: kup creates the cluster again and repeats the steps from the
-//! journal.
+//! journal, so that another kup process can continue the run, or start another run on the same cluster.
+
+mod history;
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -10,27 +11,28 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dsl::value::Value;
+use engine::event::Event;
 use engine::plan::Plan;
-use engine::scheduler::{Mode, Scheduler};
-use runtime::driver;
-use runtime::journal::{JournalError, RunDir};
-use runtime::lock::Lock;
+use runtime::journal::{JournalError, RunDir, Store};
 use runtime::port::Ports;
-use runtime::readonly::read_only;
-use runtime::session::Session;
 use serde::{Deserialize, Serialize};
 use sim::faults::FaultKind;
 use stdlib::hosts::{Host, Role};
 
-use crate::cli::args::DEFAULT_SHAPE;
-use crate::cli::config::lock_owner;
-use crate::cli::console::{Console, RESET, YELLOW};
-use crate::cli::environment::secrets;
+use self::history::History;
+pub(crate) use self::history::runs_on_cluster;
+use crate::cli::args::{DEFAULT_SHAPE, RunArgs};
+use crate::cli::config::Cli;
+use crate::cli::console::Console;
 use crate::cli::error::Error;
-use crate::cli::escape::one_line;
+use crate::cli::escape::shell_word;
 use crate::cli::exit::Exit;
 use crate::cli::loader;
-use crate::record::run_record::{RunRecord, SIMULATED};
+use crate::record::place::store_of;
+use crate::record::run_record::RunRecord;
+
+/// The start of a value of `--sim` that names the cluster of a run.
+const OF_RUN: &str = "run:";
 
 /// The file in the folder of the run.
 const FILE: &str = "simulation.jsonl";
@@ -56,9 +58,11 @@ pub(crate) struct Simulation {
     faults: Vec<sim::Fault>,
     /// The cluster of the run, after its start.
     started: OnceLock<sim::Cluster>,
+    /// The runs on the cluster. A new cluster gets them when its first run is saved.
+    history: OnceLock<Arc<History>>,
 }
 
-/// The first line of the file. kup 0.1.0 wrote more lines, which are not needed.
+/// The first line of the file. The other lines belong to [`History`].
 #[derive(Serialize, Deserialize)]
 struct Line {
     kup: String,
@@ -67,9 +71,37 @@ struct Line {
     shape: sim::Shape,
     seed: u64,
     faults: Vec<String>,
+    /// The run that created the cluster, if it is another one. The faults and answers are then those that this run adds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_run: Option<String>,
 }
 
 impl Simulation {
+    /// Reads the options of a simulation. `sim` is a shape, or names the cluster of a run.
+    pub(crate) fn read(cli: &Cli, sim: &str, args: &RunArgs) -> Result<Simulation, Error> {
+        let Some(run) = sim.strip_prefix(OF_RUN) else {
+            return Simulation::parse(sim, args.seed.unwrap_or(0), &args.fault)?.with_answers(&args.answer);
+        };
+        let hint = "`kup runs` lists the runs; write `--sim run:ID` with the ID of a simulated one";
+        if run.is_empty() {
+            return Err(Error::usage(format!("`--sim {sim}` names no run")).hint(hint));
+        }
+        let saved = RunRecord::open(cli, Some(run))?;
+        if !saved.is_simulated() {
+            let message = format!("`--sim {sim}`: run {} is not simulated", saved.id());
+            return Err(Error::usage(message).hint(hint));
+        }
+        let mut simulation = Simulation::load(&saved.folder)?;
+        if args.seed.is_some_and(|seed| seed != simulation.seed) {
+            let message = format!("the cluster of run {} has the seed {}", saved.id(), simulation.seed);
+            return Err(Error::usage(message).hint("leave out `--seed`"));
+        }
+        let faults = args.fault.iter().map(|fault| parse_fault(fault, &simulation.shape));
+        simulation.faults = faults.collect::<Result<_, _>>()?;
+        simulation.shape.answers.clear();
+        simulation.with_answers(&args.answer)
+    }
+
     /// Parses the shape and the faults of a cluster.
     pub(crate) fn parse<'f>(
         shape: &str,
@@ -78,7 +110,7 @@ impl Simulation {
     ) -> Result<Simulation, Error> {
         let shape = parse_shape(shape)?;
         let faults = faults.into_iter().map(|fault| parse_fault(fault, &shape)).collect::<Result<_, _>>()?;
-        Ok(Simulation { shape, seed, faults, started: OnceLock::new() })
+        Ok(Simulation { shape, seed, faults, started: OnceLock::new(), history: OnceLock::new() })
     }
 
     /// Adds the answers of commands, and the nodes that join or leave. Fails if a node does not exist.
@@ -93,7 +125,7 @@ impl Simulation {
     }
 
     /// Adds the answers of `--answer LINE=TEXT`. The last `=` ends the line, because options of commands often have one.
-    pub(crate) fn with_answers(mut self, pairs: &[String]) -> Result<Simulation, Error> {
+    fn with_answers(mut self, pairs: &[String]) -> Result<Simulation, Error> {
         for pair in pairs {
             let wrong =
                 || Error::usage(format!("`--answer {pair}` has no `=`")).hint("write `--answer 'LINE=TEXT'`");
@@ -129,16 +161,38 @@ impl Simulation {
         cluster
     }
 
-    /// Starts the cluster of a saved run. If the simulated machine with kup crashes (fault F42), kup ends at once.
-    pub(crate) fn start_for_run(&self, console: Console) -> Ports {
-        let cluster = self.start();
+    /// Starts the cluster for a command, and repeats all earlier runs on it. `own` is the saved run that the command
+    /// continues. If the simulated machine with kup crashes (fault F42), kup ends at once.
+    pub(crate) async fn connect(&self, cli: &Cli, own: Option<&RunRecord>) -> Result<Ports, Error> {
+        let cluster = match self.history.get() {
+            Some(history) => history.rebuild(cli, self, own).await?,
+            None => self.start(),
+        };
         // A run connects only once.
         let _ = self.started.set(cluster.clone());
+        let console = cli.console;
         cluster.on_crash(move || {
             console.alarm("the simulated machine with kup has crashed (F42); continue with `kup resume`");
             std::process::exit(i32::from(Exit::Paused.code()));
         });
-        cluster.ports()
+        Ok(cluster.ports())
+    }
+
+    /// Notes that a saved run works on the cluster from now on. Returns its name on the nodes.
+    pub(crate) fn enter(&self, saved: &RunRecord) -> Result<String, Error> {
+        self.history.get().expect("a run is saved or loaded before it is executed").enter(saved)
+    }
+
+    /// Lets other commands use the cluster.
+    pub(crate) fn unlock(&self) {
+        self.history.get().inspect(|history| history.unlock());
+    }
+
+    /// Warns of each fault of this run that has not occurred.
+    pub(crate) fn warn_of_missed_faults(&self, console: Console) {
+        let missed = self.started().map(sim::Cluster::missed_faults).unwrap_or_default();
+        let is_own = |text: &&String| self.faults.iter().any(|fault| text.contains(&format!(" {fault} ")));
+        missed.iter().filter(is_own).for_each(|text| console.warn(text));
     }
 
     /// Returns the cluster of the run, after its start.
@@ -173,13 +227,14 @@ impl Simulation {
             shape: self.shape.clone(),
             seed: self.seed,
             faults: self.faults.iter().map(ToString::to_string).collect(),
+            first_run: self.history.get().map(|history| history.first.run().to_string()),
         };
         let text = serde_json::to_string(&line).map_err(|e| JournalError::Content(e.to_string()))?;
         let path = folder.path().join(FILE);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         file.and_then(|mut file| file.write_all(format!("{text}\n").as_bytes()))
             .map_err(|source| JournalError::NotStarted { path, source })?;
-        Ok(())
+        self.history.get_or_init(|| History::new(folder.clone())).lock()
     }
 
     /// Returns whether the folder of a run has the parameters.
@@ -213,54 +268,44 @@ impl Simulation {
         let mut faults: Vec<sim::Fault> = faults.map_err(|why| unreadable(&why))?;
         // This machine crashes only once, and the cluster is rebuilt without this crash.
         faults.retain(|fault| fault.kind != FaultKind::Crash);
-        Ok(Simulation { shape: line.shape, seed: line.seed, faults, started: OnceLock::new() })
+        let first = line.first_run.map_or_else(|| Ok(folder.clone()), |run| other_run(folder, &run))?;
+        let history = History::new(first).into();
+        Ok(Simulation { shape: line.shape, seed: line.seed, faults, started: OnceLock::new(), history })
     }
+}
 
-    /// Brings the new cluster of a saved run to the state at the end of the journal.
-    pub(crate) async fn restore(
-        &self,
-        console: Console,
-        saved: &RunRecord,
-        ports: &Ports,
-    ) -> Result<(), Error> {
-        let RunRecord { folder, stored, recorded, .. } = saved;
-        let plan = Arc::new(stored.plan.clone());
-        // Repeat the planning too, because it took simulated time.
-        let looking = read_only(ports.clone());
-        let (hosts, excluded) = (self.hosts(), &stored.inventory.excluded);
-        // The plan has already accepted the lost nodes.
-        let read = stdlib::inventory::read_with_lost(&looking, Some(&hosts), excluded).await;
-        let (inventory, _) = read.map_err(|e| Error::environment(e.to_string()).in_run(folder))?;
-        let session = Session {
-            run_id: SIMULATED.to_string(),
-            playbook_dir: stored.playbook_dir.clone(),
-            ports: ports.clone(),
-            inventory: Arc::new(inventory),
-            secrets: secrets(&stored.playbook_dir),
-        };
-        driver::probe(&plan, &stdlib::actions(), &session).await;
-        let cluster = &stored.inventory.cluster;
-        let lock = Lock::acquire(ports, folder.path(), cluster, folder.run(), &lock_owner()).await?;
-        let session = Session { inventory: Arc::new(stored.inventory.clone()), ..session };
-        let scheduler = Scheduler::new(plan, recorded.header.seed);
-        let failed = driver::rebuild(session, stdlib::actions(), scheduler, &recorded.events).await;
-        if let Some((step, failure)) = failed.first() {
-            let key = one_line(&stored.plan.step(*step).key);
-            let more =
-                if failed.len() > 1 { format!(", and {} more", failed.len() - 1) } else { String::new() };
-            let why = one_line(&failure.message);
-            console.alarm(&format!(
-                "{YELLOW}warning{RESET}: the simulated cluster was rebuilt from the journal, but `{key}` does not \
-                 succeed again{more}: {why}\n  if you have changed the playbook's files, undo this; if not, run the \
-                 playbook from the start"
-            ));
+/// Returns the folder of another run on the same simulated cluster.
+fn other_run(folder: &RunDir, run: &str) -> Result<RunDir, Error> {
+    store_of(folder).and_then(|root| Store::new(root).get(run)).ok_or_else(|| {
+        let message =
+            format!("the simulated cluster of run {} needs run {run}, which is missing", folder.run());
+        Error::environment(message)
+            .hint("import it with `kup runs unpack FILE`, or start again on a new simulated cluster")
+    })
+}
+
+/// Returns the options of a simulated run for another run on the same cluster. That cluster has the faults and answers already.
+pub(crate) fn on_same_cluster(args: RunArgs, folder: &RunDir) -> RunArgs {
+    let sim = Some(format!("{OF_RUN}{}", folder.run()));
+    RunArgs { sim, fault: Vec::new(), answer: Vec::new(), seed: None, ..args.corrected() }
+}
+
+/// Returns whether a value of `--sim` names the cluster of a run.
+pub(crate) fn is_of_run(sim: &str) -> bool {
+    sim.starts_with(OF_RUN)
+}
+
+/// Explains where the backups of a simulated run are, because their paths do not exist on this machine.
+pub(crate) fn explain_backups(console: Console, saved: &RunRecord) {
+    for (_, event) in saved.recorded.events.iter().filter(|_| saved.is_simulated()) {
+        if let Event::StepDone { step, value, .. } = event
+            && saved.plan().step(*step).action == "etcd backup"
+            && let Some(path) = value.get("path").and_then(Value::as_text)
+        {
+            let restore = format!("`kup run std/etcd-restore --set {}`", shell_word(&format!("from={path}")));
+            let restore = saved.options.complete_hint(&restore);
+            console.note(&format!("the snapshot exists only in this simulation; to restore it: {restore}"));
         }
-        match saved.state().mode {
-            Mode::Finished(_) => lock.release().await,
-            // kup was killed, so the lock was not released.
-            Mode::Going | Mode::Paused | Mode::Stopping | Mode::RollingBack => drop(lock),
-        }
-        Ok(())
     }
 }
 
@@ -283,6 +328,7 @@ fn parse_shape(text: &str) -> Result<sim::Shape, Error> {
         false => sim::Shape::parse(text).map_err(|e| {
             Error::usage(format!("`--sim {text}`: {e}"))
                 .hint(format!("a shape looks like `{DEFAULT_SHAPE}`, or is a .toml file"))
+                .hint("for the simulated cluster of an earlier run, write `--sim run:ID`")
         })?,
     };
     let Some((count, what, hint)) = exceeded_limit(&shape) else { return Ok(shape) };
@@ -351,6 +397,7 @@ mod tests {
     use dsl::value::Secret;
 
     use super::*;
+    use crate::cli::environment::secrets;
 
     #[test]
     fn a_runtime_without_io_reads_secrets_from_files_and_commands() {

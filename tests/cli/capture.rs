@@ -48,3 +48,9 @@ fn an_anonymous_copy_can_be_simulated() {
 fn hosts_without_a_cluster_cannot_be_copied() {
     Kup::new().run("capture --sim hosts:db1").exits(2).says("no cluster");
 }
+
+#[test]
+fn without_a_kubeconfig_only_options_of_capture_are_proposed() {
+    let ran = Kup::new().run("capture").exits(8).says("no kubeconfig").says("`--kubeconfig FILE`");
+    assert!(!ran.stderr.contains("--hosts") && !ran.stderr.contains("playbook"), "{}", ran.stderr);
+}

@@ -119,7 +119,7 @@ fn f16_a_lost_etcd_quorum_pauses_the_run_before_the_next_control_plane_node() {
         "the message must name the lost node"
     );
     let hint = failed["failure"]["hint"].as_str().unwrap();
-    let replace = "`kup run std/node-replace --set old=cp3 --set gone=true --sim 3+5@v1.33.4`";
+    let replace = "`kup run std/node-replace --set old=cp3 --set gone=true --sim run:";
     assert!(hint.contains(replace), "{hint}");
     pauses(ran, "kubeadm upgrade node", "etcd");
 }

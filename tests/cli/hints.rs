@@ -35,14 +35,14 @@ fn a_proposed_command_has_the_parameters_that_its_playbook_needs() {
 }
 
 #[test]
-fn a_run_proposes_commands_for_its_own_shape_file() {
+fn a_run_proposes_commands_for_its_own_simulated_cluster() {
     let shape = "version = \"v1.33.4\"\ncontrol_plane = 3\n\
                  control_plane_nodes = [\"master-a\", \"master-b\", \"master-c\"]\n\
                  [[pool]]\nname = \"w\"\ncount = 3\n";
     let kup = Kup::new().with("my shapes/named.toml", shape);
     let run = ["run", "std/kubeadm-minor", "--set", "target=v1.34.2", "--yes", "--fault", "F16@master-b"];
     let ran = kup.run_args(&[&run[..], &["--sim", "my shapes/named.toml"]].concat()).exits(3);
-    let hint = " --set gone=true --sim 'my shapes/named.toml'`";
+    let hint = &format!(" --set gone=true --sim run:{}`", run_id(&kup));
     ran.prints(hint);
     for line in ["status", "why", "why --json", &format!("show {}", run_id(&kup)), "watch", "report"] {
         let said = kup.run(line).exits(0).stdout.replace("&#39;", "'");

@@ -14,6 +14,7 @@ mod doc;
 mod doc_pages;
 mod downgrade;
 mod drains;
+mod drill;
 mod etcd;
 mod faults;
 mod fleet;

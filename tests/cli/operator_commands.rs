@@ -85,7 +85,7 @@ fn a_continued_run_reports_that_its_playbook_or_a_module_has_changed() {
     kup.run("resume --yes").exits(3).says(note);
     let kup = kup.with("lib.kup", lib).with("app.kup", app.replace("v1.99.0", "v1.33.4"));
     for line in commands {
-        kup.run(line).exits(3).says(note).says("a new run instead: `kup run app.kup --sim 1+2@v1.33.4`");
+        kup.run(line).exits(3).says(note).says("a new run instead: `kup run app.kup --sim run:");
     }
     kup.run(run).exits(0);
 }
@@ -96,7 +96,7 @@ fn an_aborted_run_cannot_be_resumed_but_rolled_back() {
     kup.run_args(&["abort", "--why", "another way"]).exits(2).says("no terminal to ask on");
     let next = format!(
         "a new run checks each step again and does the work that it finds; a rollback undoes the changes of this run\n\
-         next: kup run app.kup --sim 1+2@v1.33.4\nnext: kup rollback {}\n",
+         next: kup run app.kup --sim run:{0}\nnext: kup rollback {0}\n",
         run_id(&kup)
     );
     kup.run_args(&["abort", "--why", "another way", "--yes"]).exits(0).says(&next);
@@ -113,8 +113,8 @@ fn after_the_abort_of_a_run_with_a_way_back_the_next_command_finishes_the_upgrad
     let kup = Kup::new();
     let run = "run std/kubeadm-minor --set way_back=7d --set target=v1.34.2 --sim 1+1@v1.33.4";
     kup.run(&format!("{run} --yes")).exits(3);
-    let new = "next: kup run std/kubeadm-minor --set target=v1.34.2 --set way_back=0s --sim 1+1@v1.33.4\n";
-    let next = format!("{new}next: kup rollback {}\n", run_id(&kup));
+    let new = "next: kup run std/kubeadm-minor --set target=v1.34.2 --set way_back=0s --sim run:";
+    let next = format!("{new}{0}\nnext: kup rollback {0}\n", run_id(&kup));
     kup.run("abort --yes --why tested").exits(0).says(&next);
     kup.run("status").exits(0).prints(&next);
 }
@@ -231,7 +231,7 @@ fn a_run_can_continue_without_a_broken_worker() {
     kup.run("resume --yes --without cp2")
         .exits(2)
         .says("cannot be left out")
-        .says("gone=true --sim 3+3@v1.33.4`");
+        .says(&format!("gone=true --sim run:{name}`"));
     kup.run("resume --yes --without w22").exits(2).says("did you mean `w2`?");
     let ran = kup.run_args(&["resume", "--yes", "--without", "w2", "--why", "its disk is broken"]).exits(0);
     let ran = ran.prints("w2 was left out by tester@").prints("its disk is broken").says("; left out: w2\n");

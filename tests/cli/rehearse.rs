@@ -5,6 +5,7 @@ use runtime::journal::Store;
 
 use crate::support::Kup;
 use crate::support::simulation::{Job, SimulatedRun, shipped};
+use crate::support::web::Web;
 
 const JOB: &str = "rehearse std/kubeadm-minor --set target=v1.34.2 --sim 3+2@v1.33.4";
 
@@ -48,7 +49,7 @@ fn a_seed_repeats_its_run() {
 }
 
 #[test]
-fn without_a_shape_the_default_cluster_is_rehearsed() {
+fn with_sim_but_without_a_shape_the_default_cluster_is_rehearsed() {
     let line = "rehearse std/os-patch --faults none --seeds 1";
     let [implied, named] = ["--sim", "--sim 3+5@v1.33.4"].map(|sim| Kup::new().run(&format!("{line} {sim}")));
     assert_eq!(implied.exits(0).stdout, named.exits(0).stdout);
@@ -100,4 +101,99 @@ fn what_blocks_the_run_without_faults_is_shown_as_in_a_plan() {
     assert!(matches!(ran.code, 2 | 4) && !ran.stderr.contains("rehearsing"), "{}: {}", ran.code, ran.stderr);
     let ran = Kup::new().run("rehearse std/kubeadm-minor --sim 1+1@v1.33.4").exits(2);
     ran.says("target");
+}
+
+/// A cluster with Longhorn.
+const PRODUCTION: &str = "version = \"v1.34.2\"\ncontrol_plane = 1\n\
+    [[pool]]\nname = \"big\"\ncount = 2\n[[workload]]\nname = \"storage\"\n\
+    [[budget]]\nname = \"storage\"\nmin_available = 1\noperator = \"longhorn.io\"\n";
+
+const REBOOT: &str = "rehearse std/node-reboot --set always=true";
+
+/// Serves the API of a simulated cluster on a local port.
+fn served(shape: &str) -> Web {
+    let (runtime, shape) = (sim::runtime_without_io(), sim::Shape::from_toml(shape).unwrap());
+    let client = runtime.block_on(async { sim::Cluster::start(shape, 0, Vec::new()).client() });
+    Web::answering(move |came| {
+        let request = http::Request::get(came.what.split_once(' ').unwrap().1).body(Vec::new()).unwrap();
+        match runtime.block_on(client.request_text(request)) {
+            Ok(text) => (200, text),
+            Err(kube::Error::Api(status)) => (status.code, serde_json::to_string(&status).unwrap()),
+            Err(error) => panic!("{error}"),
+        }
+    })
+}
+
+fn kubeconfig(api: &Web) -> String {
+    format!(
+        "current-context: prod\nclusters: [{{name: c, cluster: {{server: 'http://{}'}}}}]\n\
+         contexts: [{{name: prod, context: {{cluster: c, user: u}}}}]\nusers: [{{name: u, user: {{}}}}]\n",
+        api.host()
+    )
+}
+
+#[test]
+fn the_cluster_of_the_kubeconfig_is_copied_and_rehearsed() {
+    let api = served(PRODUCTION);
+    let kup = Kup::new().with("home/.kube/config", kubeconfig(&api));
+    let ran = kup.run(&format!("{REBOOT} --seeds 0")).exits(0);
+    let cluster = format!("a copy of prod (http://{}), 3 nodes, v1.34.2", api.host());
+    assert_eq!(ran.stdout.lines().next().unwrap(), format!("cluster: {cluster}"));
+    let prepare = ran.stdout.split_once("\nto prepare:\n").expect(&ran.stdout).1;
+    assert!(prepare.ends_with(": `kup plan std/node-reboot --set always=true`\n"), "{prepare}");
+    assert!(!prepare.contains("kubectl patch"), "Longhorn removes its budget: {prepare}");
+    let report = kup.run(&format!("{REBOOT} --seeds 0 --json")).exits(0).json().remove(0);
+    assert!(report["cluster"] == cluster && report["prepare"].is_array(), "{report}");
+
+    // The proposed commands use the copy, and the last one has `--yes`.
+    let (requests, mut ran) = (api.came(), ran);
+    for _ in 0..2 {
+        let next = ran.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap();
+        assert!(next.contains(" --sim state/copies/"), "{next}");
+        ran = kup.run(next).exits(0);
+    }
+    ran.prints("big2 done reboot");
+    assert!(api.came() == requests && requests.iter().all(|came| came.what.starts_with("GET ")));
+}
+
+#[test]
+fn a_cluster_that_cannot_be_copied_is_not_rehearsed() {
+    let api = Web::start(|_| (503, "down"));
+    let kup = Kup::new().with("config", kubeconfig(&api));
+    for (options, why) in [
+        ("--kubeconfig missing", "`missing` does not exist"),
+        ("--context prod", "no kubeconfig"),
+        ("--kubeconfig config --context nope", "nope"),
+        ("--kubeconfig config", "cannot reach the API"),
+    ] {
+        assert_eq!(kup.run(&format!("{REBOOT} {options}")).exits(8).says(why).stdout, "");
+    }
+}
+
+#[test]
+fn without_any_kubeconfig_the_example_cluster_is_named() {
+    let ran = Kup::new().run("rehearse std/etcd-backup --seeds 0").exits(0);
+    let first = "cluster: the example cluster 3+5@v1.33.4, because there is no kubeconfig";
+    assert!(ran.stdout.starts_with(first), "{}", ran.stdout);
+}
+
+#[test]
+fn a_blocked_drain_is_among_the_things_to_prepare() {
+    let kup = Kup::new().with("c.toml", PRODUCTION.replace("operator = \"longhorn.io\"\n", ""));
+    let ran = kup.run(&format!("{REBOOT} --sim c.toml --seeds 0")).exits(4);
+    assert!(ran.stdout.starts_with("cluster: simulated, c.toml\nto prepare:\n  - "), "{}", ran.stdout);
+    ran.prints("default/storage");
+}
+
+#[test]
+fn an_outage_without_faults_and_the_warnings_of_checks_are_among_the_things_to_prepare() {
+    let ran = Kup::new().run("rehearse std/kubeadm-minor --set target=v1.34.2 --sim 1+2@v1.33.4 --seeds 1");
+    let prepare = ran.stdout.split_once("\nto prepare:\n").expect(&ran.stdout).1;
+    for text in [
+        "  - shop/api has no ready replica for ",
+        "  - check etcd ",
+        "  - practise the most frequent pause: `kup run ",
+    ] {
+        assert!(prepare.contains(text), "{prepare}");
+    }
 }

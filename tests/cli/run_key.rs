@@ -186,7 +186,7 @@ fn a_new_run_with_a_new_text_is_proposed_without_the_old_key() {
     kup.run(RUN).exits(3);
     let kup = kup.with("app.kup", text.replace("echo done", "echo over"));
     let resumed = kup.run("resume dev-1 --yes").exits(3);
-    resumed.says("start a new run instead: `kup run app.kup --sim 1+1@v1.33.4`");
+    resumed.says("start a new run instead: `kup run app.kup --sim run:");
     kup.run(RUN).exits(2).says("its playbook `app.kup` has changed since it began");
 }
 

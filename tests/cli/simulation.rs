@@ -525,3 +525,24 @@ fn an_option_gives_the_answer_of_a_command_and_an_unused_answer_gets_a_warning()
     assert_ne!(run("app=2.3.0").says("the answer for `app` fits no command of the plan").code, 0);
     run("app").exits(2).says("`--answer app` has no `=`");
 }
+
+#[test]
+fn kubelets_that_return_in_the_same_moment_work_in_the_same_order() {
+    let pods = || {
+        sim::runtime().block_on(async {
+            let faults = ["F21@w1", "F21@w2", "F21@w3"].map(|fault| sim::Fault::parse(fault).unwrap());
+            let cluster = sim::Cluster::start(sim::Shape::parse("3+3@v1.33.4").unwrap(), 7, faults.to_vec());
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            sim::node::reboot(&cluster.world, "cp3");
+            let pods = kube::Api::<k8s_openapi::api::core::v1::Pod>::namespaced(cluster.client(), "shop");
+            for pod in pods.list(&Default::default()).await.unwrap() {
+                pods.delete(&pod.metadata.name.unwrap(), &Default::default()).await.unwrap();
+            }
+            tokio::time::sleep(Duration::from_mins(20)).await;
+            let world = sim::world::lock(&cluster.world);
+            world.store.list("pods").map(|pod| pod.to_string()).collect::<Vec<_>>()
+        })
+    };
+    let first = pods();
+    assert!((0..3).all(|_| pods() == first));
+}

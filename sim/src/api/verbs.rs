@@ -310,6 +310,9 @@ fn delete(world: &mut World, target: &Target, options: &DeleteOptions, dry: bool
     if kind.resource == "pods" {
         return answer_object(world, kind, last);
     }
+    if kind.resource == "nodes" {
+        crate::node::replace_lost_host(world, &target.name);
+    }
     let details =
         json!({"name": target.name, "group": kind.group, "kind": kind.resource, "uid": pod::uid(&last)});
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});

@@ -224,12 +224,26 @@ impl Node {
 /// Sets the faults at their nodes. Must be called once, after all objects have been created. A fault whose
 /// node does not exist never occurs.
 pub(crate) fn activate(world: &mut World) {
-    for Fault { kind, node: name } in world.faults.clone() {
-        let Some(node) = world.nodes.get_mut(&name) else { continue };
-        // A random pair can contain the same fault twice.
-        if node.faults.iter().all(|active| active.kind != kind) {
-            node.faults.push(ActiveFault { kind, occurrences: 0, since: None });
-            setups::set_up(world, kind, &name);
-        }
+    world.faults.clone().iter().for_each(|fault| set(world, fault));
+}
+
+/// Adds a fault to a cluster that is running. A fault that has occurred before can then occur again.
+pub(crate) fn add(world: &mut World, fault: &Fault) {
+    if let Some(node) = world.nodes.get_mut(&fault.node).filter(|_| !setups::exists_from_start(fault.kind)) {
+        node.faults.retain(|active| active.kind != fault.kind);
+    }
+    if !world.faults.contains(fault) {
+        world.faults.push(fault.clone());
+    }
+    set(world, fault);
+    world.nodes_changed();
+}
+
+fn set(world: &mut World, Fault { kind, node: name }: &Fault) {
+    let Some(node) = world.nodes.get_mut(name) else { return };
+    // A random pair can contain the same fault twice.
+    if node.faults.iter().all(|active| active.kind != *kind) {
+        node.faults.push(ActiveFault { kind: *kind, occurrences: 0, since: None });
+        setups::set_up(world, *kind, name);
     }
 }

@@ -29,6 +29,7 @@ pub use etcd_service::set_up as set_up_etcd_services;
 pub use files::{File, Files};
 pub use kubelet::first_static_pods;
 pub use packages::{Packages, Repository};
+pub(crate) use power::replace_lost_host;
 pub use power::{power_off, reboot};
 pub(crate) use rancher::version_of_tag;
 pub use release::Release;

@@ -1,10 +1,12 @@
-//! Power-off and reboot. After a reboot, ssh works after 8 s, the kubelet a little later, and the static pods after 20 s.
+//! Power-off, reboot and the replacement of a lost host.
+//! After a reboot, ssh works after 8 s, the kubelet a little later, and the static pods after 20 s.
 
 use std::time::Duration;
 
 use super::process::{CommandResult, Process};
-use super::{Node, etcd_service, kubelet, rancher};
+use super::{Node, Role, etcd_service, kubelet, rancher};
 use crate::cli::success;
+use crate::shape::Distribution;
 use crate::world::{Shared, World, lock};
 
 const SSH_DELAY: Duration = Duration::from_secs(8);
@@ -30,6 +32,26 @@ pub fn power_off(world: &mut World, name: &str) {
     node.files.remove("/tmp");
     world.static_pods.iter_mut().filter(|((on, _), _)| on == name).for_each(|(_, pod)| pod.up = false);
     world.etcd.set_up(name, false);
+    world.nodes_changed();
+}
+
+/// Provides a new host for a deleted node of kubeadm whose host is lost, as a person does for `std/node-replace`. It has the
+/// name and the address of the old one, and the packages of the cluster's version. It has not joined yet.
+pub(crate) fn replace_lost_host(world: &mut World, name: &str) {
+    let Some((index, _, old)) = world.nodes.get_full(name) else { return };
+    if old.up || old.windows || old.etcd_service || world.shape.distribution() != Distribution::Kubeadm {
+        return;
+    }
+    let Some(map) = world.store.get("configmaps", "kube-system", "kubeadm-config") else { return };
+    let mut lines = map["data"]["ClusterConfiguration"].as_str().unwrap_or_default().lines();
+    let Some(version) = lines.find_map(|line| line.strip_prefix("kubernetesVersion: ")) else { return };
+    let role = if old.control_plane { Role::ControlPlane { etcd: false } } else { Role::Worker };
+    let mut new = Node::new(name, index, role, old.packages.manager, version, world.random.bits());
+    (new.boots, new.kubelet_active) = (old.boots + 1, false);
+    new.files.remove("/etc/kubernetes");
+    new.files.make_folder("/etc/kubernetes");
+    *world.nodes.at_mut(index) = new;
+    world.static_pods.retain(|(node, _), _| node != name);
     world.nodes_changed();
 }
 

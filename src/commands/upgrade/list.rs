@@ -43,7 +43,7 @@ pub(super) fn list(
     args: &RunArgs,
     options: &Options,
 ) -> Result<Exit, Error> {
-    let (console, environment) = (cli.console, Environment::new(args)?);
+    let (console, environment) = (cli.console, Environment::new(cli, args)?);
     let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
     if console.style != Style::Json {
         console.result(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));

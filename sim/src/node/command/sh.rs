@@ -167,11 +167,20 @@ pub(in crate::node) fn run<'a>(
             return Ok(output);
         }
         if !machine.world(|w| w.trusted_probes.contains(text)) {
-            return Ok(failure(1, ""));
+            return Ok(no_answer(text));
         }
         machine.sleep(UNKNOWN_WAIT).await.map(|()| success(""))
     }
     .boxed()
+}
+
+/// Returns the failure of a read-only line or script that the simulator does not know.
+fn no_answer(text: &str) -> Output {
+    let line = if text.contains(['\n', '\'']) { "LINE" } else { text };
+    failure(
+        1,
+        format!("the simulator does not know this command; give its output with --answer '{line}=TEXT'\n"),
+    )
 }
 
 /// A shell that runs one line or script.
