@@ -86,7 +86,7 @@ fn executes_a_run(command: &Command) -> bool {
             | Command::Approve(_)
             | Command::Retry { .. }
             | Command::Takeover { .. }
-            | Command::Fleet { action: FleetAction::Run { .. } }
+            | Command::Fleet { action: FleetAction::Run { .. } | FleetAction::Apply { .. } }
     )
 }
 

@@ -599,11 +599,26 @@ pub(crate) enum FleetAction {
         #[arg(long, short)]
         yes: bool,
     },
+    /// Does what the file allows now, and nothing if all is done; for cron and CI.
+    Apply {
+        /// The file of the fleet.
+        #[arg(value_name = "FILE", default_value = FLEET)]
+        file: PathBuf,
+        /// Upgrades a cluster again whose run was rolled back. Can be repeated.
+        #[arg(long, value_name = "CLUSTER")]
+        again: Vec<String>,
+        /// Has no effect, because this command never asks.
+        #[arg(long, short, hide = true)]
+        yes: bool,
+    },
     /// Shows the progress of the waves, what they wait for, and the next command.
     Status {
         /// The file of the fleet.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
+        /// Prints metrics in the text format of Prometheus.
+        #[arg(long, conflicts_with = "json")]
+        metrics: bool,
     },
     /// Lets a wave with a gate start, after the wave before it is done.
     Open {

@@ -1,10 +1,12 @@
 //! `kup fleet`: upgrades many clusters in waves.
 
+use std::path::Path;
+
 use crate::cli::args::{FleetAction, Global};
 use crate::cli::config::Cli;
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
-use crate::fleet::{self, Fleet, Progress, apply, command};
+use crate::fleet::{self, Caller, Fleet, Progress, command};
 use crate::report::count;
 
 /// Performs an action on a fleet.
@@ -13,22 +15,37 @@ pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit, Error> {
         FleetAction::Plan { file } => {
             let fleet = Fleet::read(file)?.without_passwords()?;
             check_options(cli)?;
-            fleet::plan(cli, &fleet)
+            fleet::plan(cli, &fleet::with_goals(cli, fleet)?)
         }
         FleetAction::Run { file, again, yes } => {
-            run(cli, &Fleet::read(file)?.without_passwords()?, again, *yes)
+            run(cli, Fleet::read(file)?.without_passwords()?, again, *yes)
         }
-        FleetAction::Status { file } => {
-            Progress::read(cli, &Fleet::read(file)?)?.print(cli);
+        FleetAction::Apply { file, again, .. } => apply(cli, Fleet::read(file)?.without_passwords()?, again),
+        FleetAction::Status { file, metrics } => {
+            let fleet = read_with_goals(cli, file)?;
+            let progress = Progress::read(cli, &fleet)?;
+            match metrics {
+                true => cli.console.result(&fleet::metrics(&fleet.name, &progress)),
+                false => progress.print(cli),
+            }
             Ok(Exit::Done)
         }
-        FleetAction::Open { wave, file } => open_wave(cli, &Fleet::read(file)?, wave),
+        FleetAction::Open { wave, file } => open_wave(cli, &read_with_goals(cli, file)?, wave),
         FleetAction::Manifests { file } => {
             check_options_of_jobs(cli)?;
             cli.console.result(&fleet::manifests(cli, &Fleet::read(file)?.without_passwords()?)?);
             Ok(Exit::Done)
         }
     }
+}
+
+/// Reads a fleet, and asks its clusters for their versions if it has a `target`.
+fn read_with_goals(cli: &Cli, file: &Path) -> Result<Fleet, Error> {
+    let fleet = Fleet::read(file)?;
+    if fleet.target.is_some() {
+        check_options(cli)?;
+    }
+    fleet::with_goals(cli, fleet)
 }
 
 /// Fails if an option can only belong to a single cluster, or needs a terminal for each of them.
@@ -66,18 +83,40 @@ fn check_options_of_jobs(cli: &Cli) -> Result<(), Error> {
 }
 
 /// Runs the waves on this machine. At the end, prints what waits.
-fn run(cli: &Cli, fleet: &Fleet, again: &[String], yes: bool) -> Result<Exit, Error> {
+fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit, Error> {
     if fleet.jobs.is_some() {
         return Err(Error::usage("this fleet runs on Jobs, because its file has `jobs`")
-            .hint(format!("create them: {}", apply(cli, fleet))));
+            .hint(format!("create them: {}", fleet::apply(cli, &fleet))));
     }
     check_options(cli)?;
     cli.console.must_be_able_to_ask(yes, "kup fleet plan")?;
     let (clusters, waves) = (count(fleet.clusters().count(), "cluster"), count(fleet.waves.len(), "wave"));
     cli.console.confirm(yes, &format!("Run the fleet `{}`: {clusters} in {waves}?", fleet.name))?;
-    let exit = fleet::run(cli, fleet, again)?;
-    Progress::read(cli, fleet)?.print(cli);
+    let exit = fleet::run(cli, &mut fleet, again, Caller::Person)?;
+    Progress::read(cli, &fleet)?.print(cli);
     Ok(exit)
+}
+
+/// Does what the file allows now, without a question. At the end, prints what waits.
+fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit, Error> {
+    if let Some(jobs) = &fleet.jobs {
+        check_options_of_jobs(cli)?;
+        if !again.is_empty() {
+            return Err(Error::usage("`--again` has no effect on Jobs")
+                .hint(format!("`{}` shows the commands for a failed Job", command(cli, &fleet, "status"))));
+        }
+        fleet::create(cli, &fleet, jobs)?;
+        let closed = Progress::read(cli, &fleet)?.closed_wave();
+        if let Some(wave) = closed.filter(|wave| fleet.waves[*wave].is_opened_by_file()) {
+            fleet::open(cli, &fleet, wave)?;
+        }
+    } else {
+        check_options(cli)?;
+        fleet::run(cli, &mut fleet, again, Caller::Schedule)?;
+    }
+    let progress = Progress::read(cli, &fleet)?;
+    progress.print(cli);
+    Ok(progress.exit())
 }
 
 /// Opens the gate of a wave.
@@ -87,10 +126,10 @@ fn open_wave(cli: &Cli, fleet: &Fleet, name: &str) -> Result<Exit, Error> {
         cli.console.say(&format!("the wave `{name}` is open already"));
         return Ok(Exit::Done);
     }
-    fleet::open(cli, fleet, &fleet.waves[wave])?;
+    fleet::open(cli, fleet, wave)?;
     cli.console.say(&format!("opened the wave `{name}`"));
     if fleet.jobs.is_none() {
-        cli.console.say(&format!("next: {}", command(cli, fleet, "run")));
+        cli.console.say(&format!("next: {}", command(cli, fleet, fleet.action())));
     }
     Ok(Exit::Done)
 }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::{ListParams, Patch, PatchParams, Resource};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, Resource};
 use serde_json::json;
 
 use super::file::{Cluster, Fleet, Jobs, Wave};
@@ -15,6 +15,7 @@ use crate::cli::args::Global;
 use crate::cli::config::{Cli, whoami};
 use crate::cli::environment::{Api, Environment};
 use crate::cli::error::Error;
+use crate::cli::exit::Exit;
 use crate::record::key;
 
 /// The label of the Jobs, with the name of their fleet. `job.yaml` writes it, and the next two annotations.
@@ -207,6 +208,31 @@ fn contains(indexes: Option<&str>, wanted: usize) -> bool {
         let (first, last) = (first.parse::<usize>(), last.parse::<usize>());
         first.is_ok_and(|first| first <= wanted) && last.is_ok_and(|last| wanted <= last)
     })
+}
+
+/// Applies the manifests of a fleet. It leaves out the Jobs that exist, so that it cannot close one.
+pub(crate) fn create(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<(), Error> {
+    let existing = list(cli, fleet, jobs, Api::Required)?.unwrap_or_default();
+    let exists = |name: &str| existing.iter().flatten().any(|job| job.metadata.name.as_deref() == Some(name));
+    let objects = runtime::syntax::yaml(&super::manifests(cli, fleet)?, Default::default());
+    let objects = objects.map_err(|_| Error::new(Exit::Bug, "the manifests of the fleet are not valid"))?;
+    let create = async |all: kube::Api<Job>| {
+        let (client, params) = (all.into_client(), PatchParams::apply(MANAGER).force());
+        for object in &objects {
+            let text = |path: &str| object.pointer(path).and_then(|value| value.as_str()).unwrap_or_default();
+            let (group, version) = text("/apiVersion").split_once('/').unwrap_or(("", "v1"));
+            let kind = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, text("/kind")));
+            let api: kube::Api<DynamicObject> = match text("/metadata/namespace") {
+                "" => kube::Api::all_with(client.clone(), &kind),
+                namespace => kube::Api::namespaced_with(client.clone(), namespace, &kind),
+            };
+            if kind.kind != "Job" || !exists(text("/metadata/name")) {
+                api.patch(text("/metadata/name"), &params, &Patch::Apply(object)).await?;
+            }
+        }
+        Ok(())
+    };
+    ask(cli, jobs, Api::Required, create).map(drop)
 }
 
 /// Opens the Job of a wave.

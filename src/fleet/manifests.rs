@@ -45,7 +45,8 @@ pub(crate) fn manifests(cli: &Cli, fleet: &Fleet) -> Result<String, Error> {
     let mut text = shared(fleet, jobs);
     for (i, wave) in fleet.waves.iter().enumerate() {
         let existing = found.get(i).and_then(Option::as_ref).and_then(|job| job.spec.as_ref());
-        let is_closed = existing.map_or(i > 0 || wave.gate, |spec| spec.suspend == Some(true));
+        let is_closed = existing
+            .map_or(i > 0 || (wave.gate && !wave.is_opened_by_file()), |spec| spec.suspend == Some(true));
         // Kubernetes refuses to change this limit, and an older kup has used another one.
         let retries = existing.and_then(|spec| spec.backoff_limit_per_index).unwrap_or(RETRIES);
         text.push_str(&format!("---\n{}", job(fleet, jobs, wave, is_closed, retries)));

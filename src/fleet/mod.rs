@@ -2,47 +2,55 @@
 //! each cluster, or on a management cluster, as one pod for each.
 //!
 //! ```text
-//! fleet.toml -> file -> plan                      the plans of all clusters in one table
+//! fleet.toml -> file -> target -> goals           with a `target`: the version of each wave and each cluster
+//!                       plan                      the plans of all clusters in one table
 //!                       waves -> kup run --key    on this machine
 //!                       manifests -> Jobs         on a management cluster
 //!                       progress <- runs, jobs    what waits, and the next commands
 //! ```
 
 mod file;
+mod gate;
+mod goals;
 mod jobs;
 mod manifests;
+mod metrics;
 mod plan;
 mod progress;
 mod record;
+mod target;
 mod waves;
 
 use std::sync::{Mutex, PoisonError};
 
-use jiff::Timestamp;
-
 pub(crate) use self::file::Fleet;
-use self::file::Wave;
-pub(crate) use self::jobs::apply;
+pub(crate) use self::gate::open;
+pub(crate) use self::jobs::{apply, create};
 pub(crate) use self::manifests::manifests;
+pub(crate) use self::metrics::metrics;
 pub(crate) use self::plan::plan;
 pub(crate) use self::progress::{Progress, command};
-use self::record::{Line, Record};
-pub(crate) use self::waves::run;
-use crate::cli::config::{Cli, whoami};
+pub(crate) use self::waves::{Caller, run};
+use crate::cli::config::Cli;
 use crate::cli::error::Error;
+use crate::cli::loader::reason;
 
 /// How many clusters kup reads at the same time. Most of that time it waits for their answers.
 const AT_ONCE: usize = 16;
 
-/// Opens the gate of a wave.
-pub(crate) fn open(cli: &Cli, fleet: &Fleet, wave: &Wave) -> Result<(), Error> {
-    match &fleet.jobs {
-        Some(jobs) => jobs::open(cli, fleet, jobs, wave),
-        None => {
-            let (wave, at, by) = (wave.name.clone(), Timestamp::now(), whoami());
-            Record::read(cli, fleet)?.add(Line::Opened { wave, at, by })
-        }
+/// Gives the clusters of a fleet with a `target` their goals. This changes nothing.
+pub(crate) fn with_goals(cli: &Cli, mut fleet: Fleet) -> Result<Fleet, Error> {
+    if let Some(target) = &fleet.target {
+        let today = target.today(cli, &fleet)?;
+        goals::assign(cli, &mut fleet, &today)?;
     }
+    Ok(fleet)
+}
+
+/// Returns a runtime for the current thread.
+fn runtime() -> Result<tokio::runtime::Runtime, Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Error::environment(format!("cannot start threads: {}", reason(&error))))
 }
 
 /// Does something for each item with its position, for several at the same time. Returns the results in the order of the items.

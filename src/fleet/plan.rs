@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use dsl::value::{Value, Version};
-use engine::params::GivenValue;
 use indexmap::IndexMap;
 use runtime::driver;
 use serde::{Deserialize, Serialize};
@@ -11,7 +10,7 @@ use tokio::runtime::Runtime;
 
 use super::file::{Cluster, Fleet};
 use super::jobs::apply;
-use super::progress::command;
+use super::progress::{ClusterState, command};
 use super::record::Record;
 use super::{side_by_side, table};
 use crate::cli::config::Cli;
@@ -21,9 +20,9 @@ use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
-use crate::plan::accept;
 use crate::plan::output::{Timetable, Verdict, forecast_drains};
 use crate::plan::planning::{self, PlanRequest};
+use crate::plan::{accept, params};
 use crate::rehearsal::of_refusal;
 use crate::report::{VERSION, first_of, line};
 use crate::run::request::RunRequest;
@@ -49,6 +48,12 @@ pub(crate) struct PlanLine {
     verdict: String,
     /// Why the run cannot start, or what a person should look at before.
     reasons: Vec<String>,
+    /// The version of its run, if the fleet has a `target`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target: Option<Version>,
+    /// Why its wave has its version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target_reason: Option<String>,
 }
 
 /// The plan of a cluster.
@@ -66,7 +71,6 @@ struct Planner<'f> {
     cli: &'f Cli,
     fleet: &'f Fleet,
     request: &'f RunRequest,
-    given: IndexMap<String, GivenValue>,
     /// The runtime for real clusters. Each simulated one has its own.
     runtime: Runtime,
 }
@@ -74,28 +78,30 @@ struct Planner<'f> {
 /// Plans all clusters, and prints a table.
 pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit, Error> {
     let request = RunRequest::read(cli, &fleet.shared_args(&fleet.folder))?;
-    let given = request.given()?;
+    // A mistake in the parameters is the same for all clusters.
+    request.given()?;
     let runtime = Runtime::new()
         .map_err(|error| Error::environment(format!("cannot start threads: {}", reason(&error))))?;
-    let planner = Planner { cli, fleet, request: &request, given, runtime };
+    let planner = Planner { cli, fleet, request: &request, runtime };
     let clusters: Vec<&Cluster> = fleet.clusters().collect();
     let rows = side_by_side(&clusters, |_, cluster| planner.row(cluster));
     // Do not wait for connections that are still closing.
     planner.runtime.shutdown_background();
     match cli.console.style {
         Style::Json => rows.iter().for_each(|row| cli.console.result(&line(&row.line))),
-        Style::Human | Style::Plain => cli.console.result(&text(&rows)),
+        Style::Human | Style::Plain => cli.console.result(&text(fleet, &rows)),
     }
     print_reasons(cli, fleet, &rows);
     let blocked = clusters.iter().zip(&rows).find(|(_, row)| row.line.verdict == NOT_READY);
     let next = match (blocked, &fleet.jobs) {
+        (Some((cluster, _)), _) if cluster.settled().is_some() => command(cli, fleet, "status"),
         // The plan of one cluster has all details.
         (Some((cluster, _)), _) => fleet.plan_command(cluster, &cli.global),
         (None, Some(_)) => apply(cli, fleet),
         (None, None) => {
             // Fails if the fleet has begun another upgrade.
             Record::read(cli, fleet)?;
-            command(cli, fleet, "run")
+            command(cli, fleet, fleet.action())
         }
     };
     cli.console.say(&format!("{CYAN}next{RESET}: {next}"));
@@ -128,10 +134,13 @@ fn print_reasons(cli: &Cli, fleet: &Fleet, rows: &[Row]) {
 impl Planner<'_> {
     /// Plans a cluster. If this is not possible, the row has the reason.
     fn row(&self, cluster: &Cluster) -> Row {
-        let mut row = self.plan(cluster).unwrap_or_else(|error| {
+        let mut row = settled(cluster).map_or_else(|| self.plan(cluster), Ok).unwrap_or_else(|error| {
             let (verdict, reasons) = (NOT_READY.to_string(), vec![with_context(cluster, error)]);
             Row { line: PlanLine { verdict, reasons, ..PlanLine::default() }, ..Row::default() }
         });
+        let wave = self.fleet.waves.iter().find(|wave| wave.name == cluster.wave);
+        row.line.target_reason = wave.and_then(|wave| Some(wave.chosen.as_ref()?.reason.clone()));
+        row.line.target = cluster.goal.as_ref().map(|goal| goal.version.clone());
         let (kind, wave, cluster) = ("fleet_plan".to_string(), cluster.wave.clone(), cluster.name.clone());
         row.line = PlanLine { v: VERSION, kind, wave, cluster, ..row.line };
         row
@@ -142,12 +151,14 @@ impl Planner<'_> {
         let cli = Cli { global: self.fleet.global(cluster, &self.cli.global), console: self.cli.console };
         let (environment, accepted) =
             (Environment::new(&cli, &args)?, accept::read(&args.accept, &args.why)?);
+        let mut given = params::read(&args)?;
+        params::add_environment(&self.request.program, &mut given)?;
         let row = async {
             let (ports, hosts) = (environment.connect(&cli).await?, environment.hosts());
             let request = PlanRequest {
                 program: &self.request.program,
                 playbook_dir: self.request.playbook_dir.clone(),
-                given: &self.given,
+                given: &given,
                 hosts: hosts.as_deref(),
                 without: &[],
                 only: &[],
@@ -185,6 +196,20 @@ impl Planner<'_> {
     }
 }
 
+/// Returns the row of a cluster that gets no run. A cluster that does not answer is planned, to get the whole error.
+fn settled(cluster: &Cluster) -> Option<Row> {
+    let found = cluster.settled().filter(|found| found.state != ClusterState::Unreachable)?;
+    let verdict = match (found.state == ClusterState::Done, found.why.is_empty()) {
+        (true, true) => "ready",
+        (true, false) => "ready_with_warnings",
+        (false, _) => NOT_READY,
+    };
+    let versions = cluster.drift.iter().flat_map(|drift| &drift.version).map(Version::to_string).collect();
+    let reasons = Some(found.why.clone()).filter(|why| !why.is_empty()).into_iter().collect();
+    let line = PlanLine { versions, verdict: verdict.to_string(), reasons, ..PlanLine::default() };
+    Some(Row { line, ..Row::default() })
+}
+
 /// Returns the message of an error. If the kubeconfig has no context for a cluster, says what to write into the file.
 fn with_context(cluster: &Cluster, error: Error) -> String {
     let Error { message, hints, .. } = error;
@@ -196,8 +221,8 @@ fn with_context(cluster: &Cluster, error: Error) -> String {
     format!("{message}; write under `[cluster.{name}]`: `context = \"{near}\"`")
 }
 
-/// Returns the table for people.
-fn text(rows: &[Row]) -> String {
+/// Returns the table for people, and why kup has chosen its versions.
+fn text(fleet: &Fleet, rows: &[Row]) -> String {
     let mut cells = vec![["cluster", "wave", "versions", "steps", "estimate", "verdict"].map(str::to_string)];
     cells.extend(rows.iter().map(|Row { line, time, target }| {
         let (steps, verdict) = (line.steps.to_string(), line.verdict.replace('_', " "));
@@ -207,5 +232,9 @@ fn text(rows: &[Row]) -> String {
         }
         [line.cluster.clone(), line.wave.clone(), versions, steps, time.clone(), verdict]
     }));
+    let mut reasons: Vec<&str> =
+        fleet.waves.iter().flat_map(|wave| &wave.chosen).map(|chosen| chosen.reason.as_str()).collect();
+    reasons.dedup();
     table(&cells)
+        + &reasons.iter().map(|reason| format!("\ntarget: {}", one_line(reason))).collect::<String>()
 }

@@ -5,12 +5,13 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use engine::event::Outcome;
-use engine::scheduler::Mode;
+use engine::scheduler::{Mode, StepState};
 use indexmap::IndexSet;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::file::{Cluster, Fleet, Wave};
+use super::goals::Drift;
 use super::record::Record;
 use super::{jobs, table};
 use crate::cli::config::Cli;
@@ -39,6 +40,24 @@ pub(crate) enum ClusterState {
     Done,
     /// Its run has failed, was rolled back, or cannot start.
     Failed,
+    /// kup cannot read its version. This is not a failure of its wave.
+    Unreachable,
+}
+
+/// What a cluster that is too old waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Wait {
+    /// An earlier wave, or other clusters of its own wave.
+    Wave,
+    /// The soak of an earlier wave.
+    Soak,
+    /// A person who opens its wave.
+    Gate,
+    /// Its maintenance window.
+    Window,
+    /// Only the next `kup fleet apply`.
+    Apply,
 }
 
 /// How far a wave is.
@@ -59,6 +78,8 @@ pub(crate) enum WaveState {
     Done,
     /// Too many of its clusters have failed.
     Failed,
+    /// None of its clusters answers, so the next wave has no proof that the version works.
+    Unreachable,
 }
 
 /// A cluster, as kup prints it for programs.
@@ -74,6 +95,17 @@ pub(crate) struct ClusterLine {
     pub(super) why: String,
     /// The commands that continue it.
     pub(super) next: Vec<String>,
+    /// How it differs from the `target` of the fleet.
+    #[serde(flatten)]
+    pub(super) drift: Option<Drift>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) reason: Option<Wait>,
+    /// Whether only a person or another process continues its run.
+    #[serde(skip)]
+    pub(super) is_held: bool,
+    /// Whether its run has nothing to do until a window opens.
+    #[serde(skip)]
+    pub(super) is_parked: bool,
     /// When it was done.
     #[serde(skip)]
     pub(super) done: Option<Timestamp>,
@@ -88,8 +120,8 @@ pub(crate) struct WaveLine {
     v: u32,
     #[serde(rename = "type")]
     kind: String,
-    wave: String,
-    state: WaveState,
+    pub(super) wave: String,
+    pub(super) state: WaveState,
     /// The end of its soak.
     until: Option<Timestamp>,
     next: Vec<String>,
@@ -106,9 +138,9 @@ pub(super) struct Found {
 
 /// How far a fleet is.
 pub(crate) struct Progress {
-    waves: Vec<(WaveLine, Vec<ClusterLine>)>,
-    /// How to start another upgrade.
-    other_upgrade: String,
+    pub(super) waves: Vec<(WaveLine, Vec<ClusterLine>)>,
+    /// How to start another upgrade, if the fleet has no `target`.
+    other_upgrade: Option<String>,
 }
 
 impl ClusterState {
@@ -171,7 +203,30 @@ impl ClusterLine {
             // Outside of the fleet, a run would not count.
             next.retain(|command| !command.starts_with("kup run "));
         }
-        ClusterLine { state, why: why.unwrap_or_default(), next, needs_new_run, ..self }
+        let is_held = alive || state == ClusterState::Failed || stay::waits_for_a_person(saved);
+        let is_parked = !is_held && awaits_window(saved);
+        ClusterLine { state, why: why.unwrap_or_default(), next, needs_new_run, is_held, is_parked, ..self }
+    }
+
+    /// Adds how a cluster differs from the `target`, and what it waits for. `of_wave` is what its whole wave waits for.
+    fn with_drift(self, cluster: &Cluster, of_wave: Option<(Wait, String)>) -> ClusterLine {
+        let Some(drift) = &cluster.drift else { return self };
+        let window = cluster.window_opens().map(|opens| (Wait::Window, format!("its window opens {opens}")));
+        let due = || (Wait::Apply, "the next `kup fleet apply` begins or continues its upgrade".to_string());
+        let wait = match self.state {
+            ClusterState::Waiting => Some(of_wave.or(window).unwrap_or_else(due)),
+            ClusterState::Paused if self.is_parked => Some(window.unwrap_or_else(due)),
+            ClusterState::Done if drift.behind == Some(true) => {
+                Some((Wait::Wave, "a wave first finishes an older version".to_string()))
+            }
+            ClusterState::Running
+            | ClusterState::Paused
+            | ClusterState::Done
+            | ClusterState::Failed
+            | ClusterState::Unreachable => None,
+        };
+        let (reason, why) = wait.unzip();
+        ClusterLine { drift: Some(drift.clone()), reason, why: why.unwrap_or(self.why), ..self }
     }
 
     /// Returns whether `kup fleet run` can continue a cluster that has begun.
@@ -179,8 +234,13 @@ impl ClusterLine {
         match self.state {
             ClusterState::Running | ClusterState::Paused => true,
             ClusterState::Failed => !self.needs_new_run,
-            ClusterState::Waiting | ClusterState::Done => false,
+            ClusterState::Waiting | ClusterState::Done | ClusterState::Unreachable => false,
         }
+    }
+
+    /// Returns whether the cluster gets a line of its own below the tables.
+    fn needs_a_look(&self) -> bool {
+        ![ClusterState::Waiting, ClusterState::Done].contains(&self.state) && self.reason.is_none()
     }
 
     /// Returns the line for people.
@@ -190,8 +250,16 @@ impl ClusterLine {
     }
 }
 
+/// Returns whether a run waits for a window, and has finished all nodes that it has begun.
+pub(super) fn awaits_window(saved: &RunRecord) -> bool {
+    let state = saved.state();
+    let is_busy =
+        |id| matches!(state.step(id).state, StepState::Running { .. } | StepState::BackingOff { .. });
+    !state.awaited_windows.is_empty() && !saved.plan().ids().any(is_busy)
+}
+
 /// Returns the word for a state, which is the same as in JSON.
-fn word(state: impl Debug) -> String {
+pub(super) fn word(state: impl Debug) -> String {
     format!("{state:?}").to_lowercase()
 }
 
@@ -217,6 +285,9 @@ pub(super) fn of_cluster(
     cluster: &Cluster,
     alive: bool,
 ) -> ClusterLine {
+    if let Some(settled) = cluster.settled() {
+        return settled.clone();
+    }
     let line = |state| ClusterLine::new(cluster, state);
     let failed = |why: &str, next| line(ClusterState::Waiting).stopped(ClusterState::Failed, why, next);
     let Some(last) = record.process(cluster) else { return line(ClusterState::Waiting) };
@@ -243,7 +314,7 @@ pub(super) fn of_cluster(
     };
     let mut found = line(ClusterState::Waiting).with_run(cli, &saved);
     if found.needs_new_run {
-        found.next.push(command(cli, fleet, &format!("run --again {}", cluster.name)));
+        found.next.push(command(cli, fleet, &format!("{} --again {}", fleet.action(), cluster.name)));
     }
     if found.state != ClusterState::Done {
         return found;
@@ -293,7 +364,10 @@ impl Found {
         let paused = count(ClusterState::Paused);
         let has_ended = count(ClusterState::Waiting) + count(ClusterState::Running) + paused == 0;
         let has_failed = count(ClusterState::Failed) > wave.may_fail;
-        if has_ended && !has_failed {
+        if count(ClusterState::Unreachable) > 0 && count(ClusterState::Done) == 0 && has_ended && !has_failed
+        {
+            WaveState::Unreachable
+        } else if has_ended && !has_failed {
             if until.is_some() { WaveState::Soaking } else { WaveState::Done }
         } else if is_turn && !self.is_open {
             // Nothing can continue before a person has opened it.
@@ -321,14 +395,17 @@ impl Progress {
     }
 
     fn new(cli: &Cli, fleet: &Fleet, found: Vec<Found>, is_alive: bool, now: Timestamp) -> Progress {
-        let (mut is_turn, last) = (true, fleet.waves.len() - 1);
-        let mut waves = Vec::with_capacity(found.len());
+        let (has_soaks, last) = (!fleet.is_simulated(), fleet.waves.len() - 1);
+        let mut waves: Vec<(WaveLine, Vec<ClusterLine>)> = Vec::with_capacity(found.len());
         for (i, (wave, found)) in fleet.waves.iter().zip(found).enumerate() {
-            let until = found.done.map(|done| done + wave.soak).filter(|until| i < last && *until > now);
-            let state = found.state(wave, is_turn, until);
+            let until =
+                found.done.map(|done| done + wave.soak).filter(|until| has_soaks && i < last && *until > now);
+            let first =
+                waves.iter().map(|(earlier, _)| earlier).find(|earlier| earlier.state != WaveState::Done);
+            let state = found.state(wave, first.is_none(), until);
             let can_continue = found.clusters.iter().any(ClusterLine::can_continue);
             let next = match (state, &fleet.jobs) {
-                (WaveState::Waiting | WaveState::Done, _) => Vec::new(),
+                (WaveState::Waiting | WaveState::Done | WaveState::Unreachable, _) => Vec::new(),
                 (WaveState::Closed, _) => vec![command(cli, fleet, &format!("open {}", wave.name))],
                 (WaveState::Failed, Some(jobs)) => jobs::again(cli, fleet, jobs, wave),
                 // The same command would only report the same again.
@@ -337,16 +414,48 @@ impl Progress {
                     if is_alive {
                         Vec::new()
                     } else {
-                        vec![command(cli, fleet, "run")]
+                        vec![command(cli, fleet, fleet.action())]
                     }
                 }
             };
-            is_turn = is_turn && state == WaveState::Done;
             let until = until.filter(|_| state == WaveState::Soaking);
-            let (kind, wave) = ("fleet_wave".to_string(), wave.name.clone());
-            waves.push((WaveLine { v: VERSION, kind, wave, state, until, next }, found.clusters));
+            let line = WaveLine {
+                v: VERSION,
+                kind: "fleet_wave".to_string(),
+                wave: wave.name.clone(),
+                state,
+                until,
+                next,
+            };
+            let wait = first.unwrap_or(&line).wait(first.is_some());
+            let clusters = found.clusters.into_iter().zip(&wave.clusters);
+            waves.push((
+                line,
+                clusters.map(|(found, cluster)| found.with_drift(cluster, wait.clone())).collect(),
+            ));
         }
-        Progress { waves, other_upgrade: fleet.other_upgrade() }
+        Progress { waves, other_upgrade: fleet.target.is_none().then(|| fleet.other_upgrade()) }
+    }
+
+    /// Returns the clusters of all waves.
+    pub(super) fn clusters(&self) -> impl Iterator<Item = &ClusterLine> {
+        self.waves.iter().flat_map(|(_, clusters)| clusters)
+    }
+
+    /// Returns the exit code of `kup fleet apply`. To wait for a window, a soak or a gate is not an error.
+    pub(crate) fn exit(&self) -> Exit {
+        let has = |state| self.clusters().any(|cluster| cluster.state == state && !cluster.is_parked);
+        let codes = [
+            (ClusterState::Failed, Exit::Failed),
+            (ClusterState::Paused, Exit::Paused),
+            (ClusterState::Unreachable, Exit::Environment),
+        ];
+        codes.into_iter().find(|(state, _)| has(*state)).map_or(Exit::Done, |(_, exit)| exit)
+    }
+
+    /// Returns the position of the wave whose turn it is, if its gate is closed.
+    pub(crate) fn closed_wave(&self) -> Option<usize> {
+        self.waves.iter().position(|(wave, _)| wave.state == WaveState::Closed)
     }
 
     /// Returns whether a person can open a wave, or false if it is open already. Fails if an earlier wave comes first.
@@ -377,18 +486,23 @@ impl Progress {
             rows.push([wave.wave.clone(), wave.text(), counts(clusters)]);
         }
         say(&table(&rows));
-        let clusters = self.waves.iter().flat_map(|(_, clusters)| clusters);
-        for cluster in
-            clusters.filter(|one| ![ClusterState::Waiting, ClusterState::Done].contains(&one.state))
-        {
+        let mut rows = vec![["cluster", "version", "target", "too old since", "why"].map(str::to_string)];
+        rows.extend(self.clusters().filter_map(drift_row));
+        if rows.len() > 1 {
+            say(&format!("\n{}", table(&rows)));
+        }
+        for cluster in self.clusters().filter(|one| one.needs_a_look()) {
             say(&cluster.text());
             // The other commands are alternatives.
             for (i, command) in cluster.next.iter().enumerate() {
                 say(&format!("{}: {command}", if i == 0 { "next" } else { "or" }));
             }
-            if cluster.state == ClusterState::Failed && cluster.next.is_empty() {
+            if let Some(hint) = &self.other_upgrade
+                && cluster.state == ClusterState::Failed
+                && cluster.next.is_empty()
+            {
                 // Its run belongs to another request, and a key has only one run.
-                say(&format!("hint: {}", self.other_upgrade));
+                say(&format!("hint: {hint}"));
             }
         }
         // One command can continue several waves.
@@ -403,6 +517,23 @@ impl WaveLine {
         self.until.map_or_else(|| word(self.state), |until| format!("waits until {}", time(until)))
     }
 
+    /// Returns why this wave keeps a cluster waiting: one of a later wave, or one of its own.
+    fn wait(&self, is_earlier: bool) -> Option<(Wait, String)> {
+        let reason = match self.state {
+            WaveState::Soaking => Wait::Soak,
+            WaveState::Closed if !is_earlier => Wait::Gate,
+            WaveState::Open | WaveState::Done if !is_earlier => return None,
+            WaveState::Open => return Some((Wait::Wave, format!("wave `{}` comes first", self.wave))),
+            WaveState::Waiting
+            | WaveState::Closed
+            | WaveState::Paused
+            | WaveState::Done
+            | WaveState::Failed
+            | WaveState::Unreachable => Wait::Wave,
+        };
+        Some((reason, format!("wave `{}` {}", self.wave, self.predicate())))
+    }
+
     /// Returns the state as the end of a sentence.
     fn predicate(&self) -> String {
         match (self.state == WaveState::Failed, self.until) {
@@ -413,10 +544,25 @@ impl WaveLine {
     }
 }
 
+/// Returns the row of a cluster in the table of versions.
+fn drift_row(line: &ClusterLine) -> Option<[String; 5]> {
+    let Drift { version, target, behind, since } = line.drift.as_ref()?;
+    let unknown = || "unknown".to_string();
+    let since = if *behind == Some(false) {
+        "-".to_string()
+    } else {
+        since.map_or_else(unknown, |day| day.to_string())
+    };
+    // A long cause follows below the table.
+    let why = if line.needs_a_look() { word(line.state) } else { one_line(&line.why) };
+    let version = version.as_ref().map_or_else(unknown, ToString::to_string);
+    Some([line.cluster.clone(), version, target.to_string(), since, why])
+}
+
 /// Returns how many clusters are in each state: `3 done, 1 paused`.
 fn counts(clusters: &[ClusterLine]) -> String {
-    use ClusterState::{Done, Failed, Paused, Running, Waiting};
-    let states = [Done, Running, Paused, Failed, Waiting];
+    use ClusterState::{Done, Failed, Paused, Running, Unreachable, Waiting};
+    let states = [Done, Running, Paused, Failed, Unreachable, Waiting];
     let counted = states.map(|state| (clusters.iter().filter(|one| one.state == state).count(), state));
     let parts = counted.iter().filter(|(count, _)| *count > 0);
     parts.map(|(count, state)| format!("{count} {}", word(state))).collect::<Vec<String>>().join(", ")
@@ -424,23 +570,13 @@ fn counts(clusters: &[ClusterLine]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
-    use crate::fleet::file::Access;
 
     #[test]
     fn the_state_of_a_wave_results_from_its_clusters() {
-        use ClusterState::{Done, Failed, Paused, Running, Waiting};
-        let clusters = Vec::new();
-        let (name, soak) = ("stage".to_string(), Duration::ZERO);
-        let wave = Wave { name, clusters, at_once: 2, may_fail: 1, soak, gate: true };
-        let cluster = Cluster {
-            name: "a".to_string(),
-            wave: wave.name.clone(),
-            access: Access::default(),
-            accepted: Vec::new(),
-        };
+        use ClusterState::{Done, Failed, Paused, Running, Unreachable, Waiting};
+        let wave = Wave { at_once: 2, may_fail: 1, gate: true, ..Wave::default() };
+        let cluster = Cluster::default();
         let state = |states: &[ClusterState], is_turn, is_open| {
             let clusters = states.iter().map(|state| ClusterLine::new(&cluster, *state)).collect();
             Found { is_open, done: None, clusters }.state(&wave, is_turn, None)
@@ -451,6 +587,8 @@ mod tests {
         assert_eq!(state(&[Done, Paused], true, true), WaveState::Paused);
         // If a gate is added later, the paused cluster waits for it too.
         assert_eq!(state(&[Done, Paused], true, false), WaveState::Closed);
+        assert_eq!(state(&[Unreachable, Done], true, true), WaveState::Done);
+        assert_eq!(state(&[Unreachable, Failed], true, true), WaveState::Unreachable);
         assert_eq!(state(&[Failed, Done], true, true), WaveState::Done);
         assert_eq!(state(&[Failed, Waiting, Failed], true, true), WaveState::Failed);
     }

@@ -1,18 +1,21 @@
 //! The memory of a fleet on this machine: a file with one line for each start and end of a kup process, and for each
 //! gate that a person has opened. The journals of the runs contain everything else.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 
+use dsl::value::Version;
 use jiff::Timestamp;
+use jiff::civil::Date;
 use runtime::journal::lock_alone;
 use serde::{Deserialize, Serialize};
 
 use super::file::{Access, Cluster, Fleet, Wave};
-use crate::cli::config::Cli;
+use super::goals::Goal;
+use crate::cli::config::{Cli, whoami};
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
 use crate::record::key;
@@ -27,8 +30,22 @@ pub(super) enum Line {
     Started { file: PathBuf, at: Timestamp, by: String },
     /// The kup process of a cluster has started or ended.
     Process(Process),
-    /// A person has opened a gate.
-    Opened { wave: String, at: Timestamp, by: String },
+    /// A person or the file has opened a gate. With a `target`, it is open up to a version.
+    Opened { wave: String, at: Timestamp, by: String, version: Option<Version> },
+    /// The address `releases` has named a patch that kup's table does not have.
+    Published { version: Version, on: Date },
+}
+
+impl Line {
+    /// Describes a gate that opens now.
+    pub(super) fn opened(wave: &Wave) -> Line {
+        Line::Opened {
+            wave: wave.name.clone(),
+            at: Timestamp::now(),
+            by: whoami(),
+            version: wave.version().cloned(),
+        }
+    }
 }
 
 /// The last kup process of a cluster.
@@ -44,6 +61,9 @@ pub(super) struct Process {
     pub(super) exit: Option<u8>,
     /// The first error that the process has printed.
     pub(super) why: String,
+    /// With a `target`, the version and the parameters of the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) goal: Option<(Version, Vec<String>)>,
 }
 
 impl Process {
@@ -52,18 +72,21 @@ impl Process {
         // Seconds are exact enough. A time in the future would delay the next wave, so this does not round up.
         let at = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
         let (request, access) = (fleet.request_of(cluster), cluster.access.clone());
-        Process { cluster: cluster.name.clone(), at, request, access, exit: None, why: String::new() }
+        let goal = cluster.goal.as_ref().map(|goal| (goal.version.clone(), goal.set.clone()));
+        Process { cluster: cluster.name.clone(), at, request, access, exit: None, why: String::new(), goal }
     }
 }
 
 /// The content of the file.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Record {
     folder: PathBuf,
     /// The file with which the fleet was last started.
-    file: Option<PathBuf>,
+    pub(super) file: Option<PathBuf>,
     processes: HashMap<String, Process>,
-    opened: HashSet<String>,
+    opened: Vec<(String, Option<Version>)>,
+    /// The patches that `releases` has named, with the first day.
+    pub(super) published: Vec<(Version, Date)>,
 }
 
 impl Record {
@@ -71,7 +94,7 @@ impl Record {
     /// another upgrade.
     pub(super) fn read(cli: &Cli, fleet: &Fleet) -> Result<Record, Error> {
         let folder = cli.store()?.root().join("fleets").join(&fleet.name);
-        let mut record = Record { folder, file: None, processes: HashMap::new(), opened: HashSet::new() };
+        let mut record = Record { folder, ..Record::default() };
         let path = record.folder.join(FILE);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
@@ -103,10 +126,13 @@ impl Record {
     fn must_have_same_requests(&mut self, cli: &Cli, fleet: &Fleet) -> Result<(), Error> {
         for cluster in fleet.clusters() {
             let now = fleet.request_of(cluster);
-            let Some(last) = self.processes.get(&cluster.name).filter(|last| last.request != now) else {
-                continue;
-            };
-            if key::open(cli, &fleet.key(cluster)).is_ok_and(|run| run.is_some()) {
+            // With a `target`, the file changes all the time, and each run keeps its own parameters.
+            let has_changed =
+                |last: &&Process| last.goal.is_none() && (last.request != now || fleet.target.is_some());
+            let Some(last) = self.processes.get(&cluster.name).filter(has_changed) else { continue };
+            let key = fleet.key(&Cluster { goal: None, ..cluster.clone() });
+            let is_replaced = fleet.target.is_some() && last.exit == Some(Exit::Done.code());
+            if !is_replaced && key::open(cli, &key).is_ok_and(|run| run.is_some()) {
                 let (name, then) = (&cluster.name, &last.request);
                 let message =
                     format!("the command for `{name}` was `{then}` when it began, and is `{now}` now");
@@ -114,7 +140,8 @@ impl Record {
                     .hint(fleet.other_upgrade())
                     .hint(format!("to continue this one, undo the change in `{}`", fleet.file.display())));
             }
-            // The run has not begun, for example because of a mistake that is corrected now.
+            // The run has not begun, for example because of a mistake that is corrected now. Or it is done, and the file
+            // now has a `target`.
             self.processes.remove(&cluster.name);
         }
         Ok(())
@@ -126,9 +153,8 @@ impl Record {
             Line::Process(process) => {
                 self.processes.insert(process.cluster.clone(), process);
             }
-            Line::Opened { wave, .. } => {
-                self.opened.insert(wave);
-            }
+            Line::Opened { wave, version, .. } => self.opened.push((wave, version)),
+            Line::Published { version, on } => self.published.push((version, on)),
         }
     }
 
@@ -167,9 +193,16 @@ impl Record {
         file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
-    /// Returns the last process of a cluster.
+    /// Returns the last process of a cluster, unless it was for another version.
     pub(super) fn process(&self, cluster: &Cluster) -> Option<&Process> {
-        self.processes.get(&cluster.name)
+        let version = cluster.goal.as_ref().map(|goal| &goal.version);
+        self.processes.get(&cluster.name).filter(|last| last.goal.as_ref().map(|(own, _)| own) == version)
+    }
+
+    /// Returns the goal of the last process of a cluster.
+    pub(super) fn last_goal(&self, cluster: &Cluster) -> Option<Goal> {
+        let (version, set) = self.processes.get(&cluster.name)?.goal.clone()?;
+        Some(Goal { version, set, settled: None })
     }
 
     /// Returns when a cluster was done. If kup now reaches it in another way, this may be another cluster.
@@ -181,7 +214,12 @@ impl Record {
 
     /// Returns whether the clusters of a wave can start when it is its turn.
     pub(super) fn is_open(&self, wave: &Wave) -> bool {
-        !wave.gate || self.opened.contains(&wave.name)
+        !wave.gate || wave.is_opened_by_file() || self.was_opened(wave)
+    }
+
+    /// Returns whether the gate of a wave stays open, whatever the file says.
+    pub(super) fn was_opened(&self, wave: &Wave) -> bool {
+        self.opened.iter().any(|(name, version)| *name == wave.name && version.as_ref() >= wave.version())
     }
 
     /// Returns the file with the output of the kup processes of a cluster.

@@ -18,11 +18,13 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::file::{Cluster, Fleet, Wave};
-use super::progress::{ClusterLine, ClusterState, command, of_cluster, time};
+use super::goals;
+use super::progress::{ClusterLine, ClusterState, awaits_window, command, of_cluster, time};
 use super::record::{Line, Process, Record};
 use crate::cli::config::{Cli, absolute, whoami};
-use crate::cli::console::{CYAN, Console, RESET, Style};
+use crate::cli::console::{CYAN, RESET, Style};
 use crate::cli::error::Error;
+use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
 use crate::record::key;
@@ -35,6 +37,9 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 /// How often the clock is read during a soak. A computer can sleep in between, and its timers then stop.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How often kup looks whether a run only waits for its next window.
+const WINDOW_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The variable of OpenTelemetry with attributes for traces and metrics.
 pub(super) const ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
 
@@ -43,36 +48,69 @@ const STOPPING: &str = "stopping: no other cluster starts, and running steps fin
                         to cancel running steps where that is safe";
 const CANCELLING: &str = "cancelling the running steps where that is safe";
 
-/// Runs all waves, or continues them. Returns when the fleet is done, or when a person has to act. The clusters `again` begin
+/// Who runs a fleet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    /// `kup fleet run`: it waits for soaks and for other processes, and tries failed steps again.
+    Person,
+    /// `kup fleet apply`: it does what is possible now, and leaves failed steps to a person.
+    Schedule,
+}
+
+/// Runs all waves, or continues them. Returns when the fleet is done, or when it has to wait. The clusters `again` begin
 /// another run, because their last one was rolled back or has failed for good.
-pub(crate) fn run(cli: &Cli, fleet: &Fleet, again: &[String]) -> Result<Exit, Error> {
+pub(crate) fn run(cli: &Cli, fleet: &mut Fleet, again: &[String], caller: Caller) -> Result<Exit, Error> {
     let _lock = Record::read(cli, fleet)?.lock()?;
+    let today = fleet.target.as_ref().map(|target| target.today(cli, fleet)).transpose()?;
+    let assign =
+        |fleet: &mut Fleet| today.as_ref().map_or(Ok(Vec::new()), |today| goals::assign(cli, fleet, today));
+    let mut news = assign(fleet)?;
+    // Read the record again, because now no other process runs the fleet.
+    let mut record = Record::read(cli, fleet)?;
+    if !again.is_empty() {
+        release(cli, fleet, &mut record, again)?;
+        news = assign(fleet)?;
+    }
+    let file = absolute(&fleet.file)?;
+    if caller == Caller::Person || record.file.as_ref() != Some(&file) {
+        record.add(Line::Started { file, at: Timestamp::now(), by: whoami() })?;
+    }
+    news.into_iter()
+        .chain(today.iter().flat_map(|today| today.news.clone()))
+        .try_for_each(|line| record.add(line))?;
     let failed = |error: &io::Error| Error::environment(format!("cannot start processes: {}", reason(error)));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| failed(&error))?.block_on(async {
+    let (exit, has_started) = super::runtime()?.block_on(async {
         let signals = Signals::listen().map_err(|error| failed(&error))?;
         let kup = std::env::current_exe().map_err(|error| failed(&error))?;
-        // Read the record again, because now no other process runs the fleet.
-        let mut record = Record::read(cli, fleet)?;
-        let mut without_run = Vec::new();
-        for name in again {
-            let cluster = fleet.cluster(name)?;
-            let found = of_cluster(cli, fleet, &record, cluster, true);
-            if !found.needs_new_run {
-                return Err(Error::usage(format!("`{name}` needs no other run: {}", found.text()))
-                    .hint(format!("`{}` continues the fleet", command(cli, fleet, "run"))));
-            }
-            without_run.push(cluster);
+        let mut waves =
+            Waves { cli, fleet, kup, caller, record, signals, is_stopping: false, has_started: false };
+        Ok::<_, Error>((waves.run().await?, waves.has_started))
+    })?;
+    if has_started {
+        // The caller prints the new versions.
+        assign(fleet)?;
+    }
+    Ok(exit)
+}
+
+/// Lets clusters begin another run.
+fn release(cli: &Cli, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<(), Error> {
+    let clusters = names.iter().map(|name| fleet.cluster(name)).collect::<Result<Vec<_>, _>>()?;
+    for cluster in &clusters {
+        let found = of_cluster(cli, fleet, record, cluster, true);
+        if !found.needs_new_run {
+            return Err(Error::usage(format!("`{}` needs no other run: {}", cluster.name, found.text()))
+                .hint(format!("`{}` continues the fleet", command(cli, fleet, fleet.action()))));
         }
-        record.add(Line::Started { file: absolute(&fleet.file)?, at: Timestamp::now(), by: whoami() })?;
-        let mut waves = Waves { cli, fleet, kup, record, signals, is_stopping: false };
-        for cluster in without_run {
-            // The record may say that the cluster is done, and without a run, nothing contradicts it.
-            waves.record.add(Line::Process(Process::started(fleet, cluster)))?;
+    }
+    for cluster in clusters {
+        // The record may say that the cluster is done, and without a run, nothing contradicts it.
+        record.add(Line::Process(Process::started(fleet, cluster)))?;
+        if key::journal(cli, &fleet.key(cluster)).is_some() {
             key::release(cli, &fleet.key(cluster))?;
         }
-        waves.run().await
-    })
+    }
+    Ok(())
 }
 
 /// A fleet while it runs.
@@ -81,28 +119,38 @@ struct Waves<'f> {
     fleet: &'f Fleet,
     /// The path of this program. It is read only once, because a new version can replace the file while the fleet runs.
     kup: PathBuf,
+    caller: Caller,
     record: Record,
     signals: Signals,
     /// Whether a signal has stopped the fleet. The runs of its clusters then pause.
     is_stopping: bool,
+    /// Whether the process of a cluster has started.
+    has_started: bool,
 }
 
 impl Waves<'_> {
     async fn run(&mut self) -> Result<Exit, Error> {
         let (fleet, mut exit) = (self.fleet, Exit::Done);
         for (i, wave) in fleet.waves.iter().enumerate() {
-            if !self.record.is_open(wave) {
-                return Ok(Exit::Paused);
-            }
             let states = self.wave(wave).await?;
-            if self.is_stopping || number_of(&states, ClusterState::Paused) > 0 {
+            let has = |state| number_of(&states, state) > 0;
+            if self.is_stopping || has(ClusterState::Paused) {
                 return Ok(Exit::Paused);
             }
-            let failed = number_of(&states, ClusterState::Failed);
-            if failed > 0 {
+            if has(ClusterState::Failed) {
                 exit = Exit::Failed;
             }
-            if failed > wave.may_fail {
+            if number_of(&states, ClusterState::Failed) > wave.may_fail {
+                return Ok(if self.record.is_open(wave) { exit } else { Exit::Paused });
+            }
+            // These clusters wait for a gate or for their windows.
+            if has(ClusterState::Waiting) || has(ClusterState::Running) {
+                return Ok(Exit::Paused);
+            }
+            if has(ClusterState::Unreachable) && exit == Exit::Done {
+                exit = Exit::Environment;
+            }
+            if has(ClusterState::Unreachable) && !has(ClusterState::Done) {
                 return Ok(exit);
             }
             if i + 1 < fleet.waves.len() && !self.soak(wave).await {
@@ -114,26 +162,25 @@ impl Waves<'_> {
 
     /// Runs the clusters of a wave that are not done. Returns the states of all its clusters.
     async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterState>, Error> {
-        let mut states: Vec<_> = wave.clusters.iter().map(|cluster| self.last_state(cluster)).collect();
-        let mut waiting: Vec<_> = (0..states.len()).filter(|i| states[*i] != ClusterState::Done).collect();
+        let (mut states, can_run): (Vec<_>, Vec<_>) =
+            wave.clusters.iter().map(|cluster| self.first_state(cluster)).unzip();
+        let mut waiting: Vec<_> =
+            (0..states.len()).filter(|i| can_run[*i] && self.record.is_open(wave)).collect();
         // Continue the upgrades that have begun, before others begin. A paused one would otherwise wait behind a failed one,
         // which waits for it.
         waiting.sort_by_key(|i| match states[*i] {
             ClusterState::Running | ClusterState::Paused | ClusterState::Done => 0,
             ClusterState::Failed => 1,
-            ClusterState::Waiting => 2,
+            ClusterState::Waiting | ClusterState::Unreachable => 2,
         });
         let (mut waiting, mut running) = (VecDeque::from(waiting), JoinSet::new());
-        if !waiting.is_empty() {
-            let text = format!("{CYAN}wave{RESET} {}: {}", wave.name, count(waiting.len(), "cluster"));
-            self.cli.console.say(&text);
-        }
+        self.announce(wave, waiting.iter().filter(|i| self.is_in_window(&wave.clusters[**i])).count())?;
         loop {
             while !self.is_stopping
-                && let Some(i) = waiting.front().copied()
-                && can_start(wave, &states, running.len(), i)
+                && let Some(first) = waiting.iter().position(|i| self.is_in_window(&wave.clusters[*i]))
+                && can_start(wave, &states, running.len(), waiting[first])
+                && let Some(i) = waiting.remove(first)
             {
-                waiting.pop_front();
                 // A failure counts until the cluster is done.
                 if states[i] != ClusterState::Failed {
                     states[i] = ClusterState::Running;
@@ -151,12 +198,9 @@ impl Waves<'_> {
             };
             let Some(ended) = ended else {
                 // A person may have continued a paused run while others were running.
-                let paused = (0..states.len()).filter(|i| states[*i] == ClusterState::Paused);
-                let has_continued = |i: &usize| {
-                    let now = self.progress(&wave.clusters[*i]).state;
-                    matches!(now, ClusterState::Running | ClusterState::Done)
-                };
-                let again: Vec<usize> = paused.filter(has_continued).collect();
+                let paused = (0..states.len()).filter(|i| can_run[*i] && states[*i] == ClusterState::Paused);
+                let again: Vec<usize> =
+                    paused.filter(|i| self.has_continued(wave, &wave.clusters[*i])).collect();
                 if self.is_stopping || again.is_empty() {
                     return Ok(states);
                 }
@@ -172,13 +216,72 @@ impl Waves<'_> {
         }
     }
 
+    /// Returns whether a person has continued the paused run of a cluster, so that the fleet can follow it.
+    fn has_continued(&self, wave: &Wave, cluster: &Cluster) -> bool {
+        let can_follow =
+            self.caller == Caller::Person && self.record.is_open(wave) && self.is_in_window(cluster);
+        can_follow && matches!(self.progress(cluster).state, ClusterState::Running | ClusterState::Done)
+    }
+
+    /// Prints that some clusters of a wave are due. From now on, an older file cannot close its gate.
+    fn announce(&mut self, wave: &Wave, clusters: usize) -> Result<(), Error> {
+        if wave.is_opened_by_file() && !self.record.was_opened(wave) {
+            self.record.add(Line::opened(wave))?;
+        }
+        if clusters > 0 {
+            let reason = wave
+                .chosen
+                .as_ref()
+                .map_or(String::new(), |chosen| format!("; {}", one_line(&chosen.reason)));
+            self.cli.console.say(&format!(
+                "{CYAN}wave{RESET} {}: {}{reason}",
+                wave.name,
+                count(clusters, "cluster")
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the window of a cluster lets its process start now. A run that was interrupted in the middle of a node
+    /// continues at any time.
+    fn is_in_window(&self, cluster: &Cluster) -> bool {
+        let is_interrupted = |found: ClusterLine| found.state == ClusterState::Paused && !found.is_parked;
+        cluster.window_opens().is_none() || is_interrupted(self.progress(cluster))
+    }
+
+    /// Returns the state of a cluster before its wave runs, and whether it gets a process.
+    fn first_state(&self, cluster: &Cluster) -> (ClusterState, bool) {
+        if self.caller == Caller::Person && cluster.goal.is_none() {
+            let state = self.last_state(cluster);
+            return (state, state != ClusterState::Done);
+        }
+        // No process of this fleet works on the cluster yet.
+        let ClusterLine { state, is_held, .. } =
+            of_cluster(self.cli, self.fleet, &self.record, cluster, false);
+        let is_left_alone = cluster.settled().is_some() || (is_held && self.caller == Caller::Schedule);
+        match state {
+            // It is in the middle of its upgrade, and counts for `at_once`.
+            ClusterState::Running if is_left_alone => (ClusterState::Paused, false),
+            state => (state, !is_left_alone && state != ClusterState::Done),
+        }
+    }
+
     /// Records and prints that a cluster starts. Returns its command.
     fn start(&mut self, cluster: &Cluster) -> Result<ClusterCommand, Error> {
         self.record.add(Line::Process(Process::started(self.fleet, cluster)))?;
         self.print(&ClusterLine::new(cluster, ClusterState::Running));
-        let (kup, log, console) = (self.kup.clone(), self.record.log(cluster), self.cli.console);
-        let line = self.fleet.command(cluster, &self.cli.global);
-        Ok(ClusterCommand { cluster: cluster.name.clone(), kup, line, log, console })
+        self.has_started = true;
+        Ok(ClusterCommand {
+            cluster: cluster.name.clone(),
+            kup: self.kup.clone(),
+            line: self.fleet.command(cluster, &self.cli.global),
+            log: self.record.log(cluster),
+            cli: Cli { global: self.cli.global.clone(), console: self.cli.console },
+            key: self.fleet.key(cluster),
+            pauses_for_windows: cluster.access.sim.is_none()
+                && (self.caller == Caller::Schedule || cluster.window.is_some()),
+            caller: self.caller,
+        })
     }
 
     /// Records and prints how the process of a cluster has ended. Returns the state of the cluster.
@@ -195,7 +298,10 @@ impl Waves<'_> {
         Ok(match found.state {
             // A person continues the run at the moment, or kup was stopped before it began the run.
             ClusterState::Running | ClusterState::Waiting => ClusterState::Paused,
-            state @ (ClusterState::Paused | ClusterState::Done | ClusterState::Failed) => state,
+            state @ (ClusterState::Paused
+            | ClusterState::Done
+            | ClusterState::Failed
+            | ClusterState::Unreachable) => state,
         })
     }
 
@@ -225,7 +331,16 @@ impl Waves<'_> {
 
     /// Waits until the soak of a wave is over. Returns false if another process has to wait for the rest.
     async fn soak(&mut self, wave: &Wave) -> bool {
-        let done = wave.clusters.iter().filter_map(|cluster| self.record.done(cluster)).max();
+        if self.fleet.is_simulated() {
+            if self.has_started && !wave.soak.is_zero() {
+                self.cli.console.say(&format!(
+                    "{CYAN}wave{RESET} {} is done; a simulated fleet skips the soak",
+                    wave.name
+                ));
+            }
+            return true;
+        }
+        let done = wave.clusters.iter().filter_map(|cluster| self.progress(cluster).done).max();
         let Some(end) = done.map(|done| done + wave.soak) else { return true };
         let mut is_reported = false;
         loop {
@@ -233,6 +348,9 @@ impl Waves<'_> {
             let left = Duration::try_from(end.duration_since(Timestamp::now())).unwrap_or_default();
             if left.is_zero() {
                 return true;
+            }
+            if self.caller == Caller::Schedule {
+                return false;
             }
             if !is_reported {
                 let text = format!("{} is done; the next one waits until {}", wave.name, time(end));
@@ -259,6 +377,7 @@ fn can_start(wave: &Wave, states: &[ClusterState], running: usize, cluster: usiz
         // Most failed clusters were not ready, so this attempt begins their upgrade.
         ClusterState::Failed => in_the_middle < wave.at_once,
         ClusterState::Running | ClusterState::Paused | ClusterState::Done => running < wave.at_once,
+        ClusterState::Unreachable => false,
     }
 }
 
@@ -294,7 +413,11 @@ struct ClusterCommand {
     line: String,
     /// The file for the output.
     log: PathBuf,
-    console: Console,
+    cli: Cli,
+    key: String,
+    /// Whether the run pauses instead of waiting for a window. A simulated run waits in virtual time.
+    pauses_for_windows: bool,
+    caller: Caller,
 }
 
 impl ClusterCommand {
@@ -306,15 +429,16 @@ impl ClusterCommand {
             let start = fs::metadata(&self.log).map_or(0, |log| log.len() as usize);
             let mut child = self.spawn()?;
             let code = loop {
-                tokio::select! {
+                let signal = tokio::select! {
                     ended = child.wait() => break ended?.code(),
-                    signal = signals.next() => {
-                        is_stopping = true;
-                        let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-                        // The process may have ended in this moment.
-                        let _ = pid.map(|pid| kill_process(pid, signal));
-                    }
-                }
+                    signal = signals.next() => signal,
+                    // The run pauses, and a later command continues it. No process has to wait for days.
+                    () = self.only_waits_for_window(), if self.pauses_for_windows && !is_stopping => Signal::TERM,
+                };
+                is_stopping = true;
+                let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+                // The process may have ended in this moment.
+                let _ = pid.map(|pid| kill_process(pid, signal));
             };
             // Without a code, the process was killed. Its run can be continued.
             let code = code.and_then(|code| u8::try_from(code).ok()).unwrap_or(Exit::Paused.code());
@@ -322,12 +446,23 @@ impl ClusterCommand {
                 return Ok((code, self.first_error(start)));
             }
             if delay == FIRST_DELAY {
-                self.console.say(&format!("{} waits: another kup works on it", self.cluster));
+                self.cli.console.say(&format!("{} waits: another kup works on it", self.cluster));
             }
-            if is_stopping || timeout(delay, signals.next()).await.is_ok() {
+            if is_stopping || self.caller == Caller::Schedule || timeout(delay, signals.next()).await.is_ok()
+            {
                 return Ok((Exit::Paused.code(), self.first_error(start)));
             }
             delay = (delay * 2).min(MAX_DELAY);
+        }
+    }
+
+    /// Returns when the run waits for a window, and has finished the nodes that it had begun.
+    async fn only_waits_for_window(&self) {
+        loop {
+            tokio::time::sleep(WINDOW_INTERVAL).await;
+            if key::open(&self.cli, &self.key).is_ok_and(|run| run.as_ref().is_some_and(awaits_window)) {
+                return;
+            }
         }
     }
 

@@ -263,7 +263,10 @@ fn a_fleet_that_has_begun_cannot_become_another_one() {
 
 #[test]
 fn the_next_wave_waits_for_the_soak_and_for_a_person() {
-    let kup = kup(&fleet(&[("canary", 1, "soak = \"2d\""), ("prod", 1, "gate = true")]));
+    // One cluster is not simulated, so the soak counts. Its wave stays closed.
+    let text =
+        fleet(&[("canary", 1, "soak = \"2d\""), ("prod", 1, "gate = true"), ("real", 1, "gate = true")]);
+    let kup = kup(&text.replace("real-1.sim = \"1+1@v1.33.4\"", ""));
     kup.run("fleet open prod").exits(4).says("wave `prod` cannot start yet: wave `canary` is open");
     kup.run("fleet run --yes").exits(3).prints("canary  waits until 2").prints("next: kup fleet run");
     kup.run("fleet open prod").exits(4).says("cannot start yet: wave `canary` waits until");
@@ -274,12 +277,18 @@ fn the_next_wave_waits_for_the_soak_and_for_a_person() {
     kup.run("fleet status").exits(0).prints("canary  waits until 2");
     fs::write(&record, &text).unwrap();
     make_older(&kup);
-    let ran = kup.run("fleet run --yes").exits(3).prints("prod    closed  1 waiting");
+    let ran = kup.run("fleet run --yes").exits(3).prints("prod    closed   1 waiting");
     ran.prints("next: kup fleet open prod");
     kup.run("fleet open prod").exits(0).says("next: kup fleet run");
     kup.run("fleet open prod").exits(0).says("is open already");
-    kup.run("fleet run --yes").exits(0).prints("prod    done   1 done");
+    kup.run("fleet run --yes").exits(3).prints("prod    done    1 done");
     kup.run("fleet open pord").exits(2).says("has no wave `pord`").says("did you mean `prod`?");
+}
+
+#[test]
+fn a_simulated_fleet_skips_the_soak() {
+    let kup = kup(&fleet(&[("canary", 1, "soak = \"2d\""), ("prod", 1, "")]));
+    kup.run("fleet run --yes").exits(0).says("skips the soak").prints("canary  done   1 done");
 }
 
 #[test]

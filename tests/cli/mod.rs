@@ -18,6 +18,7 @@ mod drill;
 mod etcd;
 mod faults;
 mod fleet;
+mod fleet_apply;
 mod fmt;
 mod hidden_settings;
 mod hints;

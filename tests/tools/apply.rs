@@ -251,7 +251,7 @@ impl Server {
         runtime::live::connect(&options).await.expect("a client")
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
@@ -264,7 +264,7 @@ impl Server {
     }
 
     #[track_caller]
-    fn kubectl(&self, args: &[&str]) -> String {
+    pub(super) fn kubectl(&self, args: &[&str]) -> String {
         let (ok, said) = self.try_kubectl(args);
         assert!(ok, "kubectl {args:?}:\n{said}");
         said
@@ -272,7 +272,7 @@ impl Server {
 
     /// Writes a manifest and applies it with kubectl.
     #[track_caller]
-    fn kubectl_apply(&self, namespace: &str, manifest: &str, more: &[&str]) {
+    pub(super) fn kubectl_apply(&self, namespace: &str, manifest: &str, more: &[&str]) {
         let file = self.path("kubectl.yaml");
         fs::write(&file, manifest).expect("a file");
         let file = file.display().to_string();

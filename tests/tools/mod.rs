@@ -10,6 +10,7 @@ mod editors;
 mod eks;
 mod emulation;
 mod etcd;
+mod fleet;
 mod helm;
 mod kubeconfigs;
 mod lock;

@@ -1,18 +1,23 @@
 //! Reads `fleet.toml`: the playbook of a fleet, its clusters, and the waves in which they are upgraded.
 
+mod target_fields;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dsl::eval::parse_value;
-use dsl::value::{Type, Value};
+use dsl::value::{Type, Value, Version};
 use engine::params::GivenValue;
 use jiff::civil::Date;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use toml::Spanned;
 
+use super::goals::{Drift, Goal};
+use super::progress::ClusterLine;
+use super::target::{Chosen, Open, Target, Wanted, WindowText};
 use crate::cli::args::{Global, RunArgs};
 use crate::cli::compile;
 use crate::cli::config::{absolute, short};
@@ -24,7 +29,7 @@ use crate::cli::shipped;
 use crate::plan::accept::{self, IF_IT_EXISTS};
 use crate::run::simulation::with_path;
 
-const FORMAT_HINT: &str = "a fleet has a `playbook`, its parameters as `set.NAME = \"VALUE\"`, and \
+const FORMAT_HINT: &str = "a fleet has a `target` or a `playbook`, parameters as `set.NAME = \"VALUE\"`, and \
                            `[[wave]]` tables with `name` and `clusters`; `kup doc fleets` has an example";
 
 /// The maximum length of the name of a cluster. Together with the name of the fleet, it is the key of a run, which has
@@ -32,6 +37,9 @@ const FORMAT_HINT: &str = "a fleet has a `playbook`, its parameters as `set.NAME
 const MAX_CLUSTER_NAME: usize = 40;
 /// The maximum length of the names of fleets and waves. Kubernetes adds the number of a pod to them.
 const MAX_NAME: usize = 20;
+
+/// The playbook of a fleet with a `target`, unless the file names one. It installs a patch or the next minor.
+const UPGRADE: &str = "std/kubeadm-minor";
 
 /// Many clusters with one playbook.
 #[derive(Debug)]
@@ -46,15 +54,17 @@ pub(crate) struct Fleet {
     pub(crate) waves: Vec<Wave>,
     /// How the fleet runs on a management cluster. `None` if it runs on this machine.
     pub(crate) jobs: Option<Jobs>,
+    /// The version at which the clusters stay. Without it, the playbook runs once on each cluster.
+    pub(crate) target: Option<Target>,
     playbook: PathBuf,
-    set: Vec<String>,
+    pub(super) set: Vec<String>,
     libraries: Vec<PathBuf>,
     /// The folder of the file. Its relative paths start here.
     pub(super) folder: PathBuf,
 }
 
 /// Clusters that are upgraded together.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Wave {
     pub(crate) name: String,
     /// The clusters, in the order in which they start.
@@ -67,10 +77,16 @@ pub(crate) struct Wave {
     pub(crate) soak: Duration,
     /// Whether the wave waits until a person opens it.
     pub(crate) gate: bool,
+    /// The versions for which the file opens the gate.
+    pub(super) open: Option<Open>,
+    /// The position of the line with `open`, or else of the line with `name`.
+    pub(super) line: usize,
+    /// Its version, if the fleet has a `target`.
+    pub(super) chosen: Option<Chosen>,
 }
 
 /// A cluster of a fleet.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Cluster {
     /// The name, which is unique in the fleet.
     pub(crate) name: String,
@@ -80,6 +96,12 @@ pub(crate) struct Cluster {
     pub(crate) access: Access,
     /// The findings of checks that a person has accepted for this cluster.
     pub(crate) accepted: Vec<Acceptance>,
+    /// When its upgrade can begin.
+    pub(super) window: Option<WindowText>,
+    /// What kup does with it, if the fleet has a `target`.
+    pub(super) goal: Option<Goal>,
+    /// How it differs from the `target`.
+    pub(super) drift: Option<Drift>,
 }
 
 /// How kup reaches a cluster. Without any of this, it is the context with the name of the cluster.
@@ -93,6 +115,9 @@ pub(crate) struct Access {
     ssh_config: Option<PathBuf>,
     /// The shape of a simulated cluster, or a file with one.
     pub(crate) sim: Option<String>,
+    /// It is in the same table of the file, and moves to [`Cluster::window`].
+    #[serde(skip_serializing)]
+    window: Option<WindowText>,
 }
 
 /// An accepted finding of a check.
@@ -132,7 +157,12 @@ pub(crate) struct Jobs {
 #[serde(deny_unknown_fields)]
 struct File {
     name: Option<Spanned<String>>,
-    playbook: PathBuf,
+    playbook: Option<PathBuf>,
+    target: Option<Spanned<Wanted>>,
+    age: Option<Spanned<Time>>,
+    bad: Option<Spanned<Vec<Version>>>,
+    releases: Option<Spanned<String>>,
+    window: Option<Spanned<WindowText>>,
     #[serde(default)]
     set: BTreeMap<Spanned<String>, Given>,
     #[serde(default)]
@@ -154,11 +184,18 @@ struct WaveTable {
     at_once: Option<NonZeroUsize>,
     #[serde(default)]
     may_fail: usize,
-    #[serde(default, deserialize_with = "duration")]
-    soak: Duration,
+    #[serde(default)]
+    soak: Time,
     #[serde(default)]
     gate: bool,
+    open: Option<Spanned<Open>>,
+    window: Option<Spanned<WindowText>>,
 }
+
+/// A duration such as `"7d"`.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(transparent)]
+struct Time(#[serde(deserialize_with = "duration")] Duration);
 
 /// The value of a parameter.
 #[derive(Deserialize)]
@@ -254,7 +291,7 @@ impl Fleet {
         let text = loader::read(file, "fleet file").map_err(|error| error.hint(FORMAT_HINT))?;
         let path = absolute(file)?;
         let written: File = loader::toml(file, &text).map_err(|error| error.hint(FORMAT_HINT))?;
-        written.fleet(file, path).map_err(|Mistake(at, message, hint)| {
+        written.fleet(file, path, &text).map_err(|Mistake(at, message, hint)| {
             let line = text[..at].matches('\n').count() + 1;
             Error::usage(format!("`{}`, line {line}: {message}", file.display())).hint(hint)
         })
@@ -262,9 +299,8 @@ impl Fleet {
 
     /// Fails if `set` has a password instead of its source. The commands for the clusters would show it.
     pub(crate) fn without_passwords(self) -> Result<Fleet, Error> {
-        let args = self.shared_args(&self.folder);
         // Other mistakes are reported with the plan.
-        let program = args.file.and_then(|file| compile::read(&file, &args.path).ok()?.program);
+        let program = self.compile().ok().and_then(|checked| checked.program);
         let params = program.map(|program| program.params).unwrap_or_default();
         let secrets = || params.iter().filter(|param| param.ty.is_secret());
         let file = self.file.display();
@@ -281,9 +317,26 @@ impl Fleet {
         Ok(self)
     }
 
-    /// Returns the name of the run of a cluster.
+    /// Reads and checks the playbook.
+    pub(super) fn compile(&self) -> Result<dsl::Checked, Error> {
+        let RunArgs { file, path, .. } = self.shared_args(&self.folder);
+        compile::read(&file.unwrap_or_default(), &path)
+    }
+
+    /// Returns the name of the run of a cluster. With a `target`, each version has its own run.
     pub(crate) fn key(&self, cluster: &Cluster) -> String {
-        format!("{}-{}", self.name, cluster.name)
+        let version = cluster.goal.as_ref().map_or(String::new(), |goal| format!("-{}", goal.version));
+        format!("{}-{}{}", self.name, cluster.name, version.to_lowercase().replace(['.', '+'], "-"))
+    }
+
+    /// Returns the action of `kup fleet` that continues this fleet.
+    pub(crate) fn action(&self) -> &'static str {
+        if self.target.is_some() { "apply" } else { "run" }
+    }
+
+    /// Returns whether all clusters are simulated. Such a fleet skips the soaks, as a simulated run does.
+    pub(super) fn is_simulated(&self) -> bool {
+        self.clusters().all(|cluster| cluster.access.sim.is_some())
     }
 
     /// Returns the playbook and its parameters, as the file names them.
@@ -356,6 +409,7 @@ impl Fleet {
             sim: cluster.access.sim(&self.folder),
             accept,
             why,
+            set: cluster.goal.as_ref().map_or(&self.set, |goal| &goal.set).clone(),
             ..self.shared_args(&self.folder)
         }
     }
@@ -389,6 +443,30 @@ impl Fleet {
     }
 }
 
+impl Wave {
+    /// Returns its version, if the fleet has a `target`.
+    pub(super) fn version(&self) -> Option<&Version> {
+        self.chosen.as_ref().map(|chosen| &chosen.version)
+    }
+
+    /// Returns whether the line `open` lets it begin.
+    pub(crate) fn is_opened_by_file(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| open.allows(self.version()))
+    }
+}
+
+impl Cluster {
+    /// Returns its state, if it needs no run or must not get one.
+    pub(super) fn settled(&self) -> Option<&ClusterLine> {
+        self.goal.as_ref()?.settled.as_ref()
+    }
+
+    /// Returns when its window opens, or `None` if it can begin now.
+    pub(super) fn window_opens(&self) -> Option<String> {
+        self.window.as_ref()?.opens()
+    }
+}
+
 impl Access {
     /// Returns the value of `--sim`. The path of a shape file starts at this folder.
     pub(crate) fn sim(&self, folder: &Path) -> Option<String> {
@@ -411,7 +489,7 @@ impl Acceptance {
 
 impl File {
     /// Checks the content. `path` is the absolute path of the file.
-    fn fleet(self, file: &Path, path: PathBuf) -> Result<Fleet, Mistake> {
+    fn fleet(self, file: &Path, path: PathBuf, text: &str) -> Result<Fleet, Mistake> {
         let name = self.name.clone().map_or_else(|| name_of(file), Ok)?;
         check_name("fleet", &name, MAX_NAME)?;
         if self.wave.is_empty() {
@@ -419,14 +497,19 @@ impl File {
         }
         let set = self.set.iter().map(|(name, value)| parameter(name, value)).collect::<Result<_, _>>()?;
         self.check_clusters(&waves_by_cluster(&self.wave)?)?;
+        let target = self.target(name.get_ref())?;
+        let Some(playbook) = self.playbook.clone().or(target.as_ref().map(|_| UPGRADE.into())) else {
+            return mistake(0, "the fleet has no `target` and no `playbook`".to_string(), FORMAT_HINT);
+        };
         Ok(Fleet {
             file: file.to_path_buf(),
             name: name.into_inner(),
             folder: path.parent().map_or_else(PathBuf::new, |folder| short(folder.to_path_buf())),
             named_after: self.name.is_none().then_some(path),
-            waves: self.wave.iter().map(|table| self.wave(table)).collect(),
+            waves: self.wave.iter().map(|table| self.wave(table, text)).collect(),
             jobs: self.jobs,
-            playbook: self.playbook,
+            target,
+            playbook,
             set,
             libraries: self.path,
         })
@@ -445,7 +528,8 @@ impl File {
         };
         for (cluster, access) in &self.cluster {
             must_exist(cluster)?;
-            if access.sim.is_some() && *access != (Access { sim: access.sim.clone(), ..Access::default() }) {
+            let Access { sim, window, .. } = access.clone();
+            if sim.is_some() && *access != (Access { sim, window, ..Access::default() }) {
                 let why = "has `sim` and something else; a simulated cluster needs only `sim`";
                 return mistake(cluster.span().start, format!("`{cluster}` {why}"), "");
             }
@@ -461,18 +545,30 @@ impl File {
         Ok(())
     }
 
-    fn wave(&self, table: &WaveTable) -> Wave {
-        let WaveTable { ref name, ref clusters, at_once, may_fail, soak, gate } = *table;
-        let clusters = clusters.iter().map(|cluster| self.cluster(cluster, name.to_string())).collect();
-        let at_once = at_once.map_or(1, NonZeroUsize::get);
-        Wave { name: name.to_string(), clusters, at_once, may_fail, soak, gate }
+    fn wave(&self, table: &WaveTable, text: &str) -> Wave {
+        let at = table.open.as_ref().map_or(table.name.span(), Spanned::span).start;
+        Wave {
+            name: table.name.to_string(),
+            clusters: table.clusters.iter().map(|cluster| self.cluster(cluster, table)).collect(),
+            at_once: table.at_once.map_or(1, NonZeroUsize::get),
+            may_fail: table.may_fail,
+            soak: table.soak.0,
+            gate: table.gate || table.open.is_some(),
+            open: table.open.clone().map(Spanned::into_inner),
+            line: text[..at].matches('\n').count(),
+            chosen: None,
+        }
     }
 
-    fn cluster(&self, name: &Spanned<String>, wave: String) -> Cluster {
+    fn cluster(&self, name: &Spanned<String>, wave: &WaveTable) -> Cluster {
         let all = self.accept.iter().map(Spanned::get_ref);
-        let accepted = all.filter(|one| one.clusters.is_empty() || one.clusters.contains(name));
-        let access = self.cluster.get(name).cloned().unwrap_or_default();
-        Cluster { name: name.to_string(), wave, access, accepted: accepted.cloned().collect() }
+        let accepted =
+            all.filter(|one| one.clusters.is_empty() || one.clusters.contains(name)).cloned().collect();
+        let mut access = self.cluster.get(name).cloned().unwrap_or_default();
+        let shared = wave.window.as_ref().or(self.window.as_ref());
+        let window = access.window.take().or(shared.map(|window| window.get_ref().clone()));
+        let (name, wave) = (name.to_string(), wave.name.to_string());
+        Cluster { name, wave, access, accepted, window, ..Cluster::default() }
     }
 }
 

@@ -1,0 +1,73 @@
+//! Checks the `target` of `fleet.toml`, and the fields that belong to it.
+
+use stdlib::release::patches::DEFAULT_AGE;
+use toml::Spanned;
+
+use super::{File, Mistake, mistake};
+use crate::fleet::target::{Open, Target};
+
+/// With a `target`, a key also has the version, such as `-v1-36-12`. This much is left for the two names.
+const MAX_NAMES_WITH_TARGET: usize = 52;
+
+impl File {
+    /// Returns the target of the fleet with this name, if the file has one.
+    pub(super) fn target(&self, fleet: &str) -> Result<Option<Target>, Mistake> {
+        let Some(wanted) = &self.target else {
+            let hint = "write above the waves, instead of `set.target`: `target = \"v1.36\"`";
+            let needs = |(field, at)| mistake(at, format!("{field} needs a `target`"), hint);
+            return self.fields_of_target().next().map_or(Ok(None), needs);
+        };
+        if self.jobs.is_some() {
+            let hint = "remove `jobs`, and let a CronJob call `kup fleet apply`: see `kup doc fleets`";
+            return mistake(
+                wanted.span().start,
+                "a fleet with a `target` cannot have `jobs`".to_string(),
+                hint,
+            );
+        }
+        if let Some(name) =
+            self.set.keys().find(|name| ["target", "window"].contains(&name.get_ref().as_str()))
+        {
+            let hint = format!("remove it, and write `{name}` without `set.` above the waves");
+            return mistake(
+                name.span().start,
+                format!("a fleet with a `target` cannot have `set.{name}`"),
+                hint,
+            );
+        }
+        let mut clusters = self.wave.iter().flat_map(|wave| &wave.clusters);
+        if let Some(name) = clusters.find(|name| fleet.len() + name.get_ref().len() > MAX_NAMES_WITH_TARGET) {
+            let hint =
+                format!("with a `target`, both names together have at most {MAX_NAMES_WITH_TARGET} letters");
+            return mistake(name.span().start, format!("`{name}` is too long for the fleet `{fleet}`"), hint);
+        }
+        Ok(Some(Target {
+            wanted: wanted.get_ref().clone(),
+            age: self.age.as_ref().map_or(DEFAULT_AGE, |age| age.get_ref().0),
+            bad: self.bad.clone().map(Spanned::into_inner).unwrap_or_default(),
+            releases: self.releases.clone().map(Spanned::into_inner),
+        }))
+    }
+
+    /// Returns the fields that have no meaning without a `target`, with their positions.
+    fn fields_of_target(&self) -> impl Iterator<Item = (&'static str, usize)> {
+        fn at<T>(name: &'static str, field: Option<&Spanned<T>>) -> Option<(&'static str, usize)> {
+            Some((name, field?.span().start))
+        }
+        let waves = || self.wave.iter();
+        let versions =
+            waves().flat_map(|wave| &wave.open).find(|open| matches!(open.get_ref(), Open::UpTo(_)));
+        let fields = [
+            at("`age`", self.age.as_ref()),
+            at("`bad`", self.bad.as_ref()),
+            at("`releases`", self.releases.as_ref()),
+            at("`window`", self.window.iter().chain(waves().flat_map(|wave| &wave.window)).next()),
+            at(
+                "`window`",
+                self.cluster.iter().find(|(_, access)| access.window.is_some()).map(|(name, _)| name),
+            ),
+            at("`open` with a version", versions),
+        ];
+        fields.into_iter().flatten()
+    }
+}

@@ -1,0 +1,180 @@
+//! The `target` of a fleet: the version that its clusters should have, and the lines of the file that say when they can
+//! get it.
+
+use std::time::Duration;
+
+use dsl::value::{Minor, Version};
+use dsl::window::Window;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use serde::Deserialize;
+use stdlib::release::patches::Patches;
+
+use super::file::Fleet;
+use super::record::{Line, Record};
+use crate::cli::config::Cli;
+use crate::cli::error::Error;
+use crate::cli::exit::Exit;
+
+/// The version that all clusters should have, and the rules for choosing it.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(super) wanted: Wanted,
+    /// How old a patch must be.
+    pub(super) age: Duration,
+    /// The releases that the file marks as bad.
+    pub(super) bad: Vec<Version>,
+    /// An address with files such as `stable-1.36.txt`.
+    pub(super) releases: Option<String>,
+}
+
+/// A minor or one of its patches.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "write a version in quotes: a minor such as `\"v1.36\"`, or a patch such as `\"v1.36.8\"`"
+)]
+pub(super) enum Wanted {
+    Minor(Minor),
+    Patch(Version),
+}
+
+/// The value of `open`: the versions for which a wave can begin.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "write `true`, `false`, or the newest allowed version, such as `\"v1.36.8\"` or `\"v1.36\"`"
+)]
+pub(super) enum Open {
+    All(bool),
+    UpTo(Wanted),
+}
+
+impl Open {
+    /// Returns whether a wave can begin with this version.
+    pub(super) fn allows(&self, version: Option<&Version>) -> bool {
+        match self {
+            Open::All(is_open) => *is_open,
+            Open::UpTo(Wanted::Minor(newest)) => version.is_some_and(|version| version.minor() <= *newest),
+            Open::UpTo(Wanted::Patch(newest)) => version.is_some_and(|version| version <= newest),
+        }
+    }
+}
+
+/// The text of a valid maintenance window.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct WindowText(pub(super) String);
+
+impl TryFrom<String> for WindowText {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<WindowText, String> {
+        Window::parse(&text).map_err(|error| format!("{}; {}", error.why, error.hint))?;
+        Ok(WindowText(text.split_whitespace().collect::<Vec<_>>().join(" ")))
+    }
+}
+
+impl WindowText {
+    /// Returns when the window opens, or `None` if it is open now.
+    pub(super) fn opens(&self) -> Option<String> {
+        let window = Window::parse(&self.0).expect("`try_from` has parsed it");
+        let state = window.at(Timestamp::now().as_second());
+        (!state.open).then(|| window.local_time(state.until))
+    }
+}
+
+/// A version, and why kup has chosen it.
+#[derive(Clone, Debug)]
+pub(super) struct Chosen {
+    pub(super) version: Version,
+    /// A sentence about the version.
+    pub(super) reason: String,
+}
+
+/// What the `target` of a fleet means today.
+pub(super) struct Today {
+    pub(super) chosen: Chosen,
+    pub(super) patches: Patches,
+    /// Whether the playbook has the parameter `window`.
+    pub(super) takes_window: bool,
+    /// The line for the record, if `releases` has named a patch for the first time.
+    pub(super) news: Option<Line>,
+}
+
+impl Target {
+    /// Chooses the version. Prints a warning if a newer one may exist.
+    pub(super) fn today(&self, cli: &Cli, fleet: &Fleet) -> Result<Today, Error> {
+        // This also selects the tables. Mistakes in the playbook are reported with the plan.
+        let program = fleet.compile()?.program;
+        let takes_window =
+            program.iter().flat_map(|program| &program.params).any(|param| param.name == "window");
+        let mut patches = Patches { bad: self.bad.clone(), ..Patches::known() };
+        for (version, day) in &Record::read(cli, fleet)?.published {
+            patches.released.entry(version.clone()).or_insert(*day);
+        }
+        let news = self.learn(cli, &mut patches);
+        let chosen = self.choose(cli, &patches).map_err(|why| {
+            let hint = "write another `target`, such as `\"v1.36.8\"`, or use newer tables: `kup doc fleets`";
+            Error::new(Exit::Blocked, format!("`{}`: `target`: {why}", fleet.file.display())).hint(hint)
+        })?;
+        Ok(Today { chosen, patches, takes_window, news })
+    }
+
+    fn choose(&self, cli: &Cli, patches: &Patches) -> Result<Chosen, String> {
+        match &self.wanted {
+            Wanted::Patch(version) => match patches.why_bad(version) {
+                Some(why) => Err(format!("{version} {why}")),
+                None => Ok(Chosen { version: version.clone(), reason: format!("{version} is the `target`") }),
+            },
+            Wanted::Minor(minor) => {
+                let choice = patches.newest_good(*minor, self.age, today())?;
+                choice.warning.iter().for_each(|warning| cli.console.warn_always(warning));
+                Ok(Chosen {
+                    reason: format!("{} is {}", choice.version, choice.reason),
+                    version: choice.version,
+                })
+            }
+        }
+    }
+
+    /// Adds the patch that `releases` names. That file has no date, so the age of a new patch counts from today.
+    fn learn(&self, cli: &Cli, patches: &mut Patches) -> Option<Line> {
+        let (Some(address), Wanted::Minor(minor)) = (&self.releases, &self.wanted) else { return None };
+        let file = format!("stable-{}.{}.txt", minor.major, minor.minor);
+        // The warning does not quote the address, which can contain a password.
+        let warn =
+            |why: &String| cli.console.warn_always(&format!("cannot read `{file}` from `releases`: {why}"));
+        let version =
+            stable(&format!("{}/{file}", address.trim_end_matches('/')), *minor).inspect_err(warn).ok()?;
+        patches.known_until = patches.known_until.max(today());
+        if patches.released.contains_key(&version) {
+            return None;
+        }
+        patches.released.insert(version.clone(), today());
+        Some(Line::Published { version, on: today() })
+    }
+}
+
+fn today() -> jiff::civil::Date {
+    Timestamp::now().to_zoned(TimeZone::UTC).date()
+}
+
+/// Reads the newest patch of a minor from an address.
+fn stable(url: &str, minor: Minor) -> Result<Version, String> {
+    let runtime = super::runtime().map_err(|error| error.message)?;
+    let get = |url: &str| runtime.block_on(runtime::live::http_client().send("GET", url, &[], ""));
+    let mut answer = get(url);
+    // A release page can lead to its CDN.
+    if (300..400).contains(&answer.status) && answer.location.starts_with("https://") {
+        answer = get(&answer.location);
+    }
+    let is_patch = |version: &Version| version.minor() == minor && !version.is_prerelease();
+    match answer.status {
+        0 => Err(answer.error),
+        200 => {
+            answer.body.trim().parse().ok().filter(is_patch).ok_or(format!("it names no patch of {minor}"))
+        }
+        status => Err(format!("the status is {status}")),
+    }
+}
