@@ -49,6 +49,17 @@ pub struct Param {
     pub doc: String,
     /// The position in the source.
     pub span: Span,
+    /// What the value means to kup itself, if anything.
+    pub role: Option<ParamRole>,
+}
+
+/// The meaning of a parameter that a policy or a handler uses. It limits the values more than the type does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ParamRole {
+    /// A `window` names the parameter.
+    Window,
+    /// `on failure { continue failures=NAME }` names the parameter.
+    Failures,
 }
 
 /// A task, which is a verb that steps can call.
@@ -361,10 +372,20 @@ pub struct Policy {
     /// lanes, the approval is needed before the remaining lanes start.
     pub approve: Option<Box<Expr>>,
     /// The maintenance window in which nodes can start, and also stages and steps outside of nodes.
-    /// [`crate::window`] parses the text.
-    pub window: Option<String>,
+    pub window: Option<WindowPolicy>,
     /// The hosts that scripts can reach over HTTP (`hosts`). Only the policy of the playbook itself has any.
     pub hosts: Vec<String>,
+}
+
+/// The value after `window`. [`crate::window`] parses the text.
+#[derive(Clone, Debug)]
+pub enum WindowPolicy {
+    /// A text in the playbook.
+    Text(String),
+    /// An index into [`Program::params`]. If the parameter has no value, the policy has no effect.
+    Param(u32),
+    /// `window none`: the windows of the outer blocks do not apply.
+    Lifted,
 }
 
 /// `retry N backoff A..B`

@@ -109,6 +109,20 @@ pub enum PackageManager {
 pub const GROUPS: [&str; 3] =
     ["cloud.google.com/gke-nodepool", "eks.amazonaws.com/nodegroup", "kubernetes.azure.com/agentpool"];
 
+/// More labels that contain the pool of a node. Only batches use them, because the fact `pool` must keep its value.
+const MORE_POOLS: [&str; 10] = [
+    "nodepool",
+    "node-pool",
+    "nodegroup",
+    "agentpool",
+    "alpha.eksctl.io/nodegroup-name",
+    "kops.k8s.io/instancegroup",
+    "worker.gardener.cloud/pool",
+    "doks.digitalocean.com/node-pool",
+    "lke.linode.com/pool-id",
+    "k8s.scaleway.com/pool-name",
+];
+
 impl Node {
     /// Returns the role of the node: `control_plane`, `etcd` (without an API server) or `worker`.
     pub fn role(&self) -> &'static str {
@@ -143,6 +157,16 @@ impl Node {
             "" => self.pool(),
             group => group,
         }
+    }
+
+    /// Returns the name of the pool in which a batch counts the node. Nodes with GPUs or with Windows are a separate pool, because
+    /// their pods cannot move to the others. Without a label for the pool, a role such as `ingress` counts.
+    pub(crate) fn batch_pool(&self) -> String {
+        let roles = self.labels.keys().filter_map(|label| label.strip_prefix("node-role.kubernetes.io/"));
+        let role = roles.filter(|role| !["worker", "node"].contains(role)).min().unwrap_or_default();
+        let name = [self.pool(), self.first_of(MORE_POOLS), role].into_iter().find(|name| !name.is_empty());
+        let (gpu, windows) = ((self.gpu > 0).then_some("with GPUs"), self.windows.then_some("with Windows"));
+        [name.or(Some("workers")), gpu, windows].into_iter().flatten().collect::<Vec<&str>>().join(" ")
     }
 
     fn first_of(&self, labels: impl IntoIterator<Item = &'static str>) -> &str {

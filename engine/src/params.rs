@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use dsl::eval::{Data, Env, Facts, eval, parse_value, read_data};
 use dsl::nearest;
-use dsl::program::{Param, Program, Set};
+use dsl::program::{Param, ParamRole, Program, Set};
 use dsl::value::{LOCAL, Secret, Type, Value};
+use dsl::window::Window;
 use indexmap::IndexMap;
 
 use crate::local_path;
@@ -57,6 +58,10 @@ impl GivenValue {
     /// Creates the value of a `--set` option. Relative paths in it stay relative.
     pub fn set(text: impl Into<String>) -> GivenValue {
         GivenValue { written: RawValue::Text(text.into()), origin: Origin::Set, folder: PathBuf::new() }
+    }
+
+    fn is_empty(&self) -> bool {
+        matches!(&self.written, RawValue::Text(text) | RawValue::Data(Data::Text(text)) if text.trim().is_empty())
     }
 
     /// Returns the typed value, or an error message.
@@ -142,6 +147,13 @@ pub fn resolve(
     let mut is_known = true;
     for param in &program.params {
         let value = match (given.get(&param.name), &param.default) {
+            // An empty shell variable must not start an upgrade at noon.
+            (Some(given), _) if param.role == Some(ParamRole::Window) && given.is_empty() => {
+                Err(ParamError {
+                    message: format!("`{}` is empty", param.name),
+                    hint: format!("write a window, or `--set {}=none` to start at once", param.name),
+                })
+            }
             (Some(given), _) => {
                 let value = given.value(&param.ty).and_then(|value| existing(value, facts));
                 value.map_err(|why| invalid(param, given, &why))
@@ -162,6 +174,7 @@ pub fn resolve(
                 Err(ParamError { message, hint: set(param) })
             }
         };
+        let value = value.and_then(|value| misuse(program, param, &value).map_or(Ok(value), Err));
         values.push(value.unwrap_or_else(|error| {
             is_known = false;
             errors.push(error);
@@ -169,6 +182,30 @@ pub fn resolve(
         }));
     }
     if errors.is_empty() { Ok(values) } else { Err(errors) }
+}
+
+/// Returns the error for a value that has the right type, but does not fit the role of its parameter.
+fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError> {
+    let name = &param.name;
+    let (why, hint) = match (param.role, value) {
+        (Some(ParamRole::Window), Value::Text(text)) => {
+            let wrong = Window::parse(text).err()?;
+            let example = format!("for example `--set '{name}=Sat 02:00-05:00 Europe/Berlin'`");
+            (wrong.why, if wrong.at.len() == text.len() { example } else { wrong.hint })
+        }
+        (Some(ParamRole::Failures), Value::Number(..0)) => ("the number is negative".to_string(), set(param)),
+        // The included playbooks have `window`, and `windows` for Microsoft Windows.
+        (None, Value::Text(text)) if text.contains(' ') && text.contains(':') => {
+            let is_meant = |other: &&Param| {
+                other.role == Some(ParamRole::Window) && name.strip_suffix('s') == Some(other.name.as_str())
+            };
+            let meant = &program.params.iter().find(is_meant)?.name;
+            let why = format!("this parameter is not the maintenance window, but {}", param.doc);
+            (why, format!("write `--set '{meant}={text}'`"))
+        }
+        _ => return None,
+    };
+    Some(ParamError { message: format!("`{name}`: {why}"), hint })
 }
 
 /// Returns the error for a parameter that the playbook does not have.
@@ -282,6 +319,7 @@ mod tests {
             default: default.clone().map(|kind| Expr { kind, ty: ty.clone(), span: SPAN }),
             doc: format!("what {name} is for"),
             span: SPAN,
+            role: None,
         };
         Program {
             title: String::new(),

@@ -172,6 +172,7 @@ impl Planner<'_> {
             forecast_drains(&mut planned).await;
             let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
             let verdict = Verdict::of_plan(&planned, &unsendable);
+            let verdict = verdict.with_windows(&cli, &args, &self.request.program, &planned);
             let takes = Timetable::new(&cli, &args, &planned).map(|times| times.whole);
             let nodes = planned.session.inventory.nodes.values();
             let versions = nodes.flat_map(|node| [&node.apiserver, &node.kubelet]).flatten();

@@ -86,7 +86,7 @@ fn an_apiserver_with_an_unknown_flag_pauses_the_run_before_the_next_one() {
 fn a_rollback_restores_the_previous_binaries() {
     // `kup doc std/binaries` would print the module with this name, so the playbook is read from its file.
     let text = std::fs::read_to_string(repository().join("playbooks/binaries.kup")).unwrap();
-    let text = text.replace("{ pause ", "{ rollback } # ");
+    let text = text.replace("{ continue ", "{ rollback } # ");
     let kup = kup(&shape("v1.33.4", "v1.33.4", 3, "dnf", "")).with("back.kup", text);
     let back = |fault: &str| {
         let ran = kup.run(&format!("{} --fault {fault}", LINE.replace("std/binaries", "back.kup"))).exits(5);

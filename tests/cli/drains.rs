@@ -125,3 +125,33 @@ fn a_plan_considers_how_long_pods_need_until_they_are_ready() {
         .prints("no pod is Ready until a new one has started: default/api 0 of 3 (w3, after ")
         .prints(", for about 5m)");
 }
+
+#[test]
+fn a_batch_counts_inside_each_pool_and_never_takes_a_whole_one() {
+    let pool = |name: &str, count: u32, gpu: u32| {
+        format!("[[pool]]\nname = \"{name}\"\ncount = {count}\ngpu = {gpu}\nversion = \"v1.33.4\"\n")
+    };
+    let shape = [
+        "version = \"v1.34.2\"\ncontrol_plane = 1\n".into(),
+        pool("a", 4, 0),
+        pool("b", 2, 0),
+        pool("gpu", 2, 1),
+    ];
+    let kup = Kup::new().with("c.toml", shape.concat());
+    let job = "std/workers-only --sim c.toml --set canary=0 --set";
+    kup.run(&format!("plan {job} batch=3")).exits(0).prints("pool gpu with GPUs: 2 lanes, one at a time\n");
+    let events = kup.run(&format!("run {job} batch=50% --yes --json")).exits(0).json();
+    let (mut open, mut states) = (Vec::new(), Vec::new());
+    for event in &events {
+        let node =
+            event["scope"].as_str().and_then(|scope| scope.strip_prefix("workers/")).unwrap_or_default();
+        if node.ends_with(|c: char| c.is_ascii_digit()) && !node.contains('/') {
+            open.retain(|other| *other != node);
+            open.extend((event["type"] == "scope_opened").then_some(node));
+            states.push(open.join(" "));
+        }
+    }
+    assert_eq!(states[2], "a1 a2 b1", "b1 passes the full pool, but the nodes with GPUs come last");
+    let most = |pool: &str| states.iter().map(|state| state.matches(pool).count()).max().unwrap();
+    assert_eq!(["a", "b", "gpu"].map(most), [2, 1, 1]);
+}

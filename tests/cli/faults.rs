@@ -341,3 +341,59 @@ fn f57_a_node_that_an_autoscaler_removes_is_skipped() {
     };
     assert!(!done("w1") && done("w2") && done("w5"));
 }
+
+/// Returns a cluster whose workers are one minor version older than its control plane.
+fn old_workers(count: u32) -> String {
+    format!(
+        "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = {count}\nversion = \"v1.33.4\"\n"
+    )
+}
+
+/// Returns the workers for which an action has succeeded, by name.
+fn done_on(ran: &Ran, action: &str) -> Vec<String> {
+    let events = ran.json().into_iter().filter(|e| e["type"] == "step_done" && e["action"] == action);
+    let mut nodes: Vec<String> = events.map(|e| e["node"].as_str().unwrap().to_string()).collect();
+    nodes.retain(|node| node.starts_with('w'));
+    nodes.sort();
+    nodes
+}
+
+#[test]
+fn the_neighbors_of_a_failed_worker_are_finished_and_failures_lets_the_others_follow() {
+    let kup = || Kup::new().with("c.toml", old_workers(5));
+    let line = "run std/workers-only --sim c.toml --set batch=3 --set canary=0 --fault F23@w1 --yes --json";
+    let ran = kup().run(line).exits(3);
+    assert_eq!(done_on(&ran, "uncordon"), done_on(&ran, "restart kubelet"));
+    let opened =
+        ran.json().into_iter().filter(|e| e["type"] == "step_done" && e["action"] == "drain").count();
+    assert_eq!(done_on(&ran, "uncordon").len(), opened - 1, "only w1 stays cordoned");
+    let ran = kup().run(&format!("{line} --set failures=1")).exits(3);
+    assert_eq!(done_on(&ran, "uncordon"), ["w2", "w3", "w4", "w5"]);
+}
+
+#[test]
+fn a_worker_that_is_lost_during_the_downloads_comes_last_if_failures_are_allowed() {
+    let line = "run std/kubeadm-minor --set target=v1.34.2 --sim 1+3@v1.33.4 --set failures=1 --yes --json";
+    let ran = Kup::new().run(&format!("{line} --fault F56@w1")).exits(3);
+    assert_eq!(done_on(&ran, "uncordon"), ["w2", "w3"]);
+    // Too many workers, a control plane node, and an image that kube-proxy would lack.
+    for faults in ["F56@w1 --fault F56@w2", "F56@cp1", "F59@w2"] {
+        let ran = Kup::new().run(&format!("{line} --fault {faults}")).exits(3);
+        assert!(!ran.json().iter().any(|e| e["action"] == "etcd snapshot"), "{faults}");
+    }
+}
+
+#[test]
+fn a_run_that_stops_does_not_wait_for_drains_that_cannot_succeed() {
+    let app = "[[workload]]\nname = \"db\"\nkind = \"StatefulSet\"\nreplicas = 4\none_per_node = true\n\
+        [[budget]]\nname = \"db\"\nmax_unavailable = 1\n";
+    let kup = Kup::new().with("c.toml", old_workers(4) + app);
+    let line = "run std/workers-only --sim c.toml --set batch=3 --set canary=0 --yes --json";
+    let ran = kup.run(&format!("{line} --fault F23@w1 --fault F23@w2 --fault F23@w3")).exits(3);
+    let events = ran.json();
+    let failed: Vec<&Value> = events.iter().filter(|e| e["type"] == "step_failed").collect();
+    assert_eq!(failed[0]["action"], "restart kubelet");
+    assert!(failed[1]["failure"]["message"].to_string().contains("the drain cannot succeed"), "{failed:?}");
+    let waited = events.last().unwrap()["at"].as_u64().unwrap() - failed[0]["at"].as_u64().unwrap();
+    assert!(waited < 3 * 60_000, "{waited}");
+}

@@ -60,7 +60,7 @@ fn a_rollback_restores_the_previous_binary_of_agents() {
     let shape = shape("v1.34.2+k3s1", "v1.33.4+k3s1", 1, "dnf");
     // `kup doc std/k3s` would print the module with this name, so the playbook is read from its file.
     let text = std::fs::read_to_string(crate::support::repository().join("playbooks/k3s.kup")).unwrap();
-    let text = text.replace("{ pause ", "{ rollback } # ");
+    let text = text.replace("{ continue ", "{ rollback } # ");
     let kup = Kup::new().with("shape.toml", &shape).with("back.kup", text);
     let line = "run back.kup --sim shape.toml --fault F23@w2 --yes --json --set target=v1.34.2+k3s1";
     let ran = kup.run(line).exits(5);

@@ -95,7 +95,7 @@ fn workers_only_upgrades_old_workers_and_can_be_rolled_back() {
     assert_eq!(changes(&ran), [""; 0]);
     ran.says("nothing to change");
     // If the playbook says `rollback`, a failed worker is rolled back.
-    let text = kup.run("doc std/workers-only").stdout.replace("{ pause ", "{ rollback } # ");
+    let text = kup.run("doc std/workers-only").stdout.replace("{ continue ", "{ rollback } # ");
     let kup = kup.with("back.kup", text);
     let ran = kup.run("run back.kup --sim 1+2.toml --fault F23@w2 --yes --json").exits(5);
     assert_eq!(undone(&ran, "install"), 4, "kubeadm and the kubelet, on both workers");

@@ -92,7 +92,7 @@ fn a_windows_worker_cannot_be_newer_than_its_control_plane() {
 #[test]
 fn a_rollback_restores_the_previous_programs() {
     let text = std::fs::read_to_string(repository().join("playbooks/windows-workers.kup")).unwrap();
-    let kup = behind().with("back.kup", text.replace("{ pause ", "{ rollback } # "));
+    let kup = behind().with("back.kup", text.replace("{ continue ", "{ rollback } # "));
     let ran = kup.run("run back.kup --sim shape.toml --yes --json --fault F23@win2").exits(5);
     let actions = ["windows upgrade kubelet", "windows install kubeadm"];
     assert_eq!(actions.map(|action| undone(&ran, action)), [2, 2]);

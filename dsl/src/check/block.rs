@@ -3,7 +3,10 @@
 use crate::ast::{self, PolicyKind, Stmt as Written};
 use crate::literal::quantity;
 use crate::messages::Problem;
-use crate::program::{Block, Each, Effect, ExprKind, If, OnFailure, OrderKey, Policy, Retry, Step, Stmt};
+use crate::program::{
+    Block, Each, Effect, ExprKind, If, OnFailure, OrderKey, ParamRole, Policy, Retry, Step, Stmt,
+    WindowPolicy,
+};
 use crate::span::Span;
 use crate::value::{Type, Value};
 use crate::vocabulary::{EACH_OPTIONS, LAWS, fact, fact_names};
@@ -324,7 +327,7 @@ impl<'a> Checker<'a> {
                     if frame.in_lane {
                         self.report(Problem::WindowInLane, line.span);
                     }
-                    let window = self.window(text);
+                    let window = self.window(frame, text);
                     std::mem::replace(&mut policy.window, window).is_some()
                 }
                 PolicyKind::Long => std::mem::replace(&mut policy.long, true),
@@ -370,11 +373,22 @@ impl<'a> Checker<'a> {
         self.report(Problem::Duplicate { what, name }, line);
     }
 
-    /// Checks a maintenance window, which must be a string literal.
-    fn window(&mut self, text: &ast::Expr) -> Option<String> {
-        let window = self.plain(text, "a window")?;
+    /// Checks a maintenance window: a string literal, a parameter of the playbook, or `none`.
+    fn window(&mut self, frame: &Frame<'a>, text: &ast::Expr) -> Option<WindowPolicy> {
+        if matches!(text.kind, ast::ExprKind::Word) {
+            let named = self.expr(frame, text, Some(&Type::Optional(Box::new(Type::Text))));
+            match self.keep(named)?.kind {
+                ExprKind::Literal(Value::None) => return Some(WindowPolicy::Lifted),
+                ExprKind::Param(id) => {
+                    self.params[id as usize].role = Some(ParamRole::Window);
+                    return Some(WindowPolicy::Param(id));
+                }
+                _ => {}
+            }
+        }
+        let window = self.plain(text, "a window that is not a parameter of the playbook")?;
         let Err(WindowError { at, why, hint, replacement }) = Window::parse(&window) else {
-            return Some(window);
+            return Some(WindowPolicy::Text(window));
         };
         // The offsets in the string match the source only if the source has no escapes.
         let is_exact = self.text(text.span).get(1..=window.len()) == Some(window.as_str());
@@ -466,6 +480,11 @@ impl<'a> Checker<'a> {
             ("pause", Some((ExprKind::Literal(value), _))) => Some(OnFailure::Pause(value.to_string())),
             ("continue", Some((ExprKind::Literal(Value::Number(n)), _))) => {
                 Some(OnFailure::Continue(u32::try_from(*n).unwrap_or(u32::MAX)))
+            }
+            // The plan gets the number from the parameter.
+            ("continue", Some((ExprKind::Param(id), _))) => {
+                self.params[*id as usize].role = Some(ParamRole::Failures);
+                Some(OnFailure::Continue(0))
             }
             ("rollback", _) => Some(OnFailure::Rollback),
             ("abort", _) => Some(OnFailure::Abort),

@@ -392,7 +392,14 @@ impl<'a> Checker<'a> {
             let doc = task::param_doc(self.loaded.text(0), param.span);
             self.param_ids.insert(name, self.params.len() as u32);
             self.references.add(param.name, Meaning::Param(self.params.len() as u32));
-            self.params.push(Param { name: name.to_string(), ty, default, doc, span: param.name });
+            self.params.push(Param {
+                name: name.to_string(),
+                ty,
+                default,
+                doc,
+                span: param.name,
+                role: None,
+            });
         }
     }
 

@@ -13,6 +13,8 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Found) {
         let has_step = block.stmts.iter().any(|stmt| !matches!(stmt, Stmt::Policy(_)));
         let (span, what) = match owner {
             // These blocks contain policy. A handler or an undo without a step is an error, not a warning.
+            // A policy can be a comment, until the user needs it.
+            Owner::Playbook if subject.text(block.span).contains('#') => return,
             Owner::Playbook | Owner::Step if block.stmts.is_empty() => {
                 found.add(block.span, "this block is empty", "empty", "remove it, or add a policy");
                 return;

@@ -65,6 +65,11 @@ impl Guard {
         Guard { servers: servers.map(|node| node.name.clone()).collect(), leaving }
     }
 
+    /// Returns whether a node is a control plane node, or has a member of etcd.
+    pub(crate) fn is_server(&self, node: &str) -> bool {
+        self.servers.contains(node)
+    }
+
     /// Returns the control plane node or the host of etcd that a step can interrupt.
     pub(crate) fn server<'s>(&self, step: &'s Step) -> Option<&'s str> {
         let node = taken_out(step).or_else(|| interrupted(step));

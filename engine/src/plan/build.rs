@@ -10,14 +10,14 @@ use std::sync::Arc;
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::eval::{Env, Facts, eval, eval_ref};
 use dsl::partial_eval::{needs_result, simplify};
-use dsl::program::{Expr, ExprKind, Policy, Program, Set, Task};
+use dsl::program::{Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Task};
 use dsl::span::Span;
 use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
 use super::missing_facts::{none_in_text, refuse_missing_facts};
-use super::{Gate, Note, Plan, ScopeId, Takes, edges, expand, hooks, stale_facts};
+use super::{Gate, Note, Plan, ScopeId, Takes, edges, expand, hooks, pools, stale_facts};
 use crate::claim::Claim;
 use crate::inventory::Inventory;
 
@@ -53,6 +53,15 @@ pub fn durations(program: &Program) -> BTreeMap<String, Takes> {
     program.tasks.iter().filter_map(of).collect()
 }
 
+/// Returns the reaction to a failure, with the number of failures that a parameter allows.
+fn on_failure(program: &Program, params: &[Value]) -> OnFailure {
+    match program.params.iter().zip(params).find(|(param, _)| param.role == Some(ParamRole::Failures)) {
+        Some((_, Value::Number(n @ 1..))) => OnFailure::Continue(u32::try_from(*n).unwrap_or(u32::MAX)),
+        Some(_) => OnFailure::Pause("Look at the failed step, fix its cause, then: kup resume".to_string()),
+        None => program.on_failure.clone(),
+    }
+}
+
 /// Returns the facts that only prepare the whole cluster, and that no step of the plan needs.
 fn unneeded(plan: &Plan) -> Vec<Claim> {
     let preparations = plan.steps.iter().filter(|step| step.prepares && !expand::changes_node(step.effect));
@@ -72,7 +81,8 @@ pub(super) struct Draft<'p> {
     pub(super) stages: Vec<ScopeId>,
     /// The facts about nodes that conditions and sets have read, in the order of the plan.
     pub(super) facts_read: Vec<FactsRead>,
-    params: &'p [Value],
+    /// The values of the parameters.
+    pub(super) params: &'p [Value],
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
     keys: HashMap<u64, u32>,
     findings: Vec<Diagnostic>,
@@ -153,7 +163,7 @@ impl<'p> Draft<'p> {
                 steps: Vec::with_capacity(stages),
                 scopes: Vec::with_capacity(stages + 1),
                 graph: StableDiGraph::with_capacity(3 * stages + 2, 4 * stages),
-                on_failure: program.on_failure.clone(),
+                on_failure: on_failure(program, params),
                 windows: BTreeMap::new(),
                 approvals: BTreeMap::new(),
                 scripts: IndexMap::new(),
@@ -356,6 +366,8 @@ pub(super) fn finding(
 /// The inventory with its node sets computed once, because every lane needs them.
 pub(super) struct Cluster<'p> {
     pub(super) inventory: &'p Inventory,
+    /// The number of workers in each pool.
+    pub(super) pool_sizes: HashMap<String, usize>,
     sets: [(Set, Value); 4],
     /// The facts that a verb of the program can change.
     changing: HashSet<&'p str>,
@@ -370,6 +382,7 @@ impl<'p> Cluster<'p> {
             changing: ensured.map(|claim| claim.fact.as_str()).collect(),
             read: RefCell::default(),
             inventory,
+            pool_sizes: pools::sizes(inventory),
             sets: [Set::Nodes, Set::ControlPlane, Set::Workers, Set::Etcd]
                 .map(|set| (set, Value::Nodes(inventory.set(set)))),
         }

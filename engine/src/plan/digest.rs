@@ -94,6 +94,11 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
             ScopeKind::Each(lanes) => {
                 let ids: Vec<u32> = lanes.lanes.iter().map(|lane| lane.0).collect();
                 write!(text, "each {ids:?} {:?} {} {}", lanes.batches, lanes.canary, lanes.soak)?;
+                for pool in &lanes.pools.all {
+                    let ids: Vec<u32> = pool.lanes.iter().map(|lane| lane.0).collect();
+                    write!(text, " pool {ids:?} {:?}", pool.batches)?;
+                }
+                lanes.pools.barriers.iter().try_for_each(|lane| write!(text, " barrier {}", lane.0))?;
                 lanes.questions.iter().try_for_each(|question| describe_question(question, text))?;
             }
             ScopeKind::Lane { of, is_node } => write!(text, "lane {of:?} {is_node}")?,

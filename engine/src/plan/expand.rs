@@ -14,7 +14,9 @@ use dsl::value::{Batch, BatchSize, LOCAL, Value};
 
 use super::build::{Args, Draft, Frame, finding};
 use super::policies::Policies;
-use super::{Branch, Gate, Lanes, Note, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work};
+use super::{
+    Branch, Gate, Lanes, Note, Pools, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, pools,
+};
 use crate::law::{self, Law};
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
@@ -94,8 +96,8 @@ impl<'p> Draft<'p> {
 
     /// Makes a stage, a lane or a step wait for the innermost maintenance window around it, if there is one.
     fn hold(&mut self, gate: Gate, policies: &Policies<'p>) {
-        if let Some(window) = policies.window() {
-            self.plan.windows.insert(gate, window.clone());
+        if let Some(window) = policies.window(self.params) {
+            self.plan.windows.insert(gate, window);
         }
     }
 
@@ -103,6 +105,8 @@ impl<'p> Draft<'p> {
     /// node is always completed.
     fn hold_own(&mut self, gate: Gate, own: &Policy, policies: &Policies<'p>, around: ScopeId, span: Span) {
         match own.window {
+            // An approval can come days after the start of its stage.
+            None if own.approve.is_some() && !self.has_begun(around) => self.hold(gate, policies),
             None => {}
             Some(_) if self.has_begun(around) => {
                 let text = "kup always completes a node that it has started, so this window has no effect";
@@ -392,9 +396,11 @@ impl<'p> Draft<'p> {
         if !has_begun {
             elements.retain(|element| self.is_chosen(element));
         }
-        self.sort(&mut elements, &each.order);
+        let barriers = self.sort(&mut elements, &each.order);
         let place = place.clone().with(&each.policy);
-        let Some(lanes) = self.lanes(each, &elements, &place.policies, frame) else { return };
+        let Some(batch) = self.batch(each, frame) else { return };
+        let Some(lanes) = self.lanes(each, &elements, &batch, &place.policies, frame) else { return };
+        let first = self.plan.steps.len();
         let canaries = each.canary.as_ref().map(|_| lanes.canary);
         let scope = self.inner(ScopeKind::Each(lanes), "each", &place).scope;
         let (mut ids, mut questions) = (Vec::with_capacity(elements.len()), Vec::new());
@@ -426,6 +432,22 @@ impl<'p> Draft<'p> {
         }
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
             (lanes.lanes, lanes.questions) = (ids, questions);
+        }
+        let takes_nodes_out = self.plan.steps[first..].iter().any(|step| law::taken_out(step).is_some());
+        // In a cluster with one pool, the law `budget` keeps a worker in service.
+        if takes_nodes_out && self.cluster.pool_sizes.len() > 1 && !place.policies.allow(Law::Budget.name()) {
+            self.limit_pools(scope, &batch, &barriers);
+        }
+    }
+
+    /// Lets the batch of an `each` count inside each pool. `barriers` are the places of the lanes that no later lane may pass.
+    fn limit_pools(&mut self, each: ScopeId, batch: &[BatchSize], barriers: &[usize]) {
+        let (plan, cluster) = (&self.plan, &self.cluster);
+        let of = |lanes| pools::of(plan, cluster.inventory, &cluster.pool_sizes, lanes, batch);
+        if let Some(all) = plan.lanes(each).and_then(of)
+            && let ScopeKind::Each(lanes) = &mut self.plan.scopes[each.0 as usize].kind
+        {
+            lanes.pools = Pools { all, barriers: barriers.iter().map(|at| lanes.lanes[*at]).collect() };
         }
     }
 
@@ -471,11 +493,23 @@ impl<'p> Draft<'p> {
         }
     }
 
+    /// Returns the batch sizes of an `each` as they are written.
+    fn batch(&mut self, each: &Each, frame: &Frame) -> Option<Vec<BatchSize>> {
+        let Some(written) = &each.batch else { return Some(Vec::new()) };
+        Some(match self.eval(written, frame)? {
+            Value::Batch(Batch(sizes)) => sizes,
+            Value::Number(n) => vec![BatchSize::Count(u32::try_from(n).unwrap_or(1))],
+            Value::Share(share) => vec![BatchSize::Share(share)],
+            _ => Vec::new(),
+        })
+    }
+
     /// Returns how the lanes run: one at a time for control plane nodes, whatever `batch` says.
     fn lanes(
         &mut self,
         each: &'p Each,
         elements: &[Value],
+        batch: &[BatchSize],
         policies: &Policies<'p>,
         frame: &Frame,
     ) -> Option<Lanes> {
@@ -484,13 +518,8 @@ impl<'p> Draft<'p> {
             Some(expr) => self.eval(expr, frame),
             None => Some(Value::None),
         };
-        let (batch, canary, soak) = (value(&each.batch)?, value(&each.canary)?, value(&each.soak)?);
-        let mut batches: Vec<usize> = match batch {
-            Value::Batch(Batch(sizes)) => sizes.iter().map(|size| size.of(total)).collect(),
-            Value::Number(n) => vec![usize::try_from(n).unwrap_or(1).max(1)],
-            Value::Share(share) => vec![BatchSize::Share(share).of(total)],
-            _ => vec![1],
-        };
+        let (canary, soak) = (value(&each.canary)?, value(&each.soak)?);
+        let mut batches: Vec<usize> = batch.iter().map(|size| size.of(total)).collect();
         let canary = match canary {
             Value::Number(n) => usize::try_from(n).unwrap_or(0),
             Value::Share(share) => BatchSize::Share(share).of(total),
@@ -522,7 +551,14 @@ impl<'p> Draft<'p> {
             self.note(each.over.span, Note::OnlyCanaries);
         }
         let canary = canary.min(total);
-        Some(Lanes { lanes: Vec::new(), batches, canary, soak, questions: Vec::new() })
+        Some(Lanes {
+            lanes: Vec::new(),
+            batches,
+            canary,
+            soak,
+            questions: Vec::new(),
+            pools: Pools::default(),
+        })
     }
 
     /// Returns whether the lanes only write files that the control plane does not read, so that no node is interrupted.
@@ -538,10 +574,10 @@ impl<'p> Draft<'p> {
         })
     }
 
-    /// Sorts nodes by facts. Equal nodes stay in the order of the set.
-    fn sort(&self, elements: &mut Vec<Value>, keys: &[OrderKey]) {
+    /// Sorts nodes by facts. Equal nodes stay in the order of the set. Returns the places of the nodes that differ from the one before.
+    fn sort(&self, elements: &mut Vec<Value>, keys: &[OrderKey]) -> Vec<usize> {
         if keys.is_empty() {
-            return;
+            return Vec::new();
         }
         let facts = |element: &Value| -> Vec<Option<Value>> {
             let fact = |key: &OrderKey| match element {
@@ -552,12 +588,15 @@ impl<'p> Draft<'p> {
         };
         let mut keyed: Vec<(Vec<Option<Value>>, Value)> =
             std::mem::take(elements).into_iter().map(|element| (facts(&element), element)).collect();
-        keyed.sort_by(|(a, _), (b, _)| {
+        let order = |a: &[Option<Value>], b: &[Option<Value>]| {
             let pairs = keys.iter().zip(a.iter().zip(b));
             let by = pairs.map(|(key, (a, b))| if key.last { has(a).cmp(&has(b)) } else { compare(a, b) });
             by.fold(Ordering::Equal, Ordering::then)
-        });
+        };
+        keyed.sort_by(|(a, _), (b, _)| order(a, b));
+        let places = (1..keyed.len()).filter(|at| order(&keyed[at - 1].0, &keyed[*at].0).is_ne()).collect();
         elements.extend(keyed.into_iter().map(|(_, element)| element));
+        places
     }
 }
 

@@ -16,6 +16,7 @@ mod hooks;
 mod missing_facts;
 mod old_plans;
 mod policies;
+mod pools;
 mod question;
 mod serialize;
 mod show;
@@ -48,6 +49,7 @@ pub use self::forecast::{ProbeResult, forecast};
 pub(crate) use self::forecast::{may_change_settings, restarts_after_changes};
 pub use self::hooks::{fill, fill_line};
 pub(crate) use self::missing_facts::refuse_missing_facts;
+pub use self::pools::{Pool, Pools};
 pub use self::question::Question;
 pub(crate) use self::question::eval_with_results;
 pub use self::show::{legend, names, one_way_reasons, params, show};
@@ -289,6 +291,11 @@ impl Step {
         }
     }
 
+    /// Returns whether the step only puts something on its node for later steps, and changes nothing that runs.
+    pub(crate) fn only_downloads(&self) -> bool {
+        self.prepares && self.effect == Effect::ChangesNode && self.undo == Undo::Nothing
+    }
+
     /// Returns whether the playbook lifts a law for the step.
     pub fn allows(&self, law: Law) -> bool {
         self.allow.iter().any(|(name, _)| name == law.name())
@@ -479,6 +486,9 @@ pub struct Lanes {
     /// decides the order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub questions: Vec<Question>,
+    /// The limits for the pools of the nodes. Empty in plans of kup 0.1.0 and 0.2.0.
+    #[serde(default, skip_serializing_if = "Pools::is_empty")]
+    pub pools: Pools,
 }
 
 impl Lanes {

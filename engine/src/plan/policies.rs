@@ -3,7 +3,8 @@
 
 use std::rc::Rc;
 
-use dsl::program::{Policy, Retry};
+use dsl::program::{Policy, Retry, WindowPolicy};
+use dsl::value::Value;
 
 /// The default timeout of an attempt, in milliseconds.
 const TIMEOUT: u64 = 10 * 60 * 1000;
@@ -37,9 +38,17 @@ impl<'p> Policies<'p> {
         self.0.iter().any(|policy| policy.retry.is_some())
     }
 
-    /// Returns the maintenance window that applies.
-    pub(super) fn window(&self) -> Option<&'p String> {
-        self.0.iter().rev().find_map(|policy| policy.window.as_ref())
+    /// Returns the maintenance window that applies. `params` are the values of the playbook's parameters.
+    pub(super) fn window(&self, params: &[Value]) -> Option<String> {
+        for window in self.0.iter().rev().filter_map(|policy| policy.window.as_ref()) {
+            match window {
+                WindowPolicy::Text(text) => return Some(text.clone()),
+                WindowPolicy::Param(id) if params[*id as usize] == Value::None => {}
+                WindowPolicy::Param(id) => return Some(params[*id as usize].to_string()),
+                WindowPolicy::Lifted => return None,
+            }
+        }
+        None
     }
 
     /// Returns whether a law does not apply.

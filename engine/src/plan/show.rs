@@ -243,6 +243,10 @@ impl Stages<'_> {
             ScopeKind::Each(lanes) => {
                 let plural = if lanes.lanes.len() == 1 { "lane" } else { "lanes" };
                 line(out, depth, &format!("{} {plural}, {}", lanes.lanes.len(), order(lanes)));
+                for pool in lanes.pools.all.iter().filter(|pool| pool.limits(lanes)) {
+                    let (name, count, sizes) = (&pool.name, pool.lanes.len(), at_a_time(&pool.batches));
+                    line(out, depth, &format!("pool {name}: {count} lanes, {sizes}"));
+                }
                 let mut windows = lanes.lanes.iter().filter_map(|lane| self.windows.get(&Gate::Scope(*lane)));
                 if let Some(window) = windows.next() {
                     line(out, depth, &format!("each only in the window {window}"));
@@ -301,13 +305,18 @@ fn without_name(text: &str, name: &str) -> String {
     words.map(|w| if w.trim_end_matches(|c| !is_word(c)) == name { &w[name.len()..] } else { w }).collect()
 }
 
-/// Returns how many lanes run at once, and how many of them are canaries.
-fn order(lanes: &Lanes) -> String {
-    let sizes: Vec<String> = lanes.batches.iter().map(usize::to_string).collect();
-    let mut text = match lanes.batches.as_slice() {
+/// Returns how many lanes run at once.
+fn at_a_time(batches: &[usize]) -> String {
+    let sizes: Vec<String> = batches.iter().map(usize::to_string).collect();
+    match batches {
         [1] => "one at a time".to_string(),
         _ => format!("{} at a time", sizes.join(", then ")),
-    };
+    }
+}
+
+/// Returns how many lanes run at once, and how many of them are canaries.
+fn order(lanes: &Lanes) -> String {
+    let mut text = at_a_time(&lanes.batches);
     match lanes.canary {
         0 => return text,
         1 => text.push_str(", one canary first"),

@@ -61,7 +61,7 @@
 use dsl::program::Effect;
 use petgraph::stable_graph::NodeIndex;
 
-use super::state::{Mode, OpenHook, Phase, ScopeRecord, State, StepRecord, StepState};
+use super::state::{Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState};
 use crate::event::{Event, Fired, HookEnd, Outcome};
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex};
 use crate::reason::Reason;
@@ -96,14 +96,14 @@ impl State {
                 self.awaited_windows.remove(&Gate::Scope(*scope));
                 self.scope_mut(*scope).opened = true;
                 if let Some(each) = plan.each_of(*scope) {
-                    self.scope_mut(each).lanes_opened += 1;
+                    self.lane_opened(each, *scope);
                 }
                 return self.complete(plan, plan.scope(*scope).open);
             }
             Event::ScopeClosed { scope } => {
                 self.scope_mut(*scope).closed = true;
                 if let Some(each) = plan.each_of(*scope) {
-                    self.lane_closed(plan, now, each);
+                    self.lane_closed(plan, now, each, *scope);
                 }
                 return self.complete(plan, plan.scope(*scope).close);
             }
@@ -122,7 +122,9 @@ impl State {
             }
             Event::AttemptStarted { step, attempt } => self.attempt_started(*step, *attempt),
             Event::WorkFound { step, before, .. } => {
-                if plan.step(*step).touches_cluster() {
+                // Downloads can run days before the window. The checks must still run again when it opens.
+                let keeps_checks = plan.step(*step).only_downloads() && !plan.windows.is_empty();
+                if plan.step(*step).touches_cluster() && !keeps_checks {
                     self.passed_checks.clear();
                 }
                 let record = self.set(*step, StepState::Running { phase: Phase::Starting });
@@ -186,6 +188,9 @@ impl State {
             }
 
             Event::StepWaived { step, by, why } => {
+                if by == POSTPONER {
+                    self.postponed.extend(plan.step(*step).node.clone());
+                }
                 if matches!(self.step(*step).state, StepState::Running { .. }) {
                     self.set(*step, StepState::Waiting).reason = Reason::default();
                 }
@@ -334,7 +339,17 @@ impl State {
         }
     }
 
-    fn lane_closed(&mut self, plan: &Plan, now: u64, each: ScopeId) {
+    fn lane_opened(&mut self, each: ScopeId, lane: ScopeId) {
+        self.scope_mut(each).lanes_opened += 1;
+        for queue in self.queues.get_mut(&each).into_iter().flatten() {
+            queue.open.extend(queue.waiting.take(&lane));
+        }
+    }
+
+    fn lane_closed(&mut self, plan: &Plan, now: u64, each: ScopeId, lane: ScopeId) {
+        for queue in self.queues.get_mut(&each).into_iter().flatten() {
+            queue.open.remove(&lane);
+        }
         let ScopeKind::Each(lanes) = &plan.scope(each).kind else { return };
         let record = self.scope_mut(each);
         record.lanes_closed += 1;

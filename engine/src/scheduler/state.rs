@@ -14,6 +14,9 @@ use crate::plan::{Gate, Lanes, Plan, ScopeId, StepId};
 use crate::reason::Reason;
 use crate::retry::Tries;
 
+/// Who skips the downloads of a worker that does not answer, in the journal.
+pub(super) const POSTPONER: &str = "`on failure`";
+
 /// The state of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
@@ -41,6 +44,10 @@ pub struct State {
     pub(super) approved: BTreeSet<Gate>,
     /// The nodes that the run has taken out of service.
     pub(super) out_of_service: OutOfService,
+    /// The lanes of each `each`, in one queue for each of its pools.
+    pub(super) queues: BTreeMap<ScopeId, Vec<Queue>>,
+    /// The workers that did not answer during their downloads. They count as failed, and their later lanes come last.
+    pub(super) postponed: BTreeSet<String>,
     /// The changes so far that matter to later steps.
     pub(super) changes: Changes,
     /// The number of failed attempts of all steps since a step last succeeded or the run was resumed.
@@ -60,6 +67,13 @@ pub struct State {
     pub(super) pending: Vec<u32>,
     /// The number of steps that have ended. It gives each of them its place in that order.
     pub(super) ended: u32,
+}
+
+/// The lanes of a pool that have not ended.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Queue {
+    pub(super) waiting: BTreeSet<ScopeId>,
+    pub(super) open: BTreeSet<ScopeId>,
 }
 
 /// A hook that was started and has not let the run continue yet.
@@ -233,7 +247,14 @@ impl State {
         }
         let steps = vec![StepRecord::default(); plan.steps.len()];
         let scopes = vec![ScopeRecord::default(); plan.scopes.len()];
-        State { steps, scopes, pending, ..State::default() }
+        let queue =
+            |lanes: &[ScopeId]| Queue { waiting: lanes.iter().copied().collect(), ..Queue::default() };
+        let queues = |each: &Lanes| match each.pools.all.as_slice() {
+            [] => vec![queue(&each.lanes)],
+            pools => pools.iter().map(|pool| queue(&pool.lanes)).collect(),
+        };
+        let queues = plan.scope_ids().filter_map(|id| Some((id, queues(plan.lanes(id)?)))).collect();
+        State { steps, scopes, pending, queues, ..State::default() }
     }
 
     /// Returns the record of a step.
@@ -267,9 +288,15 @@ impl State {
         plan.step(step).node.as_ref().is_some_and(|node| self.excluded_nodes.contains(node))
     }
 
-    /// Returns the number of lanes that failed since the run was started or resumed.
-    pub(super) fn failed_lanes(&self) -> usize {
-        self.scopes.iter().filter(|scope| scope.failed).count()
+    /// Returns the number of lanes that failed since the run was started or resumed. A postponed worker counts once.
+    pub(super) fn failed_lanes(&self, plan: &Plan) -> usize {
+        let failed = plan.scope_ids().filter(|id| self.scope(*id).failed && !self.is_postponed(plan, *id));
+        failed.count() + self.postponed.len()
+    }
+
+    /// Returns whether a lane belongs to a worker that did not answer during its downloads.
+    pub(super) fn is_postponed(&self, plan: &Plan, lane: ScopeId) -> bool {
+        plan.node_of(lane).is_some_and(|node| self.postponed.contains(node))
     }
 
     /// Returns whether all predecessors of a vertex are done.

@@ -72,8 +72,14 @@ pub(crate) fn plan() -> Plan {
         allow: vec![("drain-first".into(), "it is empty".into())],
         span: Span { file: FileId(1), start: 3, end: 9 },
     };
-    let lanes =
-        Lanes { lanes: vec![ScopeId(0)], batches: vec![1, 3], canary: 1, soak: 5000, questions: vec![] };
+    let lanes = Lanes {
+        lanes: vec![ScopeId(0)],
+        batches: vec![1, 3],
+        canary: 1,
+        soak: 5000,
+        questions: vec![],
+        pools: Default::default(),
+    };
     let hook = Hook {
         on: HookSubject::Node,
         when: HookEvent::Done,

@@ -11,7 +11,7 @@ use dsl::value::Value;
 use engine::check::Check;
 use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
-use engine::plan::{self, Plan, ScopeId, ScopeKind, Step, StepId, Takes, Undo};
+use engine::plan::{self, Gate, Plan, ScopeId, ScopeKind, Step, StepId, Takes, Undo};
 use engine::scheduler::{Input, Operation, Scheduler};
 use runtime::driver::Windows;
 use runtime::journal::RunDir;
@@ -179,6 +179,10 @@ pub(crate) struct Estimate {
     pub(crate) scopes: HashMap<ScopeId, (u64, u64)>,
     /// The steps that change something, with the times at which they start.
     pub(crate) changes: Vec<(u64, StepId)>,
+    /// When each change ends.
+    pub(crate) ends: HashMap<StepId, u64>,
+    /// The gates that wait for their maintenance window, with the times at which they start to wait.
+    pub(crate) waits: Vec<(u64, Gate)>,
     /// When the first change starts that cannot be undone.
     pub(crate) no_return: Option<u64>,
     /// The steps with an unknown duration. They count as if they took no time.
@@ -205,6 +209,12 @@ impl Estimate {
             if matches!(plan.step(step).undo, Undo::OneWay(_)) {
                 self.no_return.get_or_insert(now);
             }
+        }
+        if let Event::StepDone { step, changed: true, .. } = event {
+            self.ends.insert(step, now);
+        }
+        if let Event::WindowAwaited { gate, .. } = event {
+            self.waits.push((now, gate));
         }
         let Event::ApprovalAsked { gate, .. } = event else { return None };
         Some(Input::Approval { gate, yes: true, by: String::new(), when: String::new(), why: String::new() })

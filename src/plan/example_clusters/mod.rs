@@ -203,8 +203,12 @@ fn plan_without_probes(
 ) -> Result<Plan, Vec<Diagnostic>> {
     let none = IndexMap::new();
     let mut nodes = example_nodes(inventory);
+    let mut value = |param: &dsl::program::Param| match param.role {
+        Some(dsl::program::ParamRole::Window) => "daily 00:00-24:00 UTC".to_string(),
+        Some(dsl::program::ParamRole::Failures) | None => example(&param.ty, &mut nodes, target),
+    };
     let given: IndexMap<String, GivenValue> = params::open(program, &none)
-        .map(|param| (param.name.clone(), GivenValue::set(example(&param.ty, &mut nodes, target))))
+        .map(|param| (param.name.clone(), GivenValue::set(value(param))))
         .collect();
     let values = params::resolve(program, &given, inventory).map_err(|_| Vec::new())?;
     let mut plan = plan::build(program, inventory, &values)?;

@@ -6,13 +6,12 @@ mod impact;
 mod markdown;
 mod timetable;
 mod verdict;
+mod windows;
 
-use std::collections::BTreeSet;
 use std::panic::resume_unwind;
 use std::thread;
 
 use dsl::diagnostic::Diagnostic;
-use dsl::window::Window;
 use engine::event::Failure;
 use engine::finding::Accepted;
 use engine::law::Law;
@@ -149,7 +148,7 @@ pub(crate) async fn print_findings(
 ) -> Verdict {
     let (console, plan) = (cli.console, &planned.plan);
     let unsendable = driver::unsendable(plan, &planned.session.secrets).await;
-    let verdict = Verdict::of_plan(planned, &unsendable);
+    let verdict = Verdict::of_plan(planned, &unsendable).with_windows(cli, args, &request.program, planned);
     print_notes(console, request, planned);
     print_risks(console, planned, &unsendable);
     let broken = planned.violations.iter().map(|violation| laws::diagnostic(plan, violation));
@@ -157,7 +156,7 @@ pub(crate) async fn print_findings(
     print_blockers(cli, planned, command, args);
     if !verdict.is_blocked() {
         print_failures(console, planned, "fails now", &planned.fails_now);
-        print_windows(console, request, planned);
+        print_windows(console, request, planned, &verdict);
     }
     let has_checks = plan.steps.iter().any(|step| step.preflight);
     let comes_later = command != "plan" && only_checks(plan);
@@ -277,23 +276,13 @@ fn print_failures(console: Console, planned: &Planned, mark: &str, failures: &[(
     }
 }
 
-/// Prints the state of each maintenance window, and that steps with changes wait for it.
-fn print_windows(console: Console, request: &RunRequest, planned: &Planned) {
-    let wall = i64::try_from(planned.session.ports.clock.wall().as_secs()).unwrap_or(i64::MAX);
-    let texts: BTreeSet<String> = planned.plan.needed_windows().into_values().collect();
-    for text in texts {
-        let Ok(window) = Window::parse(&text) else { continue };
-        let standing = window.at(wall);
-        if standing.until == i64::MAX {
-            continue; // the window is always open
-        }
-        let (word, what) = match standing.open {
-            true => ("closes", "steps that have not started by then wait until it opens again"),
-            false => ("opens", "steps with changes wait until then; to start now, remove the `window`"),
-        };
-        let simulated = if request.environment.is_real() { "" } else { ", in simulated time" };
-        let (text, until) = (one_line(&text), window.local_time(standing.until));
-        console.say(&format!("{YELLOW}note{RESET}: the window {text} {word} {until}{simulated}: {what}"));
+/// Prints the state of each maintenance window, and whether the changes fit.
+fn print_windows(console: Console, request: &RunRequest, planned: &Planned, verdict: &Verdict) {
+    for note in windows::notes(planned, request.environment.is_real()) {
+        console.say(&format!("{YELLOW}note{RESET}: {}", one_line(&note)));
+    }
+    if let Some(windows::Overrun { window, text, .. }) = &verdict.overrun {
+        console.alarm(&format!("{RED}does not fit{RESET}: window {}: {text}", one_line(window)));
     }
 }
 

@@ -1,5 +1,6 @@
-//! The verdict of the checks before a run: ready, ready with warnings, or not ready.
+//! The verdict of the checks before a run: ready, ready with warnings, does not fit, or not ready.
 
+use dsl::program::Program;
 use engine::event::Failure;
 use engine::law::Violation;
 use engine::plan::{Plan, Step, StepId};
@@ -7,6 +8,9 @@ use indexmap::IndexSet;
 use stdlib::inventory::UnreachableNode;
 
 use super::drains;
+use super::windows::{self, Overrun};
+use crate::cli::args::RunArgs;
+use crate::cli::config::Cli;
 use crate::cli::console::{GREEN, RED, RESET, YELLOW};
 use crate::cli::escape::one_line;
 use crate::plan::laws;
@@ -33,6 +37,8 @@ pub(crate) struct Verdict {
     pub(crate) warnings: Vec<Reason>,
     /// How many of the warnings are about checks that fail now, and run again after a change. These come first.
     pub(crate) fails_now: usize,
+    /// The window that is too short for the changes. It does not forbid the run, because some runs use several nights on purpose.
+    pub(crate) overrun: Option<Overrun>,
 }
 
 impl Verdict {
@@ -63,6 +69,20 @@ impl Verdict {
         verdict
     }
 
+    /// Adds whether the changes of a run that starts now fit into its maintenance windows.
+    pub(crate) fn with_windows(
+        mut self,
+        cli: &Cli,
+        args: &RunArgs,
+        program: &Program,
+        planned: &Planned,
+    ) -> Verdict {
+        self.overrun = windows::overrun(cli, args, program, planned);
+        let warning = |overrun: &Overrun| reason(format!("window {}", overrun.window), &overrun.text);
+        self.warnings.extend(self.overrun.as_ref().map(warning));
+        self
+    }
+
     /// Returns the verdict of a run that only checks.
     pub(crate) fn of_run(plan: &Plan, run: &RunSummary) -> Verdict {
         let failures = run.failures().into_iter();
@@ -70,7 +90,7 @@ impl Verdict {
         Verdict {
             blockers: failures.map(|(id, failed)| reason(name(plan, id), &failed.failure.message)).collect(),
             warnings: warnings(plan, outcomes),
-            fails_now: 0,
+            ..Verdict::default()
         }
     }
 
@@ -83,6 +103,8 @@ impl Verdict {
     pub(crate) fn word(&self) -> &'static str {
         match (self.blockers.is_empty(), self.warnings.is_empty()) {
             (false, _) => "not_ready",
+            // Programs that were written for released playbooks know only the other three words.
+            (true, _) if self.overrun.as_ref().is_some_and(|overrun| overrun.is_parameter) => "does_not_fit",
             (true, false) => "ready_with_warnings",
             (true, true) => "ready",
         }
@@ -90,9 +112,10 @@ impl Verdict {
 
     /// Returns the verdict for people.
     pub(crate) fn text(&self) -> String {
-        match !self.is_blocked() && self.fails_now > 0 {
-            true => "not ready now, but checked again during the run".to_string(),
-            false => self.word().replace('_', " "),
+        match (self.is_blocked(), &self.overrun, self.fails_now) {
+            (false, Some(_), _) => "does not fit".to_string(),
+            (false, None, 1..) => "not ready now, but checked again during the run".to_string(),
+            (true, ..) | (false, None, 0) => self.word().replace('_', " "),
         }
     }
 
@@ -100,6 +123,7 @@ impl Verdict {
     pub(crate) fn line(&self) -> String {
         let (color, reasons) = match (self.is_blocked(), self.fails_now, self.warnings.is_empty()) {
             (true, _, _) => (RED, &self.blockers[..]),
+            (false, ..) if self.overrun.is_some() => (RED, &self.warnings[self.warnings.len() - 1..]),
             (false, 0, true) => (GREEN, &self.warnings[..]),
             (false, 0, false) => (YELLOW, &self.warnings[..]),
             (false, failing, _) => (YELLOW, &self.warnings[..failing]),
@@ -149,7 +173,8 @@ mod tests {
     #[test]
     fn a_verdict_is_one_of_three_and_names_the_checks() {
         let verdict = |blockers: &[&str], warnings: &[&str], fails_now: usize| {
-            let verdict = Verdict { blockers: of(blockers), warnings: of(warnings), fails_now };
+            let verdict =
+                Verdict { blockers: of(blockers), warnings: of(warnings), fails_now, overrun: None };
             let line =
                 [RED, YELLOW, GREEN, RESET].iter().fold(verdict.line(), |line, code| line.replace(code, ""));
             (verdict.word(), line)

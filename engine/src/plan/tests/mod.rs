@@ -296,6 +296,7 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
         default: None,
         doc: "the version to reach".into(),
         span: span(0),
+        role: None,
     };
     Program {
         title: "Upgrade".into(),

@@ -4,7 +4,7 @@ use super::*;
 use crate::plan::{Gate, Work, digest, forecast, show};
 
 fn in_window(text: &str) -> Policy {
-    Policy { window: Some(text.into()), ..Policy::default() }
+    Policy { window: Some(dsl::program::WindowPolicy::Text(text.into())), ..Policy::default() }
 }
 
 /// Returns the windows that the run waits for, by the key of their gate.

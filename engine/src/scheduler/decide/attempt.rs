@@ -166,13 +166,16 @@ impl Scheduler {
         }
     }
 
-    fn step_failed(&mut self, now: u64, step: StepId, attempt: u32, failure: Failure) {
+    /// Lets a step fail for good, and does what `on failure` says.
+    pub(super) fn step_failed(&mut self, now: u64, step: StepId, attempt: u32, failure: Failure) {
         let plan = self.plan.clone();
         let key = &plan.step(step).key;
         let reason = format!("`{key}` failed: {}", failure.message);
         self.run.reason.clone_from(&reason);
+        // A missing image or a broken mirror would also break the node later.
+        let may_be_lost = failure.class != Class::Final && !failure.is_busy();
         self.emit(now, Event::StepFailed { step, attempt, failure });
-        if self.state.mode != Mode::Going {
+        if self.state.mode != Mode::Going || self.run.finishing.is_some() {
             return;
         }
         let by = format!("the failure of `{key}`");
@@ -186,15 +189,18 @@ impl Scheduler {
             OnFailure::Abort => AfterStop::Abort,
             OnFailure::Continue(_) if !is_in_lane => AfterStop::Pause(reason),
             OnFailure::Continue(budget) => {
-                let failed = self.state.failed_lanes();
+                let failed = self.state.failed_lanes(&plan);
                 if failed <= *budget as usize {
+                    if may_be_lost {
+                        self.postpone_worker(now, step);
+                    }
                     return;
                 }
                 let lanes = format!("{failed} lanes have failed, the playbook allows {budget}");
                 AfterStop::Pause(format!("{reason}; {lanes}"))
             }
         };
-        self.stop(now, by, String::new(), then);
+        self.stop_after_failure(now, by, then);
     }
 
     pub(super) fn tick(&mut self, now: u64) {

@@ -3,13 +3,15 @@
 //! their nodes, and starts them again after the lane of the first one.
 //!
 //! A drain only gives way to one that comes earlier in the plan or cannot give way itself, so the run always makes progress.
+//!
+//! In a run that stops, a drain also fails early if it waits only for nodes that do not come back.
 
 use std::collections::{BTreeMap, HashMap};
 
 use petgraph::algo::tarjan_scc;
 use petgraph::graph::DiGraph;
 
-use crate::event::Event;
+use crate::event::{Event, Failure};
 use crate::law;
 use crate::plan::{StepId, Undo, Vertex};
 use crate::scheduler::{Mode, Operation, Scheduler, StepState};
@@ -48,6 +50,33 @@ impl Scheduler {
             for steps in self.deadlocks(now) {
                 self.end_deadlock(now, &steps);
             }
+            if self.state.mode == Mode::Stopping || self.run.finishing.is_some() {
+                self.fail_hopeless_drains(now);
+            }
+        }
+    }
+
+    /// Fails and undoes the drains that wait only for nodes that stay out of service. They would otherwise use their whole timeout.
+    fn fail_hopeless_drains(&mut self, now: u64) {
+        let blocked = &self.run.deadlocks.blocked;
+        // The node of another blocked drain comes back when that drain gives way or fails.
+        let may_return = |node: &String, step: StepId| match self.draining_step(node) {
+            Some(other) if blocked.contains_key(&other) => other > step,
+            _ => self.lanes_to_finish().any(|lane| self.plan.node_of(lane) == Some(node)),
+        };
+        let is_hopeless = |(step, (since, by)): &(&StepId, &(u64, Vec<String>))| {
+            now.saturating_sub(*since) >= MIN_BLOCKED && !by.iter().any(|node| may_return(node, **step))
+        };
+        let hopeless: Vec<StepId> = blocked.iter().filter(is_hopeless).map(|(step, _)| *step).collect();
+        for step in hopeless {
+            let record = self.state.step(step);
+            let failure =
+                Failure::last("the run stops, and the drain cannot succeed").waiting_for(&record.reason);
+            let attempt = record.attempt;
+            self.clear_timeout(step);
+            self.operations.push_back(Operation::Cancel(step, attempt));
+            self.step_failed(now, step, attempt, failure);
+            self.undo_failed_step(now, step);
         }
     }
 

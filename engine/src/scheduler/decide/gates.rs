@@ -138,13 +138,17 @@ impl Scheduler {
     /// Returns whether some work waits for a maintenance window and can start when it opens.
     pub fn awaits_a_window(&self) -> bool {
         // A waiting lane may have lost its place: failed lanes keep theirs, and the batch size may have
-        // become smaller.
+        // become smaller. With pools, another lane may have become the next one.
+        let is_next = |each: ScopeId, lane: ScopeId| {
+            let in_order = self.plan.lanes(each).filter(|lanes| lanes.questions.is_empty());
+            self.has_place(each) && in_order.is_none_or(|lanes| self.next_in_order(each, lanes) == Some(lane))
+        };
         let may_start = |gate: &Gate| match *gate {
             Gate::Step(id) => !self.is_out_of_service(self.plan.step(id).scope),
             Gate::Scope(id) => {
-                !self.is_out_of_service(id) && self.plan.each_of(id).is_none_or(|each| self.has_place(each))
+                !self.is_out_of_service(id) && self.plan.each_of(id).is_none_or(|each| is_next(each, id))
             }
         };
-        self.is_going() && self.state.awaited_windows.keys().any(may_start)
+        self.is_going() && self.run.finishing.is_none() && self.state.awaited_windows.keys().any(may_start)
     }
 }

@@ -214,7 +214,10 @@ impl Scheduler {
 
     /// Starts nothing new. When no step is running any more, `then` follows.
     pub(super) fn stop(&mut self, now: u64, by: String, why: String, then: AfterStop) {
-        self.run.after_stop = then;
+        // A failure stays the reason of the pause, also if an interrupt or a law ends the work on the other nodes.
+        if self.run.finishing.take().is_none() || !matches!(then, AfterStop::Pause(_)) {
+            self.run.after_stop = then;
+        }
         let (undos, holds_undos) = (&self.run.undos, self.holds_undos());
         self.run.timers.retain(|timer| match timer {
             Timer::Slow(_) | Timer::Timeout(_) => true,

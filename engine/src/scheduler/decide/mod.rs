@@ -5,6 +5,7 @@ mod checks;
 mod cleanup;
 mod deadlocks;
 mod drains;
+mod failures;
 mod gates;
 mod hooks;
 mod laws;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 pub use self::cleanup::CLEANUP_TIMEOUT;
 use self::deadlocks::Deadlocks;
 use self::drains::Drains;
+use self::failures::Finishing;
 pub(super) use self::gates::WindowState;
 use self::laws::ClusterWatch;
 use self::lifecycle::AfterStop;
@@ -57,6 +59,8 @@ pub(super) struct ActiveRun {
     /// The number of interrupts (Ctrl-C).
     interrupts: u32,
     after_stop: AfterStop,
+    /// Set after a failure, while the run finishes the other nodes that it has started.
+    finishing: Option<Finishing>,
     /// The outcome of the run. It is set while the last hooks are still running.
     ending: Option<Outcome>,
     /// The reason why the run pauses or rolls back, as passed to hooks.
@@ -129,6 +133,9 @@ impl Scheduler {
         if let Some(outcome) = self.run.ending {
             return self.finish(now, outcome);
         }
+        if self.run.finishing.is_some() && (self.lanes_to_finish().next().is_none() || !self.waits()) {
+            self.end_finishing(now);
+        }
         let running = self.state.running - self.run.abandoned.len();
         match self.state.mode {
             // kup may have ended after the last scope closed, but before the run was finished. A check that is repeated can
@@ -136,25 +143,25 @@ impl Scheduler {
             Mode::Going if self.state.scope(ScopeId(0)).closed && self.state.repeated_checks.is_empty() => {
                 self.finish(now, Outcome::Done);
             }
-            Mode::Going => {
-                let waits = running > 0
-                    || self.state.backing_off > 0
-                    || !self.run.undos.is_empty()
-                    || self.run.timers.next().is_some()
-                    || self.awaits_approval()
-                    || self.awaits_a_window()
-                    || self.awaits_an_answer()
-                    || self.has_running_hooks(true);
-                if !waits {
-                    self.pause(now, self.why_nothing_can_start());
-                }
-            }
+            Mode::Going if !self.waits() => self.pause(now, self.why_nothing_can_start()),
             Mode::Stopping if running == 0 && !self.awaits_undo() && !self.awaits_failure_hooks() => {
                 self.stopped(now);
             }
             Mode::RollingBack => self.undo_next(now),
-            Mode::Stopping | Mode::Paused | Mode::Finished(_) => {}
+            Mode::Going | Mode::Stopping | Mode::Paused | Mode::Finished(_) => {}
         }
+    }
+
+    /// Returns whether a run that goes forward waits for something that can let it continue.
+    fn waits(&self) -> bool {
+        self.state.running > self.run.abandoned.len()
+            || self.state.backing_off > 0
+            || !self.run.undos.is_empty()
+            || self.run.timers.next().is_some()
+            || self.awaits_approval()
+            || self.awaits_a_window()
+            || self.awaits_an_answer()
+            || self.has_running_hooks(true)
     }
 
     /// Returns whether the run is in progress and goes forward.

@@ -11,7 +11,11 @@ use crate::scheduler::timers::Timer;
 impl Scheduler {
     /// Handles a vertex whose predecessors are all done.
     pub(super) fn reach(&mut self, now: u64, vertex: Vertex) {
-        if self.must_await_hook(vertex) {
+        let scope = match vertex {
+            Vertex::Open(id) | Vertex::Close(id) => id,
+            Vertex::Step(id) => self.plan.step(id).scope,
+        };
+        if self.is_held_back(scope) || self.must_await_hook(vertex) {
             return;
         }
         match vertex {
@@ -118,7 +122,7 @@ impl Scheduler {
     pub(super) fn open_lanes(&mut self, now: u64, id: ScopeId) {
         let plan = self.plan.clone();
         let ScopeKind::Each(lanes) = &plan.scope(id).kind else { return };
-        if self.is_out_of_service(id) {
+        if self.is_out_of_service(id) || self.is_held_back(id) {
             return;
         }
         // Lanes whose steps are all skipped open at once.

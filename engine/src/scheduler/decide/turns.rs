@@ -1,9 +1,10 @@
-//! Chooses the next lane of an `each` with `order by TASK(node) last`. The run asks again before each lane, because the
-//! answers change. They are not in the journal, so a resumed run asks again, too.
+//! Chooses the next lane of an `each`: the first one whose pool has room. With `order by TASK(node) last`, the run asks again
+//! before each lane, because the answers change. They are not in the journal, so a resumed run asks again, too.
 
 use super::lifecycle::AfterStop;
 use crate::event::Failure;
 use crate::plan::{Lanes, ScopeId};
+use crate::scheduler::state::Queue;
 use crate::scheduler::{Operation, Scheduler};
 
 /// The known state of the turn of a lane.
@@ -18,18 +19,21 @@ pub(super) enum Turn {
 }
 
 impl Scheduler {
-    /// Returns the lane of an `each` that opens next, or `None` if the run has to wait for an answer first. Without
-    /// `asks`, the order does not matter.
+    /// Returns the lane of an `each` that opens next, or `None` if the run has to wait for an answer or for room in a pool.
+    /// Without `asks`, the order and the pools do not matter.
     pub(super) fn next_lane(&mut self, id: ScopeId, lanes: &Lanes, asks: bool) -> Option<ScopeId> {
+        if !asks {
+            return self.state.queues[&id].iter().filter_map(|queue| queue.waiting.first()).min().copied();
+        }
         if lanes.questions.is_empty() {
-            return lanes.lanes.get(self.state.scope(id).lanes_opened).copied();
+            return self.next_in_order(id, lanes);
         }
         let is_waiting = |lane: &ScopeId| !self.state.scope(*lane).opened;
         let rest: Vec<ScopeId> = lanes.lanes.iter().copied().filter(is_waiting).collect();
         let is_excluded = |node: &str| self.state.excluded_nodes.iter().any(|other| other == node);
         let mut next = rest.first().copied();
         // The only lane that is left needs no question.
-        for lane in rest.iter().copied().filter(|_| asks && rest.len() > 1) {
+        for lane in rest.iter().copied().filter(|_| rest.len() > 1) {
             match self.run.turns.get(&lane).copied() {
                 Some(Turn::Last) => continue,
                 Some(Turn::Asked) => return None,
@@ -46,7 +50,34 @@ impl Scheduler {
             break;
         }
         self.forget_answers(id);
-        next
+        next.filter(|lane| {
+            self.pools(id, lanes).any(|(queue, has_room)| has_room && queue.waiting.contains(lane))
+        })
+    }
+
+    /// Returns the queue of each pool, and whether the pool has room for another lane.
+    fn pools<'s>(&'s self, id: ScopeId, lanes: &'s Lanes) -> impl Iterator<Item = (&'s Queue, bool)> {
+        let batch = self.state.scope(id).batch;
+        self.state.queues[&id].iter().enumerate().map(move |(at, queue)| {
+            let limit = lanes.pools.all.get(at).and_then(|pool| pool.batches.get(batch));
+            (queue, limit.is_none_or(|limit| queue.open.len() < *limit))
+        })
+    }
+
+    /// Returns the first lane whose pool has room. It never passes a canary, or a lane that `order by` puts before it.
+    pub(super) fn next_in_order(&self, id: ScopeId, lanes: &Lanes) -> Option<ScopeId> {
+        let is_late = |lane: &ScopeId| self.state.is_postponed(&self.plan, *lane);
+        let head = |(queue, has_room): (&Queue, bool)| {
+            let lane = queue.waiting.iter().find(|lane| !is_late(lane)).or(queue.waiting.first())?;
+            Some((is_late(lane), *lane, has_room))
+        };
+        let rank = |lane: ScopeId| match self.state.scope(id).lanes_opened < lanes.canary {
+            true => lane.0 as usize,
+            false => lanes.pools.barriers.partition_point(|barrier| *barrier <= lane),
+        };
+        let heads = self.pools(id, lanes).filter_map(head);
+        let best = heads.min_by_key(|(is_late, lane, has_room)| (*is_late, rank(*lane), !has_room, *lane));
+        best.filter(|(.., has_room)| *has_room).map(|(_, lane, _)| lane)
     }
 
     /// Forgets the answers about the lanes of an `each`, because they are too old for the lane after the next one.

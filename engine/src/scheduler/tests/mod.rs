@@ -4,6 +4,7 @@ mod approvals;
 mod checks;
 mod cleanup;
 mod deadlocks;
+mod failures;
 mod hooks;
 mod laws;
 mod operator;
@@ -124,7 +125,14 @@ impl Builder {
             }
             Element::Each(lanes, batches, canary, soak) => {
                 let (batches, questions) = (batches.clone(), vec![]);
-                let none = Lanes { lanes: vec![], batches, canary: *canary, soak: *soak, questions };
+                let none = Lanes {
+                    lanes: vec![],
+                    batches,
+                    canary: *canary,
+                    soak: *soak,
+                    questions,
+                    pools: Default::default(),
+                };
                 let each = self.scope(ScopeKind::Each(none), base.clone(), Some(scope));
                 let mut ids = Vec::new();
                 let (open, close) = (self.plan.scope(each).open, self.plan.scope(each).close);

@@ -32,12 +32,14 @@ pub(super) async fn causes(
     let params = ListParams::default().labels_from(&selector);
     let pods = api::list("list the pods of a disruption budget", &pods, params).await.ok()?;
     let nodes = cordoned_for(kube, drained, &pods).await.unwrap_or_default();
-    match on_failed_node(kube, &pods).await {
-        Some(causes) => Some((causes, nodes)),
-        None => {
-            Some((on_sick_pod(kube, &pods, &nodes).await.unwrap_or_else(|| on_numbers(budget, &pods)), nodes))
-        }
+    // If only a person can help, the drain names its own node. A run that stops does not wait for it.
+    let only_own = || vec![drained.to_string()];
+    if let Some(causes) = on_failed_node(kube, &pods).await {
+        return Some((causes, if nodes.is_empty() { only_own() } else { nodes }));
     }
+    let causes = on_sick_pod(kube, &pods, &nodes).await.unwrap_or_else(|| on_numbers(budget, &pods));
+    let allows_none = budget.status.as_ref().is_some_and(|all| all.desired_healthy >= all.expected_pods);
+    Some((causes, if allows_none { only_own() } else { nodes }))
 }
 
 /// Returns the pod that cannot be replaced because its node has failed, and what helps. Kubernetes deletes the pods of such a node

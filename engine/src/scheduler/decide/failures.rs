@@ -1,0 +1,80 @@
+//! Limits the damage of one failed node. Before the run pauses, it finishes the other nodes that it has started, so that they
+//! do not stay cordoned. If the playbook allows failures, a worker that does not answer during its downloads comes last.
+
+use std::collections::BTreeSet;
+
+use super::lifecycle::AfterStop;
+use crate::law;
+use crate::plan::{ScopeId, StepId};
+use crate::scheduler::Scheduler;
+use crate::scheduler::state::POSTPONER;
+
+/// A run that only finishes some nodes, and then pauses.
+#[derive(Clone, Debug)]
+pub(super) struct Finishing {
+    /// The failure that stops the run.
+    by: String,
+    /// The lanes that drain their node, and were open at the time of the failure.
+    lanes: BTreeSet<ScopeId>,
+}
+
+impl Scheduler {
+    /// Stops the run after a failure. A rollback and an abort do not wait for other nodes.
+    pub(super) fn stop_after_failure(&mut self, now: u64, by: String, then: AfterStop) {
+        let drains = self.plan.steps.iter().filter(|step| step.changes() && law::kept_out(step).is_some());
+        let lanes = drains
+            .filter_map(|step| self.plan.around(step.scope).find(|id| self.plan.node_of(*id).is_some()));
+        let lanes: BTreeSet<ScopeId> = lanes.filter(|lane| self.state.scope(*lane).opened).collect();
+        if !matches!(then, AfterStop::Pause(_)) || !lanes.iter().any(|lane| self.is_under_way(*lane)) {
+            return self.stop(now, by, String::new(), then);
+        }
+        let lanes = lanes.into_iter().filter(|lane| !self.state.scope(*lane).closed).collect();
+        (self.run.after_stop, self.run.finishing) = (then, Some(Finishing { by, lanes }));
+    }
+
+    /// Returns whether an open lane has neither ended nor failed.
+    fn is_under_way(&self, lane: ScopeId) -> bool {
+        !self.state.scope(lane).closed && !self.is_out_of_service(lane)
+    }
+
+    /// Returns the lanes that the run still finishes before it pauses.
+    pub(super) fn lanes_to_finish(&self) -> impl Iterator<Item = ScopeId> {
+        let lanes = self.run.finishing.iter().flat_map(|finishing| &finishing.lanes);
+        lanes.copied().filter(|lane| self.is_under_way(*lane))
+    }
+
+    /// Returns whether nothing may start in a scope, because the run only finishes other nodes.
+    pub(super) fn is_held_back(&self, scope: ScopeId) -> bool {
+        let is_outside =
+            |finishing: &Finishing| !self.plan.around(scope).any(|id| finishing.lanes.contains(&id));
+        self.run.finishing.as_ref().is_some_and(is_outside)
+    }
+
+    /// Stops a run that has finished its nodes as far as it can.
+    pub(super) fn end_finishing(&mut self, now: u64) {
+        if let Some(Finishing { by, .. }) = self.run.finishing.take() {
+            let then = std::mem::take(&mut self.run.after_stop);
+            self.stop(now, by, String::new(), then);
+        }
+    }
+
+    /// Skips the downloads of a worker after one of them has failed, so that the next stage can start. The steps that upgrade
+    /// the worker download what they need. Does nothing if the lane of the step does more than downloads.
+    pub(super) fn postpone_worker(&mut self, now: u64, step: StepId) {
+        let plan = self.plan.clone();
+        let is_worker = |node: &&str| self.guard.as_ref().is_some_and(|guard| !guard.is_server(node));
+        let Some(node) = plan.step(step).node.as_deref().filter(is_worker) else { return };
+        let lane = plan.lane_of(plan.step(step).scope);
+        let steps: Vec<StepId> = plan.ids().filter(|id| plan.lane_of(plan.step(*id).scope) == lane).collect();
+        if steps.iter().all(|id| plan.step(*id).only_downloads()) {
+            for id in steps {
+                self.skip(
+                    now,
+                    id,
+                    POSTPONER.to_string(),
+                    format!("{node} does not answer, so it comes last"),
+                );
+            }
+        }
+    }
+}
