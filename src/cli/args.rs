@@ -106,6 +106,15 @@ pub(crate) enum Command {
     New(NewArgs),
     /// Checks playbooks for mistakes, without a cluster.
     Check(CheckArgs),
+    /// Finds removed APIs in manifests, without a cluster; exits with 4 if there are any.
+    CheckApis {
+        /// Files or folders with YAML or JSON; `-` is stdin.
+        #[arg(required = true, value_name = "PATH")]
+        paths: Vec<PathBuf>,
+        /// The release that must serve the APIs, e.g. v1.36 [default: the newest one that kup knows].
+        #[arg(long, visible_alias = "target", value_name = "VERSION")]
+        to: Option<String>,
+    },
     /// Formats playbooks.
     Fmt {
         /// Playbooks or folders; `-` formats stdin to stdout.

@@ -201,6 +201,7 @@ impl Environment {
         must_be_same_machines(&ports, saved, undoes).await?;
         match stdlib::sudo::nodes_without_root(&ports, &saved.stored.plan, &saved.stored.inventory).await {
             closed if closed.is_empty() => Ok(ports),
+            _ if sudo::asks_again(cli.console) => Box::pin(self.reconnect(cli, saved, inputs)).await,
             closed => Err(sudo::error(cli.console, closed)),
         }
     }

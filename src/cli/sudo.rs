@@ -1,7 +1,10 @@
 //! Reads the sudo passwords for the nodes, and reports before a run if one is missing. Passwords are kept
 //! only in memory.
 
+use std::sync::{Mutex, PoisonError};
+
 use dsl::value::Secret;
+use indexmap::IndexMap;
 use runtime::live::{LocalSecrets, Passwords};
 use runtime::secret::SecretSource;
 use stdlib::sudo::NodeWithoutRoot;
@@ -11,6 +14,12 @@ use crate::cli::console::Console;
 use crate::cli::error::Error;
 use crate::cli::escape::shell_word;
 use crate::cli::exit::Exit;
+
+/// How many wrong passwords a user may type, as in sudo. More of them can lock the account.
+const MAX_TRIES: usize = 3;
+
+/// The passwords that the user has typed, so that kup can see later which of them were wrong.
+static TYPED: Mutex<Vec<Passwords>> = Mutex::new(Vec::new());
 
 /// The ssh name of a node with a separate password, and the location of this password.
 pub(crate) type NodePassword = (String, Secret);
@@ -38,7 +47,21 @@ pub(crate) async fn passwords(cli: &Cli, of_nodes: &[NodePassword]) -> Result<Pa
     for (ssh, secret) in of_nodes {
         passwords.insert(ssh, read(secret, &format!(" on {ssh}")).await?);
     }
+    if cli.global.ask_sudo_password {
+        TYPED.lock().unwrap_or_else(PoisonError::into_inner).push(passwords.clone());
+    }
     Ok(passwords)
+}
+
+/// Returns whether kup should connect and ask again, because the typed password was wrong. Tells the user about it.
+pub(crate) fn asks_again(console: Console) -> bool {
+    let typed = TYPED.lock().unwrap_or_else(PoisonError::into_inner);
+    let wrong = typed.iter().rev().take_while(|passwords| passwords.is_wrong()).count();
+    let again = (1..MAX_TRIES).contains(&wrong);
+    if again {
+        console.alarm("sudo refused the password, try again");
+    }
+    again
 }
 
 fn ask(console: Console) -> Result<String, Error> {
@@ -56,10 +79,14 @@ fn ask(console: Console) -> Result<String, Error> {
 /// missing password.
 pub(crate) fn error(console: Console, closed: Vec<NodeWithoutRoot>) -> Error {
     let (asking, others): (Vec<_>, Vec<_>) = closed.into_iter().partition(|closed| closed.asks);
+    let mut reasons: IndexMap<(String, &str), Vec<&str>> = IndexMap::new();
     for NodeWithoutRoot { node, failure, .. } in &others {
         // An unknown failure has no hint, so print its output.
         let said = if failure.hint.is_empty() { format!(": {}", failure.output) } else { String::new() };
-        console.error(&Error::environment(format!("{node}: {}{said}", failure.message)).hint(&failure.hint));
+        reasons.entry((format!("{}{said}", failure.message), &failure.hint)).or_default().push(node);
+    }
+    for ((reason, hint), nodes) in reasons {
+        console.error(&Error::environment(format!("{}: {reason}", nodes.join(", "))).hint(hint));
     }
     if asking.is_empty() {
         return Error::printed(Exit::Environment);

@@ -4,6 +4,7 @@ mod add;
 mod approve;
 mod capture;
 mod check;
+mod check_apis;
 mod completion;
 mod control;
 mod doc;
@@ -42,6 +43,7 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {
         Command::Upgrade(args) => upgrade::upgrade(cli, args),
         Command::Hosts(args) => hosts::hosts(cli, &args),
         Command::Check(args) => check::check(cli.console, &args),
+        Command::CheckApis { paths, to } => check_apis::check_apis(cli.console, &paths, to.as_deref()),
         Command::Fmt { paths, check } => fmt::fmt(cli.console, &paths, check),
         Command::New(args) => new::new(cli, &args),
         Command::Add { source, name } => add::add(cli.console, &source, name.as_deref()),

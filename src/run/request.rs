@@ -76,8 +76,13 @@ impl RunRequest {
     /// Makes the plan, and rehearses it. This must be called inside the runtime of the environment.
     pub(crate) async fn plan(&self, cli: &Cli) -> Result<Planned, Error> {
         let given = self.values(cli.console)?;
-        let ports = self.environment.connect(cli).await?;
-        let planned = self.plan_with(&ports, &given).await;
+        let planned = loop {
+            let ports = self.environment.connect(cli).await?;
+            match self.plan_with(&ports, &given).await {
+                Err(Refusal::Sudo(_)) if sudo::asks_again(cli.console) => {}
+                planned => break planned,
+            }
+        };
         let mut planned = planned.map_err(|refusal| self.error(cli.console, refusal))?;
         if let Some(simulation) = self.environment.simulation() {
             simulation.warn_of_unused_answers(cli.console, &planned.plan);

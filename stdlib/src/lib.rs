@@ -35,7 +35,7 @@ pub mod sudo;
 pub mod tables;
 mod verb;
 
-pub use preflight::{is_addon, may_take, selects};
+pub use preflight::{check_apis, is_addon, may_take, selects};
 
 #[cfg(test)]
 mod testing;

@@ -173,3 +173,15 @@ stage s {
     let ran = kup.run("run os.kup --sim mixed.toml --yes --json").exits(0);
     assert_eq!(changes(&ran).len(), 5, "one for each worker with updates");
 }
+
+#[test]
+fn a_pod_that_a_drain_refuses_blocks_the_plan() {
+    let plan = |options: &str| Kup::new().run(&format!("plan std/os-patch --sim 1+2@v1.33.4 {options}"));
+    plan("--fault F28@w1")
+        .exits(4)
+        .says("preflight: not ready: check evictions")
+        .says("--set emptydir=delete");
+    plan("--fault F28@w1 --set emptydir=delete --set unmanaged=delete").exits(0);
+    // The playbook drains no control plane node.
+    plan("--fault F28@cp1").exits(0);
+}

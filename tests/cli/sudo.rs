@@ -121,3 +121,26 @@ fn a_run_with_a_sudo_password_can_be_resumed() {
     ran.says("kup resume --yes --ssh-config ssh/config --ask-sudo-password");
     kup.run("resume --yes --ssh-config ssh/config --sudo-password env(SUDO)").exits(0).says("done: 1 change");
 }
+
+#[test]
+fn kup_asks_again_after_a_wrong_sudo_password_but_only_twice() {
+    let text = "playbook \"x\"\nstage s { each node in nodes { run command \"test -f HERE/ready\" unless=\"false\" } }\n";
+    let kup = with_playbook(kup(), "wait.kup", text);
+    let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS)]) else { return };
+    let typed = |command: &str, passwords: &[&str], exit: &str| {
+        let terminal = Terminal::open(&kup, (100, 50), &format!("kup {command} --ask-sudo-password"))?;
+        let (prompt, mut screen) = ("password for sudo on the nodes:", String::new());
+        for password in passwords {
+            terminal.shows(&format!("{screen}{prompt}"));
+            terminal.types(password);
+            screen += &format!("{prompt}\nsudo refused the password, try again\n");
+        }
+        Some(terminal.shows(exit))
+    };
+    let run = format!("run wait.kup --yes {OPTIONS}");
+    let Some(screen) = typed(&run, &["bad1", "bad2", "bad3"], "exit 8") else { return };
+    assert!(screen.contains("Start the command again") && !screen.contains("bad"), "{screen}");
+    typed(&run, &["bad1", PASSWORD], "exit 3");
+    fs::write(kup.path("ready"), "").unwrap();
+    typed("resume --yes --ssh-config ssh/config", &["bad1", PASSWORD], "exit 0");
+}

@@ -69,8 +69,10 @@ fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {
             }
         }
         // These checks send the same requests as others, or none.
-        let text = "use std/kubeadm, std/os\nplaybook \"p\"\nstage s {\n  check way back to=v1.34.4\n  \
+        let text = "use std/kubeadm, std/os, std/preflight, std/validate\nplaybook \"p\"\nstage s {\n  check way back to=v1.34.4\n  \
                     check os script file=\"patch.sh\"\n  \
+                    check evictions\n  check drains to=v1.34.4\n  check requests\n  check events\n  \
+                    check apis manifests=\"workloads.yaml\" to=v1.34.4\n  check addresses url=[]\n  \
                     check containerd release=\"2.1.4\" package=\"containerd.io\"\n}\n";
         let all = perform::perform(&ports, files().path(), text, &[]).await;
         verbs.extend(all.into_iter().map(|step| step.verb));

@@ -37,7 +37,7 @@ fn through(sshd: &Sshd, key: &str) {
 
 #[tokio::test]
 async fn nodes_are_reached_through_a_bastion_that_turns_away_whom_it_has_no_room_for() {
-    let Some(sshd) = Sshd::with(&["MaxStartups=5:100:5"]) else { return };
+    let Some(sshd) = Sshd::with(&["MaxStartups=3:100:3"]) else { return };
     through(&sshd, "user");
     let answers = ask(&sshd, "jump", 12).await;
     assert!(
@@ -46,6 +46,50 @@ async fn nodes_are_reached_through_a_bastion_that_turns_away_whom_it_has_no_room
     );
     let log = fs::read_to_string(sshd.path("log")).unwrap();
     assert!(log.contains("MaxStartups"), "nobody was turned away:\n{log}");
+}
+
+/// Starts a bastion with the default limits, and returns it with a configuration for the nodes behind it. `way` is the
+/// option that leads to it.
+fn behind_bastion(nodes: &Sshd, way: &str) -> Sshd {
+    let bastion = Sshd::start().unwrap();
+    let config =
+        |sshd: &Sshd, host: &str| fs::read_to_string(sshd.path("config")).unwrap().replace("Host *", host);
+    let way = way.replace("CONFIG", &at_in(nodes, "a 100% jump").replace('%', "%%"));
+    let text = config(&bastion, "Host bastion")
+        + "Host w99\n Port 1\n"
+        + &config(nodes, &format!("Host w*\n {way}"));
+    fs::write(nodes.path("a 100% jump"), text).unwrap();
+    bastion
+}
+
+#[tokio::test]
+async fn many_nodes_share_one_connection_to_a_bastion_and_log_in_a_few_at_a_time() {
+    for (way, logins) in [("ProxyJump bastion", 1), ("ProxyCommand ssh -F 'CONFIG' -W %h:%p bastion", 43)] {
+        let Some(nodes) = Sshd::start() else { return };
+        let bastion = behind_bastion(&nodes, way);
+        let answers = ask(&nodes, "a 100% jump", 43).await;
+        assert!(answers.iter().all(|answer| answer.as_ref().is_ok_and(Output::ok)), "{answers:?}");
+        let [at_bastion, at_nodes] =
+            [&bastion, &nodes].map(|sshd| fs::read_to_string(sshd.path("log")).unwrap());
+        assert_eq!(at_bastion.matches("Accepted publickey").count(), logins, "{at_bastion}");
+        assert!(!(at_bastion + &at_nodes).contains("MaxStartups"), "{way}");
+    }
+}
+
+#[tokio::test]
+async fn the_connection_to_a_bastion_is_opened_again_and_survives_a_node_that_is_down() {
+    let Some(nodes) = Sshd::start() else { return };
+    let bastion = behind_bastion(&nodes, "ProxyJump bastion");
+    let shells = nodes.shells("a 100% jump");
+    let ask = async |node: &str| shells.on(node).run(&Command::read(["true"])).await;
+    assert!(ask("w1").await.unwrap().ok());
+    let down = ask("w99").await;
+    assert!(reason(&down).starts_with("the bastion does not connect to it; `ssh -F "), "{down:?}");
+    assert!(ask("w2").await.unwrap().ok());
+    bastion.cut();
+    // The first command can still be sent into the old connection.
+    let _ = ask("w1").await;
+    assert!(ask("w1").await.unwrap().ok());
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ pub(super) struct Selector {
 }
 
 /// The fields that a selector can compare.
-const FIELDS: [&str; 8] = [
+const FIELDS: [&str; 9] = [
     "metadata.name",
     "metadata.namespace",
     "spec.nodeName",
@@ -22,6 +22,7 @@ const FIELDS: [&str; 8] = [
     "involvedObject.name",
     "involvedObject.namespace",
     "involvedObject.kind",
+    "type",
 ];
 
 /// A requirement for a label.

@@ -187,10 +187,21 @@ pub async fn of_plan(
     }
     let is_set = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
     let has_choice = is_set && turns.len() <= 2 * order::MOST_DRAINS;
-    let drains = cluster.clone().forecast(&turns);
-    let stopped = batches::findings(&cluster, &turns, &drains);
+    let (drains, stopped) = cluster.forecast_with_findings(&turns);
     let order = has_choice.then(|| order::better(cluster, inventory, &turns, &drains)).flatten();
     PlanForecast { drains, order, stopped, unknown }
+}
+
+impl Cluster {
+    /// Forecasts drains. Also returns the applications that stop only because of the size of a batch.
+    pub(crate) fn forecast_with_findings(
+        &self,
+        turns: &[Turn],
+    ) -> (Vec<DrainForecast>, Vec<(String, Finding)>) {
+        let drains = self.clone().forecast(turns);
+        let stopped = batches::findings(self, turns, &drains);
+        (drains, stopped)
+    }
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.

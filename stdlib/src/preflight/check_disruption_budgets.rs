@@ -176,7 +176,7 @@ fn stuck(budget: &PodDisruptionBudget, pods: &Pods) -> Option<String> {
 
 /// Returns whether a budget can block the eviction of a pod. A drain leaves DaemonSet pods and
 /// static pods on the node, and can always evict pods that have finished or are ending.
-fn evictable(pod: &Pod) -> bool {
+pub(super) fn evictable(pod: &Pod) -> bool {
     let daemon = api::controller(&pod.metadata).is_some_and(|owner| owner.kind == "DaemonSet");
     let is_ending = pod.metadata.deletion_timestamp.is_some();
     !daemon && !is_ending && !api::is_static(pod) && !api::is_finished(pod)

@@ -5,7 +5,7 @@ use dsl::value::Version;
 use engine::finding::Finding;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
-use kube::api::{Api, ApiResource, DynamicObject};
+use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use serde_json::Value as Json;
 
 use crate::api::LiveNode;
@@ -81,7 +81,14 @@ async fn pods_of(
 ) -> Result<Option<PodTemplateSpec>, Failure> {
     let objects = Api::<DynamicObject>::namespaced_with(kube.clone(), api::SYSTEM, &kind);
     let what = format!("read the {} {name}", kind.kind);
-    let found = api::find(&what, objects.get(name)).await?;
+    let found = match api::find(&what, objects.get(name)).await {
+        // The rights of `std/preflight` in kup 0.2.0 only allow a list.
+        Err(failure) if !failure.is_busy() => {
+            let all = api::list(&what, &objects, ListParams::default()).await.map_err(|_| failure)?;
+            all.into_iter().find(|object| api::name(&object.metadata) == name)
+        }
+        found => found?,
+    };
     let template = |object: DynamicObject| object.data["spec"]["template"].clone();
     Ok(found.map(|object| serde_json::from_value::<PodTemplateSpec>(template(object)).unwrap_or_default()))
 }
@@ -277,6 +284,16 @@ mod tests {
         for keeps in [("skip_phases", list("addon/coredns")), ("patches", Value::Text("/p".into()))] {
             assert_eq!(on("v2", "v1.34.2", &[keeps]).await.unwrap(), "kubeadm v1.34.2 takes the options");
         }
+    }
+
+    #[tokio::test]
+    async fn the_right_to_list_an_addon_is_enough() {
+        let (bench, path) = (Bench::default(), "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy");
+        bench.cluster.put(path, json!({ "metadata": { "name": "kube-proxy" } }));
+        bench.cluster.answer(&format!("GET {path}"), 403, json!({ "kind": "Status", "code": 403 }));
+        let found =
+            pods_of(&bench.cluster.client(), ApiResource::erase::<DaemonSet>(&()), "kube-proxy").await;
+        assert!(found.unwrap().is_some());
     }
 
     #[tokio::test]

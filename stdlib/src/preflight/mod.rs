@@ -7,9 +7,11 @@ use crate::checks::check;
 pub(crate) mod budget_operators;
 pub(crate) mod check_addons;
 pub(crate) mod check_bad_releases;
+pub mod check_apis;
 mod check_certificate_requests;
 mod check_certificates;
 pub(crate) mod check_disruption_budgets;
+mod check_drains;
 mod check_etcd;
 pub(crate) mod check_flags;
 mod check_helm_releases;
@@ -21,6 +23,7 @@ mod check_manifests;
 mod check_nodes_ready;
 mod check_packages;
 mod check_removed_apis;
+mod check_requests;
 mod check_single_points;
 pub(crate) mod check_version_skew;
 pub(crate) mod check_webhooks;
@@ -37,6 +40,9 @@ pub(crate) fn verbs() -> Vec<Verb> {
         check("check certificates", |cx| Box::pin(check_certificates::check(cx))),
         check("check version skew", |cx| Box::pin(check_version_skew::check(cx))),
         check("check disruption budgets", |cx| Box::pin(check_disruption_budgets::check(cx))),
+        check("check evictions", |cx| Box::pin(check_drains::evictions(cx))),
+        check("check drains", |cx| Box::pin(check_drains::drains(cx))),
+        check("check requests", |cx| Box::pin(check_requests::check(cx))),
         check("check etcd", |cx| Box::pin(check_etcd::check(cx))),
         check("check packages", |cx| Box::pin(check_packages::check(cx))),
         check("check bad releases", |cx| Box::pin(check_bad_releases::check(cx))),
@@ -47,6 +53,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         check("check kubelet configuration", |cx| Box::pin(check_kubelet_configuration::check(cx))),
         check("check kubeadm options", |cx| Box::pin(check_kubeadm_options::check(cx))),
         check("check removed apis", |cx| Box::pin(check_removed_apis::check(cx))),
+        check("check apis", |cx| Box::pin(check_apis::check(cx))),
         check("check helm releases", |cx| Box::pin(check_helm_releases::check(cx))),
         check("check addons", |cx| Box::pin(check_addons::check(cx))),
         check("check webhooks", |cx| Box::pin(check_webhooks::check(cx))),

@@ -4,7 +4,9 @@ use runtime::action::{Verb, verb};
 
 use crate::checks::check;
 
+mod check_addresses;
 mod check_dns;
+mod check_events;
 mod check_gpus;
 mod check_health;
 mod check_versions;
@@ -18,6 +20,8 @@ pub(crate) fn verbs() -> Vec<Verb> {
         check("check versions", |cx| Box::pin(check_versions::check(cx))),
         check("check dns", |cx| Box::pin(check_dns::check(cx))),
         check("check gpus", |cx| Box::pin(check_gpus::check(cx))),
+        check("check events", |cx| Box::pin(check_events::check(cx))),
+        verb("check addresses", check_addresses::CheckAddresses),
         verb("try writes", try_writes::TryWrites),
         verb("note workloads", workloads::SaveWorkloads),
         verb("save workloads", workloads::SaveWorkloads),

@@ -14,6 +14,7 @@ use std::time::Duration;
 use engine::event::Class;
 use engine::inventory::Inventory;
 use engine::plan;
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
@@ -24,6 +25,7 @@ use crate::etcd::snapshot::unprivileged;
 use crate::health::Problem;
 use crate::health::pod::{find_not_ready, not_ready_anywhere};
 use crate::host::pod_volume::must_outlive_pod;
+use crate::validate::check_events;
 use crate::verb::*;
 
 /// Implements `note workloads`, which a later step of the run needs, and `save workloads`, which runs in any case.
@@ -48,6 +50,12 @@ struct Baseline {
     run: String,
     at: String,
     workloads: Vec<Workload>,
+}
+
+impl Baseline {
+    fn time(&self) -> Result<Timestamp, Failure> {
+        self.at.parse().map_err(|_| Failure::last("`at` in the file of the workloads is not a time"))
+    }
 }
 
 /// The state of a workload.
@@ -147,7 +155,13 @@ impl Action for WaitWorkloads {
             let reason = Reason::from(join_first(&found.against)).because(pod);
             worse = Some(ending_with(&reason, &cordoned(&cx.inventory)));
         }
-        Ok(steady(passes, worse, AS_BEFORE, &summary(&before, found.notes), POLL_INTERVAL))
+        let summary = summary(&before, found.notes);
+        match steady(passes, worse, AS_BEFORE, &summary, POLL_INTERVAL) {
+            Progress::Done(_) => {
+                check_events::since(cx, before.time()?).await.conclude(summary, "").map(Progress::Noted)
+            }
+            waiting @ (Progress::Pending { .. } | Progress::Noted(_)) => Ok(waiting),
+        }
     }
 }
 
@@ -200,6 +214,11 @@ fn summary(before: &Baseline, notes: Vec<String>) -> String {
 fn file_of_run(cx: &Context, folder: &str) -> Result<PathBuf, Failure> {
     let file = format!("{}-{}-workloads.json", cx.inventory.cluster, cx.run_id);
     Ok(args::path(cx, folder)?.join(file))
+}
+
+/// Returns when a file was saved.
+pub(super) async fn saved_at(cx: &Context, path: &Path) -> Result<Timestamp, Failure> {
+    read(cx, path).await?.time()
 }
 
 async fn read(cx: &Context, path: &Path) -> Result<Baseline, Failure> {
@@ -335,6 +354,17 @@ mod tests {
         assert_eq!(check(&bench).await, format!("no: there is no {FILE}"));
         let other = Bench::default().file(FILE, r#"{"cluster":"other","run":"r1","at":"","workloads":[]}"#);
         assert_eq!(check(&other).await, format!("no: {FILE} is of another cluster"));
+    }
+
+    #[tokio::test]
+    async fn reports_new_events_after_the_wait() {
+        let bench = saved().await;
+        let cx = step(&bench, "noted");
+        let event = json!({ "metadata": named("shop", "e"), "type": "Warning", "reason": "BackOff", "message": "it fails",
+            "firstTimestamp": timestamp(cx.ports.clock.wall()).to_string(), "involvedObject": { "kind": "Pod", "name": "web-1" } });
+        bench.cluster.answer("GET /api/v1/events", 200, json!({ "metadata": {}, "items": [event] }));
+        let text = perform(&WaitWorkloads, &cx).await.unwrap().to_string();
+        assert!(text.contains("; warning: new event BackOff of Pod web-1: it fails"), "{text}");
     }
 
     #[tokio::test]

@@ -1,16 +1,29 @@
-//! The bastions in the user's ssh configuration, and the meaning of errors when connecting through them.
+//! The bastions in the user's ssh configuration, and the meaning of errors when connecting through them. All nodes
+//! behind a bastion of `ProxyJump` share one connection to it.
 
 use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use tokio::process::Command;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
+use super::control_master::{ALIVE_INTERVAL, CONNECT_TIMEOUT, IDLE_TIMEOUT};
 use super::login_gate::LoginGate;
+use super::persistent_shell::random;
 use super::socket_folder::entries;
+
+/// The maximum number of logins through a bastion at the same time. By default, sshd begins to refuse them at ten.
+const MAX_LOGINS: usize = 8;
+
+/// How long a login waits for its turn. Without a limit, thousands of nodes would not answer in time.
+const TURN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What ssh prints if a bastion cannot reach a node through a shared connection. It does not print the cause.
+pub(super) const NOT_FORWARDED: &str = "forwarding request failed";
 
 /// Messages that ssh prints if the other side, or a host on the way, closes the connection before its first
 /// message. An sshd does this if too many logins are in progress (`MaxStartups` in sshd_config(5): it begins
@@ -29,7 +42,7 @@ const LOGIN_REFUSED: [&str; 6] = [
 ];
 
 /// Signs of other errors for which a retry does not help, in lower case.
-const PERMANENT: [&str; 13] = [
+const PERMANENT: [&str; 14] = [
     "could not resolve",
     "name or service not known",
     "connection refused",
@@ -38,6 +51,7 @@ const PERMANENT: [&str; 13] = [
     "unreachable",
     "open failed",
     "forwarding failed",
+    NOT_FORWARDED,
     "not found",
     "no such file",
     "bad configuration",
@@ -67,35 +81,103 @@ pub(super) fn is_refused_by_bastion(said: &str) -> bool {
     is_turned_away(said) && is_refused(said)
 }
 
-/// The bastions. Each has a gate that opens with the first successful login.
+/// The bastions, by the option that names them.
 #[derive(Default)]
 pub(super) struct Bastions {
     possible: OnceCell<bool>,
-    gates: Mutex<HashMap<String, Arc<LoginGate>>>,
+    known: Mutex<HashMap<String, Arc<Bastion>>>,
+}
+
+/// A bastion, or another proxy that leads to nodes.
+pub(super) struct Bastion {
+    /// Opens with the first successful login.
+    pub(super) gate: LoginGate,
+    /// Limits the logins that are in progress.
+    logins: Semaphore,
+    /// The value of `ProxyJump`, or `None` for a proxy command.
+    jump: Option<String>,
+    shared: OnceCell<Option<String>>,
 }
 
 impl Bastions {
-    /// Returns the gate of the bastion that leads to a host, or `None` if ssh connects directly.
-    pub(super) async fn of(&self, host: &str, config: Option<&Path>) -> Option<Arc<LoginGate>> {
+    /// Returns the bastion that leads to a host, or `None` if ssh connects directly.
+    pub(super) async fn of(&self, host: &str, config: Option<&Path>) -> Option<Arc<Bastion>> {
         if !*self.possible.get_or_init(async || may_have_any(config)).await {
             return None;
         }
-        let mut ssh = Command::new("ssh");
-        ssh.arg("-G").stdin(Stdio::null()).stderr(Stdio::null());
-        if let Some(config) = config {
-            ssh.arg("-F").arg(config);
-        }
-        let output = ssh.arg(host).output().await.ok()?;
-        let settings = String::from_utf8_lossy(&output.stdout);
-        let proxy = settings.lines().find_map(|line| {
-            line.strip_prefix("proxyjump ").or_else(|| line.strip_prefix("proxycommand "))
-        })?;
-        if proxy == "none" {
-            return None;
-        }
-        let mut gates = self.gates.lock().unwrap_or_else(PoisonError::into_inner);
-        Some(gates.entry(proxy.to_string()).or_default().clone())
+        let settings = settings(&[host.to_string()], config).await?;
+        let jump = setting(&settings, "proxyjump");
+        let proxy = jump.or_else(|| setting(&settings, "proxycommand"))?;
+        let new = || {
+            let (logins, jump) = (Semaphore::new(MAX_LOGINS), jump.map(str::to_string));
+            Arc::new(Bastion { gate: LoginGate::default(), logins, jump, shared: OnceCell::new() })
+        };
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(known.entry(proxy.to_string()).or_insert_with(new).clone())
     }
+}
+
+impl Bastion {
+    /// Waits for the turn of a login. Returns the turn, and the proxy command for it.
+    pub(super) async fn enter(
+        &self,
+        config: Option<&Path>,
+        folder: &Path,
+    ) -> (Option<SemaphorePermit<'_>>, Option<&str>) {
+        let turn = tokio::time::timeout(TURN_TIMEOUT, self.logins.acquire()).await;
+        (turn.ok().and_then(Result::ok), self.shared_command(config, folder).await)
+    }
+
+    /// Returns a proxy command that replaces `ProxyJump`. The first one connects to the bastion, and the others use
+    /// its control socket in `folder`. Returns `None` if the user has an own command or an own control socket.
+    async fn shared_command(&self, config: Option<&Path>, folder: &Path) -> Option<&str> {
+        let make = async || {
+            let bastion = jump_arguments(self.jump.as_deref()?);
+            if setting(&settings(&bastion, config).await?, "controlpath").is_some() {
+                return None;
+            }
+            // ssh expands `%` in a proxy command.
+            let quoted = |path: &Path| Some(shlex::try_quote(path.to_str()?).ok()?.replace('%', "%%"));
+            let socket = quoted(&folder.join(format!("b{:08x}", random() as u32)))?;
+            let config = config.map_or(Some(String::new()), |file| Some(format!("-F {} ", quoted(file)?)))?;
+            let [idle, connect, alive] =
+                [IDLE_TIMEOUT, CONNECT_TIMEOUT, ALIVE_INTERVAL].map(|time| time.as_secs());
+            let bastion = shlex::try_join(bastion.iter().map(String::as_str)).ok()?;
+            Some(format!(
+                "ssh {config}-S {socket} -o ControlMaster=auto -o ControlPersist={idle} -o ConnectTimeout={connect} \
+                 -o ServerAliveInterval={alive} -W '[%h]:%p' {bastion}"
+            ))
+        };
+        self.shared.get_or_init(make).await.as_deref()
+    }
+}
+
+/// Returns the arguments with which ssh connects to the last host of a `ProxyJump`: `[other,...][user@]host[:port]`.
+fn jump_arguments(jump: &str) -> Vec<String> {
+    let (others, last) = jump.rsplit_once(',').unwrap_or(("", jump));
+    let with_port = last.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    let (host, port) = with_port.unwrap_or((last, ""));
+    let options = [("-J", others), ("-p", port)].into_iter().filter(|(_, value)| !value.is_empty());
+    let options = options.flat_map(|(option, value)| [option, value]).chain(["--"]).map(str::to_string);
+    // An IPv6 address has brackets.
+    options.chain([host.replace(['[', ']'], "")]).collect()
+}
+
+/// Returns the settings that ssh has for a host.
+async fn settings(host: &[String], config: Option<&Path>) -> Option<String> {
+    let mut ssh = Command::new("ssh");
+    ssh.arg("-G").stdin(Stdio::null()).stderr(Stdio::null());
+    if let Some(config) = config {
+        ssh.arg("-F").arg(config);
+    }
+    Some(String::from_utf8_lossy(&ssh.args(host).output().await.ok()?.stdout).into_owned())
+}
+
+fn setting<'s>(settings: &'s str, name: &str) -> Option<&'s str> {
+    settings
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+        .filter(|value| *value != "none")
 }
 
 /// Returns whether a configuration could contain a bastion. Only in this case kup asks ssh itself, because
@@ -174,6 +256,17 @@ mod tests {
         // Here the node itself refuses the login.
         let node = "root@w1: Permission denied (publickey).";
         assert!(is_refused(node) && !is_refused_by_bastion(node));
+    }
+
+    #[test]
+    fn the_last_host_of_a_jump_has_the_shared_connection() {
+        for (jump, arguments) in [
+            ("gate", "-- gate"),
+            ("ops@[10.0.0.1]:2222", "-p 2222 -- ops@10.0.0.1"),
+            ("a:22,b,[fd00::1]", "-J a:22,b -- fd00::1"),
+        ] {
+            assert_eq!(jump_arguments(jump).join(" "), arguments);
+        }
     }
 
     #[test]

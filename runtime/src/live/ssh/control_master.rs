@@ -24,9 +24,9 @@ use crate::port::join_lines;
 /// does not have to wait until fifty connections and their sshd processes have ended.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The connect timeout of ssh, for each hop.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval at which ssh checks whether a silent server is still alive.
-const ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+pub(super) const ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The lowest CPU priority (nice(1)).
 const LOWEST_PRIORITY: i32 = 19;
 /// The variable that makes ssh ask questions through the program `$SSH_ASKPASS` instead of the terminal (ssh(1)).
@@ -41,6 +41,8 @@ pub(super) struct SshTarget<'t> {
     pub(super) config: Option<&'t Path>,
     /// The directory for the control socket.
     pub(super) folder: &'t Path,
+    /// A proxy command that replaces the user's `ProxyJump`.
+    pub(super) proxy: Option<&'t str>,
 }
 
 /// A master that stays open, even if it is idle for a long time.
@@ -86,6 +88,9 @@ impl SshTarget<'_> {
         ssh.arg("-o").arg(format!("ServerAliveInterval={}", ALIVE_INTERVAL.as_secs()));
         if let Some(config) = self.config {
             ssh.arg("-F").arg(config);
+        }
+        if let Some(proxy) = self.proxy {
+            ssh.arg("-o").arg(format!("ProxyCommand={proxy}"));
         }
         // The ssh that `ProxyJump` starts does not inherit `BatchMode`. It would ask on kup's terminal from
         // the background, and wait forever.

@@ -39,6 +39,11 @@ impl LoginGate {
             Known::Refused { .. } | Known::Nothing => Ok(Attempt { gate: self, first: Some(known) }),
         }
     }
+
+    /// Returns whether the last attempt was refused.
+    pub(super) fn is_refused(&self) -> bool {
+        self.0.try_lock().is_ok_and(|known| matches!(*known, Known::Refused { .. }))
+    }
 }
 
 impl Attempt<'_> {

@@ -219,14 +219,18 @@ impl SshShell {
         let bastion = self.shared.bastions.of(&self.name, config).await;
         let at_bastion = match &bastion {
             // After this time, the login no longer waits for the first one.
-            Some(gate) => timeout(FIRST_LOGIN_TIMEOUT, gate.attempt(REFUSAL_MEMORY)).await.ok(),
+            Some(bastion) => timeout(FIRST_LOGIN_TIMEOUT, bastion.gate.attempt(REFUSAL_MEMORY)).await.ok(),
             None => None,
         };
         let at_bastion = at_bastion.transpose().map_err(|why| self.unreachable(why))?;
-        let _permit = self.shared.connecting.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
         let folder = self.shared.sockets().await;
         let folder = folder.map_err(|e| self.unreachable(format!("cannot create a control socket: {e}")))?;
-        let target = SshTarget { host: &self.name, config, folder };
+        let (_turn, proxy) = match &bastion {
+            Some(bastion) => bastion.enter(config, folder).await,
+            None => (None, None),
+        };
+        let _permit = self.shared.connecting.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
+        let target = SshTarget { host: &self.name, config, folder, proxy };
         // The connect timeout applies to each hop, and a proxy command has none. This limits the total time.
         let connected = timeout(Duration::from_secs(60), connect(&target, first)).await;
         if let Some(attempt) = at_bastion {
@@ -265,6 +269,8 @@ impl SshShell {
         } else if said.contains("Permission denied") {
             let connect = self.by_hand("-o BatchMode=yes ");
             format!("{said}; kup cannot enter passwords: `{connect} true` must work")
+        } else if said.contains(bastion::NOT_FORWARDED) {
+            format!("the bastion does not connect to it; `{} true` shows why", self.by_hand(""))
         } else {
             said.to_string()
         }

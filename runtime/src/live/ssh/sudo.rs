@@ -40,6 +40,11 @@ impl Passwords {
         self.own.insert(ssh.to_string(), Password::new(password));
     }
 
+    /// Returns whether a node has refused the common password, and none has accepted it.
+    pub fn is_wrong(&self) -> bool {
+        self.common.as_ref().is_some_and(|password| password.gate.is_refused())
+    }
+
     /// Returns how to use sudo on a node, or `None` if there is no password for it.
     pub(super) fn on(&self, ssh: &str) -> Option<Sudo> {
         let password = self.own.get(ssh).or(self.common.as_ref())?;

@@ -303,7 +303,7 @@ async fn wait_for_volumes(
 }
 
 /// Lists the pods of a node and sorts them.
-async fn sort_pods(
+pub(crate) async fn sort_pods(
     kube: &kube::Client,
     node: &str,
     source: Source,
@@ -355,13 +355,13 @@ pub(crate) fn claims(pod: &DrainedPod) -> Vec<(String, String)> {
     pod.volumes.iter().filter_map(claim).map(|name| (pod.target.namespace.clone(), name)).collect()
 }
 
-fn allow(cx: &Context) -> AllowedEvictions {
+pub(crate) fn allow(cx: &Context) -> AllowedEvictions {
     let delete = |parameter: &str| args::is(cx, parameter, "delete");
     AllowedEvictions { emptydir: delete("emptydir"), unmanaged: delete("unmanaged") }
 }
 
 /// Returns the grace period in seconds if the playbook overrides that of the pods.
-fn grace(cx: &Context) -> Option<u64> {
+pub(crate) fn grace(cx: &Context) -> Option<u64> {
     match cx.args.get("grace") {
         Some(Value::Duration(ms)) => Some(ms.div_ceil(1000)),
         _ => None,

@@ -1,0 +1,95 @@
+//! `kup check-apis PATH...`: finds objects of removed API versions in manifests, without a cluster.
+
+use std::path::{Path, PathBuf};
+
+use dsl::diagnostic::{Diagnostic, Severity};
+use dsl::source::Sources;
+use dsl::span::Span;
+use dsl::value::{Minor, Version};
+use stdlib::check_apis::{self, Manifest, RENDER};
+
+use crate::cli::console::{Console, GREEN, RESET, Style};
+use crate::cli::diagnostics::{Place, place};
+use crate::cli::error::Error;
+use crate::cli::escape::one_line;
+use crate::cli::exit::Exit;
+use crate::cli::loader::STDIN;
+use crate::report::{count, diagnostics_line};
+
+/// Checks files and folders for the release `to`, or for all releases that kup knows.
+pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) -> Result<Exit, Error> {
+    let to = to.map_or(Ok(check_apis::newest()), release)?;
+    let (mut objects, mut removed, mut unknown) = (0, 0, 0);
+    for path in paths {
+        let path = if path == Path::new(STDIN) { Path::new("/dev/stdin") } else { path };
+        let files = check_apis::files(path).map_err(|e| Error::of_file(Exit::Usage, "read", path, &e))?;
+        let before = objects + unknown;
+        for file in files {
+            let manifest = check_file(console, &file, to);
+            objects += manifest.objects;
+            removed += manifest.removed.len();
+            unknown += usize::from(!manifest.unknown.is_empty());
+        }
+        if objects + unknown == before {
+            return Err(Error::usage(format!("`{}` has no object of Kubernetes", path.display()))
+                .hint("name manifests, or a folder that has them: *.yaml, *.yml or *.json"));
+        }
+    }
+    check_apis::table_note(to).iter().for_each(|note| console.warn(note));
+    let objects = count(objects, "object");
+    let not_checked = format!("{} could not be checked", count(unknown, "file"));
+    let not_served = format!("{to} does not serve the API of {removed} of {objects}");
+    match (removed, unknown) {
+        (0, 0) => {
+            console.say(&format!("{GREEN}ok{RESET}: {objects} checked, and {to} serves their APIs"));
+            Ok(Exit::Done)
+        }
+        (0, _) => Err(Error::usage(not_checked).hint(RENDER)),
+        (_, 0) => Err(Error::new(Exit::Blocked, not_served)),
+        _ => Err(Error::new(Exit::Blocked, format!("{not_served}, and {not_checked}")).hint(RENDER)),
+    }
+}
+
+/// Reads a minor release, or a version of it.
+fn release(text: &str) -> Result<Minor, Error> {
+    let with_v = format!("v{}", text.trim_start_matches('v'));
+    let minor = with_v.parse().ok().or_else(|| Some(with_v.parse::<Version>().ok()?.minor()));
+    minor.ok_or_else(|| Error::usage(format!("`{text}` is not a release")).hint("write it like `--to v1.36`"))
+}
+
+/// Checks a file and prints its findings. They never quote the file, because it can have a Secret.
+fn check_file(console: Console, path: &Path, to: Minor) -> Manifest {
+    let (manifest, text) = match check_apis::read(path) {
+        Ok(text) => (Manifest::of(&text, to), text),
+        Err(error) => {
+            let unknown = vec![(0, format!("not checked: {error}"))];
+            (Manifest { unknown, ..Manifest::default() }, String::new())
+        }
+    };
+    let (name, mut sources) = (path.display().to_string(), Sources::default());
+    let file = sources.add(&name, text);
+    let removed = manifest.removed.iter().map(|finding| ("removed-api", finding));
+    let all = removed.chain(manifest.unknown.iter().map(|finding| ("not-checked", finding)));
+    let mut diagnostics = Vec::new();
+    for (code, (at, message)) in all {
+        let span = Span { file, start: *at as u32, end: *at as u32 };
+        if console.style != Style::Json {
+            let Place { line, .. } = place(&sources, span);
+            console.result(&one_line(&format!("{name}:{line}: {message}")));
+        }
+        let (message, span, label, hints) = (message.clone(), Some(span), String::new(), Vec::new());
+        diagnostics.push(Diagnostic {
+            code,
+            severity: Severity::Error,
+            message,
+            span,
+            label,
+            hints,
+            patch: None,
+        });
+    }
+    if console.style == Style::Json {
+        console.result(&diagnostics_line(&name, &sources, &diagnostics, &[]));
+    }
+    manifest
+}

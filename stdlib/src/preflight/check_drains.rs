@@ -1,0 +1,156 @@
+//! `check evictions` and `check drains`: find what stops or blocks the drains of an upgrade, for a playbook that has no such
+//! drains, or that decides about them only during the run.
+
+use std::collections::BTreeMap;
+
+use dsl::value::{Batch, BatchSize};
+use engine::inventory::{Inventory, Node};
+use engine::plan;
+use futures::{StreamExt, TryStreamExt};
+use indexmap::{IndexMap, IndexSet};
+
+use crate::checks::{Findings, nameless};
+use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
+use crate::node::drain;
+use crate::verb::*;
+
+/// How many nodes are read at the same time.
+const AT_ONCE: usize = 32;
+
+/// The maximum number of pods that a message names.
+const MOST_NAMED: usize = 5;
+
+/// About how long an upgraded node is out of service, in milliseconds.
+const OUT_OF_SERVICE: u64 = 90_000;
+
+/// The timeout of `drain`, and that on a worker with GPUs, in milliseconds.
+const TIMEOUT: u64 = 15 * 60_000;
+const GPU_TIMEOUT: u64 = 3 * 3_600_000;
+
+/// Implements `check evictions`.
+pub(crate) async fn evictions(cx: &Context) -> Result<Note, Failure> {
+    let kube = api::client(&cx.ports)?;
+    let (nodes, own) = (drained(cx), runtime::pod::uid());
+    let sort = |node: &&Node| {
+        let (kube, name, own) = (kube.clone(), node.name.clone(), own.clone());
+        async move { drain::sort_pods(&kube, &name, api::Source::Cache, drain::allow(cx), own.as_deref()).await }
+    };
+    let reads: Vec<_> = nodes.iter().map(sort).collect();
+    let all: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+    let mut findings = Findings::default();
+    for (node, pods) in nodes.iter().zip(all) {
+        if let Err(Failure { message, hint, .. }) = pods.whole() {
+            findings.refuse(nameless(format!("{}: {message}", node.name)).with_hint(hint));
+        }
+    }
+    findings.conclude(format!("a drain may evict the pods of {}", count(nodes.len(), "node")), "")
+}
+
+/// Implements `check drains`.
+pub(crate) async fn drains(cx: &Context) -> Result<Note, Failure> {
+    let (cluster, unknown) = drain_forecast::read(&cx.ports).await?;
+    let (drains, stopped) = cluster.forecast_with_findings(&turns(cx));
+    let mut findings = Findings::default();
+    stopped.into_iter().for_each(|(_, finding)| findings.refuse(finding));
+    warn_of_blocked(&drains, &mut findings);
+    for node in cordoned(cx, &drains) {
+        let text = format!("{node} is cordoned, and takes no new pods during and after the upgrade");
+        findings.warn(nameless(text).with_hint(format!("kubectl uncordon {node}")));
+    }
+    unknown.into_iter().for_each(|why| findings.warn(nameless(format!("the forecast is incomplete: {why}"))));
+    let finished = drains.iter().filter(|drain| drain.verdict != DrainVerdict::Blocked).count();
+    findings.conclude(format!("{finished} of {} can finish", count(drains.len(), "drain")), "")
+}
+
+/// Returns the nodes that the step is about. An upgrade does not drain a node whose kubelet has the version already.
+fn drained(cx: &Context) -> Vec<&Node> {
+    let (to, only_workers) = (args::version(cx, "to").ok(), args::is(cx, "among", "linux_workers"));
+    let nodes = cx.inventory.nodes.values();
+    nodes
+        .filter(|node| !node.outside_cluster && cx.inventory.is_chosen(&node.name))
+        .filter(|node| to.is_none() || node.kubelet != to)
+        .filter(|node| !only_workers || (node.is_worker() && !node.windows))
+        .collect()
+}
+
+/// Returns the drains of an upgrade: the control plane nodes and the first worker one at a time, then the batches.
+fn turns(cx: &Context) -> Vec<Turn> {
+    let (mut workers, control_plane): (Vec<&Node>, Vec<&Node>) =
+        drained(cx).into_iter().partition(|node| node.is_worker());
+    workers.sort_by_key(|node| (node.windows, node.gpu > 0));
+    let sizes = match cx.args.get("batch") {
+        Some(Value::Batch(Batch(sizes))) => sizes.as_slice(),
+        _ => &[],
+    };
+    let groups =
+        control_plane.into_iter().map(|node| vec![node]).chain(batches(&cx.inventory, workers, sizes));
+    let mut turns = Vec::new();
+    for (number, nodes) in (0..).zip(groups) {
+        let turn = |node: &Node, at, drain| Turn { at, node: node.name.clone(), drain, is_new: false };
+        let start = number * OUT_OF_SERVICE;
+        turns.extend(nodes.iter().map(|node| turn(node, start, Some(drain_of(cx, node)))));
+        turns.extend(nodes.iter().map(|node| turn(node, start + OUT_OF_SERVICE, None)));
+    }
+    turns
+}
+
+/// Divides the workers into batches. A batch counts inside each pool too, and never has a whole pool.
+fn batches<'n>(inventory: &Inventory, mut workers: Vec<&'n Node>, sizes: &[BatchSize]) -> Vec<Vec<&'n Node>> {
+    let mut pools: BTreeMap<String, usize> = BTreeMap::new();
+    let all = inventory.nodes.values().filter(|node| node.is_worker());
+    all.for_each(|node| *pools.entry(pool(node)).or_default() += 1);
+    let (total, last) = (workers.len(), sizes.last().copied().unwrap_or(BatchSize::Count(1)));
+    let mut sizes = [BatchSize::Count(1)].into_iter().chain(sizes.iter().copied());
+    let mut batches = Vec::new();
+    while !workers.is_empty() {
+        let (size, mut batch) = (sizes.next().unwrap_or(last), Vec::new());
+        let limit = |nodes: usize| size.of(nodes).min(nodes - 1).max(1);
+        let mut room: BTreeMap<String, usize> =
+            pools.iter().map(|(name, nodes)| (name.clone(), limit(*nodes))).collect();
+        workers.retain(|node| {
+            if batch.len() == size.of(total) {
+                return true;
+            }
+            let Some(room) = room.get_mut(&pool(node)).filter(|room| **room > 0) else { return true };
+            *room -= 1;
+            batch.push(*node);
+            false
+        });
+        batches.push(batch);
+    }
+    batches
+}
+
+fn pool(node: &Node) -> String {
+    format!("{} {} {}", node.pool(), node.gpu > 0, node.windows)
+}
+
+/// Returns the drain of a node. It may evict all pods, because `check evictions` reports the others.
+fn drain_of(cx: &Context, node: &Node) -> DrainStep {
+    let timeout = if node.gpu > 0 { GPU_TIMEOUT } else { TIMEOUT };
+    DrainStep { emptydir: true, unmanaged: true, grace: drain::grace(cx), timeout, ..DrainStep::default() }
+}
+
+/// Adds a warning for each cause that blocks drains.
+fn warn_of_blocked(drains: &[DrainForecast], findings: &mut Findings) {
+    let mut causes: IndexMap<(&str, &str), (Vec<&str>, Vec<String>)> = IndexMap::new();
+    for drain in drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked) {
+        for cause in &drain.causes {
+            let (nodes, pods) = causes.entry((&cause.text, &cause.fix)).or_default();
+            nodes.push(&drain.node);
+            pods.extend(cause.pods.iter().cloned());
+        }
+    }
+    for ((text, fix), (nodes, pods)) in causes {
+        let (nodes, pods) = (plan::names(&nodes), first_of(&pods, MOST_NAMED));
+        findings.warn(nameless(format!("the drain of {nodes} is blocked: {text}: {pods}")).with_hint(fix));
+    }
+}
+
+/// Returns the nodes that a person has cordoned, if they are empty or if pods need them.
+fn cordoned<'d>(cx: &Context, drains: &'d [DrainForecast]) -> IndexSet<&'d str> {
+    let is_cordoned = |node: &&str| cx.inventory.nodes.get(*node).is_some_and(|node| node.unschedulable);
+    let empty = drains.iter().filter(|drain| drain.pods == 0).map(|drain| drain.node.as_str());
+    let needed = drains.iter().flat_map(|drain| &drain.short).map(|short| short.cordoned.as_str());
+    empty.chain(needed).filter(is_cordoned).collect()
+}

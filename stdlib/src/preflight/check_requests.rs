@@ -1,0 +1,88 @@
+//! `check requests`: reports pods that request no CPU or no memory. After a drain, the scheduler can put them on a node that is
+//! full already, and the forecast of drains cannot know whether they fit.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
+use kube::api::{Api, ListParams};
+
+use crate::checks::Findings;
+use crate::preflight::check_disruption_budgets::evictable;
+use crate::verb::*;
+
+/// The maximum number of workloads that a message names.
+const MOST_NAMED: usize = 5;
+
+/// Implements `check requests`.
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+    let pods = Api::<Pod>::all(api::client(&cx.ports)?);
+    let (mut total, mut lacking, mut workloads) = (0, 0, BTreeSet::new());
+    api::pages("list the pods", &pods, ListParams::default(), |pod: Pod| {
+        total += usize::from(evictable(&pod));
+        if evictable(&pod) && !has_requests(&pod) {
+            lacking += 1;
+            workloads.insert(workload(&pod));
+        }
+    })
+    .await?;
+    let mut findings = Findings::default();
+    if lacking > 0 {
+        let workloads = first_of(&Vec::from_iter(workloads), MOST_NAMED);
+        let text =
+            format!("pods without a request for CPU or memory can overload their next node: {workloads}");
+        findings.add(args::is(cx, "missing", "refuse"), text);
+    }
+    let summary = format!("{} of {} that a drain moves have requests", total - lacking, count(total, "pod"));
+    findings
+        .conclude(summary, "set `resources.requests` of their containers, or add a LimitRange with defaults")
+}
+
+/// Returns whether CPU and memory are requested, by the pod as a whole or by each of its containers.
+fn has_requests(pod: &Pod) -> bool {
+    let Some(spec) = &pod.spec else { return true };
+    ["cpu", "memory"].iter().all(|name| {
+        let asks = |resources: &Option<ResourceRequirements>| {
+            resources.iter().flat_map(|all| &all.requests).any(|requests| requests.contains_key(*name))
+        };
+        asks(&spec.resources) || spec.containers.iter().all(|container| asks(&container.resources))
+    })
+}
+
+/// Returns the namespace and the name of a pod's workload. A Deployment adds a hash to the names of its ReplicaSets.
+fn workload(pod: &Pod) -> String {
+    let meta = &pod.metadata;
+    let name = api::controller(meta).map_or(api::name(meta), |owner| owner.name.as_str());
+    let hash = api::label(meta, "pod-template-hash");
+    let name = hash.and_then(|hash| name.strip_suffix(hash)?.strip_suffix('-')).unwrap_or(name);
+    format!("{}/{name}", meta.namespace.as_deref().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{Cluster, context};
+
+    #[tokio::test]
+    async fn reports_the_pods_without_requests_that_a_drain_moves() {
+        let cluster = Cluster::new();
+        cluster.node("w1", "v1.33.4", false);
+        let both = json!({ "requests": { "cpu": "1", "memory": "1Gi" } });
+        cluster.pod("a", "sized", "w1", |pod| pod["spec"]["containers"][0]["resources"] = both.clone());
+        cluster.pod("b", "whole", "w1", |pod| pod["spec"]["resources"] = both.clone());
+        cluster
+            .pod("c", "log", "w1", |pod| pod["metadata"]["ownerReferences"][0]["kind"] = json!("DaemonSet"));
+        cluster.pod("d", "ended", "w1", |pod| pod["status"]["phase"] = json!("Succeeded"));
+        let cx = context(&cluster, "", &[]).await;
+        assert_eq!(check(&cx).await.unwrap(), "2 of 2 pods that a drain moves have requests");
+        cluster.pod("shop", "api-5d9-x", "w1", |pod| {
+            pod["spec"]["containers"][0]["resources"] = json!({ "requests": { "cpu": "1" } });
+            pod["metadata"]["ownerReferences"][0]["name"] = json!("api-5d9");
+            pod["metadata"]["labels"]["pod-template-hash"] = json!("5d9");
+        });
+        assert!(check(&cx).await.unwrap().ends_with("can overload their next node: shop/api"));
+        let cx = context(&cluster, "", &[("missing", Value::Word("refuse".into()))]).await;
+        assert!(check(&cx).await.unwrap_err().message.ends_with("shop/api"));
+    }
+}

@@ -1,0 +1,140 @@
+//! `check events`: reports the Warning events that are new since a time. They never fail a step, because an event does not
+//! show whether its problem still exists.
+
+use std::time::Duration;
+
+use indexmap::IndexMap;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Event;
+use kube::api::{Api, ListParams};
+
+use crate::checks::{Findings, nameless};
+use crate::validate::workloads;
+use crate::verb::*;
+
+/// The reasons that each upgrade causes, while kubelets restart and pods move. Other checks report what remains of them.
+/// kubernetes/kubernetes: pkg/kubelet/events/event.go, pkg/controller/nodelifecycle, pkg/scheduler/schedule_one.go
+const USUAL: [&str; 6] =
+    ["FailedScheduling", "InvalidDiskCapacity", "NetworkNotReady", "NodeNotReady", "Rebooted", "Unhealthy"];
+
+/// How long an API server keeps an event by default: `--event-ttl`.
+const KEPT: Duration = Duration::from_secs(3600);
+
+/// The maximum number of objects that a message names, and of characters that it shows of an event.
+const MOST_NAMED: usize = 3;
+const MOST_CHARACTERS: usize = 200;
+
+const LOOK: &str = "kubectl get events --all-namespaces --field-selector type=Warning";
+
+/// Implements `check events`.
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+    let now = cx.ports.clock.wall();
+    let start = match args::optional_text(cx, "before") {
+        Some(_) => workloads::saved_at(cx, &args::path(cx, "before")?).await?,
+        None => timestamp(now.saturating_sub(args::duration(cx, "within")?)),
+    };
+    let mut findings = since(cx, start).await;
+    if start < timestamp(now.saturating_sub(KEPT)) {
+        findings.note("by default, the API keeps an event for one hour only".to_string());
+    }
+    findings.conclude(format!("looked for new Warning events since {start}"), "")
+}
+
+/// Returns a warning for each reason of the events that first occurred after a time, and a note about the usual ones.
+pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
+    let mut findings = Findings::default();
+    let mut reasons: IndexMap<String, (Vec<String>, String)> = IndexMap::new();
+    let add = |event: Event| {
+        if first_time(&event).is_none_or(|first| first >= start) {
+            let message = event.message.as_deref().unwrap_or_default().chars().take(MOST_CHARACTERS);
+            let entry = reasons.entry(event.reason.clone().unwrap_or_default());
+            entry.or_insert_with(|| (Vec::new(), message.collect())).0.push(object(&event));
+        }
+    };
+    let listed = async {
+        let (events, warnings) =
+            (Api::all(api::client(&cx.ports)?), ListParams::default().fields("type=Warning"));
+        api::pages("list the events", &events, warnings, add).await
+    };
+    if let Err(failure) = listed.await {
+        findings.warn(nameless(failure.message).with_hint(LOOK));
+    }
+    let mut usual = Vec::new();
+    for (reason, (objects, message)) in reasons {
+        if USUAL.contains(&reason.as_str()) {
+            usual.push(format!("{reason} ({})", first_of(&objects, 1)));
+        } else {
+            let text = format!("new event {reason} of {}: {message}", first_of(&objects, MOST_NAMED));
+            findings.warn(nameless(text).with_hint(LOOK));
+        }
+    }
+    if !usual.is_empty() {
+        findings.note(format!("new events that are usual during an upgrade: {}", usual.join(", ")));
+    }
+    findings
+}
+
+/// Returns when an event first occurred. Clients of `events.k8s.io` set `eventTime` instead of `firstTimestamp`.
+fn first_time(event: &Event) -> Option<Timestamp> {
+    let old = [&event.first_timestamp, &event.last_timestamp, &event.metadata.creation_timestamp];
+    let old = old.into_iter().flatten().map(|time| time.0);
+    old.chain(event.event_time.as_ref().map(|time| time.0)).min()
+}
+
+/// Returns the kind and the name of an event's object.
+fn object(event: &Event) -> String {
+    let object = &event.involved_object;
+    let name: Vec<&str> =
+        [&object.namespace, &object.name].into_iter().flatten().map(String::as_str).collect();
+    format!("{} {}", object.kind.as_deref().unwrap_or_default(), name.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value as Json, json};
+
+    use super::*;
+    use crate::testing::bench::Bench;
+
+    async fn checked(code: u16, answer: impl Fn(&dyn Fn(i64) -> String) -> Json) -> String {
+        let bench = Bench::default();
+        let cx = bench.step(&[("within", Value::Duration(600_000))]);
+        let now = timestamp(cx.ports.clock.wall()).as_second();
+        let ago = |seconds: i64| Timestamp::from_second(now - seconds).unwrap().to_string();
+        bench.cluster.answer("GET /api/v1/events", code, answer(&ago));
+        let note = check(&cx).await.unwrap().to_string();
+        assert!(bench.cluster.read().concat().contains("fieldSelector=type%3DWarning"));
+        note.split_once('Z').unwrap().1.to_string()
+    }
+
+    #[tokio::test]
+    async fn warns_of_new_events_but_not_of_old_or_usual_ones() {
+        let event = |reason: &str, pod: &str, field: &str, first: String| {
+            json!({ "metadata": { "name": "e" }, "type": "Warning", "reason": reason, "message": "it failed", field: first,
+                "involvedObject": { "kind": "Pod", "namespace": "shop", "name": pod } })
+        };
+        let text = checked(200, |ago| {
+            let mut old = event("FailedMount", "old", "firstTimestamp", ago(900));
+            old["lastTimestamp"] = json!(ago(5));
+            let new = event("BackOff", "web-1", "firstTimestamp", ago(60));
+            let micro = event("BackOff", "web-2", "eventTime", ago(60).replace('Z', ".000000Z"));
+            let usual = event("Unhealthy", "db-0", "firstTimestamp", ago(60));
+            json!({ "metadata": {}, "items": [old, new, micro, usual] })
+        });
+        assert_eq!(
+            text.await,
+            format!(
+                "; note: new events that are usual during an upgrade: Unhealthy (Pod shop/db-0); \
+                 warning: new event BackOff of Pod shop/web-1, Pod shop/web-2: it failed. To do: {LOOK}"
+            )
+        );
+        assert_eq!(checked(200, |_| json!({ "metadata": {}, "items": [] })).await, "");
+    }
+
+    #[tokio::test]
+    async fn only_warns_without_the_right_to_list_events() {
+        let text =
+            checked(403, |_| json!({ "kind": "Status", "code": 403, "message": "events is forbidden" }));
+        assert!(text.await.starts_with("; warning: cannot list the events: events is forbidden"));
+    }
+}
