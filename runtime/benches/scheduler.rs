@@ -192,6 +192,7 @@ async fn with_a_journal(plan: &Arc<Plan>, waits: bool, sync: bool) {
         started: "2026-11-28T12:00:00Z".into(),
         plan: "d".into(),
         seed: 1,
+        ..journal::Header::default()
     };
     let mut journal = folder.begin(&header, plan, sync).expect("a journal");
     let waiting = Arc::new(AtomicUsize::new(0));

@@ -255,8 +255,8 @@ pub(crate) enum Command {
     },
     /// Prints the events of a run from its journal.
     Show {
-        /// The run.
-        run: String,
+        /// The run [default: the last one].
+        run: Option<String>,
     },
     /// Lists, removes and moves runs.
     Runs {

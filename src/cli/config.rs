@@ -87,9 +87,17 @@ pub(crate) fn relative(folder: &Path, path: &Path) -> String {
 
 /// Returns the user and the host, for the journal and the lock.
 pub(crate) fn who() -> LockOwner {
-    let user = ["USER", "LOGNAME"].iter().find_map(|v| std::env::var(v).ok()).filter(|u| !u.is_empty());
+    let user = ["USER", "LOGNAME"].iter().find_map(|v| std::env::var(v).ok().filter(|u| !u.is_empty()));
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    LockOwner { host: host.trim().to_string(), user: user.unwrap_or_else(|| "somebody".to_string()) }
+    LockOwner { host: host.trim().to_string(), user: user.unwrap_or_else(account) }
+}
+
+/// Returns the name of the account of this process, or its number if it has no name, as in many containers.
+fn account() -> String {
+    let uid = rustix::process::getuid().as_raw().to_string();
+    let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let own = accounts.lines().find(|line| line.split(':').nth(2) == Some(&uid));
+    own.and_then(|line| line.split(':').next()).map_or(format!("uid-{uid}"), str::to_string)
 }
 
 /// Returns the owner of a lock: the user, the host, and the pod if kup runs in one.

@@ -79,14 +79,16 @@ fn ask(console: Console) -> Result<String, Error> {
 /// missing password.
 pub(crate) fn error(console: Console, closed: Vec<NodeWithoutRoot>) -> Error {
     let (asking, others): (Vec<_>, Vec<_>) = closed.into_iter().partition(|closed| closed.asks);
-    let mut reasons: IndexMap<(String, &str), Vec<&str>> = IndexMap::new();
+    let mut nodes_of: IndexMap<(String, &str), Vec<&str>> = IndexMap::new();
     for NodeWithoutRoot { node, failure, .. } in &others {
         // An unknown failure has no hint, so print its output.
         let said = if failure.hint.is_empty() { format!(": {}", failure.output) } else { String::new() };
-        reasons.entry((format!("{}{said}", failure.message), &failure.hint)).or_default().push(node);
+        nodes_of.entry((format!("{}{said}", failure.message), &failure.hint)).or_default().push(node);
     }
-    for ((reason, hint), nodes) in reasons {
-        console.error(&Error::environment(format!("{}: {reason}", nodes.join(", "))).hint(hint));
+    // The one node that has refused a password is the reason for all others.
+    nodes_of.sort_by_key(|_, nodes| nodes.len());
+    for ((message, hint), nodes) in nodes_of {
+        console.error(&Error::environment(format!("{}: {message}", nodes.join(", "))).hint(hint));
     }
     if asking.is_empty() {
         return Error::printed(Exit::Environment);

@@ -53,7 +53,9 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit, Error> {
             return Err(Error::usage(format!("run {name} needs a terminal, or the code of the approval"))
                 .hint(format!("the run printed its codes when it started: {with_code}")));
         }
-        (None, Some(_) | None) => console.confirm(false, &format!("Approve and continue run {name}?"))?,
+        (None, Some(_) | None) => {
+            console.confirm(false, &format!("Approve and continue {}?", saved.in_question()))?
+        }
     }
     if saved.has_other_process() {
         let gates = approvals.iter().map(|gate| saved.plan().gate_key(*gate).to_string());

@@ -44,7 +44,7 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
         return Err(saved.refusal(&format!("was not changed: {too_late}")));
     }
     console.must_be_able_to_ask(yes, "kup status")?;
-    let question = format!("End run {name} ({}) for good? Nothing is undone.", saved.description());
+    let question = format!("End {} for good? Nothing is undone.", saved.in_question());
     console.confirm(yes, &question)?;
     if saved.has_other_process() {
         send(&saved, &[Request::Abort { by, why }])?;

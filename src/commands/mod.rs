@@ -69,7 +69,7 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {
         Command::Report { run } => report::report(cli, run.as_deref()),
         Command::Watch { run, web: false, port: _ } => watch::watch(cli, run.as_deref()),
         Command::Watch { run, web: true, port } => watch::watch_web(cli, run.as_deref(), port),
-        Command::Show { run } => show::show(cli, &run),
+        Command::Show { run } => show::show(cli, run.as_deref()),
         Command::Runs { action } => runs::runs(cli, action),
         Command::Test { paths, path, update } => test::test(cli.console, &paths, &path, update),
         Command::Doc { words, source, site } => doc::doc(cli, &words, source, site.as_deref()),

@@ -24,6 +24,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunArgs, as_markdown: bool, is_untrusted: b
         let is_json = console.style == Style::Json;
         // At a terminal, the findings follow the steps, because the end of a long text stays visible.
         if !is_json && !as_markdown {
+            console.result(&planned.cluster_line());
             console.result(&text(cli, args, &request, &planned));
         }
         let verdict = print_findings(cli, args, &request, &planned, "plan").await;

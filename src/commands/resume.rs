@@ -40,7 +40,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit, Error> {
     must_keep_work(&saved, without)?;
     saved.must_have_same_files()?;
     next_command::report_changed_playbook(cli, &saved);
-    console.confirm(*yes, &format!("Continue run {} ({})?", saved.id(), saved.description()))?;
+    console.confirm(*yes, &format!("Continue {}?", saved.in_question()))?;
     let mut without = without.clone();
     without.retain(|node| !saved.state().excluded_nodes.contains(node));
     if saved.has_other_process() {
@@ -141,8 +141,7 @@ pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: boo
     }
     console.must_be_able_to_ask(yes, "kup status")?;
     next_command::report_changed_files(cli, &saved);
-    let question =
-        format!("Roll back run {name} ({})? Its steps are undone in reverse order.", saved.description());
+    let question = format!("Roll back {}? Its steps are undone in reverse order.", saved.in_question());
     console.confirm(yes, &question)?;
     if yes {
         console.say(&format!("rolling back run {name}: {}", one_line(&saved.plan().title)));

@@ -69,12 +69,12 @@ fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord)
     if command.stay && stay::waits_for_a_person(&saved) {
         let why = one_line(saved.summary().pause().unwrap_or_default());
         console.say(&format!("run {run} is paused: {why}"));
-        next_command::print(cli, &saved);
+        next_command::print_with_nodes(cli, &saved);
         return Ok(Exit::Paused);
     }
     saved.must_have_same_files()?;
     next_command::report_changed_files(cli, &saved);
-    console.confirm(command.yes, &format!("Continue run {run}?"))?;
+    console.confirm(command.yes, &format!("Continue {}?", saved.in_question()))?;
     let accepted = accept::read(&args.accept, &args.why)?;
     let mut accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
     let known = saved.plan().accepted.iter().chain(&saved.state().accepted);
@@ -89,6 +89,7 @@ fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&Run
     let (console, args, yes, wanted) = (cli.console, &command.args, command.yes, command.plan.as_deref());
     request.environment.block_on(async {
         let mut planned = request.plan(cli).await?;
+        console.say(&planned.cluster_line());
         if !yes || planned.has_batches() {
             forecast_drains(&mut planned).await;
         }
@@ -120,7 +121,7 @@ fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&Run
             if console.style != Style::Json {
                 console.result(&text(cli, args, request, &planned));
             }
-            console.confirm(yes, "Run this plan?")?;
+            console.confirm(yes, &format!("Run this plan on {}?", planned.cluster.short()))?;
         }
         if yes {
             params::print(console, &planned.plan);

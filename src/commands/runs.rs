@@ -37,24 +37,30 @@ fn list(cli: &Cli) -> Result<Exit, Error> {
     if runs.is_empty() {
         console.say("no runs yet; start one with `kup run FILE`");
     }
+    let mut rows = Vec::new();
     for run in runs {
         let key = store.open(Some(&run)).ok().and_then(|folder| key::key_of(&folder)).unwrap_or_default();
-        let (state, title) = match RunRecord::open(cli, Some(&run)) {
-            Ok(saved) => (state(&saved), saved.stored.plan.title),
+        let (state, cluster, description, title) = match RunRecord::open(cli, Some(&run)) {
+            Ok(saved) => (state(&saved), Some(saved.cluster()), saved.description(), saved.stored.plan.title),
             // An unreadable run must not prevent the others from being listed.
-            Err(error) => ("unreadable", error.message),
+            Err(error) => ("unreadable", None, one_line(&error.message), error.message),
         };
         match console.style {
             Style::Json => {
-                let fields = json!({"run": run, "state": state, "title": title, "key": key});
+                let fields =
+                    json!({"run": run, "state": state, "title": title, "key": key, "cluster": cluster});
                 console.result(&typed_line("run", &fields));
             }
             Style::Human | Style::Plain => {
-                let state = for_people(state);
                 let key = if key.is_empty() { key } else { format!(" (key {})", one_line(&key)) };
-                console.result(&format!("{}  {state:<12} {}{key}", printable(&run), one_line(&title)));
+                let cluster = cluster.map(|cluster| cluster.to_string()).unwrap_or_default();
+                rows.push((run, for_people(state), cluster, description + &key));
             }
         }
+    }
+    let width = rows.iter().map(|(_, _, cluster, _)| cluster.chars().count()).max().unwrap_or(0);
+    for (run, state, cluster, description) in rows {
+        console.result(&format!("{}  {state:<12} {cluster:width$}  {description}", printable(&run)));
     }
     Ok(Exit::Done)
 }

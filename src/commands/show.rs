@@ -1,4 +1,4 @@
-//! `kup show RUN`: prints the events of a journal in the same format as during the run.
+//! `kup show [RUN]`: prints the events of a journal in the same format as during the run.
 
 use crate::cli::config::Cli;
 use crate::cli::console::Style;
@@ -6,17 +6,21 @@ use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::record::run_record::RunRecord;
-use crate::report::reporter;
+use crate::report::{node_lines, reporter};
 
 /// Prints the events of a run.
-pub(crate) fn show(cli: &Cli, run: &str) -> Result<Exit, Error> {
+pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
     let console = cli.console;
-    let saved = RunRecord::open(cli, Some(run))?;
+    let saved = RunRecord::open(cli, run)?;
     if console.style != Style::Json {
         let h = &saved.recorded.header;
         console.say(&one_line(&format!("run {}, begun {} by {} on {}", h.run, h.started, h.user, h.host)));
+        console.say(&saved.cluster_line());
     }
-    reporter(console).print(console, saved.plan(), &saved.recorded.events);
+    reporter(console, &saved, true).print(console, &saved, 0);
+    if console.style != Style::Json {
+        node_lines(&saved, saved.is_alive()).iter().for_each(|line| console.say(line));
+    }
     if let Some(incomplete) = saved.recorded.incomplete {
         console.say(&format!(
             "the last {} bytes of the journal were not written to their end and do not count",

@@ -16,7 +16,8 @@ use crate::plan::estimate::{Durations, about};
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 use crate::report::{
-    Attempt, Snapshot, count, for_people, mode_word, node_lines, said_by, status_line, took,
+    Attempt, Snapshot, count, for_people, mode_word, node_lines, said_by, status_line, took, utc_time,
+    warning_lines,
 };
 
 /// Prints the status of a run.
@@ -52,8 +53,13 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
 fn print_state(console: Console, run: &Snapshot<'_>) {
     let (saved, header, say) = (run.saved, &run.saved.recorded.header, |text: &str| console.result(text));
     say(&format!("{BOLD}{}{RESET}", one_line(&saved.plan().title)));
+    say(&saved.cluster_line());
     say(&format!("run {}", printable(&header.run)));
     say(&one_line(&format!("begun {} by {} on {}", header.started, header.user, header.host)));
+    if let Some(time) = saved.recorded.times.last() {
+        let simulated = if saved.is_simulated() { ", in simulated time" } else { "" };
+        say(&format!("last event {}{simulated}", utc_time(*time, 0)));
+    }
     if let (Place::Copy { namespace, .. }, false) = (&saved.place, run.alive) {
         say(&format!("this machine has only a copy of the run; add `--journal {namespace}` for its state"));
     }
@@ -141,12 +147,7 @@ fn print_active_steps(console: Console, run: &Snapshot<'_>) {
 /// Prints the warnings and the failures of steps.
 fn print_problems(console: Console, saved: &RunRecord) {
     let (plan, summary, say) = (saved.plan(), saved.summary(), |text: &str| console.result(text));
-    // The plan already has the warnings of the checks before the run.
-    for (id, step) in summary.steps.iter().filter(|(id, _)| !plan.step(**id).preflight) {
-        for warning in step.outcome.warnings() {
-            say(&format!("  {YELLOW}!{RESET} {}: {warning}", name(plan, *id)));
-        }
-    }
+    warning_lines(saved).iter().for_each(|warning| say(&format!("  {YELLOW}!{RESET} {warning}")));
     for (step, failed) in summary.failures() {
         let how = match (failed.attempt, saved.state().step(step).state) {
             (Attempt::LastUndo, _) => "cannot be undone",

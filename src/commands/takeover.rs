@@ -30,12 +30,12 @@ pub(crate) fn takeover(
     }
     cli.console.must_be_able_to_ask(yes, "kup status")?;
     print_approvals(cli.console, &saved);
-    let name = saved.id();
+    let run = saved.in_question();
     let question = match force {
         Some(_) => {
-            format!("Take the lock of run {name} now? The kup that holds it must not be running any more.")
+            format!("Take the lock of {run} now? The kup that holds it must not be running any more.")
         }
-        None => format!("Wait until the lock expires, and continue run {name}?"),
+        None => format!("Wait until the lock expires, and continue {run}?"),
     };
     cli.console.confirm(yes, &question)?;
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];

@@ -28,16 +28,17 @@ const KEY_LENGTH: usize = 20;
 pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
     let (console, mut saved) = (cli.console, RunRecord::open(cli, run)?);
     saved.must_be_here("watch")?;
-    let (mut reporter, mut printed) = (reporter(console), 0);
+    console.say(&saved.cluster_line());
+    let (mut reporter, mut printed) = (reporter(console, &saved, true), 0);
     loop {
         let start = Instant::now();
         // Check this before reading the journal, because a process writes the last events before it ends.
         let alive = saved.is_alive();
         saved.read_again()?;
-        reporter.print(console, saved.plan(), saved.recorded.events.get(printed..).unwrap_or_default());
+        reporter.print(console, &saved, printed);
         printed = saved.recorded.events.len();
         if !alive {
-            next_command::print(cli, &saved);
+            next_command::print_with_nodes(cli, &saved);
             return Ok(Exit::Done);
         }
         // A long journal takes time to read. This must not slow down the run.
@@ -61,6 +62,7 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
         })?;
         let address = listener.local_addr().map_err(|e| cannot("start the server", &e))?;
         console.result(&format!("http://{address}/{key}/"));
+        console.say(&saved.cluster_line());
         console.say("open this page in a browser on this machine; Ctrl-C closes it, and the run continues");
         let cli = Cli { global: cli.global.clone(), console };
         // An earlier run can be large, so read it only once.

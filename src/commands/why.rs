@@ -12,7 +12,7 @@ use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::record::run_record::RunRecord;
 use crate::report::why::{Cause, Kind};
-use crate::report::{Snapshot, why_line};
+use crate::report::{Snapshot, node_lines, why_line};
 
 /// Prints the causes. A single word is a node of the latest run if that run has such a node, and otherwise a
 /// run.
@@ -22,6 +22,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit, Error> {
     let (saved, node) = match words[..] {
         [] => (RunRecord::open(cli, None)?, None),
         [run, node, ..] => (RunRecord::open(cli, Some(run))?, Some(node)),
+        [run] if cli.store()?.get(run).is_some() => (RunRecord::open(cli, Some(run))?, None),
         [one] => match RunRecord::open(cli, None) {
             Ok(latest) if has_node(&latest.stored.plan, one) => (latest, Some(one)),
             latest => match RunRecord::open(cli, Some(one)) {
@@ -41,6 +42,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit, Error> {
         console.result(&why_line(&run, node, roots, commands));
         return Ok(Exit::Done);
     }
+    console.say(&saved.cluster_line());
     let mut hints = Vec::new();
     for root in &roots {
         console.result(&format!("{BOLD}{}{RESET}", one_line(&root.text)));
@@ -48,6 +50,9 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit, Error> {
         for cause in &root.causes {
             print_cause(console, cause, 1, root.kind == Kind::Run);
         }
+    }
+    if node.is_none() {
+        node_lines(&saved, run.alive).iter().for_each(|line| console.result(line));
     }
     for hint in hints {
         console.result(&format!("{CYAN}hint{RESET}: {}", one_line(hint)));

@@ -196,9 +196,10 @@ pub(crate) fn note_newer_patch(console: Console, plan: &Plan, inventory: &Invent
     }
 }
 
-/// Prints the value and the source of each parameter on one line.
+/// Prints the value and the source of each given parameter on one line.
 pub(crate) fn print(console: Console, plan: &Plan) {
-    if !plan.params.is_empty() {
-        console.say(&format!("{CYAN}with{RESET} {}", one_line(&engine::plan::params(plan))));
+    let given = engine::plan::params(plan);
+    if !given.is_empty() {
+        console.say(&format!("{CYAN}with{RESET} {}", one_line(&given)));
     }
 }

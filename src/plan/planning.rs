@@ -26,6 +26,7 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::cli::environment::secrets;
 use crate::plan::accept;
+use crate::record::cluster_name::ClusterName;
 pub use crate::rehearsal::Rehearsed;
 
 /// The request for a plan.
@@ -68,10 +69,17 @@ pub struct Planned {
     pub rehearsed: Rehearsed,
     /// The session in which the plan can run. It has no run id yet.
     pub session: Session,
+    /// The name of the cluster; empty until a command sets it.
+    pub(crate) cluster: ClusterName,
     hash: OnceLock<String>,
 }
 
 impl Planned {
+    /// Returns the line that names the cluster.
+    pub(crate) fn cluster_line(&self) -> String {
+        format!("cluster: {}", self.cluster.with_size(&self.session.inventory))
+    }
+
     /// Returns the hash of the plan. It is computed on demand, because a rehearsal does not need it.
     pub fn hash(&self) -> &str {
         self.hash.get_or_init(|| plan::digest(&self.plan))
@@ -135,8 +143,20 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let (blockers, fails_now, risks) = failed(&plan, &probes);
     let violations = law::violations(&plan, &session.inventory);
     let (drains, rehearsed, hash) = (PlanForecast::default(), Rehearsed::default(), OnceLock::new());
-    let plan = Arc::new(plan);
-    Ok(Planned { plan, blockers, fails_now, risks, violations, lost, drains, rehearsed, session, hash })
+    let (plan, cluster) = (Arc::new(plan), ClusterName::default());
+    Ok(Planned {
+        plan,
+        blockers,
+        fails_now,
+        risks,
+        violations,
+        lost,
+        drains,
+        rehearsed,
+        session,
+        cluster,
+        hash,
+    })
 }
 
 /// Returns whether a plan can run without a node that does not answer: it changes nothing in the cluster, and each step works on

@@ -13,6 +13,7 @@ use crate::cli::escape::{one_line, shell_word};
 use crate::record::in_secrets::{self, Elsewhere, Owner};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
+use crate::run::simulation::Simulation;
 
 /// Where a run is kept.
 #[derive(Clone)]
@@ -28,11 +29,26 @@ pub(crate) enum Place {
 }
 
 impl RunRecord {
-    /// Opens a run by its key, its ID or a prefix of the ID. Without one, opens the latest run. With `--journal`, opens the run
-    /// with this key or ID of any machine.
+    /// Opens a run by its key, its ID or a prefix of the ID. Without one, opens the latest run, unless it is a simulation and
+    /// the last real run has not ended. With `--journal`, opens the run with this key or ID of any machine.
     pub(crate) fn open(cli: &Cli, run: Option<&str>) -> Result<RunRecord, Error> {
         let store = cli.store()?;
-        let Some(name) = run else { return RunRecord::open_last(cli, &store) };
+        let Some(name) = run else {
+            let last = RunRecord::open_last(cli, &store)?;
+            let Some(real) = last.real_run_before(cli, &store)? else { return Ok(last) };
+            let (last_id, real_id) = (one_line(last.id()), one_line(real.id()));
+            if real.has_ended() {
+                cli.console.note(&format!(
+                    "this run is simulated; the last real run is {real_id} on {}",
+                    real.cluster()
+                ));
+                return Ok(last);
+            }
+            cli.console.note(&format!(
+                "the newer run {last_id} is simulated, so kup shows the real run that has not ended"
+            ));
+            return Ok(real);
+        };
         if let Some(folder) = store.get(name) {
             let saved = RunRecord::load(cli, folder)?;
             // Another machine may have continued the run since.
@@ -68,6 +84,45 @@ impl RunRecord {
         }
     }
 
+    /// Returns the last real run, if this one is simulated.
+    fn real_run_before(&self, cli: &Cli, store: &Store) -> Result<Option<RunRecord>, Error> {
+        if !self.is_simulated() {
+            return Ok(None);
+        }
+        let folders = store.begun()?.into_iter().rev().filter_map(|run| store.get(&run));
+        for folder in folders.filter(|folder| !Simulation::is_saved(folder)) {
+            match RunRecord::load(cli, folder) {
+                Ok(saved) if saved.is_simulated() => {}
+                Ok(saved) => return Ok(Some(saved)),
+                Err(error) => cli.console.warn_always(&error.message),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Opens a run for a command that changes it. Without an ID, the user can mean the last simulation or a real run that has not
+    /// ended, so this fails. `command` returns the command for an ID.
+    fn open_to_change(
+        cli: &Cli,
+        run: Option<&str>,
+        command: impl Fn(&str) -> String,
+    ) -> Result<RunRecord, Error> {
+        if run.is_some() {
+            return RunRecord::open(cli, run);
+        }
+        let store = cli.store()?;
+        let last = RunRecord::open_last(cli, &store)?;
+        let Some(real) = last.real_run_before(cli, &store)?.filter(|real| !real.has_ended()) else {
+            return Ok(last);
+        };
+        let hint = |saved: &RunRecord| {
+            format!("for {}: `{}`", saved.cluster(), saved.options.complete(&command(saved.id())))
+        };
+        let message =
+            format!("the last run is simulated, and the real run {} has not ended; give an ID", real.id());
+        Err(Error::usage(message).hint(hint(&real)).hint(hint(&last)))
+    }
+
     /// Opens a run to continue or change it. Without an ID, opens only the last one, as `kup status` does: an earlier one may wait
     /// for a person, or the user may have forgotten it. To name the command for it, this needs the words of the command before
     /// the ID, and its options.
@@ -77,7 +132,11 @@ impl RunRecord {
         words: &str,
         options: &[(&str, &str)],
     ) -> Result<RunRecord, Error> {
-        let last = RunRecord::open(cli, run)?;
+        let options = options.iter().filter(|(_, value)| !value.is_empty());
+        let options: String =
+            options.map(|(option, value)| format!(" {option} {}", shell_word(value))).collect();
+        let command = |run: &str| format!("kup {words} {run}{options}");
+        let last = RunRecord::open_to_change(cli, run, command)?;
         if run.is_some() || !last.has_ended() {
             return Ok(last);
         }
@@ -86,10 +145,7 @@ impl RunRecord {
             // An unreadable run is an error and is not skipped, because it may be the run that the user means.
             let earlier = RunRecord::open(cli, Some(run))?;
             if !earlier.has_ended() {
-                let options = options.iter().filter(|(_, value)| !value.is_empty());
-                let options: String =
-                    options.map(|(option, value)| format!(" {option} {}", shell_word(value))).collect();
-                let command = earlier.options.complete(&format!("kup {words} {run}{options}"));
+                let command = earlier.options.complete(&command(run));
                 return Err(Error::usage(format!("the last run has already ended: {name}"))
                     .hint(format!("for an earlier one, give its ID: `{command}`")));
             }
@@ -105,7 +161,7 @@ impl RunRecord {
     /// Opens a run to roll it back. Without an ID, opens the last one, as `kup status` does. An earlier one always needs its ID,
     /// because it may be an upgrade that works.
     pub(crate) fn open_for_rollback(cli: &Cli, run: Option<&str>) -> Result<RunRecord, Error> {
-        let saved = RunRecord::open(cli, run)?;
+        let saved = RunRecord::open_to_change(cli, run, |run| format!("kup rollback {run}"))?;
         let scheduler = saved.scheduler();
         let has_nothing = match saved.outcome() {
             _ if run.is_some() => false,

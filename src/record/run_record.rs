@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use engine::event::{Event, Outcome};
 use engine::params::Origin;
@@ -18,6 +19,7 @@ use crate::cli::config::Cli;
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
+use crate::record::cluster_name::ClusterName;
 use crate::record::key;
 use crate::record::place::Place;
 use crate::report::RunSummary;
@@ -77,6 +79,14 @@ impl RunRecord {
         if let Place::Owned(owner) = &self.place {
             owner.keep(&mut journal);
         }
+        match recorded.clock().filter(|_| self.is_simulated()) {
+            // A simulated run has its own clock, but its pauses take as long as they really do.
+            Some(clock) => {
+                let clock = clock.saturating_add(self.journal_age());
+                journal.set_time_source(move |at| clock.saturating_add(at));
+            }
+            None => journal.set_time_source(|_| system_time()),
+        }
         self.replace_events(recorded);
         Ok(journal)
     }
@@ -87,7 +97,8 @@ impl RunRecord {
     }
 
     /// Adds an event that this process has written to the journal. Returns it with complete hints.
-    pub(crate) fn add(&mut self, at: u64, mut event: Event) -> &Event {
+    pub(crate) fn add(&mut self, at: u64, time: Option<u64>, mut event: Event) -> &Event {
+        self.recorded.times.extend(time);
         self.scheduler.apply(at, &event);
         self.options.complete_event(&mut event);
         self.summary.add(&self.stored.plan, at, &event);
@@ -111,7 +122,7 @@ impl RunRecord {
         }
         journal.append(&events)?;
         for (at, event) in events {
-            self.add(at, event);
+            self.add(at, journal.times()(at), event);
         }
         Ok(())
     }
@@ -119,6 +130,26 @@ impl RunRecord {
     /// Returns the ID of the run.
     pub(crate) fn id(&self) -> &str {
         self.folder.run()
+    }
+
+    /// Returns the name of the cluster.
+    pub(crate) fn cluster(&self) -> ClusterName {
+        let header = &self.recorded.header;
+        ClusterName {
+            name: header.cluster_name.clone(),
+            server: header.server.clone(),
+            simulated: self.is_simulated(),
+        }
+    }
+
+    /// Returns the line that names the cluster.
+    pub(crate) fn cluster_line(&self) -> String {
+        format!("cluster: {}", self.cluster().with_size(&self.stored.inventory))
+    }
+
+    /// Names the run in a question to the user: its ID, its description and its cluster.
+    pub(crate) fn in_question(&self) -> String {
+        format!("run {} ({}) on {}", self.id(), self.description(), self.cluster())
     }
 
     /// Returns the plan of the run.
@@ -172,7 +203,7 @@ impl RunRecord {
         Error::usage(format!("run {} {why}", self.id())).see_status(self.id())
     }
 
-    /// Describes the run in a question to the user: the title of its playbook, and the parameters that were given.
+    /// Describes the run: the title of its playbook, and the parameters that were given.
     pub(crate) fn description(&self) -> String {
         let (plan, default) = (&self.stored.plan, Origin::Default.to_string());
         let is_given = |name: &String| plan.origins.get(name).is_some_and(|origin| *origin != default);
@@ -270,15 +301,29 @@ impl RunRecord {
         if !alive || self.is_simulated() {
             return last;
         }
+        last.saturating_add(self.journal_age())
+    }
+
+    /// Returns the time since the last write to the journal, in milliseconds.
+    fn journal_age(&self) -> u64 {
         let written = self.folder.journal().metadata().and_then(|meta| meta.modified());
-        let age = written.ok().and_then(|at| at.elapsed().ok());
-        last.saturating_add(age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
+        written.ok().and_then(|at| at.elapsed().ok()).map_or(0, millis)
     }
 
     /// Returns whether the cluster of the run is simulated.
     pub(crate) fn is_simulated(&self) -> bool {
         self.recorded.header.host == SIMULATED
     }
+}
+
+/// Returns the time of this machine, in milliseconds since the Unix epoch.
+pub(crate) fn system_time() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis)
+}
+
+/// Converts a duration to milliseconds.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the state and the summary after the events of a run, and completes the hints in them.

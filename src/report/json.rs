@@ -21,6 +21,7 @@ use crate::cli::fix::Change;
 use crate::plan::laws;
 use crate::plan::output::{Timetable, Verdict};
 use crate::plan::planning::Planned;
+use crate::record::cluster_name::ClusterName;
 
 /// The version of the format, which is part of every line. It increases when a field is removed or changes
 /// its meaning, but not for new fields and types.
@@ -43,6 +44,7 @@ pub(super) fn plain(value: &Value) -> serde_json::Value {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct PlanLine {
     title: String,
+    cluster: ClusterName,
     hash: String,
     params: IndexMap<String, serde_json::Value>,
     /// The source of each parameter value.
@@ -179,6 +181,7 @@ pub(crate) fn plan_line(
     let windows = windows.map(|(gate, window)| Waits { gate: plan.gate_key(gate).to_string(), window });
     let fields = PlanLine {
         title: plan.title.clone(),
+        cluster: planned.cluster.clone(),
         hash: planned.hash().to_string(),
         params: plan.params.iter().map(|(k, v)| (k.clone(), plain(v))).collect(),
         origins: plan.origins.clone(),

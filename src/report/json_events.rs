@@ -9,17 +9,21 @@ use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json, json};
 
-use super::Report;
 use super::finding::FindingLine;
 use super::json::{VERSION, line, plain};
 use super::text::node_of_hook;
+use super::{Report, utc_time};
+use crate::record::cluster_name::ClusterName;
 
 /// The reporter for programs.
 #[derive(Debug)]
-pub(super) struct JsonEvents;
+pub(super) struct JsonEvents {
+    /// The cluster, for the events that start and continue the run.
+    pub(super) cluster: Option<ClusterName>,
+}
 
 impl Report for JsonEvents {
-    fn event(&mut self, plan: &Plan, at: u64, event: &Event) -> String {
+    fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         let mut object = Map::new();
         let mut put = |name: &str, value: Json| drop(object.insert(name.to_string(), value));
         put("v", VERSION.into());
@@ -83,6 +87,12 @@ impl Report for JsonEvents {
             }
             Event::FindingAccepted(Accepted { found: false, .. }) => put("found", false.into()),
             _ => {}
+        }
+        if let (Event::RunStarted | Event::RunResumed { .. }, Some(cluster)) = (event, &self.cluster) {
+            put("cluster", json!(cluster));
+        }
+        if let Some(time) = time {
+            put("time", utc_time(time, 3).into());
         }
         line(&object)
     }
@@ -212,8 +222,12 @@ mod tests {
             let mut row = String::new();
             for sample in samples.split(" `{") {
                 let sample = format!("{{{}", sample.trim_end().trim_end_matches('`'));
-                let line =
-                    JsonEvents.event(&plan, 90_000, &event(&plan, serde_json::from_str(&sample).unwrap()));
+                let line = JsonEvents { cluster: None }.event(
+                    &plan,
+                    90_000,
+                    None,
+                    &event(&plan, serde_json::from_str(&sample).unwrap()),
+                );
                 let printed: Map<String, Json> = serde_json::from_str(&line).unwrap();
                 row = format!("| `{}` | {meaning}", printed["type"].as_str().unwrap());
                 for key in printed.keys().filter(|key| !described.contains(&key.as_str())) {

@@ -17,14 +17,17 @@ pub(crate) mod why;
 use engine::event::{Event, Outcome};
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
 use engine::scheduler::{Mode, Scheduler, StepState};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 
 use crate::cli::console::{Console, Style};
+use crate::record::run_record::RunRecord;
 
 pub(crate) use annotation::annotations;
 pub(crate) use json::{
     EstimateLine, Miss, VERSION, diagnostics_line, formatted_line, line, plan_line, tested_line, typed_line,
 };
-pub(crate) use node_lines::node_lines;
+pub(crate) use node_lines::{node_lines, warning_lines};
 pub(crate) use page::{Live, page};
 pub(crate) use snapshot::Snapshot;
 pub(crate) use status::{status_line, why_line};
@@ -32,23 +35,25 @@ pub(crate) use summary::{Activity, Attempt, FailedAttempt, RunSummary, StepResul
 
 /// Converts events to lines of text for stdout.
 pub(crate) trait Report {
-    /// Returns the lines to print for an event. `at` is the time since the start of the run in milliseconds.
-    /// An empty string means that nothing is printed.
-    fn event(&mut self, plan: &Plan, at: u64, event: &Event) -> String;
+    /// Returns the lines to print for an event. `at` is the time since the start of the run in milliseconds, and
+    /// `time` is the clock time, if the run has one. An empty string means that nothing is printed.
+    fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String;
 
-    /// Prints the events of a journal.
-    fn print(&mut self, console: Console, plan: &Plan, events: &[(u64, Event)]) {
-        let lines = events.iter().map(|(at, event)| self.event(plan, *at, event));
+    /// Prints the events of a journal, from the one with the index `first`.
+    fn print(&mut self, console: Console, saved: &RunRecord, first: usize) {
+        let events = saved.recorded.events.iter().enumerate().skip(first);
+        let lines = events
+            .map(|(index, (at, event))| self.event(saved.plan(), *at, saved.recorded.time(index), event));
         lines.filter(|lines| !lines.is_empty()).for_each(|lines| console.result(&lines));
     }
 }
 
-/// Returns the reporter for the output format.
-pub(crate) fn reporter(console: Console) -> Box<dyn Report + Send> {
+/// Returns the reporter for the output format. `is_replay` is true if the events are read from the journal.
+pub(crate) fn reporter(console: Console, saved: &RunRecord, is_replay: bool) -> Box<dyn Report + Send> {
     match console.style {
-        Style::Human => Box::new(text::Text::default()),
+        Style::Human => Box::new(text::Text::terminal(is_replay)),
         Style::Plain => Box::new(text::Text::log()),
-        Style::Json => Box::new(json_events::JsonEvents),
+        Style::Json => Box::new(json_events::JsonEvents { cluster: Some(saved.cluster()) }),
     }
 }
 
@@ -131,6 +136,21 @@ pub(crate) fn took(ms: u64) -> String {
         3600..172_800 => format!("{}h{:02}m", s / 3600, s / 60 % 60),
         _ => format!("{}d{:02}h", s / 86_400, s / 3600 % 24),
     }
+}
+
+/// Formats a clock time for logs and programs, as RFC 3339 with this number of decimals.
+pub(crate) fn utc_time(time: u64, decimals: usize) -> String {
+    format!("{:.decimals$}", timestamp(time))
+}
+
+/// Formats a clock time for people, in the time zone of this machine.
+pub(crate) fn local_time(time: u64, format: &str) -> String {
+    let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
+    timestamp(time).to_zoned(zone).strftime(format).to_string()
+}
+
+fn timestamp(time: u64) -> Timestamp {
+    Timestamp::from_millisecond(i64::try_from(time).unwrap_or(i64::MAX)).unwrap_or_default()
 }
 
 /// Formats the time since the start of a run as a clock: `00:12:07`.

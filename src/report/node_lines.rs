@@ -1,5 +1,5 @@
 //! The lines about nodes that have left the cluster, about nodes, static pods and steps that a run has not returned to a normal
-//! state, and about steps with an unknown outcome.
+//! state, and about steps with an unknown outcome or with warnings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +9,7 @@ use engine::event::Outcome;
 use engine::law;
 use engine::plan::Step;
 use engine::scheduler::{Mode, Scheduler, StepState};
+use indexmap::IndexMap;
 
 use super::{count, first_of};
 use crate::cli::escape::one_line;
@@ -49,6 +50,20 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     }
     lines.retain(|(_, text)| !text.is_empty());
     lines.into_iter().map(|(what, text)| format!("{what}: {}", one_line(&text))).collect()
+}
+
+/// Returns the warnings of the steps. The same warning for several nodes is one line.
+pub(crate) fn warning_lines(saved: &RunRecord) -> Vec<String> {
+    let mut nodes_of: IndexMap<String, Vec<&str>> = IndexMap::new();
+    for (id, summary) in &saved.summary().steps {
+        let step = saved.plan().step(*id);
+        // The plan already has the warnings of the checks before the run.
+        for warning in summary.outcome.warnings().iter().filter(|_| !step.preflight) {
+            nodes_of.entry(format!("{}: {warning}", step.text)).or_default().extend(step.node.as_deref());
+        }
+    }
+    let line = |(text, nodes): (String, Vec<&str>)| one_line(&format!("{} {text}", nodes.join(", ")));
+    nodes_of.into_iter().map(line).collect()
 }
 
 fn not_rolled_back(scheduler: &Scheduler) -> NotRolledBack {

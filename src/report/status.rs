@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::finding::AcceptedLine;
 use super::{Snapshot, mode_word, stage, typed_line};
+use crate::record::cluster_name::ClusterName;
 use crate::report::why::Cause;
 
 /// The status of a run.
@@ -16,6 +17,8 @@ pub(super) struct StatusLine {
     run: String,
     /// The title of the playbook.
     title: String,
+    /// The cluster of the run.
+    cluster: ClusterName,
     /// The state of the run.
     state: String,
     /// Whether a process is executing the run.
@@ -39,6 +42,9 @@ pub(super) struct StatusLine {
     /// The nodes that joined the cluster during the run, and have no steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     joined: Vec<String>,
+    /// The nodes that the run has cordoned, and has not uncordoned since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    cordoned: Vec<String>,
     /// The causes of waits and failures, as in `kup why --json`.
     causes: Vec<Cause>,
     /// The next commands.
@@ -50,6 +56,8 @@ pub(super) struct StatusLine {
 pub(super) struct WhyLine {
     /// The ID of the run.
     run: String,
+    /// The cluster of the run.
+    cluster: ClusterName,
     /// The state of the run.
     state: String,
     /// Whether a process is executing the run.
@@ -103,6 +111,7 @@ pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<Strin
     let fields = StatusLine {
         run: header.run.clone(),
         title: saved.plan().title.clone(),
+        cluster: saved.cluster(),
         state: mode_word(saved.state().mode).to_string(),
         alive: run.alive,
         started: header.started.clone(),
@@ -120,6 +129,7 @@ pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<Strin
             .map(AcceptedLine::from)
             .collect(),
         joined: saved.summary().joined.clone(),
+        cordoned: saved.summary().cordoned.iter().cloned().collect(),
         causes: run.explain().causes,
         next,
     };
@@ -136,7 +146,18 @@ pub(crate) fn why_line(
     let causes =
         if node.is_some() { roots } else { roots.into_iter().flat_map(|root| root.causes).collect() };
     let (run, state) = (of.saved.recorded.header.run.clone(), mode_word(of.saved.state().mode).to_string());
-    typed_line("why", &WhyLine { run, state, alive: of.alive, node: node.map(str::to_string), causes, next })
+    typed_line(
+        "why",
+        &WhyLine {
+            run,
+            cluster: of.saved.cluster(),
+            state,
+            alive: of.alive,
+            node: node.map(str::to_string),
+            causes,
+            next,
+        },
+    )
 }
 
 /// Counts the steps of the run, and of each of its stages.

@@ -36,8 +36,6 @@ pub(crate) struct RunSummary {
     pub(crate) gone: BTreeSet<String>,
     /// The nodes that the run has cordoned, and has not uncordoned or deleted since.
     pub(crate) cordoned: BTreeSet<String>,
-    /// The times at which the run was resumed.
-    pub(crate) resumed: Vec<u64>,
     /// The time of the last event.
     pub(crate) end: u64,
     /// The number of failed attempts.
@@ -190,7 +188,6 @@ impl RunSummary {
         self.decisions.extend(Decision::of(plan, at, event));
         self.note_cordon(plan, event);
         match event {
-            Event::RunResumed { .. } => self.resumed.push(at),
             Event::NodesJoined { nodes } => self.joined.clone_from(nodes),
             Event::StepWaived { step, by, why } => self.skip(plan, *step, by, why),
             Event::RetryAsked { step, .. } => {
@@ -249,6 +246,7 @@ impl RunSummary {
                 self.end(*step, at, StepResult::NotUndone);
             }
             Event::RunStarted
+            | Event::RunResumed { .. }
             | Event::ScopeOpened { .. }
             | Event::ScopeClosed { .. }
             | Event::WhenDecided { .. }

@@ -8,7 +8,7 @@ use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
 use engine::scheduler::Mode;
 
 use super::summary::{RunSummary, change};
-use super::{Report, clock, for_people, mode_word, said_by, stage, took};
+use super::{Report, clock, for_people, local_time, mode_word, said_by, stage, took, utc_time};
 use crate::cli::console::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
 use crate::cli::escape::{one_line, printable};
 
@@ -16,23 +16,44 @@ use crate::cli::escape::{one_line, printable};
 #[derive(Debug, Default)]
 pub(super) struct Text {
     is_log: bool,
+    /// Whether a person reads the events later, and needs their times.
+    is_replay: bool,
+    /// The day of the last row with a time.
+    day: String,
     summary: RunSummary,
 }
 
-impl Text {
-    /// Creates the reporter for pipes and CI.
-    pub(super) fn log() -> Text {
-        Text { is_log: true, summary: RunSummary::default() }
+impl Report for Text {
+    fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
+        let stamp = time.map_or_else(|| clock(at), |time| utc_time(time, 0));
+        let lines = self.lines(plan, at, &stamp, event);
+        let Some(time) = time.filter(|_| self.is_replay && !lines.is_empty()) else { return lines };
+        let (gap, rows) = lines.split_at(usize::from(lines.starts_with('\n')));
+        let before = std::mem::replace(&mut self.day, local_time(time, "%a %F %Z"));
+        let day = if before == self.day { String::new() } else { painted(DIM, &self.day) + "\n" };
+        let rows = rows.replace('\n', "\n         ");
+        format!("{gap}{day}{} {rows}", painted(DIM, &local_time(time, "%T")))
     }
 }
 
-impl Report for Text {
-    fn event(&mut self, plan: &Plan, at: u64, event: &Event) -> String {
+impl Text {
+    /// Creates the reporter for people.
+    pub(super) fn terminal(is_replay: bool) -> Text {
+        Text { is_replay, ..Text::default() }
+    }
+
+    /// Creates the reporter for pipes and CI.
+    pub(super) fn log() -> Text {
+        Text { is_log: true, ..Text::default() }
+    }
+
+    /// Returns the lines for an event. In a log, they begin with `stamp`.
+    pub(super) fn lines(&mut self, plan: &Plan, at: u64, stamp: &str, event: &Event) -> String {
         self.summary.add(plan, at, event);
         let is_log = self.is_log;
         // Each of these functions gets the text for a person first, and then the word and the text for a log.
         let line = |node: &str, word: &str, text: &str| {
-            format!("{} {} {}", clock(at), printable(node), joined(word, " ", text))
+            format!("{stamp} {} {}", printable(node), joined(word, " ", text))
         };
         let entry = |node: &str, mark: Mark, row: &str, word: &str, text: &str| match is_log {
             true => line(node, word, text),

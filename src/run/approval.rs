@@ -20,6 +20,7 @@ use crate::cli::environment::Environment;
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
+use crate::record::cluster_name::ClusterName;
 use crate::run::random_code::random_code;
 use crate::run::signal::Interrupts;
 
@@ -66,13 +67,13 @@ impl Asker {
     }
 
     /// Asks for approval if the event is a request for one.
-    pub(crate) fn hear(&self, event: &Event) {
+    pub(crate) fn hear(&self, event: &Event, cluster: &ClusterName) {
         let Event::ApprovalAsked { gate, question } = event else { return };
+        let (gate, question) = (*gate, format!("approval for {cluster}:\n{question}"));
         match self {
             Asker::NoTerminal => {}
             Asker::Simulated(console, inputs, interrupts) => {
                 let (console, inputs, interrupts) = (*console, inputs.clone(), interrupts.clone());
-                let (gate, question) = (*gate, question.clone());
                 // While a blocking task runs, tokio does not advance its paused clock.
                 tokio::task::spawn_blocking(move || {
                     ask_and_send(console, gate, &question, &inputs, &interrupts)
@@ -80,7 +81,7 @@ impl Asker {
             }
             Asker::Concurrent(questions) => {
                 // Sending fails only if the thread has ended, and then the run is over.
-                let _ = questions.send((*gate, question.clone()));
+                let _ = questions.send((gate, question));
             }
         }
     }

@@ -30,7 +30,7 @@ use crate::cli::next_command;
 use crate::plan::planning::Planned;
 use crate::record::key::RunKey;
 use crate::record::place::Place;
-use crate::record::run_record::RunRecord;
+use crate::record::run_record::{RunRecord, millis, system_time};
 use crate::rehearsal::Witness;
 use crate::run::approval::{Asker, Codes};
 use crate::run::control_socket::{self, Control};
@@ -50,7 +50,7 @@ pub(crate) async fn start(
     key: Option<&RunKey>,
 ) -> Result<Exit, Error> {
     let (environment, digest) = (&request.environment, planned.hash().to_string());
-    let Planned { plan, session, .. } = planned;
+    let Planned { plan, session, cluster: name, .. } = planned;
     // Report missing secrets before anything is started.
     if let Err(failure) = session.secrets.reveal_all(&plan).await {
         return Err(Error::environment(failure.message).hint("nothing was changed"));
@@ -79,7 +79,20 @@ pub(crate) async fn start(
         plan: Arc::unwrap_or_clone(plan),
         inventory: Inventory::clone(&session.inventory),
     };
-    let (saved, journal) = match begin(cli, environment, args, &folder, stored, key) {
+    let who = who();
+    let header = Header {
+        run: id.clone(),
+        cluster: cluster.clone(),
+        host: environment.name(&who.host),
+        user: who.user,
+        started: timestamp(),
+        plan: stored.digest.clone(),
+        seed: environment.simulation().map_or_else(|| random(now), |simulation| simulation.seed),
+        cluster_name: name.name,
+        server: name.server,
+        clock: Some(millis(session.ports.clock.wall())),
+    };
+    let (saved, journal) = match begin(cli, environment, args, &folder, &header, stored, key) {
         Ok(begun) => begun,
         Err(error) => {
             // The run has not started, so the same command must be able to take the lock again.
@@ -103,19 +116,10 @@ fn begin(
     environment: &Environment,
     args: &RunArgs,
     folder: &RunDir,
+    header: &Header,
     stored: StoredPlan,
     key: Option<&RunKey>,
 ) -> Result<(RunRecord, Journal), Error> {
-    let (now, who) = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), who());
-    let header = Header {
-        run: folder.run().to_string(),
-        cluster: stored.inventory.cluster.clone(),
-        host: environment.name(&who.host),
-        user: who.user,
-        started: timestamp(),
-        plan: stored.digest.clone(),
-        seed: environment.simulation().map_or_else(|| random(now), |simulation| simulation.seed),
-    };
     folder.save(&stored)?;
     environment.save(cli, folder)?;
     next_command::save(folder, args);
@@ -123,7 +127,10 @@ fn begin(
         Codes::create(cli.console, folder, &stored.plan)?;
     }
     key.map_or(Ok(()), |key| key.assign(folder))?;
-    let mut journal = folder.begin(&header, &stored.plan, environment.is_real())?;
+    let mut journal = folder.begin(header, &stored.plan, environment.is_real())?;
+    if environment.is_real() {
+        journal.set_time_source(|_| system_time());
+    }
     let recorded = folder.read(&stored)?;
     let saved = RunRecord::new(cli, folder.clone(), stored, recorded);
     let Some(key) = key else { return Ok((saved, journal)) };
@@ -184,6 +191,7 @@ pub(crate) fn resume(
 ) -> Result<Exit, Error> {
     crate::package::tables::use_those_of_run(cli.console, &saved.stored);
     let environment = Environment::of(&saved)?;
+    cli.console.say(&saved.cluster_line());
     environment.block_on(async {
         let secrets = secrets(&saved.stored.playbook_dir);
         let notify = read_notify(&saved.options, &environment, &secrets).await?;
@@ -258,14 +266,16 @@ impl Execution<'_> {
             (scheduler.plan().clone(), self.environment.simulation().and_then(Simulation::started));
         let mut witness = cluster.map(|cluster| Witness::start(cluster, &plan, &self.saved.recorded.events));
         let (actions, session) = (followers.actions(), self.session.clone());
+        let (time_of, name) = (self.journal.times(), self.saved.cluster());
         let mut sink = |at: u64, event: &Event| {
             // The last hooks and clean-ups can still take some time. Answers for a paused run are for the process that
             // continues it.
             if matches!(event, Event::RunPaused { .. } | Event::RunFinished { .. }) {
                 has_stopped.store(true, Ordering::Relaxed);
             }
-            output.event(&plan, at, self.saved.add(at, event.clone()));
-            asker.hear(event);
+            let time = time_of(at);
+            output.event(&plan, at, time, self.saved.add(at, time, event.clone()));
+            asker.hear(event, &name);
             witness.iter_mut().for_each(|witness| witness.event(event));
             followers.event(&plan, at, event);
         };

@@ -14,7 +14,7 @@ use crate::plan::accept;
 use crate::plan::estimate::Durations;
 use crate::plan::output::{Verdict, only_checks};
 use crate::record::run_record::RunRecord;
-use crate::report::{Report, count, reporter, took};
+use crate::report::{Report, count, reporter, took, warning_lines};
 
 /// Prints events as they happen, and collects the figures for the summary.
 pub(crate) struct RunOutput {
@@ -37,14 +37,21 @@ impl RunOutput {
             console.view.open(saved, inventory, || Durations::before(cli, &saved.folder));
         }
         let has_changed = saved.plan().ids().any(|id| saved.state().step(id).changed);
-        RunOutput { console, reporter: reporter(console), start, changes: 0, has_changed, has_begun: false }
+        RunOutput {
+            console,
+            reporter: reporter(console, saved, false),
+            start,
+            changes: 0,
+            has_changed,
+            has_begun: false,
+        }
     }
 
     /// Prints an event. With `--quiet`, only problems and questions are printed.
-    pub(crate) fn event(&mut self, plan: &Plan, at: u64, event: &Event) {
+    pub(crate) fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) {
         self.has_begun |= matches!(event, Event::WorkFound { .. } | Event::UndoStarted { .. });
         self.changes += usize::from(matches!(event, Event::StepDone { changed: true, .. }));
-        let lines = self.reporter.event(plan, at, event);
+        let lines = self.reporter.event(plan, at, time, event);
         let is_important = matches!(
             event,
             Event::StepFailed { .. }
@@ -86,6 +93,10 @@ impl RunOutput {
             console.say(&Verdict::of_run(saved.plan(), summary).line());
         }
         console.say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
+        // A run can be done although a part of its work is missing, for example because a node was left out.
+        for warning in warning_lines(saved).iter().filter(|_| outcome == Outcome::Done) {
+            console.say(&format!("{YELLOW}warning{RESET}: {warning}"));
+        }
         next_command::print_with_nodes(cli, saved);
         if outcome == Outcome::Paused && saved.state().can_go_forward() {
             let failures = summary.failures().into_iter().map(|(_, failed)| &failed.failure);

@@ -23,6 +23,7 @@ use crate::plan::accept;
 use crate::plan::laws;
 use crate::plan::params;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
+use crate::record::cluster_name::ClusterName;
 use crate::rehearsal::judge;
 use crate::run::simulation::Simulation;
 
@@ -76,14 +77,15 @@ impl RunRequest {
     /// Makes the plan, and rehearses it. This must be called inside the runtime of the environment.
     pub(crate) async fn plan(&self, cli: &Cli) -> Result<Planned, Error> {
         let given = self.values(cli.console)?;
-        let planned = loop {
-            let ports = self.environment.connect(cli).await?;
+        let (planned, cluster) = loop {
+            let (ports, cluster) = self.environment.connect_named(cli).await?;
             match self.plan_with(&ports, &given).await {
                 Err(Refusal::Sudo(_)) if sudo::asks_again(cli.console) => {}
-                planned => break planned,
+                planned => break (planned, cluster),
             }
         };
         let mut planned = planned.map_err(|refusal| self.error(cli.console, refusal))?;
+        planned.cluster = cluster.unwrap_or_else(|| ClusterName::without_kubeconfig(&self.args));
         if let Some(simulation) = self.environment.simulation() {
             simulation.warn_of_unused_answers(cli.console, &planned.plan);
         }

@@ -152,7 +152,7 @@ fn a_run_without_a_journal_has_not_started() {
     kup.run("fleet status").exits(0).prints("canary  open   1 waiting");
     assert_eq!(runs(&kup), Vec::<String>::new());
     kup.run("fleet run --yes").exits(0).prints("canary  done   1 done");
-    kup.run("runs").exits(0).prints("done         Restart the app (key fleet-canary-1)");
+    kup.run("runs").exits(0).prints(" (simulated)  Restart the app (key fleet-canary-1)");
 }
 
 #[test]

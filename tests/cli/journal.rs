@@ -110,3 +110,14 @@ fn a_command_reads_the_journal_once_and_once_more_under_its_lock() {
         assert_eq!(ran.stderr.matches("reading the journal").count(), reads, "{line}: {}", ran.stderr);
     }
 }
+
+#[test]
+fn without_the_variable_user_a_run_has_the_name_of_the_account() {
+    let kup = Kup::new()
+        .with("p.kup", "playbook \"p\"\nstage s { run command \"true\" on=local }\n")
+        .env("USER", "");
+    kup.run("run p.kup --yes --sim 1+1@v1.33.4").exits(0);
+    let account = kup.output(std::process::Command::new("id").arg("-un"));
+    let name = if account.code == 0 { account.stdout.trim() } else { "uid-" };
+    kup.run("status").prints(&format!(" by {name}"));
+}

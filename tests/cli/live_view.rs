@@ -50,6 +50,7 @@ fn the_live_view_is_below_the_output_and_hidden_during_an_approval() {
     looks_like(
         &terminal.shows("a .. c (3)"),
         expect![[r#"
+            cluster: hosts.toml, 4 hosts without Kubernetes
             warning[K1021]: the playbook asks once during the run, and `--yes` does not answ
             er that
               --> patch.kup:14:11
@@ -103,6 +104,7 @@ fn a_large_terminal_shows_the_same_view() {
     looks_like(
         &terminal.shows("a .. c (3)"),
         expect![[r#"
+            cluster: hosts.toml, 4 hosts without Kubernetes
             warning[K1021]: the playbook asks once during the run, and `--yes` does not answer that
               --> patch.kup:14:11
                |

@@ -10,6 +10,7 @@ mod binaries;
 mod capture;
 mod check;
 mod check_apis;
+mod cluster_name;
 mod disk_errors;
 mod doc;
 mod doc_pages;

@@ -46,7 +46,7 @@ fn the_source_with_the_highest_priority_sets_a_value() {
     let set = "--values values.toml --set-file who=who.txt --set who=option";
     assert_eq!(given(&kup, set, "who"), pair("option", "--set"));
     let shown = kup.run(&format!("plan book.kup --sim 1+1@v1.33.4 {set}")).exits(0);
-    let shown = shown.prints("who=option (--set)  times=3 (values.toml)").prints("/here (default)");
+    let shown = shown.prints("\n  who=option (--set)  times=3 (values.toml)\n");
     shown.says("--set who=option --set-file who=who.txt --values values.toml");
     let ran = kup.run(&format!("run book.kup --yes --sim 1+1@v1.33.4 {values}")).exits(0);
     ran.says("with who=variable ($KUP_PARAM_who)  times=3 (values.toml)");

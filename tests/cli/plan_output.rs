@@ -12,7 +12,7 @@ fn a_plan_says_how_long_it_takes_what_users_notice_and_how_to_go_back() {
         .prints("\nworkers        about ")
         .prints("\nwhole run ")
         .prints("They do not include: download packages, download images.")
-        .prints("\nusers may notice:\n  pods on 8 nodes stop, and start again on other nodes\n")
+        .prints("\nusers may notice:\n  pods on 5 nodes stop, and start again on other nodes\n")
         .prints("the API server on 3 nodes may stop and start again\n")
         .prints("way back: `kup rollback` undoes the changes until `kubeadm upgrade apply` starts on cp1, ")
         .says("preflight: ready with warnings: check etcd to=v1.34.2\n");
@@ -69,6 +69,9 @@ stage renew {
     let plan = Kup::new().with("p.kup", text).run("plan p.kup --sim 3+1@v1.33.4").exits(0);
     plan.prints("\nwhole run  about 7m\n")
         .prints("With its maintenance windows, a run that starts now ends at Fri 2026-01-02 02:02 CET.");
+    let request = Kup::new().with("p.kup", text).run("plan p.kup --sim 3+1@v1.33.4 --markdown");
+    request
+        .prints("| window | daily 02:00-02:03 Europe/Berlin for renew, opens Thu 2026-01-01 02:00 CET |\n");
 }
 
 #[test]
@@ -84,6 +87,20 @@ fn a_plan_as_markdown_fits_into_a_change_request() {
         .prints("\n## Way back\n\n`kup rollback` undoes the changes until ")
         .prints(&format!("    kup run {MINOR} 3+5@v1.33.4 --plan {}\n", &hash[..12]))
         .prints("\n    preflight\n      = check nodes ready ");
+    let page = kup.run(&format!("plan {MINOR} --markdown")).stdout;
+    let (page, _) = page.split_once("\n# Appendix\n").unwrap();
+    assert!(page.lines().count() < 50, "{page}");
+    for piece in [
+        "| cluster | 3+5@v1.33.4 (simulated), 8 nodes |\n",
+        "| parameters | target=v1.34.2 (--set) |\n",
+        "| window | none, so changes start at once |\n",
+        "; not included: download packages, download images |\n",
+        "## What users may notice\n\n- pods on 5 nodes stop",
+        "`--set way_back=7d`",
+        "## Open points\n\n- check etcd",
+    ] {
+        assert!(page.contains(piece), "`{piece}` is not in {page}");
+    }
     kup.run(&format!("plan {MINOR} --markdown --json")).exits(2);
     let blocked = kup.run(&format!("plan {MINOR} --markdown --fault F14@w3")).exits(4);
     blocked

@@ -1,6 +1,7 @@
 //! `kup report`: a run as one self-contained HTML page.
 
 use std::fs;
+use std::time::{Duration, SystemTime};
 
 use super::run_dir;
 use crate::support::{Kup, repository};
@@ -84,7 +85,7 @@ fn the_report_of_a_finished_run_has_its_times_changes_and_hashes() {
     };
     for piece in [
         "<p class=\"state s-done\">done</p>",
-        "<dt>parameters</dt><dd>target = v1.34.2 (--set); ",
+        "<dt>parameters</dt><dd>target = v1.34.2 (--set)</dd>",
         "@media print",
         "<h2>Timeline</h2>",
         "<b>cp1</b>",
@@ -92,7 +93,7 @@ fn the_report_of_a_finished_run_has_its_times_changes_and_hashes() {
         "<h2>Failures</h2>",
         "<td>w1</td><td>download packages version=v1.34.2</td><td>attempt 1</td><td>lost w1",
         "<h2>Log</h2>",
-        "00:00:00 - started Upgrade a kubeadm cluster",
+        " - started Upgrade a kubeadm cluster",
         &last,
         plan.trim_matches('"'),
     ] {
@@ -123,4 +124,70 @@ fn the_report_of_a_paused_run_has_the_cause_the_next_command_and_all_decisions()
     }
     kup.run("report --json").exits(2).says("kup show RUN --json");
     Kup::new().run("report").exits(2);
+}
+
+const FAILS: &str = r#"use std/validate
+playbook "Fail"
+stage one { each node in workers { cordon } }
+stage two { check versions are=v1.99.0 }
+"#;
+
+#[test]
+fn every_page_about_a_paused_run_has_its_cordoned_nodes() {
+    let (kup, line) = (Kup::new(), "cordoned by this run: w1");
+    let run = "run std/kubeadm-minor --yes --sim 1+2@v1.33.4 --set target=v1.34.2 --fault F23@w1";
+    kup.run(run).exits(3).says(line);
+    for command in ["report", "status", "why"] {
+        kup.run(command).exits(0).prints(line);
+    }
+    for command in ["show", "watch"] {
+        kup.run(command).exits(0).says(line);
+    }
+    assert_eq!(kup.run("status --json").json()[0]["cordoned"], serde_json::json!(["w1"]));
+}
+
+#[test]
+fn events_and_the_report_have_clock_times_that_include_pauses() {
+    let kup = Kup::new().with("p.kup", FAILS).env("TZ", "JST-9");
+    kup.run("run p.kup --yes --sim 1+2@v1.33.4").exits(3).prints("2026-01-01T00:00:0");
+    assert!(page(&kup).contains("<td>open end</td>"));
+    // The pause of a simulated run begins with the last write to its journal.
+    let journal = fs::File::open(run_dir(&kup).join("journal.jsonl")).unwrap();
+    journal.set_modified(SystemTime::now() - Duration::from_secs(2 * 3600 + 600)).unwrap();
+    kup.run_args(&["skip", "check-versions", "--why", "seen"]).exits(0);
+    let resumed = kup.run("resume --yes").exits(0).prints("2026-01-01T02:1");
+    assert!(kup.run("show").stdout.ends_with(&resumed.stdout));
+    let last = kup.run("show --json").json().pop().unwrap();
+    assert!(last["time"].as_str().unwrap().starts_with("2026-01-01T02:1"), "{last}");
+    assert!(last["at"].as_u64().unwrap() < 600_000, "{last}");
+    let page = page(&kup);
+    is_well_formed(&page);
+    let pauses = page.split("<h2>Pauses</h2>").nth(1).unwrap().split("</section>").next().unwrap();
+    for piece in ["<tr><td>09:0", "</td><td>11:1", "</td><td>2h1", "two/check-versions"] {
+        assert!(pauses.contains(piece), "`{piece}` is not in {pauses}");
+    }
+    assert_eq!(pauses.matches("<tr><td>").count(), 1, "{pauses}");
+    for piece in ["<dt>times</dt><dd>Thu 2026-01-01 09:00:0", " JST, in simulated time", "m in pauses</dd>"] {
+        assert!(page.contains(piece), "`{piece}` is not in the page");
+    }
+}
+
+#[test]
+fn a_run_of_an_older_version_has_no_name_and_no_clock_times() {
+    let packed = fs::read(repository().join("tests/released/0.2.0/runs/lost-worker.kuprun")).unwrap();
+    let kup = Kup::new().with("old", packed);
+    kup.run("runs unpack old").exits(0);
+    kup.run("status").exits(0).prints("cluster: an unnamed cluster (simulated), ");
+    kup.run("resume --yes").exits(3).prints("00:00:12 - resumed by ");
+    assert!(!kup.run("show --json").stdout.contains("\"time\""));
+    assert!(page(&kup).contains("<dt>times</dt><dd>count from the start, without pauses"));
+}
+
+#[test]
+fn the_end_of_a_run_says_what_a_node_that_was_left_out_holds_up() {
+    let kup = Kup::new();
+    kup.run("run std/kubeadm-minor --yes --sim 1+4@v1.33.4 --set target=v1.34.2 --fault F56@w2").exits(3);
+    let warning = "warning: wait healthy cluster: DaemonSet kube-system/kube-proxy";
+    kup.run("resume --yes --without w2").exits(0).says(warning);
+    kup.run("report").prints(warning);
 }

@@ -32,7 +32,7 @@ fn a_script_can_wait_until_its_timeout() {
     let ran = run("look { timeout 2m }", "wait(\"a calm moment\", \"30s\")").exits(3);
     assert!(ran.stdout.contains("waits look: a calm moment"), "{}", ran.stdout);
     assert!(
-        ran.stdout.contains("00:02:00 - failed look: timed out after 2m, waiting for a calm moment"),
+        ran.stdout.contains("00:02:00Z - failed look: timed out after 2m, waiting for a calm moment"),
         "{}",
         ran.stdout
     );

@@ -107,6 +107,17 @@ fn a_wrong_sudo_password_is_reported_with_its_node() {
 }
 
 #[test]
+fn the_nodes_on_which_a_wrong_sudo_password_was_not_tried_are_one_line() {
+    let kup = kup().env("SUDO", "wrong");
+    let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS), ("w3", ASKS)]) else {
+        return;
+    };
+    let ran = kup.run(&format!("plan who.kup {OPTIONS} --sudo-password env(SUDO)")).exits(8);
+    let errors: Vec<&str> = ran.stderr.lines().filter(|line| line.starts_with("error: ")).collect();
+    assert!(errors.len() == 2 && errors[0].ends_with("sudo refused the password"), "{errors:?}");
+}
+
+#[test]
 fn a_run_with_a_sudo_password_can_be_resumed() {
     let kup = kup().env("SUDO", PASSWORD);
     let text = "playbook \"x\"\nstage s { each node in nodes { run command \"test -f HERE/ready\" unless=\"false\" } }\n";

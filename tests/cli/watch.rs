@@ -102,6 +102,7 @@ fn the_web_page_says_what_happens_what_waits_and_what_to_do() {
         &[
             "HTTP/1.1 200 OK",
             "<p class=\"state s-running\">running</p>",
+            "<p class=\"cluster\">1+2@v1.33.4 (simulated), 3 nodes</p>",
             "0 of 2 steps done",
             "next: nothing to do, because kup is working on the run",
             "<li>w1: run command &quot;systemctl restart app&quot; <span class=\"hint\">since 0s</span></li>",
@@ -134,7 +135,11 @@ fn the_terminal_shows_new_events_until_no_kup_works_on_the_run() {
         watch.stdout.as_mut().unwrap().read_exact(&mut byte).unwrap();
         first.push(byte[0]);
     }
-    assert_eq!(String::from_utf8(first).unwrap(), "00:00:00 - started Restart the app\n");
+    let first = String::from_utf8(first).unwrap();
+    assert!(
+        first.starts_with("2026-01-01T00:00:0") && first.ends_with("Z - started Restart the app\n"),
+        "{first}"
+    );
     let kup = run.pause();
     let ran = kup.ended(watch).exits(0);
     ran.prints("asks restart/each: has <the canary> been well?").says("next: kup approve ");

@@ -288,6 +288,7 @@ impl SimulatedRun {
             started: "2026-11-21T12:03:05Z".into(),
             plan: self.stored.digest.clone(),
             seed: 7,
+            ..Header::default()
         };
         drop(folder.begin(&header, &self.stored.plan, false).unwrap());
         let path = folder.path().join("journal.jsonl");

@@ -11,13 +11,15 @@ use indexmap::IndexSet;
 use super::{Gate, Hook, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
 use crate::finding::Accepted;
 use crate::inventory::Inventory;
+use crate::params::Origin;
 
 /// Returns the plan as text.
 pub fn show(plan: &Plan, inventory: &Inventory) -> String {
     let mut out = String::new();
     line(&mut out, 0, &plan.title);
-    if !plan.params.is_empty() {
-        line(&mut out, 1, &params(plan));
+    let params = params(plan);
+    if !params.is_empty() {
+        line(&mut out, 1, &params);
     }
     for Accepted { finding, by, why, found } in &plan.accepted {
         let idle = if *found { "" } else { "; no check reports it now" };
@@ -63,13 +65,15 @@ fn waits(plan: &Plan, stage: ScopeId, last: &mut BTreeSet<ScopeId>) -> String {
     }
 }
 
-/// Returns the parameters on one line, each with its value and the origin of the value.
+/// Returns the parameters that were given on one line, each with its value and the origin of the value.
 pub fn params(plan: &Plan) -> String {
     let of = |(name, value): (&String, &Value)| match plan.origins.get(name) {
         Some(origin) => format!("{name}={} ({origin})", value.brief()),
         None => format!("{name}={}", value.brief()),
     };
-    plan.params.iter().map(of).collect::<Vec<_>>().join("  ")
+    let default = Origin::Default.to_string();
+    let given = plan.params.iter().filter(|(name, _)| plan.origins.get(*name) != Some(&default));
+    given.map(of).collect::<Vec<_>>().join("  ")
 }
 
 /// Writes a line with its indentation, and without spaces at its end.

@@ -248,6 +248,7 @@ impl Bench {
             started: "2026-11-21T12:03:05Z".into(),
             plan: "d".into(),
             seed: 1,
+            ..Header::default()
         };
         self.folder.begin(&header, &self.stored.plan, false).unwrap()
     }

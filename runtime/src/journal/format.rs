@@ -21,7 +21,7 @@ use super::JournalError;
 pub const VERSION: u32 = 1;
 
 /// The first line of a journal, which identifies the run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// The id of the run.
     pub run: String,
@@ -37,6 +37,15 @@ pub struct Header {
     pub plan: String,
     /// The seed of the scheduler.
     pub seed: u64,
+    /// The name of the cluster for people; empty in runs of older versions.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cluster_name: String,
+    /// The address of the cluster's API; empty if there is none, and in runs of older versions.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub server: String,
+    /// The clock time at which `at` is 0, in milliseconds since the Unix epoch. Runs of older versions have no clock times.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<u64>,
 }
 
 /// A line after the header, without its chain hash. Its event uses the keys of [`engine::keys::Keys::in_journal`].
@@ -45,6 +54,9 @@ pub struct Header {
 pub(super) struct Record<'e> {
     pub(super) seq: u64,
     pub(super) at: u64,
+    /// Replaces [`Header::clock`] from this record on, because `at` stops during a pause and while the machine sleeps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) clock: Option<u64>,
     pub(super) event: Cow<'e, Event>,
 }
 

@@ -14,6 +14,8 @@ pub struct Records {
     pub header: Header,
     /// The events, each with its time in milliseconds since the start of the run.
     pub events: Vec<(u64, Event)>,
+    /// The clock time of each event, in milliseconds since the Unix epoch. Empty in runs of older versions.
+    pub times: Vec<u64>,
     /// An incomplete record at the end, which was being written when kup was killed. It is ignored.
     pub incomplete: Option<IncompleteRecord>,
     /// The chain hash of the last valid record.
@@ -37,6 +39,17 @@ impl Records {
         &self.chain
     }
 
+    /// Returns the clock time of an event.
+    pub fn time(&self, index: usize) -> Option<u64> {
+        self.times.get(index).copied()
+    }
+
+    /// Returns the clock time from which the `at` of the last event counts.
+    pub fn clock(&self) -> Option<u64> {
+        let last = self.times.last().zip(self.events.last());
+        last.map(|(time, (at, _))| time.saturating_sub(*at)).or(self.header.clock)
+    }
+
     /// Parses a journal. `plan` is the digest of the plan that the journal must belong to.
     pub fn read(bytes: &[u8], keys: &Keys, plan: &str) -> Result<Records, JournalError> {
         let damaged = |offset: usize, reason: String| JournalError::Damaged { offset: offset as u64, reason };
@@ -53,6 +66,7 @@ impl Records {
             return Err(JournalError::OtherRun { found: header.plan, wanted: plan.to_string() });
         }
         let (mut offset, mut events, mut chain) = (first + 1, Vec::new(), header.chain());
+        let (mut clock, mut times) = (header.clock, Vec::new());
         while offset < bytes.len() {
             let rest = &bytes[offset..];
             let length = rest.iter().position(|b| *b == b'\n');
@@ -77,13 +91,15 @@ impl Records {
             if record.seq != expected {
                 return Err(damaged(offset, format!("found record {} instead of {expected}", record.seq)));
             }
+            clock = clock.map(|before| record.clock.unwrap_or(before));
+            times.extend(clock.map(|clock| clock.saturating_add(record.at)));
             events.push((record.at, record.event.into_owned()));
             chain = hash;
             offset += length.map_or(rest.len(), |n| n + 1);
         }
         let (end, bytes) = (offset as u64, (bytes.len() - offset) as u64);
         let incomplete = (bytes > 0).then_some(IncompleteRecord { offset: end, bytes });
-        Ok(Records { header, events, incomplete, chain, end })
+        Ok(Records { header, events, times, incomplete, chain, end })
     }
 }
 

@@ -165,7 +165,23 @@ fn header(plan: &str) -> Header {
         started: "2026-11-21T12:03:05Z".into(),
         plan: plan.into(),
         seed: 7,
+        ..Header::default()
     }
+}
+
+#[test]
+fn the_clock_times_of_records_include_the_time_in_which_the_machine_slept() {
+    let root = tempfile::tempdir().unwrap();
+    let (folder, stored) = (Store::new(root.path()).create("r").unwrap(), stored());
+    let header = Header { clock: Some(50_000), ..header(&stored.digest) };
+    let mut journal = folder.begin(&header, &stored.plan, false).unwrap();
+    let times = journal.times();
+    for (at, now, time) in [(0, 50_300, 50_000), (10, 90_010, 90_010), (20, 90_500, 90_020)] {
+        journal.set_time_source(move |_| now);
+        journal.append(&[(at, Event::RunStarted)]).unwrap();
+        assert_eq!(times(at), Some(time));
+    }
+    assert_eq!(folder.read(&stored).unwrap().times, [50_000, 90_010, 90_020]);
 }
 
 fn events() -> Vec<(u64, Event)> {

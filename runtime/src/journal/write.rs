@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use engine::event::Event;
 use engine::keys::Keys;
@@ -36,6 +38,9 @@ impl Storage for File {
 
 /// The buffer size for writing, in bytes. It limits the use of memory: a round of 100,000 steps has 50 MB.
 const BUFFER_SIZE: usize = 1 << 20;
+
+/// How far the clock may differ from the times of the records before a record corrects it, in milliseconds.
+const MAX_DRIFT: u64 = 1000;
 
 /// A file and the storage that it is a copy of. The file is not synced, because it can be restored.
 struct Copied {
@@ -71,6 +76,10 @@ pub struct Journal {
     seq: u64,
     at: u64,
     chain: String,
+    /// The clock time from which `at` counts; `None` if the journal has no clock times.
+    clock: Option<Arc<AtomicU64>>,
+    /// Returns the clock time for a record that is written now with this `at`.
+    time_source: Option<Box<dyn Fn(u64) -> u64 + Send>>,
     sync: bool,
     open: bool,
     /// The buffer for lines. It is reused, because each round needs about the same amount of memory.
@@ -93,6 +102,7 @@ impl Journal {
             seq: recorded.events.len() as u64,
             at: recorded.events.last().map_or(0, |(at, _)| *at),
             chain: recorded.chain.clone(),
+            clock: recorded.clock().map(|clock| Arc::new(AtomicU64::new(clock))),
             sync,
             ..Journal::forgotten(keys)
         }
@@ -107,6 +117,8 @@ impl Journal {
             seq: 0,
             at: 0,
             chain: String::new(),
+            clock: None,
+            time_source: None,
             sync: false,
             open: true,
             lines: Vec::new(),
@@ -121,6 +133,24 @@ impl Journal {
         };
         self.storage = Some(storage);
         self.sync = true;
+    }
+
+    /// Sets the function that returns the clock time for a record that is written now with this `at`.
+    pub fn set_time_source(&mut self, source: impl Fn(u64) -> u64 + Send + 'static) {
+        self.time_source = Some(Box::new(source));
+    }
+
+    /// Returns a function that converts the `at` of the newest records to their clock time, also while a driver has the journal.
+    pub fn times(&self) -> impl Fn(u64) -> Option<u64> + Send + Sync + use<> {
+        let clock = self.clock.clone();
+        move |at| Some(clock.as_ref()?.load(Ordering::Relaxed).saturating_add(at))
+    }
+
+    /// Corrects the clock if it differs from the time source. Returns its new value.
+    fn correct_clock(&self, at: u64) -> Option<u64> {
+        let (clock, right) = (self.clock.as_ref()?, self.time_source.as_ref()?(at).saturating_sub(at));
+        let is_wrong = clock.load(Ordering::Relaxed).abs_diff(right) >= MAX_DRIFT;
+        is_wrong.then_some(right).inspect(|right| clock.store(*right, Ordering::Relaxed))
     }
 
     /// Returns the time of the last record, in milliseconds since the start of the run.
@@ -139,6 +169,7 @@ impl Journal {
             return Err(JournalError::Closed);
         }
         let Some((last, _)) = events.last() else { return Ok(()) };
+        let mut clock = self.correct_clock(*last);
         let Some(storage) = &mut self.storage else {
             (self.seq, self.at) = (self.seq + events.len() as u64, *last);
             return Ok(());
@@ -150,7 +181,7 @@ impl Journal {
         for (at, event) in events {
             self.seq += 1;
             self.at = *at;
-            let record = Record { seq: self.seq, at: *at, event: Cow::Borrowed(event) };
+            let record = Record { seq: self.seq, at: *at, clock: clock.take(), event: Cow::Borrowed(event) };
             let begin = self.lines.len();
             let written = self.keys.in_journal(|| serde_json::to_writer(&mut self.lines, &record));
             written.map_err(JournalError::content)?;

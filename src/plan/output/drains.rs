@@ -1,7 +1,7 @@
 //! The forecast for the drains of a plan: which nodes are slow or blocked, why, and what to change.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use engine::event::Failure;
@@ -83,6 +83,14 @@ pub(super) fn slow_steps(forecast: &PlanForecast) -> HashMap<String, u64> {
     slow.map(|drain| (drain.step.clone(), drain.ms)).collect()
 }
 
+/// Returns the nodes whose drains evict no pod.
+pub(super) fn nodes_without_pods(forecast: &PlanForecast) -> HashSet<&str> {
+    let has_pods = |drain: &&DrainForecast| drain.pods > 0 || drain.verdict != DrainVerdict::Ok;
+    let used: HashSet<&str> =
+        forecast.drains.iter().filter(has_pods).map(|drain| drain.node.as_str()).collect();
+    forecast.drains.iter().map(|drain| drain.node.as_str()).filter(|node| !used.contains(node)).collect()
+}
+
 /// Returns the blocked drains, each reason once and with what to do. Then come the pods that do not start again, and what the
 /// forecast does not consider.
 pub(super) fn warnings(forecast: &PlanForecast) -> Vec<(String, String)> {
@@ -123,7 +131,7 @@ pub(super) fn lines(forecast: &PlanForecast) -> Vec<String> {
             lines.push(format!("  slow     {nodes}: {text} ({time})"));
         }
     }
-    lines.extend(short_lines(drains));
+    lines.extend(short_lines(drains).map(|line| format!("  short    {line}")));
     for (_, text, fix) in down(drains) {
         lines.push(format!("  down     {text}"));
         lines.push(format!("           to do {fix}"));
@@ -139,7 +147,7 @@ pub(super) fn lines(forecast: &PlanForecast) -> Vec<String> {
 }
 
 /// Returns a line for each reason why applications are short of pods for a time.
-fn short_lines(drains: &[DrainForecast]) -> impl Iterator<Item = String> {
+pub(super) fn short_lines(drains: &[DrainForecast]) -> impl Iterator<Item = String> {
     const STARTS: &str = "no pod is Ready until a new one has started";
     const RETURNS: &str = "fewer pods until the node is back";
     const LEAVES: &str = "fewer pods until you add a node";
@@ -151,7 +159,7 @@ fn short_lines(drains: &[DrainForecast]) -> impl Iterator<Item = String> {
     [STARTS, RETURNS, LEAVES].into_iter().filter_map(move |what| {
         let apps =
             worst_moments(drains, |drain, short| short.cordoned.is_empty() && reason(drain, short) == what);
-        (!apps.is_empty()).then(|| format!("  short    {what}: {}", first_of(&apps)))
+        (!apps.is_empty()).then(|| format!("{what}: {}", first_of(&apps)))
     })
 }
 

@@ -2,14 +2,18 @@
 
 use dsl::program::Effect;
 use engine::claim::Name;
-use engine::inventory::Inventory;
 use engine::law::{Law, all_workers_leave};
-use engine::plan::{Plan, Step};
+use engine::plan::Step;
 use indexmap::IndexSet;
+
+use super::drains::nodes_without_pods;
+use crate::plan::planning::Planned;
 
 /// Returns one sentence for each kind of interruption. An empty list does not mean that there is none, because kup
 /// does not know what commands do.
-pub(super) fn interruptions(plan: &Plan, inventory: &Inventory) -> Vec<String> {
+pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
+    let (plan, inventory, empty) =
+        (&planned.plan, &planned.session.inventory, nodes_without_pods(&planned.drains));
     let nodes = |is_meant: &dyn Fn(&Step, &str) -> bool| {
         let steps = plan.steps.iter().filter(|step| step.work.is_wanted());
         let nodes = steps.filter_map(|step| Some((step, step.node.as_deref()?)));
@@ -18,7 +22,9 @@ pub(super) fn interruptions(plan: &Plan, inventory: &Inventory) -> Vec<String> {
         meant.into_iter().collect::<Vec<&str>>()
     };
     let is_control_plane = |node: &str| inventory.nodes.get(node).is_some_and(|node| node.control_plane);
-    let drained = nodes(&|step, node| step.ensures.iter().any(|claim| claim.is(Name::Drained, node)));
+    let drained = nodes(&|step, node| {
+        !empty.contains(node) && step.ensures.iter().any(|claim| claim.is(Name::Drained, node))
+    });
     // A drain moves pods, and a restart of the kubelet leaves them running. But a restart of k3s or RKE2 also
     // restarts the API server.
     let servers = nodes(&|step, node| {

@@ -1,8 +1,10 @@
-//! A plan as Markdown, for a change request.
+//! A plan as Markdown: a change request of one page, and an appendix with its stages and steps.
 
 use std::collections::HashSet;
 
+use dsl::window::Window;
 use engine::plan;
+use indexmap::{IndexMap, IndexSet};
 
 use super::{Timetable, Verdict, drains, interruptions, stage_rows, status, way_back};
 use crate::cli::args::RunArgs;
@@ -10,8 +12,11 @@ use crate::cli::config::Cli;
 use crate::cli::escape::{one_line, printable};
 use crate::plan::laws;
 use crate::plan::planning::Planned;
-use crate::report::count;
+use crate::report::{count, first_of};
 use crate::run::request::RunRequest;
+
+/// How many warnings the first page has. The appendix has the others.
+const WARNINGS_SHOWN: usize = 8;
 
 /// Returns the plan, what to know before the run, and the commands for it.
 pub(crate) fn markdown(
@@ -21,8 +26,37 @@ pub(crate) fn markdown(
     planned: &Planned,
     verdict: &Verdict,
 ) -> String {
-    let (Planned { plan, session, .. }, hash) = (planned, planned.hash());
-    let timetable = Timetable::new(cli, args, planned);
+    let (plan, timetable) = (&planned.plan, Timetable::new(cli, args, planned));
+    let mut out = format!("# {}\n\n", prose(&plan.title));
+    if let Some(status) = status(request) {
+        out.push_str(&format!("Status: {}\n\n", prose(status)));
+    }
+    table(&mut out, ["", ""], &facts(planned, verdict, timetable.as_ref()));
+    let noticed = interruptions(planned).into_iter().chain(drains::short_lines(&planned.drains.drains));
+    list(&mut out, "What users may notice", noticed.map(|text| prose(&text)).collect());
+    if plan.has_work() {
+        out.push_str(&format!("## Way back\n\n{}\n\n", prose(&way_back(plan, timetable.as_ref()))));
+    }
+    let mut points: Vec<String> =
+        alike(&verdict.blockers).map(|text| format!("**forbids the run** {text}")).collect();
+    points.extend(laws::notes(plan, &request.sources).lines().filter(|line| !line.is_empty()).map(prose));
+    let mut warnings = alike(&verdict.warnings);
+    points.extend(warnings.by_ref().take(WARNINGS_SHOWN));
+    let more: Vec<String> = warnings.collect();
+    points.extend((!more.is_empty()).then(|| format!("and {} more in the appendix", more.len())));
+    list(&mut out, "Open points", points);
+    commands(&mut out, cli, args, planned);
+    out.push_str("\n# Appendix\n\n");
+    if !more.is_empty() {
+        list(&mut out, "More open points", more);
+    }
+    appendix(&mut out, planned, timetable.as_ref());
+    out.trim_end().to_string()
+}
+
+/// Returns the rows of the table at the top.
+fn facts(planned: &Planned, verdict: &Verdict, timetable: Option<&Timetable>) -> Vec<[String; 2]> {
+    let Planned { plan, session, .. } = planned;
     let changes = plan.steps.iter().filter(|step| step.changes());
     // During the run, a `when` decides about the others.
     let number = match (plan.changes(), changes.clone().count()) {
@@ -30,67 +64,102 @@ pub(crate) fn markdown(
         (certain, most) => format!("{certain} to {most}"),
     };
     let nodes: HashSet<&str> = changes.filter_map(|step| step.node.as_deref()).collect();
-    let mut facts = vec![
-        ["changes".to_string(), format!("{number} on {}", count(nodes.len(), "node"))],
-        ["preflight".to_string(), verdict.text()],
-        ["plan".to_string(), format!("`{hash}`")],
+    let takes = timetable.map(|times| match times.unknown.as_slice() {
+        [] => times.whole.text(),
+        verbs => format!("{}; not included: {}", times.whole.text(), verbs.join(", ")),
+    });
+    let rows = [
+        ("cluster", Some(planned.cluster.with_size(&session.inventory))),
+        ("version now", session.inventory.version.as_ref().map(ToString::to_string)),
+        ("parameters", Some(plan::params(plan))),
+        ("left out", Some(session.inventory.excluded.join(", "))),
+        ("only", Some(session.inventory.only.join(", "))),
+        ("window", Some(windows(planned))),
+        ("takes", takes),
+        ("ends, if it starts now", timetable.and_then(|times| times.ends.clone())),
+        ("changes", Some(format!("{number} on {}", count(nodes.len(), "node")))),
+        ("approvals", plan.approval_count()),
+        ("tables", Some(stdlib::tables::Tables::in_use().notes().join("; "))),
+        ("preflight", Some(verdict.text())),
+        ("plan", Some(format!("`{}`", planned.hash()))),
     ];
-    let mut fact = |name: &str, value: Option<String>| {
-        facts.extend(value.map(|value| [name.to_string(), prose(&value)]));
+    let rows = rows.into_iter().filter_map(|(name, value)| Some([name.to_string(), prose(&value?)]));
+    rows.filter(|[_, value]| !value.is_empty()).collect()
+}
+
+/// Describes the maintenance windows: for which stages they are, and when they open or close.
+fn windows(planned: &Planned) -> String {
+    let now = i64::try_from(planned.session.ports.clock.wall().as_secs()).unwrap_or(i64::MAX);
+    let mut parts_of: IndexMap<String, IndexSet<String>> = IndexMap::new();
+    for (gate, text) in planned.plan.needed_windows() {
+        let stage = planned.plan.gate_key(gate).split('/').next().unwrap_or_default();
+        parts_of.entry(text).or_default().insert(stage.to_string());
+    }
+    if parts_of.is_empty() {
+        return "none, so changes start at once".to_string();
+    }
+    let describe = |(text, parts): (String, IndexSet<String>)| {
+        let parts: Vec<String> = parts.into_iter().filter(|stage| !stage.is_empty()).collect();
+        let parts = if parts.is_empty() { String::new() } else { format!(" for {}", parts.join(", ")) };
+        let next = Window::parse(&text).ok().filter(|window| window.at(now).until < i64::MAX).map(|window| {
+            let word = if window.at(now).open { "closes" } else { "opens" };
+            format!(", {word} {}", window.local_time(window.at(now).until))
+        });
+        format!("{text}{parts}{}", next.unwrap_or_default())
     };
-    fact("takes", timetable.as_ref().map(|times| times.whole.text()));
-    fact("ends, if it starts now", timetable.as_ref().and_then(|times| times.ends.clone()));
-    fact("approvals", plan.approval_count());
-    stdlib::tables::Tables::in_use().notes().into_iter().for_each(|note| fact("table", Some(note)));
-    let mut out = format!("# {}\n\n", prose(&plan.title));
-    if let Some(status) = status(request) {
-        out.push_str(&format!("Status: {}\n\n", prose(status)));
+    parts_of.into_iter().map(describe).collect::<Vec<_>>().join("; ")
+}
+
+/// Returns one text for all reasons that differ only in their step.
+fn alike(reasons: &[super::verdict::Reason]) -> impl Iterator<Item = String> {
+    let mut steps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
+    for reason in reasons {
+        steps_of.entry(&reason.text).or_default().insert(reason.about.clone());
     }
-    table(&mut out, ["", ""], &facts);
-    if let Some(times) = &timetable {
-        out.push_str("## Stages\n\n");
-        let rows = stage_rows(times).into_iter().map(|row| row.map(|cell| prose(&cell)));
-        table(&mut out, ["stage", "nodes", "takes"], &rows.collect::<Vec<_>>());
-        out.push_str(&format!("{}\n\n", prose(&times.explanation())));
-    }
-    out.push_str("## Risks\n\n");
-    let reasons = verdict.blockers.iter().map(|reason| ("**forbids the run** ", reason));
-    let reasons = reasons.chain(verdict.warnings.iter().map(|reason| ("", reason)));
-    let reasons =
-        reasons.map(|(mark, reason)| format!("{mark}{}: {}", prose(&reason.about), prose(&reason.text)));
-    let users = interruptions(plan, &session.inventory).into_iter().map(|text| prose(&text));
-    let notes = laws::notes(plan, &request.sources);
-    let risks: Vec<String> = users.chain(reasons).chain(notes.lines().map(prose)).collect();
-    match risks.is_empty() {
-        true => out.push_str("kup has found none.\n"),
-        false => risks.iter().for_each(|risk| out.push_str(&format!("- {risk}\n"))),
-    }
-    let drains = drains::lines(&planned.drains);
-    if !drains.is_empty() {
-        out.push_str("\n## Drains\n\n");
-        drains.iter().for_each(|line| out.push_str(&format!("    {}\n", printable(line))));
-    }
-    if plan.has_work() {
-        out.push_str(&format!("\n## Way back\n\n{}\n", prose(&way_back(plan, timetable.as_ref()))));
-    }
+    steps_of.into_iter().map(|(text, steps)| prose(&format!("{}: {text}", first_of(&Vec::from_iter(steps)))))
+}
+
+fn commands(out: &mut String, cli: &Cli, args: &RunArgs, planned: &Planned) {
     let run = args.command("run", &cli.global);
-    out.push_str("\n## Commands\n\n");
+    out.push_str("## Commands\n\n");
     for (command, meaning) in [
-        (format!("{run} --plan {}", &hash[..12]), "run exactly this plan"),
+        (format!("{run} --plan {}", &planned.hash()[..12]), "run exactly this plan"),
         (cli.global.complete("kup status"), "show the progress and the next command"),
         (cli.global.complete("kup pause"), "let running steps finish, and start no new ones"),
         (cli.global.complete("kup rollback"), "undo the changes, as long as there is a way back"),
     ] {
         out.push_str(&format!("    # {meaning}\n    {command}\n"));
     }
-    out.push_str("\n## Steps\n\n");
+}
+
+fn appendix(out: &mut String, planned: &Planned, timetable: Option<&Timetable>) {
+    let Planned { plan, session, .. } = planned;
+    if let Some(times) = timetable {
+        out.push_str("## Stages\n\n");
+        let rows = stage_rows(times).into_iter().map(|row| row.map(|cell| prose(&cell)));
+        table(out, ["stage", "nodes", "takes"], &rows.collect::<Vec<_>>());
+        out.push_str(&format!("{}\n\n", prose(&times.explanation())));
+    }
     let steps = format!("{}\n{}", plan::show(plan, &session.inventory), plan::legend(plan));
-    for line in printable(&steps).lines() {
-        // Four spaces make a block of code, in which no character has a meaning.
-        out.push_str(format!("    {line}").trim_end());
+    let blocks = [("Drains", drains::lines(&planned.drains).join("\n")), ("Steps", steps)];
+    for (title, text) in blocks.iter().filter(|(_, text)| !text.is_empty()) {
+        out.push_str(&format!("## {title}\n\n"));
+        for line in printable(text).lines() {
+            // Four spaces make a block of code, in which no character has a meaning.
+            out.push_str(format!("    {line}").trim_end());
+            out.push('\n');
+        }
         out.push('\n');
     }
-    out.trim_end().to_string()
+}
+
+fn list(out: &mut String, title: &str, items: Vec<String>) {
+    let items = if items.is_empty() {
+        "kup has found nothing.".to_string()
+    } else {
+        format!("- {}", items.join("\n- "))
+    };
+    out.push_str(&format!("## {title}\n\n{items}\n\n"));
 }
 
 fn table<const N: usize>(out: &mut String, heads: [&str; N], rows: &[[String; N]]) {

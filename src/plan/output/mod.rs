@@ -12,6 +12,8 @@ use std::panic::resume_unwind;
 use std::thread;
 
 use dsl::diagnostic::Diagnostic;
+use dsl::value::Value;
+use dsl::window::Window;
 use engine::event::Failure;
 use engine::finding::Accepted;
 use engine::law::Law;
@@ -67,7 +69,7 @@ fn describe(cli: &Cli, args: &RunArgs, request: &RunRequest, planned: &Planned) 
         }
         text.push_str(&format!("{}\n", times.explanation()));
     }
-    let interruptions = interruptions(plan, &session.inventory);
+    let interruptions = interruptions(planned);
     if !interruptions.is_empty() {
         text.push_str(&format!("\nusers may notice:\n  {}\n", interruptions.join("\n  ")));
     }
@@ -126,7 +128,13 @@ fn way_back(plan: &Plan, timetable: Option<&Timetable>) -> String {
     let at = timetable.and_then(|times| times.no_return);
     let at = at.map_or(String::new(), |at| format!(", {} after the start", about(at)));
     let (until, why) = (until.join(" or "), plan::one_way_reasons(&ends));
-    format!("`kup rollback` undoes the changes until {until}{at}. Then: {why}")
+    let longer = match plan.params.get("way_back") {
+        Some(Value::Duration(0)) => {
+            ". With `--set way_back=7d`, a minor upgrade can be rolled back for 7 days: `kup doc way-back`"
+        }
+        _ => "",
+    };
+    format!("`kup rollback` undoes the changes until {until}{at}. Then: {why}{longer}")
 }
 
 /// Returns why a run would change nothing.

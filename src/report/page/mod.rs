@@ -3,21 +3,22 @@
 //! the present.
 
 mod axis;
+mod history;
 mod live;
 
 use std::fmt::Write;
 
+use engine::params::Origin;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 
 use self::axis::Axis;
+use self::history::{History, Pause};
 pub(crate) use self::live::Live;
-use super::summary::{
-    Activity, Attempt, Decision, FailedAttempt, Period, RunSummary, StepResult, StepSummary,
-};
+use super::summary::{Activity, Attempt, Decision, FailedAttempt, Period, StepResult, StepSummary};
 use super::text::Text;
-use super::{Report, Snapshot, clock, count, for_people, mode_word, took};
+use super::{Snapshot, clock, count, for_people, mode_word, node_lines, took, warning_lines};
 use crate::cli::escape::{one_line, printable};
 use crate::plan::laws;
 use crate::record::run_record::RunRecord;
@@ -32,60 +33,20 @@ const MIN_WAIT_MS: u64 = 5000;
 /// Renders the page of a run. `next` are the commands to continue it. With `live`, this is the page that `kup watch` serves,
 /// whose script replaces the content when the run changes.
 pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>) -> String {
-    let (saved, why) = (snapshot.saved, snapshot.explain());
-    let (plan, run, log) = (saved.plan(), saved.summary(), log(saved));
-    let is_interrupted = live.is_some() && !snapshot.alive && !saved.is_stopped();
-    let state = if is_interrupted { "interrupted" } else { for_people(mode_word(saved.state().mode)) };
-    let mut out = String::new();
-    let title = text(&plan.title);
-    // The content security policy prevents the page from loading or running anything else, even if a text from
-    // the run contains markup.
-    let (policy, script) = match live {
-        Some(_) => ("; script-src 'self'; connect-src 'self'", "<script src=\"live.js\" defer></script>\n"),
-        None => ("", ""),
-    };
-    let _ = write!(
-        out,
-        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'{policy}\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>{title}: {state}</title>\n<style>\n{STYLE}</style>\n{script}</head>\n<body>\n<header>\n\
-         <h1>{title}</h1>\n<p class=\"state s-{class}\">{state}</p>\n",
-        class = state.replace(' ', "-"),
-    );
-    if live.is_none() {
-        facts(&mut out, saved, run);
-    }
-    out.push_str("</header>\n<main>\n");
-    if live.is_some() || !why.causes.is_empty() || !next.is_empty() {
-        out.push_str("<section>\n<h2>State</h2>\n");
-        if let Some(live) = live {
-            live.progress(&mut out, snapshot);
-        }
-        let _ = writeln!(out, "<div class=\"why\"><p>{}</p>", text(&why.text));
-        causes(&mut out, &why.causes);
-        out.push_str("</div>\n");
-        for command in next {
-            let _ = writeln!(out, "<p class=\"next\">next: <code>{}</code></p>", text(command));
-        }
-        if next.is_empty() && live.is_some() && snapshot.alive {
-            out.push_str("<p class=\"next\">next: nothing to do, because kup is working on the run</p>\n");
-        }
-        out.push_str("</section>\n");
-    }
+    let (saved, history) = (snapshot.saved, &History::of(snapshot.saved));
+    let (plan, log, mut out) = (saved.plan(), log(saved, history), String::new());
+    head(&mut out, snapshot, live.is_some());
+    state(&mut out, snapshot, next, live);
     if live.is_some() {
         live::activity(&mut out, snapshot, &log);
     }
-    timeline(&mut out, plan, run);
-    steps(&mut out, plan, run, |id| snapshot.step_state(id) != StepState::Waiting);
-    waits(&mut out, plan, run);
-    failures(&mut out, plan, run);
-    decisions(&mut out, run);
-    if live.is_some() {
-        out.push_str("<section>\n<h2>Run</h2>\n");
-        facts(&mut out, saved, run);
-        out.push_str("</section>\n");
-    }
+    facts(&mut out, saved, history);
+    timeline(&mut out, plan, history);
+    pauses(&mut out, history);
+    failures(&mut out, plan, history);
+    decisions(&mut out, history);
+    waits(&mut out, plan, history);
+    steps(&mut out, plan, history, |id| snapshot.step_state(id) != StepState::Waiting);
     let events = count(saved.recorded.events.len(), "event");
     let _ = writeln!(
         out,
@@ -95,6 +56,57 @@ pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>
     hashes(&mut out, saved);
     out.push_str("</main>\n</body>\n</html>\n");
     out
+}
+
+/// Writes the beginning of the page, with the title, the cluster and the state.
+fn head(out: &mut String, snapshot: &Snapshot<'_>, is_live: bool) {
+    let saved = snapshot.saved;
+    let is_interrupted = is_live && !snapshot.alive && !saved.is_stopped();
+    let state = if is_interrupted { "interrupted" } else { for_people(mode_word(saved.state().mode)) };
+    let (title, cluster) = (text(&saved.plan().title), saved.cluster());
+    // The content security policy prevents the page from loading or running anything else, even if a text from
+    // the run contains markup.
+    let (policy, script) = match is_live {
+        true => ("; script-src 'self'; connect-src 'self'", "<script src=\"live.js\" defer></script>\n"),
+        false => ("", ""),
+    };
+    let _ = write!(
+        out,
+        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
+         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'{policy}\">\n\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
+         <title>{name}: {state}: {title}</title>\n<style>\n{STYLE}</style>\n{script}</head>\n<body>\n<header>\n\
+         <h1>{title}</h1>\n<p class=\"cluster\">{cluster}</p>\n<p class=\"state s-{class}\">{state}</p>\n</header>\n<main>\n",
+        name = text(&cluster.short()),
+        cluster = text(&cluster.with_size(&saved.stored.inventory)),
+        class = state.replace(' ', "-"),
+    );
+}
+
+/// Writes what needs attention: nodes, warnings, the causes of waits and failures, and the next commands.
+fn state(out: &mut String, snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>) {
+    let (why, mut notices) = (snapshot.explain(), node_lines(snapshot.saved, snapshot.alive));
+    notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
+    if live.is_none() && why.causes.is_empty() && next.is_empty() && notices.is_empty() {
+        return;
+    }
+    out.push_str("<section>\n<h2>State</h2>\n");
+    if let Some(live) = live {
+        live.progress(out, snapshot);
+    }
+    for notice in notices {
+        let _ = writeln!(out, "<p class=\"notice\">{}</p>", text(&notice));
+    }
+    let _ = writeln!(out, "<div class=\"why\"><p>{}</p>", text(&why.text));
+    causes(out, &why.causes);
+    out.push_str("</div>\n");
+    for command in next {
+        let _ = writeln!(out, "<p class=\"next\">next: <code>{}</code></p>", text(command));
+    }
+    if next.is_empty() && live.is_some() && snapshot.alive {
+        out.push_str("<p class=\"next\">next: nothing to do, because kup is working on the run</p>\n");
+    }
+    out.push_str("</section>\n");
 }
 
 /// Escapes text from other sources for HTML.
@@ -107,9 +119,46 @@ fn line(of: &str) -> String {
     text(&one_line(of))
 }
 
-fn facts(out: &mut String, saved: &RunRecord, run: &RunSummary) {
-    let (header, plan) = (&saved.recorded.header, &saved.stored.plan);
-    let of = |any: &[StepResult]| run.steps.values().filter(|step| any.contains(&step.result)).count();
+fn facts(out: &mut String, saved: &RunRecord, history: &History) {
+    let (header, plan, run) = (&saved.recorded.header, saved.plan(), saved.summary());
+    let times = match (history.period(), saved.is_simulated()) {
+        (Some(period), true) => format!("{period}, in simulated time"),
+        (Some(period), false) => period,
+        (None, _) => "count from the start, without pauses, because an older kup began this run".to_string(),
+    };
+    let paused = match history.pauses.iter().filter_map(|pause| history.length(pause)).sum() {
+        0 => String::new(),
+        paused => format!(", and {} in pauses", took(paused)),
+    };
+    let accepted = plan.accepted.iter().map(|one| format!("{} by {}: {}", one.finding, one.by, one.why));
+    let allowed = laws::allowed(plan).into_iter().map(|(law, why)| format!("{law}: {why}"));
+    let rows = [
+        ("run", header.run.clone()),
+        ("begun", format!("{} by {} on {}", header.started, header.user, header.host)),
+        ("times", times),
+        ("took", took(run.end) + &paused),
+        ("steps", format!("{} in the plan: {}", plan.steps.len(), tally(saved))),
+        ("parameters", parameters(plan, false)),
+        ("left out", saved.left_out().join(", ")),
+        ("accepted", accepted.collect::<Vec<_>>().join("; ")),
+        ("allowed", allowed.collect::<Vec<_>>().join("; ")),
+    ];
+    out.push_str("<section>\n<h2>Run</h2>\n<dl>\n");
+    for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
+        let _ = writeln!(out, "<dt>{name}</dt><dd>{}</dd>", line(value));
+    }
+    out.push_str("</dl>\n");
+    let defaults = line(&parameters(plan, true));
+    if !defaults.is_empty() {
+        let _ = writeln!(out, "<details><summary>other parameters</summary><p>{defaults}</p></details>");
+    }
+    out.push_str("</section>\n");
+}
+
+/// Counts the steps by their result.
+fn tally(saved: &RunRecord) -> String {
+    let steps = &saved.summary().steps;
+    let of = |any: &[StepResult]| steps.values().filter(|step| any.contains(&step.result)).count();
     let tally = [
         (of(&[StepResult::Changed]), "changed something"),
         (of(&[StepResult::Unchanged]), "found it done, or only looked"),
@@ -117,36 +166,19 @@ fn facts(out: &mut String, saved: &RunRecord, run: &RunSummary) {
         (of(&[StepResult::Failed, StepResult::NotUndone]), "failed"),
         (of(&[StepResult::Undone]), "undone"),
     ];
-    let tally: Vec<String> =
-        tally.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect();
-    let cluster = match (saved.is_simulated(), saved.stored.inventory.cluster.as_str()) {
-        (true, _) => "simulated".to_string(),
-        (false, "") => "plain hosts".to_string(),
-        (false, id) => id.to_string(),
-    };
-    let params = plan.params.iter().map(|(name, value)| {
-        let origin = plan.origins.get(name).map(|origin| format!(" ({origin})")).unwrap_or_default();
-        format!("{name} = {}{origin}", value.brief())
+    tally.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Lists the parameters that have their default values, or the others.
+fn parameters(plan: &Plan, are_defaults: bool) -> String {
+    let default = Origin::Default.to_string();
+    let params =
+        plan.params.iter().filter(|(name, _)| (plan.origins.get(*name) == Some(&default)) == are_defaults);
+    let params = params.map(|(name, value)| {
+        let origin = plan.origins.get(name).filter(|_| !are_defaults).map(|origin| format!(" ({origin})"));
+        format!("{name} = {}{}", value.brief(), origin.unwrap_or_default())
     });
-    let mut rows = vec![
-        ("run", header.run.clone()),
-        ("begun", format!("{} by {} on {}", header.started, header.user, header.host)),
-        ("took", took(run.end)),
-        ("cluster", format!("{cluster}, {}", count(saved.stored.inventory.nodes.len(), "node"))),
-        ("steps", format!("{} in the plan: {}", plan.steps.len(), tally.join(", "))),
-    ];
-    let accepted = plan.accepted.iter().map(|one| format!("{} by {}: {}", one.finding, one.by, one.why));
-    let allowed = laws::allowed(plan).into_iter().map(|(law, why)| format!("{law}: {why}"));
-    let lists: [(_, Vec<String>); 3] =
-        [("parameters", params.collect()), ("accepted", accepted.collect()), ("allowed", allowed.collect())];
-    rows.extend(
-        lists.into_iter().filter(|(_, all)| !all.is_empty()).map(|(name, all)| (name, all.join("; "))),
-    );
-    out.push_str("<dl>\n");
-    for (name, value) in rows {
-        let _ = writeln!(out, "<dt>{name}</dt><dd>{}</dd>", line(&value));
-    }
-    out.push_str("</dl>\n");
+    params.collect::<Vec<_>>().join("; ")
 }
 
 fn causes(out: &mut String, all: &[Cause]) {
@@ -166,7 +198,8 @@ fn causes(out: &mut String, all: &[Cause]) {
 }
 
 /// Draws one row for each node. It shows when steps were running, waiting, retried or undone.
-fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
+fn timeline(out: &mut String, plan: &Plan, history: &History) {
+    let run = &history.summary;
     let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary)>> = IndexMap::new();
     for (id, step) in run.steps.iter().filter(|(_, step)| !step.periods.is_empty()) {
         let node = plan.step(*id).node.as_deref().unwrap_or("-");
@@ -175,7 +208,6 @@ fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
     if rows.is_empty() {
         return;
     }
-    let end = run.end.max(1);
     let axis = Axis::of(run);
     out.push_str("<section>\n<h2>Timeline</h2>\n<p class=\"legend\">");
     for (class, word) in [
@@ -185,6 +217,7 @@ fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
         ("waits", "waits"),
         ("backs-off", "until it is tried again"),
         ("takes-back", "undone"),
+        ("paused", "paused"),
     ] {
         let _ = write!(out, "<span><i class=\"{class}\"></i>{word}</span>");
     }
@@ -193,7 +226,7 @@ fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
     }
     out.push_str("</p>\n<div class=\"timeline\">\n<div class=\"row axis\"><b></b><div>");
     for at in axis.ticks() {
-        let _ = write!(out, "<span style=\"left:{:.2}%\">{}</span>", axis.position(at), clock(at));
+        let _ = write!(out, "<span style=\"left:{:.2}%\">{}</span>", axis.position(at), history.clock(at));
     }
     out.push_str("</div></div>\n");
     for (node, steps) in rows.iter().take(MAX_ROWS) {
@@ -206,8 +239,10 @@ fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
                 "<i class=\"quiet\" style=\"left:{left:.2}%;width:{width:.2}%\" title=\"{told} without a change\"></i>"
             );
         }
-        for at in &run.resumed {
-            let _ = write!(out, "<i class=\"resumed\" style=\"left:{:.2}%\"></i>", axis.position(*at));
+        for Pause { from, to, .. } in &history.pauses {
+            let left = axis.position(*from);
+            let width = axis.position(to.unwrap_or(run.end)) - left;
+            let _ = write!(out, "<i class=\"paused\" style=\"left:{left:.2}%;width:{width:.2}%\"></i>");
         }
         // Draw waits last, so that they are on top of the running steps.
         let mut bars: Vec<_> = steps
@@ -216,7 +251,7 @@ fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
             .collect();
         bars.sort_by_key(|(_, _, period)| period.activity != Activity::Running);
         for (id, step, period) in bars {
-            bar(out, &plan.step(id).text, step, period, end, &axis);
+            bar(out, &plan.step(id).text, step, period, history, &axis);
         }
         out.push_str("</div></div>\n");
     }
@@ -227,8 +262,8 @@ fn timeline(out: &mut String, plan: &Plan, run: &RunSummary) {
     out.push_str("</section>\n");
 }
 
-fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, end: u64, axis: &Axis) {
-    let (from, to) = (period.from, period.to.unwrap_or(end));
+fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, history: &History, axis: &Axis) {
+    let (from, to) = (period.from, period.to.unwrap_or(history.summary.end));
     let (class, what) = match period.activity {
         Activity::Running if step.failed => ("failed", String::new()),
         Activity::Running => (result(step).0, String::new()),
@@ -241,7 +276,7 @@ fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, end: u
         out,
         "<i class=\"{class}\" style=\"left:{left:.3}%;width:{:.3}%\" title=\"{}\"></i>",
         axis.position(to) - left,
-        line(&format!("{name}{what} ({} from {})", took(to - from), clock(from)))
+        line(&format!("{name}{what} ({} from {})", took(to - from), history.clock(from)))
     );
 }
 
@@ -263,8 +298,12 @@ fn table(out: &mut String, title: &str, heads: &[&str], rows: &[Vec<String>]) {
     if rows.is_empty() {
         return;
     }
+    let class = title.to_lowercase();
     // A browser repeats the head of a table on each printed page.
-    let _ = write!(out, "<section>\n<h2>{title}</h2>\n<div class=\"scroll\"><table>\n<thead><tr>");
+    let _ = write!(
+        out,
+        "<section>\n<h2>{title}</h2>\n<div class=\"scroll\"><table class=\"t-{class}\">\n<thead><tr>"
+    );
     let _ = writeln!(out, "<th>{}</th></tr></thead>\n<tbody>", heads.join("</th><th>"));
     for row in rows {
         let _ = writeln!(out, "<tr><td>{}</td></tr>", row.join("</td><td>"));
@@ -276,12 +315,13 @@ fn node(plan: &Plan, id: StepId) -> String {
     line(plan.step(id).node.as_deref().unwrap_or("-"))
 }
 
-fn steps(out: &mut String, plan: &Plan, run: &RunSummary, has_started: impl Fn(StepId) -> bool) {
+fn steps(out: &mut String, plan: &Plan, history: &History, has_started: impl Fn(StepId) -> bool) {
+    let run = &history.summary;
     let row = |(id, step): (&StepId, &StepSummary)| {
         let (class, word) = result(step);
         let waited = step.time(Activity::Waiting, run.end);
         vec![
-            step.periods.first().map_or(String::new(), |first| clock(first.from)),
+            step.periods.first().map_or(String::new(), |first| history.clock(first.from)),
             node(plan, *id),
             line(&plan.step(*id).text),
             format!("<span class=\"how h-{class}\">{word}</span>"),
@@ -296,21 +336,41 @@ fn steps(out: &mut String, plan: &Plan, run: &RunSummary, has_started: impl Fn(S
     table(out, "Steps", &heads, &rows);
 }
 
-fn waits(out: &mut String, plan: &Plan, run: &RunSummary) {
-    let mut rows = Vec::new();
+fn waits(out: &mut String, plan: &Plan, history: &History) {
+    let (run, mut rows) = (&history.summary, Vec::new());
     for (id, step) in &run.steps {
         for wait in step.periods.iter().filter(|period| period.activity == Activity::Waiting) {
             let time = wait.to.unwrap_or(run.end).saturating_sub(wait.from);
             if time >= MIN_WAIT_MS {
                 let name = line(&plan.step(*id).text);
-                rows.push(vec![clock(wait.from), took(time), node(plan, *id), name, line(&wait.reason)]);
+                rows.push(vec![
+                    history.clock(wait.from),
+                    took(time),
+                    node(plan, *id),
+                    name,
+                    line(&wait.reason),
+                ]);
             }
         }
     }
     table(out, "Waits", &["at", "for", "node", "step", "reason"], &rows);
 }
 
-fn failures(out: &mut String, plan: &Plan, run: &RunSummary) {
+fn pauses(out: &mut String, history: &History) {
+    let row = |pause: &Pause| {
+        let until = pause.to.map_or("open end".to_string(), |to| history.clock(to));
+        vec![
+            history.clock(pause.from),
+            until,
+            history.length(pause).map(took).unwrap_or_default(),
+            line(&pause.why),
+        ]
+    };
+    let rows: Vec<Vec<String>> = history.pauses.iter().map(row).collect();
+    table(out, "Pauses", &["from", "until", "for", "why"], &rows);
+}
+
+fn failures(out: &mut String, plan: &Plan, history: &History) {
     let row = |(id, failed): (StepId, &FailedAttempt)| {
         let which = match failed.attempt {
             Attempt::Retried(attempt) => format!("attempt {attempt}"),
@@ -319,27 +379,29 @@ fn failures(out: &mut String, plan: &Plan, run: &RunSummary) {
             Attempt::LastUndo => "the last attempt to undo it".to_string(),
         };
         let (name, message) = (line(&plan.step(id).text), line(&failed.failure.message));
-        vec![clock(failed.at), node(plan, id), name, which, message]
+        vec![history.clock(failed.at), node(plan, id), name, which, message]
     };
-    let rows: Vec<Vec<String>> = run.failed_attempts().into_iter().map(row).collect();
+    let rows: Vec<Vec<String>> = history.summary.failed_attempts().into_iter().map(row).collect();
     table(out, "Failures", &["at", "node", "step", "which", "why"], &rows);
 }
 
-/// Lists the decisions of users, and when the run paused.
-fn decisions(out: &mut String, run: &RunSummary) {
+/// Lists the decisions of users.
+fn decisions(out: &mut String, history: &History) {
     let row = |decision: &Decision| {
         let Decision { at, what, about, by, why } = decision;
-        vec![clock(*at), what.to_string(), line(about), line(by), line(why)]
+        vec![history.clock(*at), what.to_string(), line(about), line(by), line(why)]
     };
-    let rows: Vec<Vec<String>> = run.decisions.iter().map(row).collect();
+    let decisions = history.summary.decisions.iter().filter(|decision| decision.what != "paused");
+    let rows: Vec<Vec<String>> = decisions.map(row).collect();
     table(out, "Decisions", &["at", "what", "about", "by", "why"], &rows);
 }
 
 /// Returns the log of the run, escaped for HTML.
-fn log(saved: &RunRecord) -> String {
+fn log(saved: &RunRecord, history: &History) -> String {
     let (mut reporter, mut out) = (Text::log(), String::new());
-    for (at, event) in &saved.recorded.events {
-        let lines = reporter.event(saved.plan(), *at, event);
+    for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
+        let stamp = saved.recorded.time(index).map_or_else(|| clock(*at), |time| history.time(time));
+        let lines = reporter.lines(saved.plan(), *at, &stamp, event);
         if !lines.is_empty() {
             let _ = writeln!(out, "{}", text(&lines));
         }
@@ -349,12 +411,13 @@ fn log(saved: &RunRecord) -> String {
 
 fn hashes(out: &mut String, saved: &RunRecord) {
     let rows = [
+        ("cluster UID", saved.stored.inventory.cluster.as_str()),
         ("plan", saved.stored.digest.as_str()),
         ("journal", saved.recorded.chain()),
         ("kup", env!("CARGO_PKG_VERSION")),
     ];
     out.push_str("<section>\n<h2>Hashes</h2>\n<dl>\n");
-    for (name, value) in rows {
+    for (name, value) in rows.into_iter().filter(|(_, value)| !value.is_empty()) {
         let _ = writeln!(out, "<dt>{name}</dt><dd><code>{}</code></dd>", line(value));
     }
     let _ = writeln!(

@@ -2,6 +2,7 @@
 
 use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
+use indexmap::IndexMap;
 use thiserror::Error;
 
 /// The number of unknown names that are compared with all nodes. A hosts file of another cluster may have thousands of hosts.
@@ -77,8 +78,18 @@ pub(super) fn needed(Node { name, control_plane, .. }: &Node) -> InventoryError 
 
 /// Returns the error for nodes that did not answer. There is at least one.
 pub(super) fn no_answer(inventory: &Inventory, nodes: &[UnreachableNode]) -> InventoryError {
-    let lines: Vec<String> =
-        nodes.iter().map(|one| format!("cannot reach {}: {}", one.node, one.reason)).collect();
+    // Reasons that differ only in a name or an address are one line, with the reason of the first node.
+    let mut alike: IndexMap<Vec<&str>, (Vec<&str>, &str)> = IndexMap::new();
+    for UnreachableNode { node, reason, .. } in nodes {
+        let host = inventory.nodes[node].ssh.rsplit('@').next().unwrap_or_default();
+        let words = reason.split([' ', ':', '@']);
+        let words = words.filter(|word| *word != host && !word.contains(|c: char| c.is_ascii_digit()));
+        alike.entry(words.collect()).or_insert((Vec::new(), reason)).0.push(node);
+    }
+    let lines: Vec<String> = alike
+        .values()
+        .map(|(names, reason)| format!("cannot reach {}: {reason}", names.join(", ")))
+        .collect();
     let UnreachableNode { node: first, by_hand, .. } = &nodes[0];
     let mut hint = if by_hand.is_empty() { String::new() } else { format!("try `{by_hand}` from here; ") };
     hint += "`--hosts FILE` gives other ssh names, `--ssh-config FILE` ports and keys";

@@ -417,7 +417,7 @@ mod tests {
         let error = look(&cluster, &shells, None).await.unwrap_err();
         assert_eq!(
             error.to_string(),
-            "cannot reach w2: connection refused\ncannot reach w10: connection refused\n\
+            "cannot reach w2, w10: connection refused\n\
              hint: try `ssh w2` from here; `--hosts FILE` gives other ssh names, `--ssh-config FILE` ports and keys; `--without w2` leaves a worker out"
         );
     }
@@ -427,7 +427,7 @@ mod tests {
         let (cluster, _) = cluster();
         let shells = Scripted::default().says("w2", ASK, &machine_of("w2"));
         let error = look(&cluster, &shells, None).await.unwrap_err().to_string();
-        assert!(error.contains("cannot reach cp1") && error.contains("cannot reach w10"), "{error}");
+        assert!(error.contains("cannot reach cp1, w10: "), "{error}");
         assert!(!error.contains("--without"), "{error}");
     }
 

@@ -1,0 +1,79 @@
+//! The events of a run by the clock. The time in the journal stops during a pause, but the time on the page does not.
+
+use engine::event::Event;
+use engine::scheduler::Mode;
+
+use crate::record::run_record::RunRecord;
+use crate::report::{RunSummary, clock, for_people, local_time, mode_word};
+
+/// A run with its pauses. All times are in milliseconds since its first event.
+pub(super) struct History {
+    pub(super) summary: RunSummary,
+    pub(super) pauses: Vec<Pause>,
+    /// The clock time of the first event. Runs of older versions have none, and their pauses have no length.
+    start: Option<u64>,
+    has_several_days: bool,
+}
+
+/// A period in which no kup process executed the run.
+pub(super) struct Pause {
+    pub(super) from: u64,
+    /// `None` if the run is still paused.
+    pub(super) to: Option<u64>,
+    pub(super) why: String,
+}
+
+impl History {
+    /// Reads the history of a run.
+    pub(super) fn of(saved: &RunRecord) -> History {
+        let (mut summary, mut pauses, start) = (RunSummary::default(), Vec::new(), saved.recorded.time(0));
+        let (mut stopped, mut last_work) = (None, 0);
+        for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
+            let since_start =
+                saved.recorded.time(index).zip(start).map(|(time, start)| time.saturating_sub(start));
+            // The clock of a machine can go back.
+            let (at, decisions) = (since_start.unwrap_or(*at).max(summary.end), summary.decisions.len());
+            summary.add(saved.plan(), at, event);
+            if let Event::RunFinished { outcome } = event {
+                let state = for_people(mode_word(Mode::Finished(*outcome)));
+                let why = summary.pause().filter(|_| state == "paused").unwrap_or(state).to_string();
+                // `kup abort` ends a pause without a resume.
+                let before = stopped.replace(Pause { from: at, to: None, why });
+                pauses.extend(before.map(|pause| Pause { to: Some(at), ..pause }));
+            } else if let Event::RunResumed { .. } = event {
+                let why = "kup ended unexpectedly, at this time or later".to_string();
+                let pause = stopped.take().unwrap_or(Pause { from: last_work, to: None, why });
+                pauses.push(Pause { to: Some(at), ..pause });
+                last_work = at;
+            } else if summary.decisions.len() == decisions {
+                // A person can also decide while no process executes the run.
+                last_work = at;
+            }
+        }
+        pauses.extend(stopped.filter(|_| saved.is_paused()));
+        let has_several_days =
+            start.is_some_and(|start| local_time(start, "%F") != local_time(start + summary.end, "%F"));
+        History { summary, pauses, start, has_several_days }
+    }
+
+    /// Formats a time of the run, with its day if the run has several.
+    pub(super) fn clock(&self, at: u64) -> String {
+        self.start.map_or_else(|| clock(at), |start| self.time(start + at))
+    }
+
+    /// Formats a clock time in the same way.
+    pub(super) fn time(&self, time: u64) -> String {
+        local_time(time, if self.has_several_days { "%b %d %T" } else { "%T" })
+    }
+
+    /// Returns the times of the first and the last event, with their time zone.
+    pub(super) fn period(&self) -> Option<String> {
+        let full = |at: u64| Some(local_time(self.start? + at, "%a %F %T %Z"));
+        Some(format!("{} to {}", full(0)?, full(self.summary.end)?))
+    }
+
+    /// Returns how long a pause took, if it has ended and the run has clock times.
+    pub(super) fn length(&self, pause: &Pause) -> Option<u64> {
+        self.start.and(pause.to).map(|to| to - pause.from)
+    }
+}
