@@ -1,6 +1,8 @@
 //! The inventory: the nodes of the cluster with their roles and versions. It is a snapshot that does not
 //! change during a run.
 
+use std::collections::BTreeMap;
+
 use dsl::eval::Facts;
 use dsl::program::Set;
 use dsl::value::{Secret, Value, Version};
@@ -34,6 +36,9 @@ pub struct Inventory {
     /// The run did not cause these problems.
     #[serde(rename = "sick", default, skip_serializing_if = "Vec::is_empty")]
     pub unhealthy: Vec<String>,
+    /// The contradictions between the hosts file and the cluster that do not stop a run.
+    #[serde(skip)]
+    pub warnings: Vec<String>,
 }
 
 /// A node of the cluster, or a plain host.
@@ -50,7 +55,7 @@ pub struct Node {
     pub control_plane: bool,
     /// Whether the node runs an etcd member.
     pub etcd: bool,
-    /// Whether the host is outside the cluster: it runs an external etcd member, and the API does not know it.
+    /// Whether the host is outside the cluster: it runs an etcd member or a control plane, and has no Node object.
     #[serde(rename = "beside", default, skip_serializing_if = "std::ops::Not::not")]
     pub outside_cluster: bool,
     /// The version of the kubelet.
@@ -93,6 +98,23 @@ pub struct Node {
     /// Whether the API server is a static pod but etcd is a system service, as Kubespray sets it up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub etcd_service: bool,
+    /// The programs of Kubernetes that are plain files, by their names. Empty if they come from packages.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub programs: BTreeMap<String, Program>,
+    /// The tool that has set up the node and keeps its own record of the version, such as `Kubespray`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub installer: Option<String>,
+}
+
+/// A program of Kubernetes that is a plain file on its host.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Program {
+    /// The path of the file.
+    pub path: String,
+    /// The systemd unit that starts it; `None` for a tool such as kubeadm.
+    pub unit: Option<String>,
+    /// The version that runs. It is only read for the API server.
+    pub version: Option<Version>,
 }
 
 /// A package manager that kup supports.
@@ -143,6 +165,22 @@ impl Node {
         !self.control_plane && !self.outside_cluster
     }
 
+    /// Returns whether the host runs a component of Kubernetes, and not only etcd.
+    pub fn has_kubernetes(&self) -> bool {
+        self.control_plane || !self.outside_cluster
+    }
+
+    /// Returns the version of the API server, whether it is a static pod or a systemd unit.
+    pub fn server_version(&self) -> Option<&Version> {
+        self.apiserver.as_ref().or_else(|| self.programs.get("kube-apiserver")?.version.as_ref())
+    }
+
+    /// Returns the folder of the programs that are plain files.
+    pub fn folder(&self) -> Option<&str> {
+        let program = self.programs.get("kubelet").or_else(|| self.programs.get("kube-apiserver"))?;
+        Some(program.path.rsplit_once('/')?.0)
+    }
+
     /// Returns the pool, taken from the labels that users and common installers set. Empty if there is none.
     pub fn pool(&self) -> &str {
         let labels =
@@ -185,7 +223,7 @@ impl Inventory {
     fn apiserver_version<'a>(&'a self, node: &'a Node) -> Option<&'a Version> {
         let is_same = |kubelet: &&Version| is_combined(kubelet) || self.version.as_ref() == Some(*kubelet);
         let kubelet = node.kubelet.as_ref().filter(|_| node.control_plane).filter(is_same);
-        node.apiserver.as_ref().or(kubelet)
+        node.server_version().or(kubelet)
     }
 
     /// Returns the inventory without the nodes that were excluded from the rest of a run.

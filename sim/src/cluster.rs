@@ -188,8 +188,14 @@ fn add_node<'w>(
     if world.shape.rpms && world.shape.distribution() == Distribution::Rke2 {
         node.install_rpms(version);
     }
-    if world.shape.components == Components::Systemd && !node.outside_cluster {
-        node::self_built::set_up(&mut node, version);
+    match world.shape.components {
+        _ if node.outside_cluster => {}
+        Components::Kubeadm => {}
+        Components::Kubespray => node::kubespray::set_up(&mut node, version),
+        units @ (Components::Systemd | Components::HardWay) => {
+            node.outside_cluster = node.control_plane && units == Components::HardWay;
+            node::self_built::set_up(&mut node, version);
+        }
     }
     if !world.shape.crictl {
         node.files.remove(node::CRICTL);

@@ -11,9 +11,9 @@ use crate::controllers::Controllers;
 use crate::helm;
 use crate::kubelet_sync;
 use crate::managed;
-use crate::node::{Node, Release, image};
+use crate::node::{Node, Release, image, kubespray};
 use crate::pod;
-use crate::shape::{Distribution, Pool, Provider, Shape, System};
+use crate::shape::{Components, Distribution, Pool, Provider, Shape, System};
 use crate::world::World;
 
 /// The groups of objects that are the same in all clusters.
@@ -119,7 +119,8 @@ fn add_nodes(world: &mut World) {
     let nodes: Vec<(usize, String)> = nodes.map(|(index, node)| (index, node.name.clone())).collect();
     nodes.iter().for_each(|(index, name)| add_node(world, name, *index));
     nodes.iter().for_each(|(_, name)| add_lease(world, "kube-node-lease", name, name, 40));
-    if let Some((_, first)) = nodes.first().filter(|_| !is_managed) {
+    let first = world.control_plane().next().map(str::to_string);
+    if let Some(first) = first.filter(|_| !is_managed) {
         for component in ["kube-controller-manager", "kube-scheduler"] {
             let holder = format!("{first}_{}", world.random.uuid());
             add_lease(world, "kube-system", component, &holder, 15);
@@ -286,7 +287,11 @@ fn config_maps(world: &World) -> Vec<Value> {
     );
     let etcd =
         if world.shape.has_stacked_etcd() { "  local:\n    dataDir: /var/lib/etcd" } else { &external };
-    fixed("kubeadm", &[("$ETCD", etcd), ("$VERSION", &world.shape.version)])
+    let mut maps = fixed("kubeadm", &[("$ETCD", etcd), ("$VERSION", &world.shape.version)]);
+    if world.shape.components == Components::Kubespray {
+        kubespray::change_maps(&mut maps);
+    }
+    maps
 }
 
 /// Returns the addresses of the apiservers, which each real apiserver stores itself. The apiservers of a

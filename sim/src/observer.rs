@@ -245,7 +245,7 @@ impl Findings {
     /// Compares the versions of the components on a node with the version skew policy. The components of a control plane
     /// node use the API server on their node, and all others can reach any API server.
     fn check_versions(&mut self, world: &World, node: &Node) {
-        if !node.up || node.outside_cluster {
+        if !node.up || node.is_plain_host() {
             return;
         }
         let all: Vec<u16> = self.servers.values().copied().collect();
@@ -293,7 +293,7 @@ impl Findings {
             api_server,
         };
         self.hosts.insert(index, state);
-        let Some(last) = last.filter(|_| !node.outside_cluster) else { return };
+        let Some(last) = last.filter(|_| !node.is_plain_host()) else { return };
         let has_new_kubelet = minor(&last.kubelet) != minor(&node.kubelet_running);
         let has_rebooted = last.boots != node.boots;
         if has_rebooted && !was_told_to_reboot(node, self.now) {
@@ -365,8 +365,8 @@ impl Findings {
         let members = world.etcd.members.iter();
         let stopped = members.filter(|(_, member)| !member.up).map(|(name, _)| name.as_str());
         // A node that has left the cluster is not out of service. The laws of the plan count these nodes.
-        let is_down =
-            |name: &&str| !world.component_up(name, "kube-apiserver") && world.store.has("nodes", "", name);
+        let belongs = |name: &str| world.nodes[name].outside_cluster || world.store.has("nodes", "", name);
+        let is_down = |name: &&str| !world.component_up(name, "kube-apiserver") && belongs(name);
         let without_server = world.control_plane().filter(is_down);
         let down: BTreeSet<String> = stopped.chain(without_server).map(str::to_string).collect();
         // A host that fails by itself breaks no law. A run that then takes down another one does.

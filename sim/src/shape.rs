@@ -217,9 +217,19 @@ pub enum Components {
     Kubeadm,
     /// Self-built: each component is a binary with its own systemd unit, also a stacked etcd.
     Systemd,
+    /// The same, and the control plane hosts are not nodes, as in "Kubernetes the hard way".
+    #[serde(rename = "hard-way")]
+    HardWay,
+    /// Kubespray: static pods, and kubeadm and the kubelet are plain files.
+    Kubespray,
 }
 
 impl Components {
+    /// Returns whether each component has its own systemd unit.
+    pub fn are_units(self) -> bool {
+        matches!(self, Components::Systemd | Components::HardWay)
+    }
+
     fn is_kubeadm(&self) -> bool {
         *self == Components::Kubeadm
     }
@@ -390,8 +400,8 @@ impl Shape {
     /// Returns the distribution of the cluster. The version identifies it, unless the cluster is self-built.
     pub fn distribution(&self) -> Distribution {
         match self.components {
-            Components::Systemd => Distribution::SelfBuilt,
-            Components::Kubeadm => Distribution::of(&self.version),
+            Components::Systemd | Components::HardWay => Distribution::SelfBuilt,
+            Components::Kubeadm | Components::Kubespray => Distribution::of(&self.version),
         }
     }
 
@@ -436,8 +446,8 @@ impl Shape {
     /// Returns the names of the hosts that run etcd as a service: external hosts, or the nodes of a
     /// self-built control plane.
     pub fn etcd_services(&self) -> Vec<String> {
-        match (self.components, self.external_etcd()) {
-            (Components::Systemd, None) => self.control_plane_names(),
+        match (self.components.are_units(), self.external_etcd()) {
+            (true, None) => self.control_plane_names(),
             _ => self.etcd_hosts(),
         }
     }
@@ -509,7 +519,7 @@ impl Shape {
     fn check_control_plane(&self) -> Result<(), ShapeError> {
         let (is_managed, has_nodes) = (self.managed.is_some(), self.control_plane > 0);
         if !self.components.is_kubeadm() && Distribution::of(&self.version) != Distribution::Kubeadm {
-            return invalid(format!("`components = \"systemd\"` cannot be used with {}", self.version));
+            return invalid(format!("`components` cannot be used with {}", self.version));
         }
         let is_kubeadm = self.distribution() == Distribution::Kubeadm && !is_managed;
         let has_windows = self.pools.iter().any(|pool| pool.os == System::Windows);

@@ -157,7 +157,6 @@ mod tests {
         let names: Vec<&str> = experimental.map(|playbook| playbook.name).collect();
         let expected = [
             "aks",
-            "binaries",
             "cilium",
             "containerd",
             "eks",

@@ -16,10 +16,10 @@ use runtime::secret::{SecretSource, Secrets};
 use runtime::session::Session;
 use sim::world::lock;
 use sim::{Cluster, Shape, Workload};
-use stdlib::hosts::{Host, Role};
 
 use super::witness::VERSION_LAWS;
 use crate::rehearsal::capture;
+use crate::run::simulation::Simulation;
 
 /// A cluster with so few workers is rehearsed with all of them.
 const FEW_WORKERS: usize = 8;
@@ -108,7 +108,7 @@ impl<'p> Model<'p> {
     pub(super) fn of(plan: &'p Plan, real: &'p Session, given: Option<&Shape>) -> Result<Model<'p>, String> {
         let inventory = choose(plan, &real.inventory);
         let mut inside = inventory.clone();
-        inside.nodes.retain(|_, node| !node.outside_cluster);
+        inside.nodes.retain(|_, node| node.has_kubernetes());
         let etcd_hosts = inventory.nodes.len() - inside.nodes.len();
         let copy = |nodes: &_| capture::shape(nodes, &BTreeMap::new(), etcd_hosts, &mut Default::default());
         let copied = copy(&inside).or_else(|_| {
@@ -143,8 +143,7 @@ impl<'p> Model<'p> {
     /// Returns whether the API servers have different minor versions. Those of the model all have the oldest one.
     fn has_mixed_servers(&self) -> bool {
         let servers = self.inventory.nodes.values().filter(|node| node.control_plane);
-        let minors =
-            servers.filter_map(|node| Some(node.apiserver.as_ref().or(node.kubelet.as_ref())?.minor));
+        let minors = servers.filter_map(|node| Some(node.server_version().or(node.kubelet.as_ref())?.minor));
         minors.collect::<HashSet<_>>().len() > 1
     }
 
@@ -175,13 +174,12 @@ impl<'p> Model<'p> {
         let cluster = Cluster::start(self.shape.clone(), 0, Vec::new());
         self.prepare(&cluster, &plan);
         // The hosts of an external etcd keep their real names in the plan.
-        let outside = self.inventory.nodes.values().filter(|node| node.outside_cluster);
-        let mut names = outside.map(|node| node.name.clone());
-        let host = |ssh: String| {
-            let name = names.next().unwrap_or_else(|| ssh.clone());
-            Host { name, ssh, roles: vec![Role::Etcd], ..Host::default() }
-        };
-        let hosts: Vec<Host> = self.shape.etcd_services().into_iter().map(host).collect();
+        let names =
+            self.inventory.nodes.values().filter(|node| !node.has_kubernetes()).map(|node| &node.name);
+        let (mut hosts, external) = (Simulation::hosts_of(&self.shape), self.shape.etcd_hosts());
+        for (host, name) in hosts.iter_mut().filter(|host| external.contains(&host.ssh)).zip(names) {
+            host.name.clone_from(name);
+        }
         let ports = cluster.ports();
         let read = stdlib::inventory::read_with_lost(&ports, Some(&hosts), &[]).await;
         let session = Session {

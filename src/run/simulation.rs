@@ -213,9 +213,23 @@ impl Simulation {
     /// Returns the hosts file. For a cluster, it contains the members of an external etcd. Without a cluster, it contains
     /// all hosts.
     pub(crate) fn hosts(&self) -> Vec<Host> {
-        let host = |name: String, roles| Host { ssh: name.clone(), name, roles, ..Host::default() };
-        let etcd = self.shape.etcd_services().into_iter().map(|name| host(name, vec![Role::Etcd]));
-        etcd.chain(self.shape.hosts.iter().map(|name| host(name.clone(), Vec::new()))).collect()
+        Simulation::hosts_of(&self.shape)
+    }
+
+    /// Returns the hosts file of a shape. It also has the control plane hosts that are not nodes.
+    pub(crate) fn hosts_of(shape: &sim::Shape) -> Vec<Host> {
+        let is_outside = shape.components == sim::Components::HardWay;
+        let servers = shape.control_plane_names().into_iter().filter(|_| is_outside);
+        let etcd = shape.etcd_services().into_iter().map(|name| (name, Some(Role::Etcd)));
+        let plain = shape.hosts.iter().map(|name| (name.clone(), None));
+        let mut roles: indexmap::IndexMap<String, Vec<Role>> = indexmap::IndexMap::new();
+        for (name, role) in servers.map(|name| (name, Some(Role::ControlPlane))).chain(etcd).chain(plain) {
+            roles.entry(name).or_default().extend(role);
+        }
+        roles
+            .into_iter()
+            .map(|(name, roles)| Host { ssh: name.clone(), name, roles, ..Host::default() })
+            .collect()
     }
 
     /// Stores the parameters in the folder of a new run.

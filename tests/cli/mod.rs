@@ -72,6 +72,7 @@ mod simulation;
 mod step_results;
 mod stored_runs;
 mod sudo;
+mod take_over;
 mod telemetry;
 mod test;
 mod undo_again;

@@ -37,11 +37,14 @@ pub(crate) fn snapshot() -> Vec<u8> {
 
 /// Returns the hosts file for a simulated cluster whose etcd is a service.
 pub(crate) fn service_hosts(cluster: &sim::Cluster) -> Option<Vec<stdlib::hosts::Host>> {
-    let names = sim::world::lock(&cluster.world).shape.etcd_services();
+    let shape = sim::world::lock(&cluster.world).shape.clone();
+    let names = shape.etcd_services();
+    let is_server = shape.components == sim::Components::HardWay && shape.external_etcd().is_none();
+    let server = is_server.then_some(stdlib::hosts::Role::ControlPlane);
     let host = |name: String| stdlib::hosts::Host {
         ssh: name.clone(),
         name,
-        roles: vec![stdlib::hosts::Role::Etcd],
+        roles: server.into_iter().chain([stdlib::hosts::Role::Etcd]).collect(),
         ..stdlib::hosts::Host::default()
     };
     (!names.is_empty()).then(|| names.into_iter().map(host).collect())

@@ -466,10 +466,10 @@ fn first_version<'i>(kind: Kind, node: Option<&'i Node>, inventory: &'i Inventor
     }
 }
 
-/// Returns the version of the API server of a control plane node. The inventory has it only for static pods.
+/// Returns the version of the API server of a control plane node.
 pub(super) fn server_version<'i>(node: &'i Node, inventory: &'i Inventory) -> Option<&'i Version> {
     let combined = node.kubelet.as_ref().filter(|version| is_combined(version));
-    node.apiserver.as_ref().or(combined).or(inventory.version.as_ref())
+    node.server_version().or(combined).or(inventory.version.as_ref())
 }
 
 /// Returns whether a kubelet belongs to k3s or RKE2. A server of these runs its API server in the same version.

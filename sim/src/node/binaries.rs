@@ -30,16 +30,20 @@ pub(super) fn is_released(node: &mut Node, version: &str) -> bool {
     Release::parse(version).is_some_and(|release| release.exists() && mirror::has(node, release.minor))
 }
 
-/// Returns the file at a URL of a release page or at a `file://` URL of this node: a binary or its checksum.
+/// Returns the file at a URL of a release page or at a `file://` URL of this node: a binary or its checksum. On Linux, every
+/// mirror and every folder has the releases, so that a rehearsal works with the addresses of a real cluster.
 pub(super) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
-    if !node.windows && !node.self_built {
+    if !node.windows && !node.has_files() {
         return rancher::download(node, url).map(String::into_bytes);
     }
-    if let Some(path) = url.strip_prefix(if node.windows { "file:///" } else { "file://" }) {
-        return node.files.read(&windows::unix_path(node, path)).map(<[u8]>::to_vec);
+    if let Some(path) = url.strip_prefix(if node.windows { "file:///" } else { "file://" })
+        && let Some(content) = node.files.read(&windows::unix_path(node, path))
+    {
+        return Some(content.to_vec());
     }
     let folder = if node.windows { "/bin/windows/amd64/" } else { "/bin/linux/amd64/" };
-    let (version, file) = url.strip_prefix(RELEASE_PAGE)?.split_once(folder)?;
+    let (start, file) = url.split_once(folder)?;
+    let version = if node.windows { start.strip_prefix(RELEASE_PAGE)? } else { start.rsplit('/').next()? };
     let (name, bits) = file.split_once(".sha").unzip();
     let name = name.unwrap_or(file);
     let is_known = if node.windows { windows::is_program(name) } else { self_built::is_program(name) };

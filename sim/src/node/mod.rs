@@ -7,6 +7,7 @@ mod etcd_service;
 mod files;
 pub(crate) mod keyring;
 mod kubelet;
+pub(crate) mod kubespray;
 mod packages;
 mod power;
 mod process;
@@ -85,10 +86,12 @@ pub struct Node {
     pub etcd: bool,
     /// Whether this is a control plane node that runs etcd as a systemd service.
     pub etcd_service: bool,
-    /// Whether the host is not a node of a cluster: it runs a member of an external etcd, or no cluster exists.
+    /// Whether the host is not a node of a cluster: it runs etcd or a self-built control plane, or no cluster exists.
     pub outside_cluster: bool,
     /// Whether the node is self-built: each component is a binary with its own systemd unit.
     pub self_built: bool,
+    /// Whether Kubespray has set up the node: kubeadm and the kubelet are files.
+    pub kubespray: bool,
     /// The package that installed RKE2, if the installer used RPMs.
     pub rke2_rpm: Option<String>,
     /// Whether the node runs Windows.
@@ -304,6 +307,16 @@ impl Node {
         let version = version.trim_start_matches('v').replace('+', "~");
         self.rke2_rpm = Some(format!("rke2-common-{version}-0.el9.x86_64"));
         self.files.rename("/usr/local/bin/rke2", "/usr/bin/rke2");
+    }
+
+    /// Returns whether the programs of Kubernetes are files from a release page.
+    pub(crate) fn has_files(&self) -> bool {
+        self.self_built || self.kubespray
+    }
+
+    /// Returns whether the host only runs etcd, or has no cluster.
+    pub(crate) fn is_plain_host(&self) -> bool {
+        self.outside_cluster && !self.control_plane
     }
 
     /// Returns whether etcd runs as a systemd service on this node.

@@ -94,7 +94,7 @@ pub fn reboot(shared: &Shared, name: &str) {
         loop {
             tokio::time::sleep(PODS_DELAY).await;
             let mut world = lock(&shared);
-            let is_same = |node: &&Node| node.boots == boot && !node.outside_cluster;
+            let is_same = |node: &&Node| node.boots == boot && !node.is_plain_host();
             let Some(node) = world.nodes.get(&name).filter(is_same) else { return };
             // The kubelet starts the static pods. The components of a self-built node do not need it.
             if node.self_built || (node.kubelet_active && node.kubelet_failure.is_none()) {

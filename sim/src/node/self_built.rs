@@ -16,9 +16,9 @@ use crate::faults::FaultKind;
 use crate::world::World;
 
 /// The directory of the binaries.
-const BIN: &str = "/usr/local/bin";
+pub(super) const BIN: &str = "/usr/local/bin";
 
-/// The units of a node with their process IDs. Only a control plane has the first three.
+/// The units of a node with their process IDs. Only a control plane has the first three, and only a node the others.
 const UNITS: [(&str, u32); 5] = [
     ("kube-apiserver", 801),
     ("kube-controller-manager", 802),
@@ -48,18 +48,22 @@ pub(crate) fn set_up(node: &mut Node, version: &str) {
     for name in units(node).map(|(unit, _)| unit).chain(["kubectl"]) {
         node.files.write(&format!("{BIN}/{name}"), binaries::content(name, version), 0o755);
     }
-    node.proxy_running = version.to_string();
+    if node.outside_cluster {
+        node.kubelet_active = false;
+    } else {
+        node.proxy_running = version.to_string();
+    }
 }
 
 /// Returns the units of a node with their process IDs.
 fn units(node: &Node) -> impl Iterator<Item = (&'static str, u32)> + use<> {
     let from = if node.control_plane { 0 } else { 3 };
-    UNITS.into_iter().skip(from)
+    UNITS.into_iter().take(if node.outside_cluster { 3 } else { 5 }).skip(from)
 }
 
 /// Returns whether a node of this kind has a program.
 pub(super) fn is_program(name: &str) -> bool {
-    name == "kubectl" || UNITS.iter().any(|(unit, _)| *unit == name)
+    name == "kubectl" || name == "kubeadm" || UNITS.iter().any(|(unit, _)| *unit == name)
 }
 
 /// Returns the process ID of a unit of a self-built node. The kubelet is handled as on other nodes.
@@ -70,13 +74,13 @@ fn pid(node: &Node, unit: &str) -> Option<u32> {
 
 /// Returns the name and version of a binary, found by its path or name.
 pub(super) fn version_of(node: &Node, program: &str) -> Option<(String, String)> {
-    node.self_built.then(|| binaries::read(node, BIN, program))?.filter(|(name, _)| is_program(name))
+    node.has_files().then(|| binaries::read(node, BIN, program))?.filter(|(name, _)| is_program(name))
 }
 
 /// Returns the text that is stored as a component's image: the name and version of its binary at the start of
 /// the process.
 pub(super) fn image(node: &Node, component: &str) -> Option<String> {
-    let (_, version) = version_of(node, component)?;
+    let (_, version) = version_of(node, component).filter(|_| node.self_built)?;
     Some(format!("units/{component}:{version}"))
 }
 

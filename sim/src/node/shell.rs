@@ -115,6 +115,12 @@ impl SshShell {
 #[async_trait]
 impl Shell for SshShell {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
+        // Released versions did not send this query of the inventory. It takes no time, so that their runs repeat exactly.
+        if command.argv.last().is_some_and(|last| last == "ExecStart,FragmentPath,EnvironmentFiles")
+            && let Some(process) = Process::begin(&self.shared, &self.node)
+        {
+            return run_recorded(&process, command).await.map_err(|_| self.lost("the host is down"));
+        }
         let process = self.connect().await?;
         let closed = || self.lost(&format!("Connection to {} closed by remote host.", self.node));
         if !command.changes {

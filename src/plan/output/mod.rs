@@ -250,7 +250,7 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
         let (node, why) = (one_line(&lost.node), one_line(&verdict::lost_node(lost)));
         console.say(&format!("{YELLOW}warning{RESET}: {node}: {why}"));
     }
-    for warning in &planned.rehearsed.warnings {
+    for warning in planned.session.inventory.warnings.iter().chain(&planned.rehearsed.warnings) {
         console.say(&format!("{YELLOW}warning{RESET}: {}", one_line(warning)));
     }
     for (message, why) in unsendable {

@@ -62,6 +62,8 @@ impl Verdict {
         verdict.warnings.extend(risks.iter().map(failed));
         verdict.warnings.extend(other.into_iter().map(broken));
         verdict.warnings.extend(lost.iter().map(|lost| reason(lost.node.clone(), &lost_node(lost))));
+        let of_hosts = planned.session.inventory.warnings.iter();
+        verdict.warnings.extend(of_hosts.map(|text| reason("hosts file".into(), text)));
         verdict.warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
         let drains = drains::warnings(&planned.drains).into_iter();
         verdict.warnings.extend(drains.map(|(about, why)| reason(about, &why)));

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use engine::event::Failure;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use sim::Shape;
-use stdlib::inventory::{cluster, each_object};
+use stdlib::inventory::{each_object, guess};
 
 pub(crate) use self::anonymous::hide_names;
 pub(crate) use self::nodes::shape;
@@ -54,7 +54,7 @@ impl Differences {
 
 /// Copies a cluster.
 pub(crate) async fn copy(kube: &kube::Client) -> Result<Copied, Failure> {
-    let inventory = cluster(kube).await?;
+    let inventory = guess(kube).await?;
     let (mut nodes, mut budgets) = (BTreeMap::new(), Vec::new());
     let mut differences = Differences::default();
     each_object("list the nodes", kube, |mut node: Node| {

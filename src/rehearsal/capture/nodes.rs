@@ -69,6 +69,13 @@ pub(crate) fn shape(
         if node.unschedulable {
             differences.add("these nodes are cordoned, and schedulable in the copy", &node.name);
         }
+        if node.outside_cluster {
+            differences.add(
+                "the API only shows the addresses of these control plane hosts, so their names are made up",
+                &node.name,
+            );
+            continue;
+        }
         if !node.ready {
             differences.add("these nodes are not ready, and healthy in the copy", &node.name);
         }
@@ -78,8 +85,15 @@ pub(crate) fn shape(
     }
     let is_upstream = managed.is_none() && version.vendor.is_empty();
     let is_self_built = is_upstream && planes.iter().all(|node| node.apiserver.is_none());
-    let first = nodes.iter().find(|node| !node.windows);
-    let unlabelled = planes.iter().filter(|node| is_upstream && !node.labels.contains_key(ROLE));
+    let components = match is_self_built {
+        true if planes.iter().any(|node| node.outside_cluster) => Components::HardWay,
+        true => Components::Systemd,
+        false if nodes.iter().any(|node| node.installer.is_some()) => Components::Kubespray,
+        false => Components::Kubeadm,
+    };
+    let first = nodes.iter().find(|node| !node.windows && !node.os.is_empty());
+    let unlabelled =
+        planes.iter().filter(|node| is_upstream && !node.outside_cluster && !node.labels.contains_key(ROLE));
     Ok(Shape {
         version: text(version),
         downloaded: downloaded(version, &nodes, objects).filter(|_| is_upstream),
@@ -88,7 +102,7 @@ pub(crate) fn shape(
         control_plane_nodes: names(&planes, "cp"),
         unlabelled: unlabelled.map(|node| node.name.clone()).collect(),
         etcd: etcd(&planes, etcd_servers),
-        components: if is_self_built { Components::Systemd } else { Components::Kubeadm },
+        components,
         os: first.map_or_else(|| Shape::default().os, |node| node.os.clone()),
         packages: first.and_then(|node| package_manager(&node.os)).unwrap_or_default(),
         pools: pools(&text(version), &workers, objects, differences),

@@ -4,11 +4,12 @@
 use dsl::value::Version;
 use runtime::port::ShellError;
 
-use crate::host::binary::{self, Binary, exec_path, of_unit};
+use crate::host::binary::{self, Binary, exec_path, exec_words, of_unit};
 use crate::host::{failure, is_away, systemd};
+use crate::kubeadm::flags::{self, Flags};
 use crate::verb::*;
 
-/// A component with a health endpoint. Its systemd unit and its binary have the same name.
+/// A component with a health endpoint. Its binary has the same name.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Component {
     pub(crate) name: &'static str,
@@ -21,18 +22,21 @@ pub(crate) struct Component {
 /// The health endpoints: <https://kubernetes.io/docs/reference/using-api/health-checks/>,
 /// <https://kubernetes.io/docs/reference/networking/ports-and-protocols/>
 const COMPONENTS: [Component; 4] = [
-    Component { name: "kube-apiserver", scheme: "https", port: ("--secure-port=", 6443), path: "/readyz" },
+    Component { name: "kube-apiserver", scheme: "https", port: ("secure-port", 6443), path: "/readyz" },
     Component {
         name: "kube-controller-manager",
         scheme: "https",
-        port: ("--secure-port=", 10257),
+        port: ("secure-port", 10257),
         path: "/healthz",
     },
-    Component { name: "kube-scheduler", scheme: "https", port: ("--secure-port=", 10259), path: "/healthz" },
-    Component { name: "kube-proxy", scheme: "http", port: ("--healthz-port=", 10256), path: "/healthz" },
+    Component { name: "kube-scheduler", scheme: "https", port: ("secure-port", 10259), path: "/healthz" },
+    Component { name: "kube-proxy", scheme: "http", port: ("healthz-port", 10256), path: "/healthz" },
 ];
 
-/// The components that only run on control plane nodes.
+/// The API server.
+pub(crate) const SERVER: &str = "kube-apiserver";
+
+/// The components that only run on control plane hosts.
 pub(crate) const CONTROL_PLANE: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// The components that run on every node.
@@ -50,11 +54,15 @@ pub(crate) fn named(name: &str) -> Result<&'static Component, Failure> {
 /// Returns the systemd units that a host must have.
 pub(crate) fn units(host: &Host) -> Vec<&'static str> {
     let own: &[&str] = if host.is_control_plane() { &CONTROL_PLANE } else { &[] };
-    own.iter().chain(&EVERYWHERE).copied().collect()
+    let is_node = host.node.as_ref().is_none_or(|node| !node.outside_cluster);
+    own.iter().chain(EVERYWHERE.iter().filter(|_| is_node)).copied().collect()
 }
 
-/// Returns the path of a binary on a host.
+/// Returns the path of a binary on a host. The inventory lacks it in runs of older versions, and without a cluster.
 pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String, Failure> {
+    if let Some(program) = host.program(name) {
+        return Ok(program.path.clone());
+    }
     if name != TOOL {
         return of_unit(host, name, name).await;
     }
@@ -62,25 +70,15 @@ pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String, Failure> 
     Ok(format!("{}{TOOL}", kubelet.trim_end_matches("kubelet")))
 }
 
-/// Returns the binary to install, according to the step's arguments. Its URL is `FROM/v1.34.2/bin/linux/amd64/kubelet`,
-/// and the URL of its hash only has an additional ending. <https://kubernetes.io/releases/download/>
+/// Returns the binary to install, according to the step's arguments.
 pub(crate) fn release(cx: &Context, host: &Host, name: &str, path: String) -> Result<Binary, Failure> {
-    let version = args::version(cx, "version")?;
-    let from = args::text(cx, "from")?.trim_end_matches('/');
-    let hash = args::text(cx, "hash")?;
-    let address = format!("{from}/{version}/bin/linux/{}/{name}", binary::arch(host));
-    Ok(Binary {
-        path,
-        hashes: format!("{address}.{hash}"),
-        address,
-        version,
-        asset: name.to_string(),
-        hasher: if hash == "sha512" { "sha512sum" } else { "sha256sum" },
-    })
+    let (version, from, hash) =
+        (args::version(cx, "version")?, args::text(cx, "from")?, args::text(cx, "hash")?);
+    Ok(Binary::of_release(host, name, path, version, from, hash))
 }
 
 /// The state of a component on its host.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
     /// The state of the unit: `active (running)`.
     pub(crate) unit: String,
@@ -88,7 +86,8 @@ pub(crate) struct State {
     pub(crate) restarts: u64,
     /// Whether the process runs the installed file.
     pub(crate) current: bool,
-    argv: String,
+    /// The flags in the command of the unit.
+    pub(crate) flags: Flags,
 }
 
 impl State {
@@ -101,7 +100,7 @@ impl State {
 /// Reads the unit of a component, and checks which file its process runs.
 pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> {
     let wanted = "ActiveState,SubState,NRestarts,MainPID,ExecStart";
-    let shown = host.shell.run(&Command::read(["systemctl", "show", name, "-p", wanted])).await?;
+    let shown = host.shell.run(&Command::read(["systemctl", "show", host.unit(name), "-p", wanted])).await?;
     let of = |name: &str| systemd::property(&shown.stdout, name);
     let (argv, pid) = (of("ExecStart"), of("MainPID"));
     let path = exec_path(argv).unwrap_or_default();
@@ -114,18 +113,31 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> 
         current = matches!((lines.next(), lines.next()), (Some(one), Some(other)) if one == other);
     }
     let restarts = of("NRestarts").parse().unwrap_or(0);
-    Ok(State { unit: systemd::state(&shown.stdout), restarts, current, argv: argv.to_string() })
+    Ok(State { unit: systemd::state(&shown.stdout), restarts, current, flags: flags_in(argv) })
+}
+
+fn flags_in(start: &str) -> Flags {
+    flags::collect(flags::pairs(exec_words(start).map(str::to_string)))
+}
+
+/// Returns the version of the API server of a host, if its process runs the installed file.
+pub(crate) async fn server_version(host: &Host) -> Option<Version> {
+    state(host, SERVER).await.ok().filter(|state| state.current)?;
+    binary::version_of(host, &host.program(SERVER)?.path).await.ok()
+}
+
+/// Returns why the API server of a host is not ready. This needs no root.
+pub(crate) async fn server_problem(host: &Host) -> Option<Reason> {
+    let show = Command::read(["systemctl", "show", host.unit(SERVER), "-p", "ExecStart"]);
+    let Ok(shown) = host.shell.run(&show).await else { return Some(host.no_answer()) };
+    health_problem(host, &COMPONENTS[0], &flags_in(&shown.stdout)).await
 }
 
 /// Queries the health endpoint of a component on its host. Returns `None` if the component is healthy.
-pub(crate) async fn health_problem(host: &Host, component: &Component, state: &State) -> Option<Reason> {
+pub(crate) async fn health_problem(host: &Host, component: &Component, flags: &Flags) -> Option<Reason> {
     let Component { name, scheme, port: (flag, port), path } = component;
-    let given = |flag: &str| {
-        let words = state.argv.split("argv[]=").nth(1).unwrap_or_default().split_whitespace();
-        words.rev().find_map(|word| word.strip_prefix(flag)).map(str::to_string)
-    };
-    let port = given(flag).unwrap_or_else(|| port.to_string());
-    let address = match given("--bind-address=").as_deref() {
+    let port = flags.get(*flag).cloned().unwrap_or_else(|| port.to_string());
+    let address = match flags.get("bind-address").map(String::as_str) {
         None | Some("0.0.0.0" | "::") => "127.0.0.1".to_string(),
         Some(v6) if v6.contains(':') => format!("[{v6}]"),
         Some(own) => own.to_string(),

@@ -7,6 +7,7 @@ use dsl::value::Version;
 use indexmap::IndexMap;
 
 use crate::binaries::component::{TOOL, health_problem, named, path_of, release, state};
+use crate::binaries::load_balancer;
 use crate::host::binary::{self, Binary, version_of};
 use crate::host::{background, failure};
 use crate::verb::*;
@@ -22,7 +23,7 @@ impl Action for InstallBinaries {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         let wanted = args::version(cx, "version")?;
-        let (names, mut before, mut now) = (args::words(cx, "components")?, IndexMap::new(), Vec::new());
+        let (names, mut before, mut now) = (names(cx, &host)?, IndexMap::new(), Vec::new());
         for name in &names {
             let version = version_of(&host, &path_of(&host, name).await?).await?;
             if version != wanted {
@@ -31,6 +32,9 @@ impl Action for InstallBinaries {
             }
         }
         now.dedup();
+        if names.is_empty() {
+            return Ok(done(format!("{} has no {TOOL}", host.name)));
+        }
         if before.is_empty() {
             return Ok(Check::Done(format!("{} at {wanted}", names.join(", ")).into()));
         }
@@ -69,9 +73,16 @@ impl Action for InstallBinaries {
     }
 }
 
+/// Returns the components of the step. A host does not need kubectl.
+fn names(cx: &Context, host: &Host) -> Result<Vec<String>, Failure> {
+    let lacks_tool =
+        host.node.as_ref().is_some_and(|node| node.folder().is_some()) && host.program(TOOL).is_none();
+    Ok(args::words(cx, "components")?.into_iter().filter(|name| name != TOOL || !lacks_tool).collect())
+}
+
 async fn binaries(cx: &Context, host: &Host) -> Result<Vec<Binary>, Failure> {
     let mut all = Vec::new();
-    for name in args::words(cx, "components")? {
+    for name in names(cx, host)? {
         let path = path_of(host, &name).await?;
         all.push(release(cx, host, &name, path)?);
     }
@@ -82,21 +93,22 @@ async fn binaries(cx: &Context, host: &Host) -> Result<Vec<Binary>, Failure> {
 async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<(), Failure> {
     let look = async || state(host, name).await.map_err(|error| failure::shell(&error));
     let is = look().await?;
-    if is.current && is.is_active() {
-        return Ok(());
+    // After an interrupted undo, the old binary can run and not be healthy yet.
+    if !is.current || !is.is_active() {
+        load_balancer::leave(cx, host, name, &is).await?;
+        host.change(&["systemctl", "restart", host.unit(name)]).await?;
     }
-    host.ask(Command::change(["systemctl", "restart", name])).await?;
     let mut missing = Reason::default();
     for _ in 0..MOST_POLLS {
         let is = look().await?;
         missing = match (is.is_active() && is.current, named(name)) {
             (false, _) => format!("the {name} of {} is {}", host.name, is.unit).into(),
-            (true, Ok(component)) => health_problem(host, component, &is).await.unwrap_or_default(),
+            (true, Ok(component)) => health_problem(host, component, &is.flags).await.unwrap_or_default(),
             // The kubelet has no health check here. The step that uncordons the node waits for it.
             (true, Err(_)) => Reason::default(),
         };
         if missing.is_empty() {
-            return Ok(());
+            return load_balancer::come_back(cx, host, name).await;
         }
         cx.ports.clock.sleep(POLL_INTERVAL).await;
     }
@@ -158,6 +170,19 @@ mod tests {
         let failure = perform(&InstallBinaries, &other.step(&args())).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
         assert!(!other.sent().contains("mv -f"));
+    }
+
+    #[tokio::test]
+    async fn a_binary_that_does_not_know_a_flag_of_its_unit_is_not_installed() {
+        let help = format!("{BIN}.kup --help --secure-port=6444");
+        let bench = node(HASH).ends(&help, 1, "", "Error: unknown flag: --secure-port\n");
+        let mut cx = bench.step(&args());
+        let unit = Some("kube-apiserver".to_string());
+        let program = engine::inventory::Program { path: BIN.into(), unit, version: None };
+        crate::testing::bench::node(&mut cx).programs.insert("kube-apiserver".into(), program);
+        let failure = perform(&InstallBinaries, &cx).await.unwrap_err();
+        assert!(failure.message.contains("does not know the flag --secure-port"), "{failure:?}");
+        assert!(!bench.sent().contains("mv -f"));
     }
 
     #[tokio::test]

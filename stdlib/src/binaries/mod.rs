@@ -5,8 +5,9 @@ use runtime::action::{Verb, verb};
 use crate::checks::check;
 
 mod check_components;
-mod component;
+pub(crate) mod component;
 mod install_binaries;
+mod load_balancer;
 mod restart_component;
 
 /// Returns the actions of the native verbs.

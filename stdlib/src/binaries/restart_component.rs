@@ -6,6 +6,7 @@ use std::time::Duration;
 use engine::event::Class;
 
 use crate::binaries::component::{health_problem, named, path_of, state};
+use crate::binaries::load_balancer;
 use crate::host::binary::version_of;
 use crate::host::{failure, systemd};
 use crate::verb::*;
@@ -35,8 +36,10 @@ impl Action for RestartComponent {
         let host = Host::of(cx)?;
         let name = args::text(cx, "component")?;
         host.ask(Command::change(["systemctl", "daemon-reload"])).await?;
+        let running = state(&host, name).await.map_err(|error| failure::shell(&error))?;
+        load_balancer::leave(cx, &host, name, &running).await?;
         // Without `--no-block`, the call would wait until the unit reports that it is ready.
-        systemd::restart(&host, name, &["--no-block"]).await?;
+        systemd::restart(&host, host.unit(name), &["--no-block"]).await?;
         let before = state(&host, name).await.map_or(0, |state| state.restarts);
         Ok(pending(&number(before), format!("waiting for {name} to start"), POLL_INTERVAL))
     }
@@ -53,8 +56,10 @@ impl Action for RestartComponent {
         let loops = i64::try_from(is.restarts).unwrap_or(i64::MAX) - read_number(Some(handle));
         if loops > 0 || is.unit.starts_with("failed") {
             let looping = format!("the {name} of {} does not stay up: {}", host.name, is.unit);
-            let failure = systemd::with_journal(&host, Failure::transient(looping.clone()), name).await;
+            let failure =
+                systemd::with_journal(&host, Failure::transient(looping.clone()), host.unit(name)).await;
             if failure.class == Class::Final || loops >= MOST_RESTARTS || is.unit.starts_with("failed") {
+                load_balancer::come_back(cx, &host, name).await?;
                 return Err(failure);
             }
             return Ok(waits(looping));
@@ -65,9 +70,10 @@ impl Action for RestartComponent {
         if !is.current {
             return Ok(waits(format!("the {name} of {} still runs the binary before", host.name)));
         }
-        match health_problem(&host, named(name)?, &is).await {
-            Some(reason) => Ok(pending(handle, reason, interval)),
-            None => Ok(Progress::Done(Value::Text(format!("{name} is well")))),
+        if let Some(reason) = health_problem(&host, named(name)?, &is.flags).await {
+            return Ok(pending(handle, reason, interval));
         }
+        load_balancer::come_back(cx, &host, name).await?;
+        Ok(Progress::Done(Value::Text(format!("{name} is well"))))
     }
 }

@@ -10,8 +10,9 @@ use runtime::port::{Command, Output, Ports, Shell, ShellError};
 use serde_json::Value as Json;
 
 use crate::document;
-use crate::host::FOLDER;
+use crate::host::binary::exec_words;
 use crate::host::containers::{self, Container, ContainerSearch};
+use crate::host::{FOLDER, Host};
 use crate::kubeadm::settings;
 
 /// The state and the settings of the service.
@@ -92,7 +93,7 @@ pub(crate) async fn find_services(ports: &Ports, inventory: &mut Inventory, stac
         node.etcd && !node.etcd_service && node.apiserver.is_some() && !stacked.contains(&node.name)
     });
     join_all(nodes.map(|node| async move {
-        let found = find(&*ports.shells.on(&node.ssh), Some(&*node)).await;
+        let found = find(&*Host::on(ports, node).shell, Some(&*node)).await;
         node.etcd_service = matches!(found, Ok(MemberSearch::Member(Member::Service(_))));
     }))
     .await;
@@ -111,7 +112,6 @@ pub(crate) async fn unit(shell: &dyn Shell) -> Result<Option<(bool, EtcdFlags)>,
     }
     let runs = of("ActiveState").any(|state| matches!(state, "active" | "activating"));
     let start: String = of("ExecStart").collect();
-    let argv = start.split("argv[]=").nth(1).and_then(|rest| rest.split(" ;").next()).unwrap_or_default();
     let mut environment: Vec<String> =
         of("Environment").flat_map(str::split_whitespace).map(String::from).collect();
     for file in Vec::from_iter(of("EnvironmentFiles")) {
@@ -123,7 +123,7 @@ pub(crate) async fn unit(shell: &dyn Shell) -> Result<Option<(bool, EtcdFlags)>,
             environment.push(format!("{name}={}", value.trim().trim_matches(['"', '\''])));
         }
     }
-    let command = argv.split_whitespace().map(String::from).collect();
+    let command = exec_words(&start).map(String::from).collect();
     Ok(Some((runs, EtcdFlags::read(shell, command, environment).await?)))
 }
 

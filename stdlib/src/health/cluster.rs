@@ -105,7 +105,7 @@ async fn check_system(
     starts: &mut PodStarts,
     rollouts: &mut Rollouts,
 ) -> Result<(Problem, Arc<Vec<Pod>>, Timestamp), Failure> {
-    let etcd = async { Ok(probe::other_members(cx).await) };
+    let etcd = async { Ok(probe::services(cx).await) };
     let ((api, now), pods, sets, etcd) =
         futures::try_join!(ready(cx, kube), api::static_pods(kube), api::daemon_sets(kube), etcd)?;
     rollouts.note(&sets);

@@ -28,7 +28,7 @@ pub(crate) async fn check(
 ) -> Result<Problem, Failure> {
     let ((api, now), pods) = futures::try_join!(ready(cx, kube), api::static_pods(kube))?;
     let (healthy, etcd) =
-        futures::join!(probe::healthy_pods(&cx.inventory, &cx.ports, kube, &pods), probe::other_members(cx));
+        futures::join!(probe::healthy_pods(&cx.inventory, &cx.ports, kube, &pods), probe::services(cx));
     let judge = |pod: &Pod| unfit(pod).filter(|_| !healthy.contains(api::name(&pod.metadata)));
     match api.or_else(|| of_all(cx, &pods, starts, judge)).or(etcd) {
         None => leaders(cx, kube, &pods, now).await,

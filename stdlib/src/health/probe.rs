@@ -14,6 +14,7 @@ use runtime::port::Ports;
 
 use super::pod::runs;
 use super::{Problem, node};
+use crate::binaries::component::{SERVER, server_problem};
 use crate::etcd::member::{MemberSearch, find};
 use crate::verb::*;
 
@@ -73,7 +74,7 @@ fn flag<'p>(pod: &'p Pod, name: &str) -> Option<&'p str> {
 
 /// Asks a member whether it is healthy. The member reads a key, which needs a quorum.
 pub(crate) async fn member_answers(ports: &Ports, node: &Node) -> bool {
-    let shell = ports.shells.on(&node.ssh);
+    let shell = Host::on(ports, node).shell;
     let ask = async {
         let Ok(MemberSearch::Member(member)) = find(&*shell, Some(node)).await else { return false };
         let health = member.tool("etcdctl", &["endpoint", "health", "-w", "json"]);
@@ -82,12 +83,16 @@ pub(crate) async fn member_answers(ports: &Ports, node: &Node) -> bool {
     tokio::time::timeout(TIMEOUT, ask).await.unwrap_or(false)
 }
 
-/// Asks every member that runs as a service or on an external host, because the API shows no pod for it.
-pub(super) async fn other_members(cx: &Context) -> Problem {
-    let hosts = cx.inventory.nodes.values().filter(|node| node.outside_cluster || node.etcd_service);
+/// Asks every member of etcd and every API server that runs as a service, because the API shows no pod for it.
+pub(super) async fn services(cx: &Context) -> Problem {
+    let servers = cx.inventory.nodes.values().filter(|node| node.programs.contains_key(SERVER));
+    let servers = servers.map(|node| async move { server_problem(&Host::named(cx, node)).await });
+    let hosts =
+        cx.inventory.nodes.values().filter(|node| node.etcd && (node.outside_cluster || node.etcd_service));
     let asked = hosts.map(|host| async move {
         let answers = member_answers(&cx.ports, host).await;
         (!answers).then(|| format!("the etcd of {} does not answer well", host.name).into())
     });
-    future::join_all(asked).await.into_iter().flatten().next()
+    let (members, servers) = futures::join!(future::join_all(asked), future::join_all(servers));
+    members.into_iter().chain(servers).flatten().next()
 }

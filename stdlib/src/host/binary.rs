@@ -36,6 +36,30 @@ pub(crate) struct Binary {
     pub(crate) hasher: &'static str,
 }
 
+impl Binary {
+    /// Returns a program of a release of Kubernetes. Its URL is `FROM/v1.34.2/bin/linux/amd64/kubelet`, and the URL of its
+    /// hash only has an additional ending. <https://kubernetes.io/releases/download/>
+    pub(crate) fn of_release(
+        host: &Host,
+        name: &str,
+        path: String,
+        version: Version,
+        from: &str,
+        hash: &str,
+    ) -> Binary {
+        let address = format!("{}/{version}/bin/linux/{}/{name}", from.trim_end_matches('/'), arch(host));
+        let hasher = if hash == "sha512" { "sha512sum" } else { "sha256sum" };
+        Binary {
+            path,
+            hashes: format!("{address}.{hash}"),
+            address,
+            version,
+            asset: name.to_string(),
+            hasher,
+        }
+    }
+}
+
 /// Returns the path of the download until it is verified. It is on the same file system, so that the rename is atomic.
 fn part(path: &str) -> String {
     format!("{path}.kup")
@@ -48,9 +72,11 @@ pub(crate) fn previous(path: &str) -> String {
 
 /// Returns the version that a binary prints: `Kubernetes v1.34.2`, `k3s version v1.34.2+k3s1 (hash)`.
 pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version, Failure> {
-    let name = path.trim_end_matches(".kup").trim_end_matches(".previous");
-    let argv: &[&str] =
-        if name.ends_with("/kubectl") { &[path, "version", "--client"] } else { &[path, "--version"] };
+    let argv: &[&str] = match path.rsplit('/').next().and_then(|file| file.split('.').next()) {
+        Some("kubectl") => &[path, "version", "--client"],
+        Some("kubeadm") => &[path, "version", "-o", "short"],
+        _ => &[path, "--version"],
+    };
     let find: FindVersion = |said| {
         said.split_whitespace().filter(|word| word.starts_with('v')).find_map(|word| word.parse().ok())
     };
@@ -64,15 +90,35 @@ pub(crate) async fn ask_version(host: &Host, argv: &[&str], find: FindVersion) -
     find(&said).ok_or_else(|| Failure::last(text).with_output(failure::tail(&said)))
 }
 
+/// Returns the words of the command in the `ExecStart` property that systemd prints. Variables are not expanded.
+pub(crate) fn exec_words(said: &str) -> impl Iterator<Item = &str> {
+    said.split("argv[]=")
+        .nth(1)
+        .and_then(|rest| rest.split(" ;").next())
+        .unwrap_or_default()
+        .split_whitespace()
+}
+
 /// Returns the path of the program from the `ExecStart` property that systemd prints.
 pub(crate) fn exec_path(said: &str) -> Option<&str> {
     said.split("path=").nth(1).and_then(|rest| rest.split([' ', ';']).next())
 }
 
+/// Returns the same, if the program has this file name.
+pub(crate) fn program_in<'a>(said: &'a str, name: &str) -> Option<&'a str> {
+    exec_path(said).filter(|path| path.starts_with('/') && path.ends_with(name))
+}
+
+/// Returns the path of the binary with this file name, if a systemd unit runs it.
+pub(crate) async fn find_in_unit(host: &Host, unit: &str, name: &str) -> Result<Option<String>, Failure> {
+    let said = host.run(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?.stdout;
+    Ok(program_in(&said, name).map(str::to_string))
+}
+
 /// Returns the path of the binary that a systemd unit runs. `name` is the expected file name.
 pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<String, Failure> {
     let said = host.ask(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?;
-    if let Some(path) = exec_path(&said).filter(|path| path.starts_with('/') && path.ends_with(name)) {
+    if let Some(path) = program_in(&said, name) {
         return Ok(path.to_string());
     }
     let hint =
@@ -130,16 +176,10 @@ pub(crate) async fn reaches_with(
 
 /// Starts the download of binaries. If the step does not run detached, this also installs them.
 pub(crate) async fn fetch(cx: &Context, host: &Host, binaries: &[Binary]) -> Result<Progress, Failure> {
-    let mut argv: Vec<String> = ["curl", "-fsSL", "--retry", "3"].map(String::from).to_vec();
-    for binary in binaries {
-        argv.extend(["--output".to_string(), part(&binary.path), binary.address.clone()]);
+    match start_download(cx, host, binaries).await? {
+        Some(running) => Ok(running),
+        None => replace_all(host, binaries).await,
     }
-    let command = Command::change(argv);
-    if cx.long {
-        return background::start(cx, host, &host.with_proxies(command).await?, WHAT).await;
-    }
-    failure::expect("curl", host.run(command).await?)?;
-    replace_all(host, binaries).await
 }
 
 /// Polls the download, and installs the binaries when it has finished.
@@ -149,12 +189,41 @@ pub(crate) async fn follow(
     handle: &Value,
     binaries: &[Binary],
 ) -> Result<Progress, Failure> {
+    match poll_download(cx, host, handle).await? {
+        Some(running) => Ok(running),
+        None => replace_all(host, binaries).await,
+    }
+}
+
+/// Starts the download of binaries. Returns its progress, unless it has finished.
+pub(crate) async fn start_download(
+    cx: &Context,
+    host: &Host,
+    binaries: &[Binary],
+) -> Result<Option<Progress>, Failure> {
+    if binaries.is_empty() {
+        return Ok(None);
+    }
+    let mut argv: Vec<String> = ["curl", "-fsSL", "--retry", "3"].map(String::from).to_vec();
+    for binary in binaries {
+        argv.extend(["--output".to_string(), part(&binary.path), binary.address.clone()]);
+    }
+    let command = Command::change(argv);
+    if cx.long {
+        return background::start(cx, host, &host.with_proxies(command).await?, WHAT).await.map(Some);
+    }
+    failure::expect("curl", host.run(command).await?).map(|_| None)
+}
+
+/// Returns the progress of a download, unless it has finished.
+pub(crate) async fn poll_download(
+    cx: &Context,
+    host: &Host,
+    handle: &Value,
+) -> Result<Option<Progress>, Failure> {
     match background::poll(cx, host, handle, WHAT).await? {
-        Unit::Ended(output) => {
-            failure::expect("curl", output)?;
-            replace_all(host, binaries).await
-        }
-        unit => Ok(background::pending(cx, handle, host, WHAT, &unit)),
+        Unit::Ended(output) => failure::expect("curl", output).map(|_| None),
+        unit => Ok(Some(background::pending(cx, handle, host, WHAT, &unit))),
     }
 }
 
@@ -169,20 +238,25 @@ async fn replace_all(host: &Host, binaries: &[Binary]) -> Result<Progress, Failu
         }
     }
     for binary in ready {
-        let (path, part) = (binary.path.as_str(), part(&binary.path));
-        host.change(&["ln", "-f", path, &previous(path)]).await?;
-        host.change(&["mv", "-f", &part, path]).await?;
-        if host.packages() == Some(PackageManager::Dnf) {
-            // With SELinux, systemd can only start a file that has the right label for its path.
-            host.change(&["restorecon", "-F", path]).await?;
-        }
+        swap(host, &part(&binary.path), &binary.path).await?;
     }
     let version = binaries.first().map(|binary| Value::Version(binary.version.clone()));
     Ok(Progress::Done(version.unwrap_or(Value::None)))
 }
 
-/// Checks that a download has the hash and the version of its release, and makes it executable.
-async fn verify(host: &Host, binary: &Binary) -> Result<(), Failure> {
+/// Replaces the binary at `path` with one rename, and keeps the old one.
+pub(crate) async fn swap(host: &Host, new: &str, path: &str) -> Result<(), Failure> {
+    host.change(&["ln", "-f", path, &previous(path)]).await?;
+    host.change(&["mv", "-f", new, path]).await?;
+    if host.packages() == Some(PackageManager::Dnf) {
+        // With SELinux, systemd can only start a file that has the right label for its path.
+        host.change(&["restorecon", "-F", path]).await?;
+    }
+    Ok(())
+}
+
+/// Checks that a download has the hash and the version of its release, and makes it executable. Returns its path.
+pub(crate) async fn verify(host: &Host, binary: &Binary) -> Result<String, Failure> {
     let part = part(&binary.path);
     let hashes = host.ask(Command::read(["curl", "-fsSL", "--retry", "3", &binary.hashes])).await?;
     // A file with a single hash has no file name.
@@ -195,7 +269,28 @@ async fn verify(host: &Host, binary: &Binary) -> Result<(), Failure> {
         return Err(wrong_hash(&binary.address, found, told.unwrap_or("nothing")));
     }
     host.change(&["chmod", "0755", &part]).await?;
-    expect_version(&binary.address, &version_of(host, &part).await?, &binary.version)
+    expect_version(&binary.address, &version_of(host, &part).await?, &binary.version)?;
+    expect_flags(host, binary, &part).await.map(|()| part)
+}
+
+/// Checks that a download knows the flags in the unit of its program. With `--help`, it parses them and does not start. The
+/// text of the help is no proof, because it hides deprecated flags.
+async fn expect_flags(host: &Host, binary: &Binary, file: &str) -> Result<(), Failure> {
+    let Some(unit) = host.program(&binary.asset).and_then(|program| program.unit.as_deref()) else {
+        return Ok(());
+    };
+    let shown = host.ask(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?;
+    let flags = exec_words(&shown).skip(1).filter(|word| !word.contains('$'));
+    let output = host.run(Command::read([file, "--help"].into_iter().chain(flags))).await?;
+    let Some((_, rest)) = output.stderr.split_once("unknown flag: ") else { return Ok(()) };
+    let flag = failure::printable(rest.split(['"', '\n', ' ']).next().unwrap_or_default());
+    let text =
+        format!("{} {} does not know the flag {flag} in the unit {unit}", binary.asset, binary.version);
+    let hint = format!(
+        "remove it on {}: `systemctl cat {unit}` shows the file; then run `systemctl daemon-reload`",
+        host.name
+    );
+    Err(Failure::last(text).with_hint(hint))
 }
 
 /// Returns the hash of a file in a list as `sha256sum` writes it.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use dsl::value::LOCAL;
-use engine::inventory::{Node, PackageManager};
+use engine::inventory::{Node, PackageManager, Program};
 use engine::reason::Awaited;
 use futures::StreamExt;
-use runtime::port::{Output, Shell, ShellError};
+use runtime::port::{Output, Ports, Shell, ShellError};
 
 use crate::verb::*;
 
@@ -17,6 +17,7 @@ pub(crate) mod facts;
 pub(crate) mod failure;
 pub(crate) mod pod_volume;
 pub(crate) mod rancher;
+mod search_path;
 pub(crate) mod systemd;
 pub(crate) mod windows;
 
@@ -68,7 +69,7 @@ impl Host {
         }
         match (&cx.node, named) {
             (Some(node), name) if name.is_none_or(|name| node.name == name) => {
-                Ok(Host::with_shell(cx, node.clone()))
+                Ok(Host::with_shell(&cx.ports, node.clone()))
             }
             (_, name) => match name.and_then(|name| cx.inventory.nodes.get(name)) {
                 Some(node) => Ok(Host::named(cx, node)),
@@ -79,11 +80,35 @@ impl Host {
 
     /// Returns a node of the inventory with its shell.
     pub(crate) fn named(cx: &Context, node: &Node) -> Host {
-        Host::with_shell(cx, Arc::new(node.clone()))
+        Host::on(&cx.ports, node)
     }
 
-    fn with_shell(cx: &Context, node: Arc<Node>) -> Host {
-        Host { name: node.name.clone(), shell: cx.ports.shells.on(&node.ssh), node: Some(node) }
+    /// Does the same outside of a step.
+    pub(crate) fn on(ports: &Ports, node: &Node) -> Host {
+        Host::with_shell(ports, Arc::new(node.clone()))
+    }
+
+    fn with_shell(ports: &Ports, node: Arc<Node>) -> Host {
+        let mut shell = ports.shells.on(&node.ssh);
+        if let Some(folder) = node.folder() {
+            shell = Arc::new(search_path::SearchPath { shell, folder: folder.to_string() });
+        }
+        Host { name: node.name.clone(), shell, node: Some(node) }
+    }
+
+    /// Returns a program of Kubernetes, if it is a plain file on this host.
+    pub(crate) fn program(&self, name: &str) -> Option<&Program> {
+        self.node.as_ref()?.programs.get(name)
+    }
+
+    /// Returns the systemd unit of a program.
+    pub(crate) fn unit<'a>(&'a self, name: &'a str) -> &'a str {
+        self.program(name).and_then(|program| program.unit.as_deref()).unwrap_or(name)
+    }
+
+    /// Returns whether kubeadm and the kubelet are plain files, and not packages.
+    pub(crate) fn has_kubeadm_files(&self) -> bool {
+        self.program("kubeadm").is_some()
     }
 
     /// Returns the local machine.

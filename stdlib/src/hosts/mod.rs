@@ -21,6 +21,8 @@ pub struct Host {
     pub sudo_password: Option<Secret>,
     /// Labels for playbooks, in addition to those that the node has in a cluster.
     pub labels: BTreeMap<String, String>,
+    /// The systemd units that do not have the name of their program, by this name.
+    pub units: BTreeMap<String, String>,
 }
 
 /// The role of a host.
@@ -53,9 +55,11 @@ struct Entry {
     sudo_password: Option<toml::Value>,
     #[serde(default)]
     labels: BTreeMap<String, String>,
+    #[serde(default)]
+    units: BTreeMap<String, String>,
 }
 
-const FORMAT: &str = "a host looks like `[[host]]`, and below it `name = \"w1\"`; `ssh`, `roles`, `labels` and `sudo_password` may follow";
+const FORMAT: &str = "a host looks like `[[host]]`, and below it `name = \"w1\"`; `ssh`, `roles`, `labels`, `units` and `sudo_password` may follow";
 
 /// Parses a hosts file, which has a table `[[host]]` for each node.
 pub fn parse(text: &str) -> Result<Vec<Host>, String> {
@@ -69,7 +73,7 @@ pub fn parse(text: &str) -> Result<Vec<Host>, String> {
     }
     let (mut names, mut ways) = (HashSet::new(), HashMap::new());
     let mut hosts: Vec<Host> = Vec::with_capacity(file.host.len());
-    for Entry { name, ssh, roles, sudo_password, labels } in file.host {
+    for Entry { name, ssh, roles, sudo_password, labels, units } in file.host {
         check_name(&name)?;
         if !names.insert(name.clone()) {
             return Err(format!("host `{name}` appears twice in the hosts file"));
@@ -86,7 +90,8 @@ pub fn parse(text: &str) -> Result<Vec<Host>, String> {
         let sudo_password =
             sudo_password.map(|value| place(value).ok_or_else(|| not_a_reference(&name))).transpose()?;
         check_labels(&name, &labels)?;
-        hosts.push(Host { name, ssh, roles, sudo_password, labels });
+        check_units(&name, &units)?;
+        hosts.push(Host { name, ssh, roles, sudo_password, labels, units });
     }
     Ok(hosts)
 }
@@ -137,6 +142,18 @@ fn check_labels(name: &str, labels: &BTreeMap<String, String>) -> Result<(), Str
     let Some((key, _)) = labels.iter().find(|(key, value)| !is_label(key, value)) else { return Ok(()) };
     let hint = "use letters, digits, `-`, `_` and `.`; the name of a label may also have `/`";
     Err(format!("the label `{}` of host `{name}` has an invalid character\nhint: {hint}", key.escape_debug()))
+}
+
+fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), String> {
+    const PROGRAMS: [&str; 4] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"];
+    let is_unit = |unit: &str| unit.starts_with(|c: char| c.is_ascii_alphanumeric()) && is_label("", unit);
+    let wrong = units.iter().find(|(program, unit)| !PROGRAMS.contains(&program.as_str()) || !is_unit(unit));
+    let Some((program, _)) = wrong else { return Ok(()) };
+    let hint = format!(
+        "write `units = {{ kube-apiserver = \"k8s-api\" }}`; the programs are {}",
+        PROGRAMS.join(", ")
+    );
+    Err(format!("`units` of host `{name}` has an invalid entry `{}`\nhint: {hint}", program.escape_debug()))
 }
 
 /// Rejects a destination that ssh would read as an option, or that contains shell syntax.
@@ -197,6 +214,8 @@ mod tests {
             ("[[host]]\nname = \"w1\"\nrole = \"worker\"", "unknown field `role`"),
             ("[[host]]\nname = \"w1\"\nroles = [\"master\"]", "unknown variant `master`"),
             ("[[host]]\nname = \"w1\"\nlabels = { a = \"hunter2;id\" }", "the label `a` of host `w1`"),
+            ("[[host]]\nname = \"w1\"\nunits = { kubelet = \"k\" }", "invalid entry `kubelet`"),
+            ("[[host]]\nname = \"w1\"\nunits = { kube-proxy = \"-H x\" }", "invalid entry `kube-proxy`"),
             ("[[host]]\nname = \"w1\"\nlabels = { port = 80 }", "expected a string"),
             ("[[host]]\nname = \"w1\"\nsudo_password = hunter2", "line 3"),
             (

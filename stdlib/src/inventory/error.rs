@@ -5,6 +5,8 @@ use engine::inventory::{Inventory, Node};
 use indexmap::IndexMap;
 use thiserror::Error;
 
+use crate::binaries::component::SERVER;
+
 /// The number of unknown names that are compared with all nodes. A hosts file of another cluster may have thousands of hosts.
 const COMPARED: usize = 20;
 
@@ -24,7 +26,8 @@ pub struct UnreachableNode {
     pub by_hand: String,
 }
 
-fn with_hint(text: &str, hint: &str) -> InventoryError {
+/// Returns an error with its hint, which can be empty.
+pub(super) fn with_hint(text: &str, hint: &str) -> InventoryError {
     InventoryError(if hint.is_empty() { text.to_string() } else { format!("{text}\nhint: {hint}") })
 }
 
@@ -57,6 +60,22 @@ pub(super) fn expect_nodes(
     expect_none(&strays.iter().enumerate().map(problem).collect::<Vec<_>>())
 }
 
+/// Fails if a control plane host is not a node, and runs no API server either.
+pub(super) fn expect_servers(inventory: &Inventory) -> Result<(), InventoryError> {
+    let is_stray =
+        |node: &&Node| node.control_plane && node.outside_cluster && !node.programs.contains_key(SERVER);
+    let problem = |Node { name, .. }: &Node| {
+        let text = format!(
+            "host `{name}` is not a node of the cluster, and has no unit {SERVER} that runs {SERVER}"
+        );
+        let hint = format!(
+            "correct its `name` or `roles` in the hosts file, or name its unit: `units = {{ {SERVER} = \"NAME\" }}`"
+        );
+        with_hint(&text, &hint).0
+    };
+    expect_none(&inventory.nodes.values().filter(is_stray).map(problem).collect::<Vec<_>>())
+}
+
 /// Returns the node that the user most likely meant. A fully qualified host name matches the node
 /// with the same first label, and vice versa.
 fn nearest<'i>(host: &str, inventory: &'i Inventory) -> Option<&'i str> {
@@ -66,9 +85,9 @@ fn nearest<'i>(host: &str, inventory: &'i Inventory) -> Option<&'i str> {
 }
 
 /// Returns the error for a control plane node or an etcd member, which `--without` cannot leave out.
-pub(super) fn needed(Node { name, control_plane, .. }: &Node) -> InventoryError {
+pub(super) fn needed(Node { name, control_plane, outside_cluster, .. }: &Node) -> InventoryError {
     let mut hint = "`--without` is for workers; repair it first".to_string();
-    if *control_plane {
+    if *control_plane && !outside_cluster {
         hint += &format!(
             ", or put a fresh one in its place: `kup run std/node-replace --set old={name} --set gone=true`"
         );

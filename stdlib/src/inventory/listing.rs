@@ -5,10 +5,13 @@ use std::collections::HashMap;
 
 use dsl::value::{Minor, Version};
 use engine::event::Failure;
+use engine::inventory::{GROUPS, Inventory, Node};
 
-use super::{cluster, order};
+use super::{cluster, order, roles};
 use crate::api;
 use crate::hosts::Role;
+use crate::kubeadm::configuration::CLUSTER;
+use crate::kubeadm::installer::Installer;
 
 /// A cluster, as its API shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +59,36 @@ pub async fn list(kube: &kube::Client) -> Result<ClusterListing, Failure> {
         inventory.version.as_ref().map(|version| Minor { minor: version.minor + 1, ..version.minor() });
     let next = inventory.releases.releases.into_iter().find(|release| Some(release.minor()) == next);
     Ok(ClusterListing { version: inventory.version, next, nodes })
+}
+
+/// Reads a cluster from its API, with the facts of its hosts that the API suggests: the installer, and control plane hosts
+/// that are not nodes. Their names are `cp1`, `cp2`, ...
+pub async fn guess(kube: &kube::Client) -> Result<Inventory, Failure> {
+    let mut inventory = cluster(kube).await?;
+    if inventory.nodes.values().any(|node| node.control_plane) {
+        // The user may not be allowed to read it.
+        let kept = CLUSTER.find(kube).await.ok().flatten();
+        let installer =
+            kept.and_then(|kept| Installer::of_certificates(kept.value["certificatesDir"].as_str()?));
+        inventory
+            .nodes
+            .values_mut()
+            .for_each(|node| node.installer = installer.map(|known| known.name.clone()));
+        return Ok(inventory);
+    }
+    // A provider also hides its control plane, but it marks its version or its nodes.
+    let is_marked = inventory.version.as_ref().is_some_and(|version| !version.vendor.is_empty())
+        || inventory.nodes.values().any(|node| GROUPS.iter().any(|label| node.labels.contains_key(*label)))
+        || api::nodes(kube)
+            .await?
+            .iter()
+            .any(|node| node.spec.as_ref().is_some_and(|spec| spec.provider_id.is_some()));
+    for number in (1..=roles::addresses(kube).await?.len()).filter(|_| !is_marked) {
+        let name = format!("cp{number}");
+        let host = Node { name: name.clone(), control_plane: true, outside_cluster: true, ..Node::default() };
+        inventory.nodes.entry(name).or_insert(host);
+    }
+    Ok(inventory)
 }
 
 #[cfg(test)]

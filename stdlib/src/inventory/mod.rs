@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
+use engine::law::is_combined;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{self as core, Namespace};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -13,6 +14,7 @@ use kube::api::Api;
 use runtime::action::Ensured;
 use runtime::port::Ports;
 
+use crate::binaries::component::SERVER;
 use crate::etcd::member;
 use crate::hosts::{self, Host, Role};
 use crate::inventory::presence::is_deleted;
@@ -23,13 +25,15 @@ mod error;
 mod listing;
 mod node_identity;
 pub(crate) mod presence;
+mod programs;
 mod roles;
 
 pub use crate::api::each as each_object;
 pub use error::{InventoryError, UnreachableNode};
-pub use listing::{ClusterListing, ListedNode, list};
+pub use listing::{ClusterListing, ListedNode, guess, list};
 pub(crate) use node_identity::HostIdentity;
 pub use node_identity::{ChangedNode, changed_nodes};
+pub(crate) use roles::addresses as server_addresses;
 pub use roles::etcd_servers;
 
 /// How long the API may take to say which cluster it belongs to.
@@ -100,6 +104,9 @@ pub async fn read_with_lost(
         let settled = roles::settle(ports, &inventory, &claims).await;
         // A lost machine cannot show its role.
         settled.map_err(|error| if lost.is_empty() { error } else { error::no_answer(&inventory, &lost) })?;
+        if ports.kube.is_some() {
+            programs::read(ports, &mut inventory, hosts.unwrap_or_default()).await?;
+        }
         member::find_services(ports, &mut inventory, &stacked).await;
     }
     for node in inventory.nodes.values_mut() {
@@ -171,6 +178,17 @@ struct ApiInventory {
 /// Reads the inventory from the Kubernetes API only, without connecting to the nodes.
 pub async fn cluster(kube: &kube::Client) -> Result<Inventory, Failure> {
     Ok(read_api(kube).await?.inventory)
+}
+
+/// Reads the current versions of a cluster: those that the API shows, and those of the API servers that are units.
+pub(crate) async fn current(ports: &Ports, known: &Inventory) -> Result<Inventory, Failure> {
+    let mut now = cluster(&api::client(ports)?).await?;
+    for server in known.nodes.values().filter(|node| node.programs.contains_key(SERVER)) {
+        let node = now.nodes.entry(server.name.clone()).or_insert_with(|| server.clone());
+        (node.ssh, node.programs) = (server.ssh.clone(), server.programs.clone());
+    }
+    programs::read_servers(ports, &mut now).await;
+    Ok(now)
 }
 
 async fn read_api(kube: &kube::Client) -> Result<ApiInventory, Failure> {
@@ -296,19 +314,34 @@ fn bare(hosts: &[Host]) -> Inventory {
     Inventory { nodes: nodes.collect(), ..Inventory::default() }
 }
 
-/// Adds the data of the hosts file to the nodes. A host that only has the role etcd does not have
-/// to be a node of the cluster: it is then an external etcd host.
+/// Adds the data of the hosts file to the nodes. A host of etcd does not have to be a node of the cluster. Neither does a
+/// control plane host, unless the cluster has API servers that need a kubelet.
 fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError> {
-    let is_stray = |host: &&Host| !inventory.nodes.contains_key(&host.name) && host.roles != [Role::Etcd];
+    let has_pods = |node: &Node| node.apiserver.is_some() || node.kubelet.as_ref().is_some_and(is_combined);
+    let needs_nodes = inventory.nodes.values().any(has_pods);
+    let is_for_nodes = |role: &Role| *role == Role::Worker || (*role == Role::ControlPlane && needs_nodes);
+    let is_stray = |host: &&Host| {
+        !inventory.nodes.contains_key(&host.name)
+            && (host.roles.is_empty() || host.roles.iter().any(is_for_nodes))
+    };
     let strays: Vec<&String> = hosts.iter().filter(is_stray).map(|host| &host.name).collect();
     error::expect_nodes("host", &strays, inventory)?;
     for host in hosts {
-        let outside = || Node { name: host.name.clone(), outside_cluster: true, ..Node::default() };
-        let node = inventory.nodes.entry(host.name.clone()).or_insert_with(outside);
+        let (name, control_plane) = (&host.name, host.roles.contains(&Role::ControlPlane));
+        let outside = || Node { name: name.clone(), control_plane, outside_cluster: true, ..Node::default() };
+        let node = inventory.nodes.entry(name.clone()).or_insert_with(outside);
         node.ssh.clone_from(&host.ssh);
         node.sudo_password.clone_from(&host.sudo_password);
         node.etcd |= host.roles.contains(&Role::Etcd);
-        node.labels.extend(host.labels.clone());
+        for (key, value) in &host.labels {
+            if let Some(own) = node.labels.insert(key.clone(), value.clone()).filter(|own| own != value) {
+                inventory.warnings.push(format!(
+                    "{name} has the label `{key}={}` in the cluster, and `{key}={value}` in the hosts file. kup uses the \
+                     hosts file; remove or rename the label there to use that of the node",
+                    own.escape_debug()
+                ));
+            }
+        }
     }
     Ok(())
 }
@@ -464,6 +497,38 @@ mod tests {
         let both = hosts.replace("\"etcd\"", "\"etcd\", \"worker\"");
         let error = look(&cluster, &shells, Some(&both)).await.unwrap_err();
         assert!(error.to_string().contains("host `e1` is not a node of the cluster"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_control_plane_host_need_not_be_a_node_if_it_has_a_unit() {
+        let cluster = Cluster::new();
+        cluster.node("w1", "v1.33.4", false);
+        cluster.version("v1.33.4");
+        let start = "ExecStart={ path=/opt/kube/kube-apiserver ; argv[]=/opt/kube/kube-apiserver ; }";
+        let shells =
+            Scripted::default().says("w1", ASK, &machine_of("w1")).says("m1", ASK, &machine_of("m1"));
+        let shells =
+            shells.says("m1", "systemctl show api -p ExecStart", start).says("m1", "uname -m", "aarch64\n");
+        let host = |units: &str| {
+            format!("[[host]]\nname = \"m1\"\nroles = [\"control-plane\"]\nunits = {{ {units} }}")
+        };
+        let inventory = look(&cluster, &shells, Some(&host("kube-apiserver = \"api\""))).await.unwrap();
+        let m1 = &inventory.nodes["m1"];
+        assert!(m1.control_plane && m1.outside_cluster && !m1.etcd);
+        assert_eq!((m1.folder(), m1.arch.as_str()), (Some("/opt/kube"), "arm64"));
+        assert_eq!(m1.server_version(), inventory.version.as_ref());
+        let wrong = [
+            ("", "host `m1` is not a node of the cluster, and has no unit kube-apiserver"),
+            ("kube-apiserver = \"other\"", "m1: there is no unit other that runs kube-apiserver"),
+        ];
+        for (units, text) in wrong {
+            let error = look(&cluster, &shells, Some(&host(units))).await.unwrap_err().to_string();
+            assert!(error.starts_with(text), "{error}");
+        }
+        // Static pods need a kubelet, so the name is a mistake.
+        let (kubeadm, shells) = self::cluster();
+        let error = look(&kubeadm, &shells, Some(&host(""))).await.unwrap_err().to_string();
+        assert!(error.lines().next() == Some("host `m1` is not a node of the cluster"), "{error}");
     }
 
     #[tokio::test]

@@ -302,12 +302,13 @@ fn judge(
 /// Reports that two names lead to the same host, and suggests a fix.
 fn one_machine(node: &Node, twin: &Node) -> String {
     let (one, other) = (&node.name, &twin.name);
-    let with_etcd = |node: &str, host: &str| {
-        format!("remove host `{host}` from the hosts file, and give host `{node}` the role `etcd` too")
+    let with_role = |node: &str, host: &Node| {
+        let (name, role) = (&host.name, if host.control_plane { "control-plane" } else { "etcd" });
+        format!("remove host `{name}` from the hosts file, and give host `{node}` the role `{role}` too")
     };
     let hint = match (node.outside_cluster, twin.outside_cluster) {
-        (false, true) => with_etcd(one, other),
-        (true, false) => with_etcd(other, one),
+        (false, true) => with_role(one, twin),
+        (true, false) => with_role(other, node),
         _ => {
             let ssh = "give each host its own `ssh` in the hosts file";
             left_over(node, twin).map_or(ssh.to_string(), |hint| format!("{hint}; else {ssh}"))

@@ -11,7 +11,9 @@ use runtime::action::{Ensured, NodePresence};
 use runtime::port::Ports;
 
 use crate::api::LiveNode;
+use crate::binaries::component;
 use crate::health::probe;
+use crate::host::Host;
 use crate::inventory::cluster_id;
 use crate::inventory::node_identity::{self, HostIdentity};
 use crate::node::cordon::{CordonOwner, cordon_owner};
@@ -98,7 +100,9 @@ impl NodePresence for ApiPresence {
         let object = |node: &Node| objects.get(node.name.as_str()).copied();
         // A kubelet reports a new pod only after up to 20 seconds, so kup asks the component itself.
         let healthy = probe::healthy_pods(inventory, ports, kube, &pods);
-        let (healthy, external) = futures::join!(healthy, external_members(inventory, ports, is_ensured));
+        let (members, servers) =
+            (external_members(inventory, ports, is_ensured), external_servers(inventory, ports, is_ensured));
+        let (healthy, external, servers) = futures::join!(healthy, members, servers);
         let of_cluster = || inventory.nodes.values().filter(|node| !node.outside_cluster);
         let server = |node: &Node| live_server(node, object(node), &pods, &healthy, is_ensured);
         let is_worker = |node: &&Node| !node.control_plane && object(node).is_some();
@@ -121,7 +125,11 @@ impl NodePresence for ApiPresence {
         Some(LiveCluster {
             etcd: of_cluster().filter(|node| node.etcd).map(server).chain(external).collect(),
             room: nodes.iter().filter(takes_pods).map(|object| object.name.clone()).collect(),
-            control_plane: of_cluster().filter(|node| node.control_plane).map(server).collect(),
+            control_plane: of_cluster()
+                .filter(|node| node.control_plane)
+                .map(server)
+                .chain(servers)
+                .collect(),
             workers: of_cluster().filter(is_worker).map(|node| node.name.clone()).collect(),
             failed_workers: of_cluster().filter(has_failed).map(|node| node.name.clone()).collect(),
             schedulable: of_cluster().filter(is_schedulable).map(|node| node.name.clone()).collect(),
@@ -171,9 +179,25 @@ fn live_server(
     LiveServer { node: name.clone(), version, problem }
 }
 
+/// Asks the API servers on hosts that are not nodes for their versions and their health.
+async fn external_servers(inventory: &Inventory, ports: &Ports, is_ensured: &Ensured<'_>) -> Vec<LiveServer> {
+    let hosts = inventory.nodes.values().filter(|node| node.outside_cluster && node.control_plane);
+    let asked = hosts.map(|node| async move {
+        let host = Host::on(ports, node);
+        let ask =
+            async { futures::join!(component::server_version(&host), component::server_problem(&host)) };
+        let (version, problem) =
+            tokio::time::timeout(TIMEOUT, ask).await.unwrap_or((None, Some(host.no_answer())));
+        // The run itself can stop a server.
+        let problem = problem.filter(|_| !is_ensured(&format!("{STOPPED}({})", node.name)));
+        LiveServer { node: node.name.clone(), version, problem: problem.map(|reason| reason.to_string()) }
+    });
+    futures::future::join_all(asked).await
+}
+
 /// Asks the members of an external etcd whether they are healthy, if the plan changes one of their hosts.
 async fn external_members(inventory: &Inventory, ports: &Ports, is_ensured: &Ensured<'_>) -> Vec<LiveServer> {
-    let hosts = || inventory.nodes.values().filter(|node| node.outside_cluster);
+    let hosts = || inventory.nodes.values().filter(|node| node.outside_cluster && node.etcd);
     let has = |fact: &str, host: &Node| is_ensured(&format!("{fact}({})", host.name));
     if !hosts().any(|host| has("changed", host)) {
         return Vec::new();

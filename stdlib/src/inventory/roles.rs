@@ -198,7 +198,11 @@ mod tests {
         let (cluster, shells) = cluster();
         relabel(&cluster, "cp1", json!({}));
         assert_eq!(roles(&cluster, &shells, "").await, "cp1 control_plane, w1 worker");
-        assert_eq!(shells.sent().len(), 2, "no machine is asked twice");
+        assert_eq!(
+            shells.sent().len(),
+            4,
+            "each machine shows its identity and its kubelet, and nothing else"
+        );
     }
 
     #[tokio::test]

@@ -6,16 +6,16 @@ use dsl::value::Version;
 use engine::inventory::Inventory;
 
 use crate::inventory;
-use crate::kubeadm::restore_static_pods;
+use crate::kubeadm::{installer, restore_static_pods};
 use crate::preflight::check_version_skew::{apiservers, lag, unknown_apiserver};
 use crate::verb::*;
 
 /// Implements `check rollback`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::version(cx, "to")?.release();
     let cluster = inventory::cluster(&api::client(&cx.ports)?).await?;
     if !args::is(cx, "of", "control_plane") {
-        return kubelets(&cluster, &to);
+        return kubelets(&cluster, &to).map(Note::from);
     }
     let distance = control_plane(&cluster, &to);
     let is_other = |version: &Version| version.release() != to;
@@ -28,7 +28,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         }
     }
     distance?;
-    Ok(format!("the control plane can be held at {to} again; etcd stays as it is"))
+    let text = format!("the control plane can be held at {to} again; etcd stays as it is");
+    Ok(Note::from(text).with_warnings(installer::warnings(&cx.inventory, &to)))
 }
 
 /// Checks that kubelets of a version are compatible with all apiservers.

@@ -86,10 +86,6 @@ impl Action for DownloadPackages {
             unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         }
     }
-
-    async fn clean(&self, cx: &Context) {
-        background::clean(cx).await;
-    }
 }
 
 /// Returns the packages that are neither installed at the version nor in a cache.

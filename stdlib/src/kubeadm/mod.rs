@@ -4,6 +4,7 @@
 use runtime::action::{Verb, verb};
 
 use crate::checks::check;
+use crate::packages::files::{self, BySource};
 
 pub(crate) mod addons;
 pub(crate) mod certificates;
@@ -17,6 +18,7 @@ pub(crate) mod emulation;
 mod etcd_remove_member;
 pub(crate) mod expected_pod;
 pub(crate) mod flags;
+pub(crate) mod installer;
 mod join_node;
 pub(crate) mod kubelet_certificate;
 pub(crate) mod losses;
@@ -42,7 +44,10 @@ pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check rollback", |cx| Box::pin(check_rollback::check(cx))),
         check("check way back", |cx| Box::pin(check_way_back::check(cx))),
-        verb("download packages", download_packages::DownloadPackages),
+        verb(
+            "download packages",
+            BySource { packages: download_packages::DownloadPackages, files: files::Download },
+        ),
         verb("download images", download_images::DownloadImages),
         verb("kubeadm upgrade plan", upgrade_plan::KubeadmPlan),
         verb("kubeadm upgrade apply", upgrade_apply::KubeadmApply),

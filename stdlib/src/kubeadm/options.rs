@@ -4,6 +4,7 @@
 use dsl::value::Minor;
 use serde::Deserialize;
 
+use crate::kubeadm::installer::Installer;
 use crate::release::Dated;
 use crate::tables::{DatedTable, table};
 use crate::verb::*;
@@ -57,6 +58,8 @@ pub(crate) struct Options {
     /// Whether the new control plane behaves like the minor version before it, so that it can go back.
     pub(crate) emulate: bool,
     skipped: Vec<String>,
+    /// The phases that kup skips if kubeadm can, because they would overwrite the work of an installer.
+    pub(crate) spared: Vec<String>,
     ignored: Vec<String>,
 }
 
@@ -71,6 +74,9 @@ impl Options {
             patches: patches(cx)?.map(str::to_string),
             emulate: matches!(cx.args.get("emulate"), Some(Value::Bool(true))),
             skipped: list("skip_phases")?,
+            spared: Installer::of(&cx.inventory)
+                .map(|installer| installer.own_phases.clone())
+                .unwrap_or_default(),
             ignored: list("ignore_preflight_errors")?,
         };
         let is_broken =
@@ -96,7 +102,7 @@ impl Options {
     /// Returns whether a phase is skipped, directly or because its parent phase is skipped.
     pub(crate) fn skips(&self, phase: &str) -> bool {
         let whole = phase.split('/').next().unwrap_or(phase);
-        self.skipped.iter().any(|skipped| skipped == phase || skipped == whole)
+        self.skipped.iter().chain(&self.spared).any(|skipped| skipped == phase || skipped == whole)
     }
 
     /// Returns the command-line options for a release of kubeadm. They only include phases that the
@@ -105,7 +111,7 @@ impl Options {
         let mut words: Vec<String> =
             self.patches.iter().map(|folder| format!("--patches={folder}")).collect();
         let mut phases = Vec::new();
-        for name in &self.skipped {
+        for name in self.skipped.iter().chain(self.spared.iter().filter(|_| can_skip_addons(release))) {
             if has_phase(command, release, name)? {
                 phases.push(name.as_str());
             }
@@ -129,6 +135,11 @@ impl Options {
     pub(crate) fn ignored(&self) -> Option<String> {
         (!self.ignored.is_empty()).then(|| format!("--ignore-preflight-errors={}", self.ignored.join(",")))
     }
+}
+
+/// Returns whether a release of kubeadm can leave the add-ons as they are.
+pub(crate) fn can_skip_addons(release: Minor) -> bool {
+    has_phase(Upgrade::Apply, release, "addon").is_ok()
 }
 
 /// Returns a note if the target is newer than the table of phases.

@@ -6,8 +6,9 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 
+use crate::host::facts;
 use crate::kubeadm::configuration::CLUSTER;
-use crate::kubeadm::{registry, upgrade};
+use crate::kubeadm::{installer, registry, upgrade};
 use crate::verb::*;
 
 const PROXY: &str = "kube-proxy";
@@ -34,11 +35,7 @@ impl Action for SetProxyVersion {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let to = args::version(cx, "to")?.release();
-        let kube = api::client(&cx.ports)?;
-        if let Some(image) = api::proxy_image(&kube).await? {
-            write(&kube, &format!("{}:{to}", registry::without_tag(&image))).await?;
-        }
-        Ok(Progress::Done(Value::None))
+        set_proxy(&api::client(&cx.ports)?, &to).await.map(|()| Progress::Done(Value::None))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
@@ -68,16 +65,20 @@ impl Action for SetClusterVersion {
     }
 }
 
-/// Sets the version in the ClusterConfiguration without changing anything else.
+/// Sets the version of kube-proxy, if the cluster has it.
+pub(super) async fn set_proxy(kube: &kube::Client, to: &Version) -> Result<(), Failure> {
+    let Some(image) = api::proxy_image(kube).await? else { return Ok(()) };
+    write(kube, &format!("{}:{to}", registry::without_tag(&image))).await
+}
+
+/// Sets the version in the ClusterConfiguration and in its copies, without changing anything else.
 async fn set_version(cx: &Context, version: &Version) -> Result<(), Failure> {
+    for node in facts::control_planes(cx) {
+        installer::record_version(cx, &Host::named(cx, node), version).await?;
+    }
     let kube = api::client(&cx.ports)?;
     let kept = CLUSTER.read(&kube).await?;
-    let line = |line: &str| match line.starts_with("kubernetesVersion:") {
-        true => format!("kubernetesVersion: {version}\n"),
-        false => format!("{line}\n"),
-    };
-    let text: String = kept.text.lines().map(line).collect();
-    CLUSTER.write(&kube, &text, kept.annotation.as_deref()).await
+    CLUSTER.write(&kube, &installer::with_version(&kept.text, version), kept.annotation.as_deref()).await
 }
 
 async fn write(kube: &kube::Client, image: &str) -> Result<(), Failure> {

@@ -11,12 +11,15 @@ use crate::etcd::cluster::Etcd;
 use crate::host::background::{self, Unit};
 use crate::host::failure;
 use crate::kubeadm::configuration::CLUSTER;
-use crate::kubeadm::emulation;
 use crate::kubeadm::options::{self, Options, Upgrade};
+use crate::kubeadm::{emulation, installer, set_version};
 use crate::verb::*;
 
 /// The components whose image tags are the version of Kubernetes. etcd has a different version.
 const VERSIONED: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+
+/// The phase of kubeadm that writes the DaemonSet kube-proxy and its configuration.
+const PROXY_PHASE: &str = "addon/kube-proxy";
 
 /// More attempts than a step has, even if its run was resumed several times.
 const MOST_ATTEMPTS: u32 = 16;
@@ -85,7 +88,7 @@ pub(crate) async fn lacks(
         return Ok(Some("etcd is not Ready".to_string()));
     }
     // kubeadm upgrades the add-ons last, together with the last control plane node.
-    if !options.skips("addon/kube-proxy")
+    if !options.skips(PROXY_PHASE)
         && is_last(kube, node, target).await?
         && let Some(image) = api::proxy_image(kube).await?
         && let Some(proxy) = api::tag(&image).and_then(|tag| tag.parse::<Version>().ok())
@@ -107,8 +110,8 @@ async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bo
 }
 
 /// Puts the minor version that the new components emulate into the ClusterConfiguration. Without `emulate=true`, it removes
-/// this version, so that no later upgrade keeps it.
-pub(crate) async fn set_emulation(
+/// this version, so that no later upgrade keeps it. Also adds the phases that kubeadm must skip on this node.
+pub(crate) async fn prepare(
     cx: &Context,
     host: &Host,
     target: &Version,
@@ -121,6 +124,25 @@ pub(crate) async fn set_emulation(
     let servers = emulation::servers(&kube).await?;
     if servers.iter().any(|server| server.node != host.name && server.emulates.is_some_and(is_older)) {
         options.skip("addon");
+    }
+    // kup changes its image afterwards.
+    if installer::has_local_proxy(cx, &kube).await? {
+        options.spared.push(PROXY_PHASE.to_string());
+    }
+    Ok(())
+}
+
+/// Does what kubeadm has left out on a control plane node that an installer has set up.
+async fn finish(cx: &Context, host: &Host) -> Result<(), Failure> {
+    let options = Options::of(cx)?;
+    if !host.is_control_plane() || options.emulate || installer::Installer::of(&cx.inventory).is_none() {
+        return Ok(());
+    }
+    let kube = api::client(&cx.ports)?;
+    let target = configured(&kube).await?;
+    installer::record_version(cx, host, &target).await?;
+    if !options.skips(PROXY_PHASE) && is_last(&kube, &host.name, &target).await? {
+        set_version::set_proxy(&kube, &target).await?;
     }
     Ok(())
 }
@@ -166,7 +188,7 @@ pub(crate) async fn follow(
 ) -> Result<Progress, Failure> {
     let (host, what) = (&Host::of(cx)?, upgrade.words());
     match background::poll(cx, host, handle, what).await {
-        Ok(Unit::Ended(output)) if output.ok() => Ok(Progress::Done(result)),
+        Ok(Unit::Ended(output)) if output.ok() => finish(cx, host).await.map(|()| Progress::Done(result)),
         Ok(Unit::Ended(output)) => {
             // The cause is truncated, so it is masked before.
             let masked = cx.secrets.mask_output(output.clone());

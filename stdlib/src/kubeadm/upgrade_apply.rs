@@ -45,7 +45,7 @@ impl Action for KubeadmApply {
         let host = Host::of(cx)?;
         upgrade::fits(&host, &target).await?;
         let mut options = Options::of(cx)?;
-        upgrade::set_emulation(cx, &host, &target, &mut options).await?;
+        upgrade::prepare(cx, &host, &target, &mut options).await?;
         let options = options.words(Upgrade::Apply, target.minor())?;
         let words = [vec![target.to_string(), "--yes".to_string()], options].concat();
         upgrade::begin(cx, &host, Upgrade::Apply, words).await

@@ -47,7 +47,7 @@ impl Action for KubeadmNode {
         let target = upgrade::configured(&kube).await?;
         let mut options = Options::of(cx)?;
         if host.is_control_plane() {
-            upgrade::set_emulation(cx, &host, &target, &mut options).await?;
+            upgrade::prepare(cx, &host, &target, &mut options).await?;
         } else {
             emulation::check_servers(&kube, &target, target.minor()).await?;
             options.patches = patches::present(&host, options.patches.as_deref()).await?.map(str::to_string);

@@ -42,8 +42,7 @@ impl Action for Install {
         now.dedup();
         let lower = installed.iter().any(|p| kubernetes(&p.version).is_some_and(|now| now > version));
         if lower && !args::is(cx, "down", "allow") {
-            return Err(Failure::last(format!("{} has newer packages than {version}", host.name))
-                .with_hint("name a version that is not older; to go back on purpose, see `kup doc std/rollback-worker.kup`, which uses `down=allow`"));
+            return Err(newer(&host, "packages", &version));
         }
         let (lower, packages) = (Value::Bool(lower), to_value(&installed));
         let before = record([("lower", lower), ("packages", packages), ("held", texts(&held))]);
@@ -107,10 +106,6 @@ impl Action for Install {
         }
     }
 
-    async fn clean(&self, cx: &Context) {
-        background::clean(cx).await;
-    }
-
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
@@ -146,12 +141,14 @@ impl Action for Install {
         {
             return Ok(());
         }
-        // The next steps of the rollback expect the old kubelet.
-        host.change(&["systemctl", "daemon-reload"]).await?;
-        host.change(&["systemctl", "restart", "kubelet"]).await?;
-        restart_kubelet::wait_for_version(cx, &host, back_to).await;
-        Ok(())
+        restart_kubelet::go_back(cx, &host, back_to).await
     }
+}
+
+/// Returns the failure of a step that would go back without `down=allow`. `what` are the packages or the programs.
+pub(crate) fn newer(host: &Host, what: &str, version: &Version) -> Failure {
+    Failure::last(format!("{} has newer {what} than {version}", host.name))
+        .with_hint("name a version that is not older; to go back on purpose, see `kup doc std/rollback-worker.kup`, which uses `down=allow`")
 }
 
 /// Finds the packages of a version in the repository of a host.

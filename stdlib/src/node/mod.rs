@@ -2,9 +2,11 @@
 
 use runtime::action::{Verb, verb};
 
+use crate::packages::files::{self, BySource};
+
 pub(crate) mod cordon;
 pub(crate) mod drain;
-mod install;
+pub(crate) mod install;
 pub(crate) mod old_workers;
 pub(crate) mod package_repository;
 pub(crate) mod reboot;
@@ -22,8 +24,11 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("drain", drain::Drain),
         verb("mark old workers", old_workers::MarkOldWorkers),
         verb("unmark workers", old_workers::UnmarkWorkers),
-        verb("package repository", package_repository::PackageRepository),
-        verb("install", install::Install),
+        verb(
+            "package repository",
+            BySource { packages: package_repository::PackageRepository, files: files::SetSource },
+        ),
+        verb("install", BySource { packages: install::Install, files: files::Install }),
         verb("restart kubelet", restart_kubelet::RestartKubelet),
         verb("wait healthy", wait_healthy::WaitHealthy),
         verb("wait gpus", wait_gpus::WaitGpus),

@@ -74,6 +74,14 @@ pub(crate) fn compare(cx: &Context, running: Option<Version>, installed: &Versio
     }
 }
 
+/// Restarts the kubelet after an undo has restored its old version. The next steps of the rollback expect the old kubelet.
+pub(crate) async fn go_back(cx: &Context, host: &Host, version: Option<Version>) -> Result<(), Failure> {
+    host.change(&["systemctl", "daemon-reload"]).await?;
+    host.change(&["systemctl", "restart", KUBELET]).await?;
+    wait_for_version(cx, host, version).await;
+    Ok(())
+}
+
 /// Waits until a kubelet that is restarted by a rollback reports its old version. Then the next step can return the node to
 /// service. After half a minute the rollback continues, because a later step may repair what stops the kubelet.
 pub(crate) async fn wait_for_version(cx: &Context, host: &Host, version: Option<Version>) {

@@ -44,6 +44,7 @@ impl Scope {
     fn of(cx: &Context) -> Result<Scope, Failure> {
         match cx.args.get("scope").and_then(Value::as_text) {
             None | Some("node") => Ok(match &cx.node {
+                Some(node) if node.outside_cluster && node.control_plane => Scope::ControlPlane,
                 Some(node) if node.outside_cluster => Scope::Etcd,
                 Some(_) if cx.ports.kube.is_none() => Scope::Host,
                 _ => Scope::Node,
@@ -170,7 +171,7 @@ async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Re
     let Some(kube) = cx.ports.kube.as_ref().filter(|_| scope != Scope::Etcd) else { return Ok(None) };
     let mut found = Ok(None);
     // An error of the API on one node must not hide its cause on another one.
-    for node in scope.changed(cx).filter(|node| node.control_plane) {
+    for node in scope.changed(cx).filter(|node| node.control_plane && !node.outside_cluster) {
         match manifests::check(cx, kube, node, starts).await {
             Ok(None) => {}
             Ok(problem) => return Ok(problem),

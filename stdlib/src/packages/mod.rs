@@ -9,6 +9,7 @@ use crate::host::{failure, words};
 use crate::packages::repository::Repository;
 use crate::verb::*;
 
+pub(crate) mod files;
 pub(crate) mod repository;
 pub(crate) mod signing_key;
 

@@ -17,7 +17,7 @@ use crate::host::rancher;
 use crate::host::{binary, failure, together};
 use crate::node::package_repository::{self, SOON};
 use crate::packages::repository::Repository;
-use crate::packages::{KUBERNETES, Packages, lifted, madison, offered, words_of};
+use crate::packages::{KUBERNETES, Packages, files, lifted, madison, offered, words_of};
 use crate::preflight::check_version_skew::is_kubeadm;
 use crate::release::Weight;
 use crate::verb::*;
@@ -26,13 +26,17 @@ use crate::verb::*;
 const FETCH_KEY: &str = "fetch the key anew: key=fetch";
 
 /// The hint for a kubelet that is not from a package, in a cluster for which kup has no playbook.
-const OTHER_TOOL: &str =
-    "upgrade these nodes with the tool that set them up, Kubespray's with its playbook upgrade-cluster.yml";
+const OTHER_TOOL: &str = "upgrade these nodes with the tool that set them up; kup replaces a kubelet that is a file only if kubeadm is in the same \
+     folder, and no package `kubelet` is installed";
 
 /// Implements `check packages`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let version = args::version(cx, "version")?;
-    let base = package_repository::base(cx)?;
+    let base = if cx.inventory.nodes.values().any(|node| node.programs.contains_key("kubeadm")) {
+        None
+    } else {
+        package_repository::base(cx)?
+    };
     // Windows nodes have no Kubernetes packages. `check windows nodes` covers them.
     let packaged = |node: &&Node| !node.outside_cluster && !node.windows && !is_at(node, &version);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(packaged).collect();
@@ -91,13 +95,15 @@ type Verdict = Option<(Weight, Finding)>;
 /// Checks one node.
 async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -> Result<Verdict, Failure> {
     let host = Host::named(cx, node);
+    if host.has_kubeadm_files() {
+        return files::check(cx, &host).await.map(|()| None);
+    }
     let (verdict, unpackaged) = futures::join!(of_repository(cx, &host, version, base), unpackaged(&host));
     let Some(why) = unpackaged else { return verdict };
     Ok(Some((Weight::Refuse, UNPACKAGED_KUBELET.on(&node.name, why).with_hint(other_tool(&cx.inventory)))))
 }
 
-/// Returns a finding if the kubelet of a node was not installed from a package, as in Kubespray
-/// clusters. A package would install a second kubelet next to it.
+/// Returns a finding if the kubelet of a node was not installed from a package. A package would install a second kubelet next to it.
 async fn unpackaged(host: &Host) -> Option<String> {
     let path = binary::of_unit(host, "kubelet", "kubelet").await.ok();
     if let Some(path) = path.filter(|path| path != "/usr/bin/kubelet")

@@ -10,7 +10,7 @@ use jiff::civil::Date;
 use crate::finding::{KUBELET_TOO_NEW, PRE_RELEASE, VERSION_SKEW};
 use crate::inventory;
 use crate::kubeadm::configuration::CLUSTER;
-use crate::kubeadm::emulation;
+use crate::kubeadm::{emulation, installer};
 use crate::release::RELEASES;
 use crate::verb::*;
 
@@ -20,7 +20,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let candidates = args::is(cx, "candidates", "allow");
     // Reads the current versions, because the run may have been paused for a day.
     let kube = api::client(&cx.ports)?;
-    let all = inventory::cluster(&kube).await?;
+    let all = inventory::current(&cx.ports, &cx.inventory).await?;
     let cluster = all.without(&cx.inventory.excluded);
     let today = timestamp(cx.ports.clock.wall()).to_zoned(jiff::tz::TimeZone::UTC).date();
     let is_patch = args::is(cx, "within", "patch");
@@ -45,6 +45,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     {
         warnings.extend(old_configuration(&cluster, &configured, &target)?);
     }
+    warnings.extend(installer::warnings(&cx.inventory, &target));
     Ok(Note::from(text).with_warnings(warnings))
 }
 
@@ -95,7 +96,7 @@ fn judge(
 ) -> Result<Note, Failure> {
     // Vendor suffixes do not count in comparisons.
     let to = target.release();
-    let (apiservers, kubelets) = (apiservers(cluster), versions(cluster, |node| &node.kubelet));
+    let (apiservers, kubelets) = (apiservers(cluster), versions(cluster, |node| node.kubelet.as_ref()));
     let low = apiservers.iter().min_by_key(|(_, version)| version).ok_or_else(unknown_apiserver)?;
     let high = apiservers.iter().max_by_key(|(_, version)| version).ok_or_else(unknown_apiserver)?;
     let unfinished = unfinished(&apiservers, &high.1);
@@ -138,17 +139,13 @@ pub(crate) fn unknown_apiserver() -> Failure {
 }
 
 /// Returns the versions of a component by node, without vendor suffixes.
-fn versions(cluster: &Inventory, of: fn(&Node) -> &Option<Version>) -> Vec<(&str, Version)> {
-    cluster
-        .nodes
-        .values()
-        .filter_map(|node| Some((node.name.as_str(), of(node).as_ref()?.release())))
-        .collect()
+fn versions(cluster: &Inventory, of: fn(&Node) -> Option<&Version>) -> Vec<(&str, Version)> {
+    cluster.nodes.values().filter_map(|node| Some((node.name.as_str(), of(node)?.release()))).collect()
 }
 
 /// Returns the apiservers by node. A managed control plane counts as one apiserver.
 pub(crate) fn apiservers(cluster: &Inventory) -> Vec<(&str, Version)> {
-    let of_nodes = versions(cluster, |node| &node.apiserver);
+    let of_nodes = versions(cluster, Node::server_version);
     match &cluster.version {
         Some(version) if of_nodes.is_empty() => vec![("the cluster", version.release())],
         _ => of_nodes,

@@ -4,13 +4,14 @@ use dsl::value::Version;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::api::LiveNode;
+use crate::kubeadm::installer;
 use crate::verb::*;
 
 /// The components whose image tag is the version of Kubernetes.
 const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// Implements `check versions`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let target = args::version(cx, "are")?;
     let kube = api::client(&cx.ports)?;
     let (nodes, pods, proxy) =
@@ -36,7 +37,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         [] => String::new(),
         some => format!("; left out: {}", some.join(", ")),
     };
-    Ok(format!("{nodes} and the control plane are {target}{beside}"))
+    let text = format!("{nodes} and the control plane are {target}{beside}");
+    Ok(Note::from(text).with_warnings(installer::reminder(&cx.inventory, &target)))
 }
 
 fn component(pod: &Pod, target: &Version) -> Option<String> {

@@ -10,7 +10,7 @@ use crate::node::{Release, binaries, self_built, windows};
 /// Runs `curl` on a Linux node. Requests to a registry and health checks print only the HTTP status code, as
 /// `--write-out %{http_code}` requests.
 pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) -> ToolResult {
-    if process.on(|n| n.self_built) {
+    if process.on(|n| n.has_files()) && !args.iter().any(|arg| arg.contains("/v2/")) {
         let urls: Vec<&str> = args.iter().copied().filter(|arg| arg.contains("://")).collect();
         let status = urls.first().and_then(|url| process.world(|w| self_built::probe(w, &process.node, url)));
         let Some(status) = status else { return download(process, args, &urls, (1000, 3000)).await };

@@ -71,6 +71,12 @@ fn is_missing(node: &Node, program: &str) -> bool {
     }
 }
 
+/// Returns whether sudo does not find the programs of Kubespray. On RHEL, it does not search /usr/local/bin.
+fn is_hidden_by_sudo(process: &Process, command: &Command) -> bool {
+    let has_path = command.env.iter().any(|(name, _)| name == "PATH");
+    command.root && !has_path && process.on(|n| n.kubespray && n.packages.manager == PackageManager::Dnf)
+}
+
 /// Runs a program that answers at once, as most do. Returns `None` for other programs.
 fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Output> {
     if !command.root
@@ -80,6 +86,10 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
     }
     Some(match argv {
         [program, ..] if process.on(|n| is_missing(n, program)) => not_found(argv),
+        ["kubeadm", ..] if is_hidden_by_sudo(process, command) => not_found(argv),
+        ["uname", "-m"] => success("x86_64\n"),
+        ["hostname", "-I"] => process.on(|n| success(format!("{} \n", n.address))),
+        ["iptables", "--version"] => success("iptables v1.8.9 (nf_tables)\n"),
         ["env"] => process.on(|n| success(environment(n))),
         ["df", args @ ..] if process.on(|n| n.fault_occurs(FaultKind::DiskFull)) => {
             coreutils::df(args, 3_000_000_000)
@@ -155,6 +165,10 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
             }
             _ if sh::is_shell(program) => Ok(sh::shell(sh::Machine::Node(process), args, command).await?),
             ("curl", _) => curl::curl(process, args, command).await,
+            ("sleep", [seconds]) if process.is_unit => {
+                process.sleep(Duration::from_secs(seconds.parse().unwrap_or(0))).await?;
+                Ok(success(""))
+            }
             ("restorecon", _) => Ok(success("")),
             _ if program.ends_with("/rke2/bin/kubectl") => kubectl::ready(process, args).await,
             _ if program.starts_with('/') => Ok(sh::script(process, program, args, command).await?),
@@ -179,6 +193,8 @@ fn inspect_binaries(world: &World, name: &str, argv: &[&str]) -> Option<Output> 
             return Some(success(format!("Client Version: {version}\nKustomize Version: v5.7.1\n")));
         }
         ([_, "--version"] | [_, "version", "--client"], Some((_, version))) => version,
+        ([_, "version", "-o", "short"], Some((_, version))) => return Some(success(format!("{version}\n"))),
+        ([_, "--help", ..], Some((name, _))) => return Some(success(format!("Usage:\n  {name} [flags]\n"))),
         (["kubelet" | "/usr/bin/kubelet", "--version"], _) => match node.packages.version("kubelet") {
             Some(release) => format!("v{release}"),
             None => return Some(not_found(&["kubelet"])),

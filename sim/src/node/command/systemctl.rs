@@ -9,7 +9,7 @@ use crate::node::kubelet::{self, RESTART_SECONDS};
 use crate::node::process::{Killed, Process};
 use crate::node::service::{self, Service};
 use crate::node::unit::{self, UnitState};
-use crate::node::{COPIED_KUBELET, Node, etcd_service, power, rancher, self_built};
+use crate::node::{COPIED_KUBELET, Node, etcd_service, kubespray, power, rancher, self_built};
 use crate::world::World;
 
 /// The spellings of the option that selects properties.
@@ -113,7 +113,9 @@ fn properties(world: &World, name: &str, unit: &str) -> String {
     match node.services.get(unit) {
         Some(service) => service.properties(),
         None if unit == "etcd" => etcd_service::properties(world, name),
-        None if unit == kubelet_unit(node) => kubelet_state(node, world.now()) + &kubelet_command(node),
+        None if unit == kubelet_unit(node) && !(node.control_plane && node.outside_cluster) => {
+            kubelet_state(node, world.now()) + &kubelet_command(node)
+        }
         None => self_built::properties(world, name, unit)
             .unwrap_or_else(|| unit::properties(node.units.get(unit))),
     }
@@ -149,6 +151,7 @@ fn kubelet_command(node: &Node) -> String {
         Some(program) => {
             text!("systemctl.rancher_command", path = format!("{}/{program}", node.rancher_folder()), role)
         }
+        None if node.kubespray => kubespray::UNIT.to_string(),
         None if node.self_built => format!("ExecStart={}\n", self_built::exec_start("kubelet")),
         None if node.files.exists(COPIED_KUBELET) => {
             text!("systemctl.kubeadm_drop_in", path = COPIED_KUBELET)

@@ -56,7 +56,8 @@ pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
 
 /// Returns the version of the kubeadm that is first on the PATH.
 fn first_on_path(node: &Node) -> Option<Release> {
-    let other = node.files.text(OTHER_KUBEADM).and_then(|text| Release::parse(text.trim()));
+    let other =
+        node.files.text(OTHER_KUBEADM).and_then(|text| Release::parse(text.split_whitespace().last()?));
     other.or_else(|| node.packages.version("kubeadm"))
 }
 

@@ -225,6 +225,15 @@ async fn addons(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
         };
         if !run.options.skips(&format!("addon/{name}")) {
             run.process.world(|w| w.store.update(resource, "kube-system", &name, set_image));
+            // kubeadm points kube-proxy to the endpoint of the control plane.
+            let set_server = |map: &mut Value| {
+                if let Some(kubeconfig) = map.pointer_mut("/data/kubeconfig.conf") {
+                    *kubeconfig = json!("server: https://api.sim:6443\n");
+                }
+            };
+            if run.process.on(|n| n.kubespray) {
+                run.process.world(|w| w.store.update("configmaps", "kube-system", &name, set_server));
+            }
             run.say(format!("[addons] Applied essential addon: {title}"));
         }
     }

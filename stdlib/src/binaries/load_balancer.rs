@@ -1,0 +1,107 @@
+//! Takes an API server out of its load balancer for a restart. A load balancer notices a stopped server only at its next
+//! check. Until then, the server drops the connections that it has just accepted, and after its start it answers before it
+//! is ready. So the host refuses new connections during this time, and the load balancer tries another server.
+//!
+//! The rule of the firewall belongs to a transient unit, which ends by itself. So it also disappears if kup crashes.
+
+use std::time::Duration;
+
+use crate::binaries::component::{SERVER, State};
+use crate::verb::*;
+
+const UNIT: &str = "kup-closed-port";
+
+/// With this flag, a server that ends fails its health check, and still answers for this time. It needs no help.
+/// <https://kubernetes.io/docs/reference/command-line-tools-reference/kube-apiserver/>
+const DELAY: &str = "shutdown-delay-duration";
+
+/// For how many seconds the port stays closed at most. An API server can take a minute to end.
+const LONGEST: &str = "180";
+
+/// The time in which new connections send their first request.
+const LAST_REQUESTS: Duration = Duration::from_secs(2);
+
+/// The time in which a load balancer notices that a server is back.
+const RETURN: Duration = Duration::from_secs(5);
+
+/// Returns whether there is another API server that can take the requests of a component.
+fn has_other_server(cx: &Context, component: &str) -> bool {
+    component == SERVER && cx.inventory.nodes.values().filter(|node| node.control_plane).count() > 1
+}
+
+fn needs_closing(cx: &Context, component: &str, state: &State) -> bool {
+    let has_delay = state.flags.get(DELAY).is_some_and(|delay| !["0", "0s"].contains(&delay.as_str()));
+    has_other_server(cx, component) && !has_delay
+}
+
+/// Returns a warning if kup cannot take a component out of its load balancer.
+pub(super) async fn warning(cx: &Context, host: &Host, component: &str, state: &State) -> Option<String> {
+    let ask = || host.ask(Command::read(["iptables", "--version"]).as_root());
+    (needs_closing(cx, component, state) && ask().await.is_err()).then(|| {
+        format!(
+            "requests can fail while the {SERVER} of {} restarts. To do: install iptables there, or give its unit \
+             `--{DELAY}=20s`",
+            host.name
+        )
+    })
+}
+
+/// Closes the port of an API server for new connections from other hosts. Without iptables, it stays open.
+pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &State) -> Result<(), Failure> {
+    if !needs_closing(cx, component, state) {
+        return Ok(());
+    }
+    let port = state.flags.get("secure-port").and_then(|port| port.parse().ok()).unwrap_or(6443_u16);
+    let rule = format!("INPUT ! -i lo -p tcp --syn --dport {port} -j REJECT --reject-with tcp-reset");
+    let add = format!("ExecStartPre=/usr/bin/env iptables -w -I {rule}");
+    let delete = format!("ExecStopPost=/usr/bin/env iptables -w -D {rule}");
+    let unit = format!("--unit={UNIT}");
+    let argv = ["systemd-run", &unit, "--collect", "-p", &add, "-p", &delete, "-q", "--", "sleep", LONGEST];
+    if host.run(Command::change(argv)).await?.ok() {
+        cx.ports.clock.sleep(LAST_REQUESTS).await;
+    }
+    Ok(())
+}
+
+/// Opens the port again, and gives the load balancer time to notice it.
+pub(super) async fn come_back(cx: &Context, host: &Host, component: &str) -> Result<(), Failure> {
+    if has_other_server(cx, component) {
+        // The unit does not exist if the port is open.
+        host.run(Command::change(["systemctl", "stop", &format!("{UNIT}.service")])).await?;
+        cx.ports.clock.sleep(RETURN).await;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use engine::inventory::Node;
+
+    use super::*;
+    use crate::kubeadm::flags;
+    use crate::testing::bench::Bench;
+
+    /// Returns the first command before a restart, and the warning, on a host without iptables.
+    async fn restart(servers: usize, line: &str) -> (String, Option<String>) {
+        let bench = Bench::default();
+        let mut cx = bench.step(&[]);
+        let server = |number: usize| (format!("cp{number}"), Node { control_plane: true, ..Node::default() });
+        Arc::make_mut(&mut Arc::make_mut(&mut cx.session).inventory).nodes.extend((0..servers).map(server));
+        let (host, state) =
+            (Host::of(&cx).unwrap(), State { flags: flags::of_line(line), ..State::default() });
+        leave(&cx, &host, SERVER, &state).await.unwrap();
+        (bench.sent(), warning(&cx, &host, SERVER, &state).await)
+    }
+
+    #[tokio::test]
+    async fn closes_the_port_unless_the_server_is_alone_or_ends_gracefully() {
+        let (sent, warning) = restart(3, "--secure-port 6444").await;
+        assert!(sent.contains("iptables -w -I INPUT ! -i lo -p tcp --syn --dport 6444 -j REJECT"), "{sent}");
+        assert!(sent.contains("ExecStopPost=/usr/bin/env iptables -w -D INPUT"), "{sent}");
+        assert!(warning.unwrap().contains("install iptables"));
+        assert_eq!(restart(1, "").await, (String::new(), None));
+        assert_eq!(restart(3, "--shutdown-delay-duration=20s").await, (String::new(), None));
+    }
+}

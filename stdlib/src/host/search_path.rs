@@ -1,0 +1,47 @@
+//! Lets a host find the tools that no package has installed. On RHEL, sudo does not search /usr/local/bin, and no system
+//! searches /opt/bin. <https://github.com/k3s-io/k3s/issues/10175>
+
+use std::path::Path;
+use std::sync::Arc;
+
+use runtime::port::{Encryption, OnceOutput, Output, Shell, ShellError};
+
+use crate::verb::*;
+
+/// The programs that get the search path. `systemd-run` looks for the program that it starts.
+const TOOLS: [&str; 6] = ["kubeadm", "crictl", "ctr", "etcdctl", "etcdutl", "systemd-run"];
+
+/// The folders that systemd searches (systemd.exec(5), `$PATH`).
+const USUAL: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// A shell that searches a folder first.
+pub(super) struct SearchPath {
+    pub(super) shell: Arc<dyn Shell>,
+    pub(super) folder: String,
+}
+
+#[async_trait]
+impl Shell for SearchPath {
+    async fn run(&self, command: &Command) -> Result<Output, ShellError> {
+        if !command.argv.first().is_some_and(|program| TOOLS.contains(&program.as_str())) {
+            return self.shell.run(command).await;
+        }
+        self.shell.run(&command.clone().with_env("PATH", &format!("{}:{USUAL}", self.folder))).await
+    }
+
+    async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
+        self.shell.read(path).await
+    }
+
+    async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
+        self.shell.write(path, content, mode).await
+    }
+
+    async fn fetch(&self, path: &str, into: &Path, with: Option<&dyn Encryption>) -> Result<u64, ShellError> {
+        self.shell.fetch(path, into, with).await
+    }
+
+    async fn once(&self, command: &Command, marker: &str) -> Result<OnceOutput, ShellError> {
+        self.shell.once(command, marker).await
+    }
+}

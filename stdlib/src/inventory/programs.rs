@@ -1,0 +1,117 @@
+//! Finds out where the programs of a host come from, and how they start. A host whose kubelet comes from a package costs
+//! one command.
+
+use std::collections::BTreeMap;
+
+use engine::inventory::{Inventory, Node, Program};
+use engine::law::is_combined;
+use runtime::port::Ports;
+
+use super::error::{self, InventoryError};
+use crate::binaries::component::{self, CONTROL_PLANE, SERVER};
+use crate::host::{binary, systemd, together};
+use crate::kubeadm::installer::Installer;
+use crate::packages::Packages;
+use crate::verb::*;
+
+/// The names of systemd units by program, as the hosts file has them.
+type Units = BTreeMap<String, String>;
+
+/// The programs without a unit. They are in the same folder as the others.
+const TOOLS: [&str; 2] = ["kubeadm", "kubectl"];
+
+/// Sets the programs and the installer of each host that has answered.
+pub(super) async fn read(
+    ports: &Ports,
+    inventory: &mut Inventory,
+    hosts: &[crate::hosts::Host],
+) -> Result<(), InventoryError> {
+    let units: BTreeMap<&str, &Units> = hosts.iter().map(|host| (host.name.as_str(), &host.units)).collect();
+    let none = Units::new();
+    let has_programs = |node: &&mut Node| {
+        let is_linux = !node.windows && !node.cgroup.is_empty();
+        is_linux && node.has_kubernetes() && !node.kubelet.as_ref().is_some_and(is_combined)
+    };
+    let reads = inventory.nodes.values_mut().filter(has_programs).map(|node| {
+        let (units, name) = (units.get(node.name.as_str()).copied().unwrap_or(&none), node.name.clone());
+        async move {
+            let read = read_node(ports, node, units).await;
+            read.err()
+                .map(|failure| error::with_hint(&format!("{name}: {}", failure.message), &failure.hint).0)
+        }
+    });
+    error::expect_none(&together(reads.collect()).await.into_iter().flatten().collect::<Vec<_>>())?;
+    error::expect_servers(inventory)?;
+    read_servers(ports, inventory).await;
+    Ok(())
+}
+
+async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<(), Failure> {
+    let host = Host::on(ports, node);
+    if node.outside_cluster {
+        let machine = host.run(Command::read(["uname", "-m"])).await?.stdout;
+        node.arch = machine.trim().replace("x86_64", "amd64").replace("aarch64", "arm64");
+    } else {
+        read_kubelet(&host, node).await?;
+    }
+    let has_own_server = node.control_plane && node.apiserver.is_none();
+    if !has_own_server && node.programs.is_empty() && units.is_empty() {
+        return Ok(());
+    }
+    for name in CONTROL_PLANE.into_iter().filter(|_| has_own_server).chain(["kube-proxy"]) {
+        let unit = units.get(name).map_or(name, String::as_str);
+        let path = binary::find_in_unit(&host, unit, name).await?;
+        let program = |path| Program { path, unit: Some(unit.to_string()), version: None };
+        node.programs.extend(path.map(|path| (name.to_string(), program(path))));
+    }
+    if let Some((name, unit)) = units.iter().find(|(name, _)| !node.programs.contains_key(*name)) {
+        let hint = format!(
+            "correct `units` of {} in the hosts file; `systemctl cat {unit}` there shows the unit",
+            node.name
+        );
+        return Err(Failure::last(format!("there is no unit {unit} that runs {name}")).with_hint(hint));
+    }
+    let Some(folder) = node.folder().map(str::to_string) else { return Ok(()) };
+    let listed = host.run(Command::read(["ls", "-A", &folder])).await?.stdout;
+    // A kubeadm next to the kubelet of a package is a copy, and the packages decide.
+    let is_own = |name: &str| name != "kubeadm" || node.programs.contains_key("kubelet");
+    let tools: Vec<&str> = listed.lines().filter(|name| TOOLS.contains(name) && is_own(name)).collect();
+    let tool =
+        |name: &str| (name.to_string(), Program { path: format!("{folder}/{name}"), ..Program::default() });
+    node.programs.extend(tools.into_iter().map(tool));
+    Ok(())
+}
+
+/// Records the kubelet if it is a file, and the installer that its unit shows.
+async fn read_kubelet(host: &Host, node: &mut Node) -> Result<(), Failure> {
+    let show = ["systemctl", "show", "kubelet", "-p", "ExecStart,FragmentPath,EnvironmentFiles"];
+    let shown = host.run(Command::read(show)).await?.stdout;
+    let Some(path) = binary::program_in(&shown, "kubelet") else { return Ok(()) };
+    // Packages put their units below /usr or /lib.
+    if path == "/usr/bin/kubelet" && !systemd::property(&shown, "FragmentPath").starts_with("/etc/") {
+        return Ok(());
+    }
+    // With a package and a file, it is not clear which of them an upgrade must change. `check packages` reports this.
+    if node.packages.is_some() && !Packages::of(host).await?.installed(&["kubelet".into()]).await?.is_empty()
+    {
+        return Ok(());
+    }
+    node.installer = Installer::of_unit(&shown).map(|installer| installer.name.clone());
+    let kubelet = Program { path: path.to_string(), unit: Some("kubelet".to_string()), version: None };
+    node.programs.insert("kubelet".to_string(), kubelet);
+    Ok(())
+}
+
+/// Sets the version of each API server that is a unit. If its process does not run the installed file, kup only knows the
+/// version that the API reports.
+pub(super) async fn read_servers(ports: &Ports, inventory: &mut Inventory) {
+    let api = &inventory.version;
+    let servers = inventory.nodes.values_mut().filter(|node| node.programs.contains_key(SERVER));
+    let reads = servers.map(|node| async move {
+        let version = component::server_version(&Host::on(ports, node)).await.or_else(|| api.clone());
+        node.programs.entry(SERVER.to_string()).and_modify(|server| server.version.clone_from(&version));
+        version
+    });
+    let versions = together(reads.collect()).await;
+    inventory.version = versions.into_iter().flatten().chain(api.clone()).min();
+}

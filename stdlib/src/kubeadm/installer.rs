@@ -1,0 +1,166 @@
+//! What the tool that has set up a cluster expects after an upgrade: its copy of the configuration has the new version,
+//! its add-ons are unchanged, and the user changes its variable. `installers.toml` has the facts.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use dsl::value::Version;
+use engine::inventory::Inventory;
+use jiff::civil::Date;
+use k8s_openapi::api::core::v1::ConfigMap;
+use serde::Deserialize;
+
+use crate::kubeadm::{options, settings};
+use crate::release::table;
+use crate::verb::*;
+
+#[derive(Deserialize)]
+struct Table {
+    known_until: Date,
+    installer: Vec<Installer>,
+}
+
+/// A tool that sets up clusters with kubeadm.
+#[derive(Deserialize)]
+pub(crate) struct Installer {
+    pub(crate) name: String,
+    kubelet_settings: String,
+    certificates: String,
+    configuration: String,
+    /// The phases of kubeadm whose work the tool does itself.
+    pub(crate) own_phases: Vec<String>,
+    variable: String,
+    place: String,
+    risk: String,
+    followers: Vec<String>,
+    releases: BTreeMap<String, Vec<Version>>,
+}
+
+static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("installers.toml")));
+
+impl Installer {
+    /// Returns the tool that has written the unit of a kubelet, from the output of `systemctl show`.
+    pub(crate) fn of_unit(shown: &str) -> Option<&'static Installer> {
+        TABLE.installer.iter().find(|installer| shown.contains(&installer.kubelet_settings))
+    }
+
+    /// Returns the tool that keeps certificates in this folder.
+    pub(crate) fn of_certificates(folder: &str) -> Option<&'static Installer> {
+        TABLE.installer.iter().find(|installer| installer.certificates == folder)
+    }
+
+    /// Returns the tool that has set up a cluster.
+    pub(crate) fn of(cluster: &Inventory) -> Option<&'static Installer> {
+        let name = cluster.nodes.values().find_map(|node| node.installer.as_ref())?;
+        TABLE.installer.iter().find(|installer| installer.name == *name)
+    }
+
+    /// Returns which releases of the tool know a version.
+    fn support(&self, to: &Version) -> String {
+        let knows = |newest: &Version| newest.minor() == to.minor() && newest >= to;
+        let releases = self.releases.iter().filter(|(_, newest)| newest.iter().any(knows));
+        let known = match releases.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ") {
+            none if none.is_empty() => format!("No release until {} knows it", TABLE.known_until),
+            some => format!("These releases know it: {some}"),
+        };
+        let other = "A newer release also changes containerd and the network plugin";
+        format!("{} refuses to run if it does not know {to}. {known}. {other}", self.name)
+    }
+}
+
+/// Returns what the user must change in the installer when the cluster has a version.
+pub(crate) fn reminder(cluster: &Inventory, to: &Version) -> Option<String> {
+    let Installer { name, variable, place, risk, .. } = Installer::of(cluster)?;
+    let value = to.bare();
+    Some(format!(
+        "{name} has set up this cluster: set `{variable}: {value}` in its inventory ({place}). {risk}"
+    ))
+}
+
+/// Returns what the user must know before the cluster gets a version.
+pub(crate) fn warnings(cluster: &Inventory, to: &Version) -> Vec<String> {
+    let Some(installer) = Installer::of(cluster) else { return Vec::new() };
+    let Installer { name, variable, .. } = installer;
+    let mut warnings: Vec<String> =
+        reminder(cluster, to).into_iter().chain([installer.support(to)]).collect();
+    if cluster.version.as_ref().is_some_and(|now| now.minor() != to.minor()) {
+        warnings.push(format!(
+            "with `{variable}`, the next run of {name} also changes {}, unless its inventory sets them. etcd can get a new \
+             minor version, and cannot go back",
+            installer.followers.join(", ")
+        ));
+    }
+    if cluster.version.as_ref().is_some_and(|now| now < to) && !options::can_skip_addons(to.minor()) {
+        warnings.push(format!(
+            "kubeadm {to} cannot skip add-ons: it overwrites CoreDNS, and points kube-proxy to the first control plane node. \
+             Run {name} after the upgrade to restore them"
+        ));
+    }
+    warnings
+}
+
+/// Sets the version in the installer's copy of the ClusterConfiguration, if a control plane node has one.
+pub(crate) async fn record_version(cx: &Context, host: &Host, version: &Version) -> Result<(), Failure> {
+    let Some(Installer { configuration: path, .. }) = Installer::of(&cx.inventory) else { return Ok(()) };
+    let Some(old) = host.read(path).await? else { return Ok(()) };
+    let new = with_version(&old, version);
+    // The file can contain a token.
+    if new == old { Ok(()) } else { host.write(path, &new, 0o600).await }
+}
+
+/// Returns a configuration of kubeadm with another version.
+pub(crate) fn with_version(text: &str, version: &Version) -> String {
+    let line = |line: &str| match line.split_once("kubernetesVersion:") {
+        Some((indent, _)) if indent.trim().is_empty() => format!("{indent}kubernetesVersion: {version}\n"),
+        _ => format!("{line}\n"),
+    };
+    text.lines().map(line).collect()
+}
+
+/// Returns whether kube-proxy reaches the API through a load balancer on its own node. kubeadm would point it to the
+/// endpoint of the control plane, which can be a single node. <https://github.com/kubernetes-sigs/kubespray/issues/5520>
+pub(crate) async fn has_local_proxy(cx: &Context, kube: &kube::Client) -> Result<bool, Failure> {
+    if Installer::of(&cx.inventory).is_none() {
+        return Ok(false);
+    }
+    let map = api::find_in::<ConfigMap>("read ConfigMap kube-proxy", kube, api::SYSTEM, "kube-proxy").await?;
+    let kubeconfig = map.and_then(|map| map.data?.remove("kubeconfig.conf")).unwrap_or_default();
+    let is_local =
+        |server: &str| ["//127.0.0.1:", "//localhost:", "//[::1]:"].iter().any(|own| server.contains(own));
+    Ok(settings::values(&kubeconfig, "server").any(is_local))
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::inventory::Node;
+
+    use super::*;
+
+    fn told(now: &str, to: &str) -> String {
+        let node = Node { installer: Some("Kubespray".into()), ..Node::default() };
+        let nodes = [("cp1".to_string(), node)].into_iter().collect();
+        warnings(
+            &Inventory { nodes, version: now.parse().ok(), ..Inventory::default() },
+            &to.parse().unwrap(),
+        )
+        .join("\n")
+    }
+
+    #[test]
+    fn names_the_variables_and_the_releases_that_know_a_version() {
+        let minor = told("v1.33.4", "v1.34.4");
+        assert!(minor.contains("`kube_version: 1.34.4`") && minor.contains("etcd_version"), "{minor}");
+        assert!(minor.contains("know it: v2.31.0.") && !minor.contains("cannot skip"), "{minor}");
+        let patch = told("v1.33.4", "v1.33.12");
+        assert!(patch.contains("No release until") && !patch.contains("etcd_version"), "{patch}");
+        assert!(told("v1.30.4", "v1.31.2").contains("points kube-proxy to the first control plane node"));
+        assert!(warnings(&Inventory::default(), &"v1.34.4".parse().unwrap()).is_empty());
+    }
+
+    #[test]
+    fn changes_the_version_in_all_documents() {
+        let old =
+            "kubernetesVersion: v1.33.4\n# kubernetesVersion: x\n---\napply:\n  kubernetesVersion: v1.33.4\n";
+        assert_eq!(with_version(old, &"v1.34.4".parse().unwrap()), old.replace("v1.33.4", "v1.34.4"));
+    }
+}

@@ -1,0 +1,274 @@
+//! The second source of kubeadm, kubelet and kubectl: the files of a release, for nodes without their packages. The verbs
+//! are the same as for packages.
+//!
+//! ```text
+//! package repository   /var/lib/kup/releases   the address of a mirror or a folder, if the playbook names one
+//! download packages    PATH.next               a download with the right hash and version
+//! install              PATH, PATH.previous     one rename replaces the program, and the old one stays for the way back
+//! ```
+
+use dsl::value::Version;
+use indexmap::IndexMap;
+
+use super::KUBERNETES;
+use super::repository::core;
+use crate::host::binary::{self, Binary, version_of};
+use crate::host::{FOLDER, background};
+use crate::node::{install, restart_kubelet};
+use crate::verb::*;
+
+/// The file on a node with the address of its releases.
+const SOURCE: &str = "/var/lib/kup/releases";
+
+/// The address without this file. <https://kubernetes.io/releases/download/>
+const RELEASES: &str = "https://dl.k8s.io/release";
+
+/// A verb with an action for each source of programs.
+pub(crate) struct BySource<P, F> {
+    pub(crate) packages: P,
+    pub(crate) files: F,
+}
+
+impl<P: Action, F: Action> BySource<P, F> {
+    fn of(&self, cx: &Context) -> &dyn Action {
+        let has_files = Host::of(cx).is_ok_and(|host| host.has_kubeadm_files());
+        if has_files { &self.files } else { &self.packages }
+    }
+}
+
+#[async_trait]
+impl<P: Action, F: Action> Action for BySource<P, F> {
+    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+        self.of(cx).check(cx).await
+    }
+
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
+        self.of(cx).start(cx, before).await
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+        self.of(cx).poll(cx, handle).await
+    }
+
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+        self.of(cx).undo(cx, before).await
+    }
+
+    async fn clean(&self, cx: &Context) {
+        background::clean(cx).await;
+    }
+}
+
+/// Returns the address that the step names. A path is a folder on each node.
+fn given(cx: &Context) -> Result<Option<String>, Failure> {
+    let Some(base) = args::optional_text(cx, "base") else { return Ok(None) };
+    let address = if base.starts_with('/') { format!("file://{base}") } else { base.to_string() };
+    let is_url = ["https://", "http://", "file:///"].iter().any(|scheme| address.starts_with(scheme));
+    if is_url && core(base).is_none() && !base.contains(char::is_whitespace) {
+        return Ok(Some(address.trim_end_matches('/').to_string()));
+    }
+    let hint = "this cluster has no packages of Kubernetes: write the part before /v1.34.2/bin/linux, such as \
+                https://mirror.example/release, or a folder on each node";
+    Err(Failure::last(format!("`{base}` is not the address of a mirror of the Kubernetes releases"))
+        .with_hint(hint))
+}
+
+/// Returns the address that a host has stored.
+async fn stored(host: &Host) -> Result<Option<String>, Failure> {
+    Ok(host.read(SOURCE).await?.map(|text| text.trim().to_string()))
+}
+
+/// Returns the programs of the step that a host has in another version, each with this version.
+async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>, Failure> {
+    let version = args::version(cx, "version")?;
+    let from = given(cx)?.or(stored(host).await?).unwrap_or_else(|| RELEASES.to_string());
+    let names = args::words(cx, "packages").unwrap_or_else(|_| KUBERNETES.map(String::from).to_vec());
+    let mut found = Vec::new();
+    // Workers often have no kubectl.
+    for (name, program) in names.iter().filter_map(|name| Some((name, host.program(name)?))) {
+        let now = version_of(host, &program.path).await?;
+        if now != version {
+            found.push((
+                Binary::of_release(host, name, program.path.clone(), version.clone(), &from, "sha256"),
+                now,
+            ));
+        }
+    }
+    Ok(found)
+}
+
+fn next(binary: &Binary) -> String {
+    format!("{}.next", binary.path)
+}
+
+/// Returns the file in which a host already has a binary, from a download or from before an upgrade.
+async fn kept(host: &Host, binary: &Binary) -> Option<String> {
+    for path in [next(binary), binary::previous(&binary.path)] {
+        if version_of(host, &path).await.is_ok_and(|version| version == binary.version) {
+            return Some(path);
+        }
+    }
+    None
+}
+
+/// Returns the programs of the step that a host must download.
+async fn missing(cx: &Context, host: &Host) -> Result<Vec<Binary>, Failure> {
+    let mut found = Vec::new();
+    for (binary, _) in outdated(cx, host).await? {
+        if kept(host, &binary).await.is_none() {
+            found.push(binary);
+        }
+    }
+    Ok(found)
+}
+
+/// Checks that a host can download what it lacks, for `check packages`.
+pub(crate) async fn check(cx: &Context, host: &Host) -> Result<(), Failure> {
+    let hint = "name another version, or a mirror or a folder on each node: `--set mirror=https://mirror.example/release`";
+    for binary in missing(cx, host).await? {
+        binary::unowned(host, &binary.path).await?;
+        for address in [&binary.address, &binary.hashes] {
+            binary::reaches(host, address, "kubernetes").await.map_err(|failure| failure.with_hint(hint))?;
+        }
+    }
+    Ok(())
+}
+
+/// Implements `package repository`.
+pub(crate) struct SetSource;
+
+#[async_trait]
+impl Action for SetSource {
+    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+        let host = Host::of(cx)?;
+        let stored = stored(&host).await?;
+        let now = stored.clone().unwrap_or_else(|| RELEASES.to_string());
+        Ok(match given(cx)?.filter(|given| *given != now) {
+            Some(given) => needs_with(now, given, stored.map_or(Value::None, Value::Text)),
+            None => done(format!("{} gets its programs from {now}", host.name)),
+        })
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+        store(&Host::of(cx)?, given(cx)?.as_deref()).await.map(|()| Progress::Done(Value::None))
+    }
+
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+        store(&Host::of(cx)?, before.as_text()).await
+    }
+}
+
+async fn store(host: &Host, address: Option<&str>) -> Result<(), Failure> {
+    let Some(address) = address else { return host.change(&["rm", "-f", SOURCE]).await };
+    host.make_folder(FOLDER).await?;
+    host.write(SOURCE, &format!("{address}\n"), 0o600).await
+}
+
+/// Implements `download packages`.
+pub(crate) struct Download;
+
+#[async_trait]
+impl Action for Download {
+    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+        let (host, version) = (Host::of(cx)?, args::version(cx, "version")?);
+        Ok(match missing(cx, &host).await?.is_empty() {
+            true => done(format!("{} has the programs of {version}", host.name)),
+            false => needs("", version.to_string()),
+        })
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+        download(cx, &Host::of(cx)?, None).await
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+        download(cx, &Host::of(cx)?, Some(handle)).await
+    }
+}
+
+/// Starts the download of the missing programs, or follows the one with this handle. At its end, verifies them.
+async fn download(cx: &Context, host: &Host, handle: Option<&Value>) -> Result<Progress, Failure> {
+    let running = match handle {
+        Some(handle) => binary::poll_download(cx, host, handle).await?,
+        None => binary::start_download(cx, host, &missing(cx, host).await?).await?,
+    };
+    if let Some(progress) = running {
+        return Ok(progress);
+    }
+    for binary in missing(cx, host).await? {
+        let verified = binary::verify(host, &binary).await?;
+        host.change(&["mv", "-f", &verified, &next(&binary)]).await?;
+    }
+    Ok(Progress::Done(Value::None))
+}
+
+/// Implements `install`.
+pub(crate) struct Install;
+
+#[async_trait]
+impl Action for Install {
+    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+        let (host, version) = (Host::of(cx)?, args::version(cx, "version")?);
+        let outdated = outdated(cx, &host).await?;
+        let Some(newest) = outdated.iter().map(|(_, now)| now).max() else {
+            return Ok(done(format!("{} has {version}", host.name)));
+        };
+        if *newest > version && !args::is(cx, "down", "allow") {
+            return Err(install::newer(&host, "programs", &version));
+        }
+        let before = outdated.iter().map(|(binary, now)| (binary.asset.clone(), Value::Version(now.clone())));
+        Ok(needs_with(
+            newest.to_string(),
+            version.to_string(),
+            Value::Record(before.collect::<IndexMap<_, _>>()),
+        ))
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+        install(cx, None).await
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+        install(cx, Some(handle)).await
+    }
+
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+        let host = Host::of(cx)?;
+        let old = |name: &str| match before.get(name) {
+            Some(Value::Version(old)) => Some((host.program(name)?, old)),
+            _ => None,
+        };
+        // Without a new file and a new process, the step has not changed the kubelet.
+        let mut has_new_kubelet =
+            restart_kubelet::reports_version(cx, &host, &args::version(cx, "version")?).await;
+        for (program, version) in KUBERNETES.into_iter().filter_map(old) {
+            has_new_kubelet |= version_of(&host, &program.path).await? != *version;
+            binary::swap_back(&host, &program.path, version).await?;
+        }
+        match old("kubelet").filter(|_| has_new_kubelet) {
+            Some((_, version)) => restart_kubelet::go_back(cx, &host, Some(version.clone())).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// Downloads what is missing, and then replaces the programs.
+async fn install(cx: &Context, handle: Option<&Value>) -> Result<Progress, Failure> {
+    let host = Host::of(cx)?;
+    if let running @ Progress::Pending { .. } = download(cx, &host, handle).await? {
+        return Ok(running);
+    }
+    for (binary, _) in outdated(cx, &host).await? {
+        let next = next(&binary);
+        // The swap overwrites the previous program.
+        match kept(&host, &binary).await {
+            Some(path) if path == next => {}
+            Some(previous) => host.change(&["ln", "-f", &previous, &next]).await?,
+            None => {
+                return Err(Failure::transient(format!("{next} on {} is not {}", host.name, binary.version)));
+            }
+        }
+        binary::swap(&host, &next, &binary.path).await?;
+    }
+    Ok(Progress::Done(Value::Version(args::version(cx, "version")?)))
+}
