@@ -199,7 +199,7 @@ impl Node {
 
     /// Returns the name of the pool in which a batch counts the node. Nodes with GPUs or with Windows are a separate pool, because
     /// their pods cannot move to the others. Without a label for the pool, a role such as `ingress` counts.
-    pub(crate) fn batch_pool(&self) -> String {
+    pub fn batch_pool(&self) -> String {
         let roles = self.labels.keys().filter_map(|label| label.strip_prefix("node-role.kubernetes.io/"));
         let role = roles.filter(|role| !["worker", "node"].contains(role)).min().unwrap_or_default();
         let name = [self.pool(), self.first_of(MORE_POOLS), role].into_iter().find(|name| !name.is_empty());

@@ -11,11 +11,11 @@ use crate::cli::shipped;
 /// The groups of `kup --help`, each with its commands. Add a new command here.
 const GROUPS: [(&str, &str); 7] = [
     ("Commands", "upgrade plan run status resume rollback"),
-    ("Prepare and practise", "hosts rbac check-apis rehearse capture sim"),
+    ("Prepare and practise", "hosts rbac check-apis rehearse capture tables"),
     ("Control a run", "approve pause retry skip abort takeover"),
     ("Look at runs", "why watch report show runs"),
     ("Upgrade many clusters", "fleet"),
-    ("Write playbooks", "new check fmt test add update explain"),
+    ("Write playbooks", "new check fmt test add update remove explain"),
     ("Documentation and tools", "doc completion man lsp mcp"),
 ];
 

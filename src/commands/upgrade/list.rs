@@ -117,7 +117,7 @@ impl Row {
         let planned = request.plan_with(ports, &given).await;
         let mut planned = planned.map_err(|refusal| request.error(cli.console, refusal))?;
         forecast_drains(&mut planned).await;
-        let verdict = Verdict::of_plan(&planned, &[]);
+        let verdict = Verdict::of_plan(&planned, &[]).with_windows(cli, args, &request.program, &planned);
         let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
         self.reasons = reasons.iter().map(|reason| format!("{}: {}", reason.about, reason.text)).collect();
         self.verdict = verdict.word();

@@ -13,7 +13,6 @@ use std::thread;
 
 use dsl::diagnostic::Diagnostic;
 use dsl::value::Value;
-use dsl::window::Window;
 use engine::event::Failure;
 use engine::finding::Accepted;
 use engine::law::Law;

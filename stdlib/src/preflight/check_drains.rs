@@ -98,7 +98,7 @@ fn turns(cx: &Context) -> Vec<Turn> {
 fn batches<'n>(inventory: &Inventory, mut workers: Vec<&'n Node>, sizes: &[BatchSize]) -> Vec<Vec<&'n Node>> {
     let mut pools: BTreeMap<String, usize> = BTreeMap::new();
     let all = inventory.nodes.values().filter(|node| node.is_worker());
-    all.for_each(|node| *pools.entry(pool(node)).or_default() += 1);
+    all.for_each(|node| *pools.entry(node.batch_pool()).or_default() += 1);
     let (total, last) = (workers.len(), sizes.last().copied().unwrap_or(BatchSize::Count(1)));
     let mut sizes = [BatchSize::Count(1)].into_iter().chain(sizes.iter().copied());
     let mut batches = Vec::new();
@@ -111,7 +111,7 @@ fn batches<'n>(inventory: &Inventory, mut workers: Vec<&'n Node>, sizes: &[Batch
             if batch.len() == size.of(total) {
                 return true;
             }
-            let Some(room) = room.get_mut(&pool(node)).filter(|room| **room > 0) else { return true };
+            let Some(room) = room.get_mut(&node.batch_pool()).filter(|room| **room > 0) else { return true };
             *room -= 1;
             batch.push(*node);
             false
@@ -119,10 +119,6 @@ fn batches<'n>(inventory: &Inventory, mut workers: Vec<&'n Node>, sizes: &[Batch
         batches.push(batch);
     }
     batches
-}
-
-fn pool(node: &Node) -> String {
-    format!("{} {} {}", node.pool(), node.gpu > 0, node.windows)
 }
 
 /// Returns the drain of a node. It may evict all pods, because `check evictions` reports the others.
