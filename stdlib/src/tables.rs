@@ -20,6 +20,7 @@ static ALL: &[&dyn AnyTable] = &[
     &host::failure::TABLE,
     &kubeadm::emulation::TABLE,
     &kubeadm::expected_pod::TABLE,
+    &kubeadm::installer::TABLE,
     &kubeadm::losses::TABLE,
     &kubeadm::options::TABLE,
     &kubeadm::settings::TABLE,

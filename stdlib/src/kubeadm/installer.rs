@@ -2,7 +2,6 @@
 //! its add-ons are unchanged, and the user changes its variable. `installers.toml` has the facts.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use dsl::value::Version;
 use engine::inventory::Inventory;
@@ -11,11 +10,11 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use serde::Deserialize;
 
 use crate::kubeadm::{options, settings};
-use crate::release::table;
+use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
-struct Table {
+pub(crate) struct Table {
     known_until: Date,
     installer: Vec<Installer>,
 }
@@ -36,7 +35,7 @@ pub(crate) struct Installer {
     releases: BTreeMap<String, Vec<Version>>,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| table(include_str!("installers.toml")));
+pub(crate) static TABLE: DatedTable<Table> = table!("installers.toml");
 
 impl Installer {
     /// Returns the tool that has written the unit of a kubelet, from the output of `systemctl show`.
