@@ -16,10 +16,6 @@ trap 'touch "$LAB/probe.stop"' EXIT
 
 k() { op kubectl "$@"; }
 fleet() { (cd "$work" && op kup fleet "$@"); }
-await() { # await SECONDS PROBLEM COMMAND...: repeats a command until it succeeds
-  local end=$((SECONDS+$1)) problem=$2; shift 2
-  until "$@"; do [ $SECONDS -lt $end ] || die "$problem"; sleep 1; done
-}
 new_lab() { # new_lab "CONTROL PLANES" "WORKERS"
   "$HERE/down.sh" > /dev/null 2>&1 || true
   export CPS=$1 WORKERS=$2; NODES="$1 $2"
