@@ -8,6 +8,7 @@ use dsl::span::Span;
 use dsl::value::{Minor, Version};
 use stdlib::check_apis::{self, Manifest, RENDER};
 
+use crate::cli::compile;
 use crate::cli::console::{Console, GREEN, RESET, Style};
 use crate::cli::diagnostics::{Place, place};
 use crate::cli::error::Error;
@@ -18,6 +19,7 @@ use crate::report::{count, diagnostics_line};
 
 /// Checks files and folders for the release `to`, or for all releases that kup knows.
 pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) -> Result<Exit, Error> {
+    compile::open_project(Path::new("."))?;
     let to = to.map_or(Ok(check_apis::newest()), release)?;
     let (mut objects, mut removed, mut unknown) = (0, 0, 0);
     for path in paths {

@@ -410,7 +410,6 @@ fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault, Error> {
 mod tests {
     use dsl::value::Secret;
 
-    use super::*;
     use crate::cli::environment::secrets;
 
     #[test]

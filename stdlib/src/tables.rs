@@ -64,7 +64,7 @@ impl<T: DeserializeOwned> Deref for DatedTable<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        *lock(&self.parsed).get_or_insert_with(|| {
+        lock(&self.parsed).get_or_insert_with(|| {
             let in_use = lock(&IN_USE);
             let text = in_use.newer.get(self.name).map_or(self.built_in, |file| &file.text);
             // Callers keep references to rows, so a table is never freed.

@@ -27,7 +27,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit, Error> {
     let options = [("window", window), ("failures", failures.map(|n| n.to_string())), ("way_back", way_back)];
     let options: Options = options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     command.args = command.args.with_version();
-    compile::use_tables()?;
+    compile::open_project(Path::new("."))?;
     if let Some(pair) = command.args.set.iter().find_map(|pair| pair.strip_prefix("target=")) {
         return Err(Error::usage("`kup upgrade` sets `target` itself")
             .hint(format!("write the version after the command: `kup upgrade {}`", shell_word(pair))));

@@ -129,7 +129,8 @@ fn drain_of(cx: &Context, node: &Node) -> DrainStep {
 
 /// Adds a warning for each cause that blocks drains.
 fn warn_of_blocked(drains: &[DrainForecast], findings: &mut Findings) {
-    let mut causes: IndexMap<(&str, &str), (Vec<&str>, Vec<String>)> = IndexMap::new();
+    type NodesAndPods<'a> = (Vec<&'a str>, Vec<String>);
+    let mut causes: IndexMap<(&str, &str), NodesAndPods> = IndexMap::new();
     for drain in drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked) {
         for cause in &drain.causes {
             let (nodes, pods) = causes.entry((&cause.text, &cause.fix)).or_default();
