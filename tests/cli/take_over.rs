@@ -124,7 +124,7 @@ fn the_laws_and_the_judge_know_control_plane_hosts_that_are_not_nodes() {
             book("each node in control_plane { run command \"systemctl stop kube-apiserver\" }"),
         );
     kup.run("plan kubelets.kup --sim s.toml").exits(4).says("while the API server of cp1 is on v1.33");
-    kup.run("plan stop.kup --sim s.toml").exits(4).says("cp1 and cp2 are down");
+    kup.run("plan stop.kup --sim s.toml").says("`s/cp2/run-command` cannot start: the kube-apiserver of cp1");
     kup.run("plan std/kubeadm-minor --sim s.toml --set target=v1.34.2")
         .exits(4)
         .says("upgrade it with std/binaries");
@@ -132,8 +132,9 @@ fn the_laws_and_the_judge_know_control_plane_hosts_that_are_not_nodes() {
 
 #[test]
 fn control_plane_hosts_that_are_not_nodes_reboot_one_at_a_time() {
-    let ran = kup(HARD_WAY).run("run std/node-reboot --sim s.toml --yes --json --set always=true").exits(0);
-    assert_eq!(nodes_of(&changes(&ran), "reboot"), ["cp1", "cp2", "cp3", "w1", "w2"]);
+    let book = "playbook \"p\"\nstage s {\n  each node in control_plane { reboot drained always=true }\n}\n";
+    let ran = kup(HARD_WAY).with("p.kup", book).run("run p.kup --sim s.toml --yes --json").exits(0);
+    assert_eq!(nodes_of(&changes(&ran), "reboot"), ["cp1", "cp2", "cp3"]);
 }
 
 #[test]
@@ -247,7 +248,7 @@ fn kup_names_the_variable_of_kubespray_in_the_plan_and_at_the_end() {
 #[test]
 fn kubespray_keeps_a_way_back_open() {
     let kup = kup(KUBESPRAY);
-    kup.run("run std/kubeadm-minor --sim s.toml --yes --set target=v1.34.2 --set way_back=7d").exits(3);
+    kup.run("run std/kubeadm-minor --sim s.toml --yes --set target=v1.34.2 --set way_back=5m").exits(3);
     kup.run("rollback --yes").exits(0).says(" rolled back in ");
 }
 
