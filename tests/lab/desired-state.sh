@@ -22,7 +22,10 @@ job() { # job ARGUMENTS: does what a scheduler does, in a new checkout and with 
 }
 apply() { job apply >> "$work/apply.log" 2>&1 || { tail -20 "$work/apply.log" >&2; die "\`kup fleet apply\` needs a person"; }; }
 field() { job status --json | jq -r --arg name "$1" "select(.cluster == \$name).$2"; }
-is_current() { apply; [ "$(field prod behind)" = false ] || { sleep 10; false; }; }
+is_current() { # On a busy machine, a check can block the start of a run. The next call tries it again, without a person.
+  job apply >> "$work/apply.log" 2>&1 || [ $? = 6 ] || { tail -20 "$work/apply.log" >&2; die "a run needs a person"; }
+  [ "$(field prod state) $(field prod behind)" = "done false" ] || { sleep 10; false; }
+}
 window() { echo "daily $(date -u -d "@$1" +%H:%M)-$(date -u -d "@$(($1+7200))" +%H:%M) UTC"; }
 began() { date -d "$(jq -rs --arg name "$1" 'first(.[] | select(.cluster == $name)).at' "$work/state/fleets/lab/fleet.jsonl")" +%s; }
 everything() { # prints the state of kup, the objects that a run changes, and the number of ssh logins
