@@ -213,11 +213,13 @@ fn all(cli: &Cli, reference: &Reference) {
 /// Returns the kind of the cluster in the kubeconfig, if it answers soon. People also read the documentation while their
 /// cluster is down. The request has its own thread, because a login plugin can block it.
 fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
-    const PATIENCE: Duration = Duration::from_secs(2);
+    const TIMEOUT: Duration = Duration::from_secs(2);
     let (sender, answer) = mpsc::channel();
     let cli = Cli { global: cli.global.clone(), console: cli.console };
-    thread::spawn(move || sender.send(KnownCluster::read(&cli, &RunArgs::default())));
-    Some(answer.recv_timeout(PATIENCE).ok()?.ok()?.kind)
+    thread::spawn(move || {
+        sender.send(KnownCluster::read(&cli, &RunArgs::default()).ok().map(|one| one.kind))
+    });
+    answer.recv_timeout(TIMEOUT).ok()?
 }
 
 fn verbs<'v>(console: Console, verbs: impl IntoIterator<Item = &'v Verb>) {
