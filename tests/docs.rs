@@ -8,6 +8,8 @@
 //! - A command that fails needs `$ echo $?` after it.
 //! - A `kup` or `toml` block whose first line is a comment with a file name, such as `# restart.kup`, is a file in the folder.
 
+mod limits;
+
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -81,15 +83,24 @@ fn every_command_line_in_the_documents_is_valid() {
 }
 
 #[test]
-fn every_link_in_the_documents_leads_to_a_file() {
+fn every_link_in_the_documents_leads_to_a_file_and_its_heading() {
     for page in documents() {
         let text = fs::read_to_string(&page).unwrap();
-        let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for link in links.filter(|link| !link.contains("://")) {
-            let file = page.parent().unwrap().join(link);
-            assert!(file.exists(), "{} links to `{link}`", page.display());
+            let (path, heading) = link.split_once('#').unwrap_or((link, ""));
+            let file = if path.is_empty() { page.clone() } else { page.parent().unwrap().join(path) };
+            let is_there = file.exists() && (heading.is_empty() || has_heading(&file, heading));
+            assert!(is_there, "{} links to `{link}`", page.display());
         }
     }
+}
+
+/// Returns whether a page has the heading that a link names after its `#`.
+fn has_heading(page: &Path, anchor: &str) -> bool {
+    let text = fs::read_to_string(page).unwrap().to_lowercase().replace(['`', ',', ':'], "");
+    let mut headings = text.lines().filter(|line| line.starts_with('#'));
+    headings.any(|line| line.trim_start_matches(['#', ' ']).replace(' ', "-") == anchor)
 }
 
 /// A command in a `console` block, and its output.
@@ -253,23 +264,6 @@ fn documents() -> Vec<PathBuf> {
         found.extend(entries.map(|e| e.unwrap().path()).filter(|p| p.extension().is_some_and(|e| e == "md")));
     }
     found
-}
-
-#[test]
-fn the_run_in_the_readme_has_the_current_output() {
-    let kup = Kup::new().with_main_job();
-    let ran = kup.run("run up.kup --sim 3+5@v1.33.4 --set target=v1.34.2 --yes --plain").exits(0);
-    let said = format!("{}{}", ran.stdout, ran.stderr);
-    let readme = fs::read_to_string(repository().join("README.md")).unwrap();
-    let shown = readme.split("```text\n").nth(1).and_then(|b| b.split("```").next()).expect("a run");
-    let mut rest = said.lines();
-    for line in shown.lines().filter(|l| !l.is_empty() && *l != "...") {
-        // The ID of a run depends on the time.
-        let alike = |l: &str| {
-            l == line || (line.starts_with("run ") && l.split(' ').skip(2).eq(line.split(' ').skip(2)))
-        };
-        assert!(rest.any(alike), "`{line}` of the README is not in the output, or at another place:\n{said}");
-    }
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub(crate) fn mcp(
 ) -> Result<Exit, Error> {
     if std::io::stdin().is_terminal() {
         return Err(Error::usage("`kup mcp` is started by an agent, and not in a terminal")
-            .hint("`kup doc follow-a-run` shows how to set up an agent"));
+            .hint("`kup doc run-in-a-job` shows how to set up an agent"));
     }
     let kup = std::env::current_exe();
     let kup = kup.map_err(|e| Error::environment(format!("cannot find the program kup: {}", reason(&e))))?;

@@ -70,7 +70,7 @@ mod tests {
             let Target { address, in_terminal } = target(from, link);
             format!("{} | {in_terminal}", address.unwrap_or_default())
         };
-        assert_eq!(leads("docs/access.md", "hosts.md#roles"), "hosts.html#roles | kup doc hosts");
+        assert_eq!(leads("docs/json.md", "access.md#roles"), "access.html#roles | kup doc access");
         assert_eq!(leads("docs/guides/a.md", "../../dsl/reference.md"), "language.html | kup doc language");
         assert_eq!(leads("docs/tutorial.md", "install.md"), "install.html | kup doc install.md");
         assert_eq!(leads("docs/access.md", "#sudo"), "#sudo | ");

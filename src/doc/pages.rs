@@ -5,7 +5,7 @@ use super::links::resolved;
 /// A page.
 #[derive(Debug)]
 pub(crate) struct Page {
-    /// The path below `docs`, without its ending: `hosts` or `guides/roll-back`.
+    /// The path below `docs`, without its ending: `access` or `guides/roll-back`.
     pub(crate) name: &'static str,
     /// The path in the repository. The links of the page start at its folder.
     pub(crate) path: &'static str,
@@ -32,11 +32,9 @@ macro_rules! docs {
 
 /// All pages in the folder `docs`, except its table of pages. Add new pages here and to that table.
 static PAGES: &[Page] = docs![
-    "access" "compatibility" "concepts" "findings" "guides/approvals-and-windows" "guides/etcd-backup"
-    "guides/fleets" "guides/follow-a-run" "guides/monitoring" "guides/patch-nodes" "guides/rehearse"
-    "guides/replace-a-node" "guides/roll-back" "guides/run-in-a-job" "guides/test-in-ci"
-    "guides/upgrade-kubeadm" "guides/way-back" "guides/write-a-playbook" "hosts" "install" "json"
-    "promises" "security" "shapes" "sources" "troubleshooting" "tutorial"
+    "access" "compatibility" "findings" "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse"
+    "guides/roll-back" "guides/run-in-a-job" "guides/upgrade-kubeadm" "guides/write-a-playbook" "install"
+    "json" "security" "troubleshooting" "tutorial"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.
@@ -46,10 +44,23 @@ static LANGUAGE: Page =
 /// Other names of pages, each with the name of its page: the old names of pages that were renamed or merged, such as
 /// `("guides/old", "guides/new")`, and words that people try. `kup doc` and the site lead from the first to the second.
 const OTHER_NAMES: &[(&str, &str)] = &[
-    ("maintenance-window", "guides/approvals-and-windows"),
+    ("concepts", "tutorial"),
+    ("guides/approvals-and-windows", "guides/write-a-playbook"),
+    ("guides/etcd-backup", "guides/maintain"),
+    ("guides/follow-a-run", "guides/monitoring"),
+    ("guides/patch-nodes", "guides/maintain"),
+    ("guides/replace-a-node", "guides/maintain"),
+    ("guides/test-in-ci", "guides/write-a-playbook"),
+    ("guides/way-back", "guides/roll-back"),
+    ("hosts", "access"),
+    ("maintenance-window", "guides/upgrade-kubeadm"),
+    ("packages", "guides/write-a-playbook"),
+    ("promises", "compatibility"),
     ("rollback", "guides/roll-back"),
+    ("shapes", "guides/rehearse"),
+    ("sources", "compatibility"),
     ("upgrade", "guides/upgrade-kubeadm"),
-    ("windows", "guides/approvals-and-windows"),
+    ("windows", "guides/upgrade-kubeadm"),
 ];
 
 /// The path and the text of the table of pages.
@@ -61,7 +72,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Page> {
 }
 
 /// Returns the pages as the table sorts them. It has a heading for each group, and rows such as
-/// `| [The hosts file](hosts.md) | give nodes other ssh names |`.
+/// `| [Access](access.md) | set up ssh |`.
 pub(crate) fn groups() -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     for line in TABLE.1.lines() {
@@ -187,8 +198,8 @@ mod tests {
 
     #[test]
     fn a_page_has_several_names() {
-        for topic in ["hosts", "hosts.md", "docs/hosts.md"] {
-            assert_eq!(find(topic).unwrap().path, "docs/hosts.md", "{topic}");
+        for topic in ["access", "access.md", "docs/access.md"] {
+            assert_eq!(find(topic).unwrap().path, "docs/access.md", "{topic}");
         }
         assert_eq!(find("dsl/reference.md").unwrap().name, "language");
         assert!(find("reference").is_none() && find("").is_none());

@@ -302,13 +302,13 @@ mod tests {
 
     #[test]
     fn a_page_is_readable_without_its_marks() {
-        let text = "# Title\n\nSee [hosts](hosts.md) and `kup why` for\n[more](https://a.example).\n\n## Part\n\n\
+        let text = "# Title\n\nSee [lines](json.md) and `kup why` for\n[more](https://a.example).\n\n## Part\n\n\
                     - one **two** three four\n- five\n  1. six\n\n\
                     | a | b |\n| --- | --- |\n| `x` | long words here |\n\n```sh\nkup plan   # all\n```\n";
         let expected = "\
 Title
 
-  See hosts (`kup doc hosts`)
+  See lines (`kup doc json`)
   and `kup why` for more [1].
 
 Part

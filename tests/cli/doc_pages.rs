@@ -7,16 +7,16 @@ use crate::support::{Kup, repository};
 #[test]
 fn doc_prints_a_page_by_each_of_its_names() {
     let kup = Kup::new();
-    let markdown = fs::read_to_string(repository().join("docs/hosts.md")).unwrap();
+    let markdown = fs::read_to_string(repository().join("docs/access.md")).unwrap();
     let title = markdown.lines().next().unwrap().trim_start_matches("# ");
-    let shown = kup.run("doc hosts").exits(0).stdout;
+    let shown = kup.run("doc access").exits(0).stdout;
     assert!(shown.starts_with(&format!("{title}\n\n  ")), "{shown}");
     assert!(!shown.contains("```") && !shown.contains("| --- |"), "{shown}");
-    for name in ["hosts.md", "docs/hosts.md"] {
+    for name in ["access.md", "docs/access.md"] {
         assert_eq!(kup.run(&format!("doc {name}")).exits(0).stdout, shown);
     }
-    assert_eq!(kup.run("doc hosts --source").exits(0).stdout.trim_end(), markdown.trim_end());
-    let json = kup.run("doc hosts --json").exits(0).json();
+    assert_eq!(kup.run("doc access --source").exits(0).stdout.trim_end(), markdown.trim_end());
+    let json = kup.run("doc access --json").exits(0).json();
     assert_eq!(json[0]["type"], "page");
     assert_eq!(json[0]["title"], title);
     kup.run("doc language").exits(0).prints("\nStages and blocks\n");
@@ -45,11 +45,11 @@ fn a_name_with_two_meanings_leads_to_both() {
 #[test]
 fn an_unknown_topic_leads_to_what_the_user_may_want() {
     let kup = Kup::new();
-    kup.run("doc hots").exits(2).says("did you mean `hosts`?");
+    kup.run("doc acess").exits(2).says("did you mean `access`?");
     kup.run("doc sudo").exits(2).says("`kup doc access`");
     kup.run("doc k0801").exits(2).says("`kup explain K0801`");
     kup.run("doc disk-space").exits(2).says("`kup doc findings`");
-    kup.run("doc F41").exits(2).says("`kup doc shapes`");
+    kup.run("doc F41").exits(2).says("`kup doc rehearse`");
     kup.run("doc os-patch").exits(2).says("did you mean `std/os-patch`?");
     kup.run("doc canary").exits(0).prints("canary  option").says("kup doc language");
 }
@@ -68,7 +68,7 @@ fn the_site_has_every_page_and_a_search() {
     kup.run("doc --site out").exits(0);
     let read = |name: &str| fs::read_to_string(kup.path(&format!("out/{name}"))).unwrap();
     let start = read("index.html");
-    for page in ["hosts.html", "language.html", "playbooks.html", "verbs.html", "codes.html"] {
+    for page in ["access.html", "language.html", "playbooks.html", "verbs.html", "codes.html"] {
         assert!(start.contains(&format!("<a href=\"{page}\">")), "{page} is not on the start page");
         assert!(read(page).contains("<form action=\"index.html\">"), "{page} has no search");
     }
@@ -80,7 +80,7 @@ fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
     let page = |topic: &str| kup.run(&format!("doc {topic}")).exits(0).stdout;
     assert_eq!(page("rollback"), page("roll-back"));
     assert_eq!(page("upgrade"), page("upgrade-kubeadm"));
-    assert_eq!(page("windows"), page("approvals-and-windows"));
+    assert_eq!(page("windows"), page("upgrade-kubeadm"));
     assert_eq!(page("maintenance window"), page("windows"));
     kup.run("doc rollback").says("also verbs with this name: `kup doc std/run`");
     assert_eq!(kup.run("doc rollback --json").exits(0).json()[0]["type"], "verb");
@@ -90,4 +90,25 @@ fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
     let file = moved.split("0; url=").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
     assert!(read(file).contains("window"), "{file}");
     assert!(read("index.html").contains(" (maintenance window)</a>"));
+}
+
+#[test]
+fn the_old_name_of_a_page_leads_to_the_page_with_its_subject() {
+    let kup = Kup::new();
+    for (old, heading) in [
+        ("approvals-and-windows", "Approvals and windows"),
+        ("concepts", "What you can rely on"),
+        ("etcd-backup", "Restore etcd"),
+        ("follow-a-run", "Follow and monitor a run"),
+        ("docs/hosts.md", "The hosts file"),
+        ("patch-nodes", "Patch nodes"),
+        ("promises", "What kup promises between versions"),
+        ("replace-a-node", "Replace a node"),
+        ("shapes", "Shapes"),
+        ("sources", "Sources and newer tables"),
+        ("guides/test-in-ci", "Test in CI"),
+        ("way-back", "Keep a way back"),
+    ] {
+        kup.run(&format!("doc {old} --source")).exits(0).prints(&format!("# {heading}\n"));
+    }
 }
