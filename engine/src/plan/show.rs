@@ -138,7 +138,7 @@ fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
             (_, 0) => format!("{work} of {all}"),
             _ => format!("{work} to {} of {all}", work + maybe),
         };
-        let now = node.kubelet.as_ref().map_or("?".to_string(), Version::to_string);
+        let now = node.kubelet.as_ref().or(node.server_version()).map_or("?".to_string(), Version::to_string);
         let versions = target.map_or(now.clone(), |target| format!("{now} -> {target}"));
         let row = [node.role().replace('_', " "), versions, steps];
         match rows.last_mut() {
