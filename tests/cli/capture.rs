@@ -13,7 +13,8 @@ fn a_copy_can_be_simulated_and_copied_again() {
     let second = kup.run("capture --sim cluster.toml").exits(0);
     assert_eq!(second.stdout, first.stdout);
     let plan = |shape: &str| {
-        kup.run(&format!("plan std/kubeadm-minor --set target=v1.34.2 --sim {shape}")).exits(0).stdout
+        let plan = kup.run(&format!("plan std/kubeadm-minor --set target=v1.34.2 --sim {shape}")).exits(0);
+        plan.stdout.replace(&format!("cluster: {shape} "), "")
     };
     assert_eq!(plan("cluster.toml"), plan("3+2@v1.33.4"));
 }

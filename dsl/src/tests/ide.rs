@@ -257,7 +257,7 @@ fn hover_describes_a_word() {
               retry    3 backoff 5s..1m
               takes    0s
               rights   none
-              root     "apt-get", "dnf"
+              root     "apt-get", "dnf", "mkdir", "rm"
               source   "website: tasks/administer-cluster/kubeadm/change-package-repository.md",
                        "https://github.com/kubernetes/release/issues/3818",
                        "https://github.com/kubernetes/kubernetes/issues/128609", "RFC 4880, 5.2.3.6"
@@ -268,6 +268,8 @@ fn hover_describes_a_word() {
             it is the part of the address before `/v1.34/`. With `key=fetch`, kup also downloads the signing key for apt, if
             the old one expires within 30 days or the repository changes. Without TLS, it only accepts a key that the node
             already has. Old keys stay, even after an undo.
+            If kubeadm and the kubelet of the node are plain files, `base` is a mirror of https://dl.k8s.io/release, or a folder on
+            the node. The node keeps it in /var/lib/kup/releases for later installations.
 
             *std/node*"#]],
     );
@@ -409,9 +411,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:117:13 `install`
+            std/node:120:13 `install`
             - test.kup:4:46 `install`
-            - std/node:117:13 `install`"#]],
+            - std/node:120:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),

@@ -47,7 +47,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
     let plan = crate::plan::build(&program, &inventory, &values(&program, &inventory)).expect("a plan");
     expect![[r#"
         Upgrade a kubeadm cluster by one minor version, control plane first
-          target=v1.34.2  way_back=0s  batch=10%  early=  snapshots=./snapshots  emptydir=refuse  unmanaged=refuse  grace=none  candidates=refuse  unsaved=refuse  addons=  conflicts=refuse  mirror=none  key=keep  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  charts=  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  window=none  failures=0
+          target=v1.34.2  way_back=0s  batch=10%  early=  snapshots=./snapshots  emptydir=refuse  unmanaged=refuse  grace=none  candidates=refuse  unsaved=refuse  addons=  conflicts=refuse  mirror=none  key=keep  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  charts=  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  window=none  failures=0  url=
 
         node  role           now -> target       steps
         cp1   control plane  v1.33.4 -> v1.34.2  10 of 12
