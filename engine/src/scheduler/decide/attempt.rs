@@ -179,7 +179,9 @@ impl Scheduler {
             return;
         }
         let by = format!("the failure of `{key}`");
-        let is_in_lane = plan.lane_of(plan.step(step).scope).is_some();
+        let lane = plan.lane_of(plan.step(step).scope);
+        // Only a repeated check fails in a lane that has ended. It guards all later changes, and not only this lane.
+        let guards_all = lane.is_some_and(|lane| self.state.scope(lane).closed);
         let then = match &plan.on_failure {
             OnFailure::Pause(text) if text.is_empty() => AfterStop::Pause(reason),
             OnFailure::Pause(text) => AfterStop::Pause(format!("{reason}; {text}")),
@@ -187,7 +189,7 @@ impl Scheduler {
                 AfterStop::Rollback { by: by.clone(), why: String::new(), is_automatic: true }
             }
             OnFailure::Abort => AfterStop::Abort,
-            OnFailure::Continue(_) if !is_in_lane => AfterStop::Pause(reason),
+            OnFailure::Continue(_) if lane.is_none() || guards_all => AfterStop::Pause(reason),
             OnFailure::Continue(budget) => {
                 let failed = self.state.failed_lanes(&plan);
                 if failed <= *budget as usize {
@@ -200,7 +202,10 @@ impl Scheduler {
                 AfterStop::Pause(format!("{reason}; {lanes}"))
             }
         };
-        self.stop_after_failure(now, by, then);
+        match guards_all {
+            true => self.stop(now, by, String::new(), then),
+            false => self.stop_after_failure(now, by, then),
+        }
     }
 
     pub(super) fn tick(&mut self, now: u64) {

@@ -99,6 +99,28 @@ fn a_check_that_fails_the_second_time_holds_the_run_before_its_first_change() {
 }
 
 #[test]
+fn a_repeated_check_in_a_lane_holds_the_run_also_if_failures_are_allowed() {
+    let looks = Element::Each([("a".to_string(), vec![check("look")])].into(), vec![1], 0, 0);
+    let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Continue(1), &[looks, step("change")]));
+    plan.windows = [(Gate::Step(StepId(1)), NIGHT.to_string())].into();
+    let mut driver = TestDriver::new(&Arc::new(plan));
+    driver.put(window(false));
+    driver.put(Input::StartRun { by: "ana".into(), why: String::new() });
+    driver.passes("a/look");
+    driver.now += 69 * HOUR;
+    driver.put(window(true));
+    driver.answer("a/look", |s, a| Input::Failed(s, a, Failure::last("the disk is full")));
+    assert_eq!(driver.paused(), "`a/look` failed: the disk is full");
+    let mut driver = driver.restarted();
+    driver.put(window(true));
+    driver.put(Input::StartRun { by: "ana".into(), why: String::new() });
+    assert_eq!(driver.asked(), ["probe a/look 3"], "the change waits for it");
+    driver.passes("a/look");
+    driver.ok("change");
+    assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
+}
+
+#[test]
 fn a_resumed_run_makes_its_checks_again_unless_something_has_changed_since() {
     let mut driver = by_day();
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
