@@ -113,11 +113,20 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> 
         current = matches!((lines.next(), lines.next()), (Some(one), Some(other)) if one == other);
     }
     let restarts = of("NRestarts").parse().unwrap_or(0);
-    Ok(State { unit: systemd::state(&shown.stdout), restarts, current, flags: flags_in(argv) })
+    let flags = flags_of(host, &shown.stdout).await?;
+    Ok(State { unit: systemd::state(&shown.stdout), restarts, current, flags })
 }
 
-fn flags_in(start: &str) -> Flags {
-    flags::collect(flags::pairs(exec_words(start).map(str::to_string)))
+/// Returns the flags of a unit, from the output of `systemctl show`. If its command has variables, only its process knows them.
+async fn flags_of(host: &Host, shown: &str) -> Result<Flags, ShellError> {
+    let (start, pid) = (systemd::property(shown, "ExecStart"), systemd::property(shown, "MainPID"));
+    if start.contains('$') {
+        let process = host.shell.run(&Command::read(["cat", &format!("/proc/{pid}/cmdline")])).await?;
+        if process.ok() {
+            return Ok(flags::collect(flags::pairs(process.stdout.split('\0').map(str::to_string))));
+        }
+    }
+    Ok(flags::collect(flags::pairs(exec_words(start).map(str::to_string))))
 }
 
 /// Returns the version of the API server of a host, if its process runs the installed file.
@@ -128,9 +137,10 @@ pub(crate) async fn server_version(host: &Host) -> Option<Version> {
 
 /// Returns why the API server of a host is not ready. This needs no root.
 pub(crate) async fn server_problem(host: &Host) -> Option<Reason> {
-    let show = Command::read(["systemctl", "show", host.unit(SERVER), "-p", "ExecStart"]);
+    let show = Command::read(["systemctl", "show", host.unit(SERVER), "-p", "MainPID,ExecStart"]);
     let Ok(shown) = host.shell.run(&show).await else { return Some(host.no_answer()) };
-    health_problem(host, &COMPONENTS[0], &flags_in(&shown.stdout)).await
+    let Ok(flags) = flags_of(host, &shown.stdout).await else { return Some(host.no_answer()) };
+    health_problem(host, &COMPONENTS[0], &flags).await
 }
 
 /// Queries the health endpoint of a component on its host. Returns `None` if the component is healthy.
