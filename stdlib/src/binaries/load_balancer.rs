@@ -63,6 +63,12 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &St
     Ok(())
 }
 
+/// Returns whether the port of an API server is closed.
+pub(super) async fn is_away(cx: &Context, host: &Host, component: &str) -> Result<bool, Failure> {
+    let is_active = Command::read(["systemctl", "is-active", &format!("{UNIT}.service")]);
+    Ok(has_other_server(cx, component) && host.run(is_active).await?.ok())
+}
+
 /// Opens the port again, and gives the load balancer time to notice it.
 pub(super) async fn come_back(cx: &Context, host: &Host, component: &str) -> Result<(), Failure> {
     if has_other_server(cx, component) {

@@ -26,7 +26,8 @@ impl Action for RestartComponent {
         let name = args::text(cx, "component")?;
         let installed = version_of(&host, &path_of(&host, name).await?).await?;
         let state = state(&host, name).await.map_err(|error| failure::shell(&error))?;
-        if state.is_active() && state.current {
+        // After a crash of kup, the port can still be closed. The next server must not restart then.
+        if state.is_active() && state.current && !load_balancer::is_away(cx, &host, name).await? {
             return Ok(runs_installed(cx, format!("{name} {installed} runs")));
         }
         Ok(needs("", installed.to_string()))
