@@ -252,10 +252,12 @@ impl ClusterLine {
 
 /// Returns whether a run waits for a window, and has finished all nodes that it has begun.
 pub(super) fn awaits_window(saved: &RunRecord) -> bool {
-    let state = saved.state();
+    let (state, plan) = (saved.state(), saved.plan());
     let is_busy =
         |id| matches!(state.step(id).state, StepState::Running { .. } | StepState::BackingOff { .. });
-    !state.awaited_windows.is_empty() && !saved.plan().ids().any(is_busy)
+    let is_open = |lane| plan.node_of(lane).is_some() && !state.scope(lane).closed && !state.scope(lane).failed;
+    let has_begun_node = |id| state.step(id).changed && plan.around(plan.step(id).scope).any(is_open);
+    !state.awaited_windows.is_empty() && !plan.ids().any(|id| is_busy(id) || has_begun_node(id))
 }
 
 /// Returns the word for a state, which is the same as in JSON.

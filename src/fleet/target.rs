@@ -109,6 +109,9 @@ impl Target {
         let program = fleet.compile()?.program;
         let takes_window =
             program.iter().flat_map(|program| &program.params).any(|param| param.name == "window");
+        if program.is_some() && !takes_window && fleet.clusters().any(|cluster| cluster.window.is_some()) {
+            cli.console.warn("the playbook has no parameter `window`, so a run continues after its window closes");
+        }
         let mut patches = Patches { bad: self.bad.clone(), ..Patches::known() };
         for (version, day) in &Record::read(cli, fleet)?.published {
             patches.released.entry(version.clone()).or_insert(*day);

@@ -12,6 +12,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use runtime::action::LONG_WAIT;
 use rustix::process::{Pid, Signal, kill_process};
+use engine::scheduler::Mode;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::task::JoinSet;
@@ -28,6 +29,7 @@ use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
 use crate::record::key;
+use crate::record::run_record::RunRecord;
 use crate::report::{count, line};
 
 /// How long kup waits if another process works on a cluster, before it tries again. The time doubles after each attempt.
@@ -460,7 +462,9 @@ impl ClusterCommand {
     async fn only_waits_for_window(&self) {
         loop {
             tokio::time::sleep(WINDOW_INTERVAL).await;
-            if key::open(&self.cli, &self.key).is_ok_and(|run| run.as_ref().is_some_and(awaits_window)) {
+            // A paused run still names the window of its last process.
+            let waits = |run: RunRecord| run.state().mode == Mode::Going && awaits_window(&run);
+            if key::open(&self.cli, &self.key).is_ok_and(|run| run.is_some_and(waits)) {
                 return;
             }
         }
