@@ -255,7 +255,8 @@ pub(super) fn awaits_window(saved: &RunRecord) -> bool {
     let (state, plan) = (saved.state(), saved.plan());
     let is_busy =
         |id| matches!(state.step(id).state, StepState::Running { .. } | StepState::BackingOff { .. });
-    let is_open = |lane| plan.node_of(lane).is_some() && !state.scope(lane).closed && !state.scope(lane).failed;
+    let is_open =
+        |lane| plan.node_of(lane).is_some() && !state.scope(lane).closed && !state.scope(lane).failed;
     let has_begun_node = |id| state.step(id).changed && plan.around(plan.step(id).scope).any(is_open);
     !state.awaited_windows.is_empty() && !plan.ids().any(|id| is_busy(id) || has_begun_node(id))
 }

@@ -110,7 +110,8 @@ impl Target {
         let takes_window =
             program.iter().flat_map(|program| &program.params).any(|param| param.name == "window");
         if program.is_some() && !takes_window && fleet.clusters().any(|cluster| cluster.window.is_some()) {
-            cli.console.warn("the playbook has no parameter `window`, so a run continues after its window closes");
+            cli.console
+                .warn("the playbook has no parameter `window`, so a run continues after its window closes");
         }
         let mut patches = Patches { bad: self.bad.clone(), ..Patches::known() };
         for (version, day) in &Record::read(cli, fleet)?.published {

@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use engine::scheduler::Mode;
 use jiff::Timestamp;
 use runtime::action::LONG_WAIT;
 use rustix::process::{Pid, Signal, kill_process};
-use engine::scheduler::Mode;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::task::JoinSet;

@@ -6,8 +6,8 @@ use crate::checks::check;
 
 pub(crate) mod budget_operators;
 pub(crate) mod check_addons;
-pub(crate) mod check_bad_releases;
 pub mod check_apis;
+pub(crate) mod check_bad_releases;
 mod check_certificate_requests;
 mod check_certificates;
 pub(crate) mod check_disruption_budgets;
