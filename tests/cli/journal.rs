@@ -98,13 +98,14 @@ fn an_empty_journal_or_plan_is_reported_and_other_runs_are_still_listed() {
 }
 
 #[test]
-fn a_command_reads_the_journal_once_and_once_more_under_its_lock() {
+fn a_command_reads_the_journal_once_and_once_more_under_each_lock() {
     let playbook = "playbook \"p\"\nstage s {\n  approve \"now?\"\n  run command \"true\" on=local\n}\n";
     let kup = Kup::new().with("p.kup", playbook).env("KUP_LOG", "kup_runtime::journal=debug");
     kup.run("run p.kup --yes --sim 1+1@v1.33.4").exits(3);
     let approve = format!("approve {}", run_id(&kup));
+    // A simulated cluster has a second lock, because several runs can share it.
     for (line, code, reads) in
-        [("status", 0, 1), ("why", 0, 1), ("report", 0, 1), ("resume --yes", 3, 2), (&approve, 0, 2)]
+        [("status", 0, 1), ("why", 0, 1), ("report", 0, 1), ("resume --yes", 3, 3), (&approve, 0, 3)]
     {
         let ran = kup.run(line).exits(code);
         assert_eq!(ran.stderr.matches("reading the journal").count(), reads, "{line}: {}", ran.stderr);
