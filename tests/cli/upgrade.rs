@@ -110,7 +110,7 @@ fn show_prints_the_same_output_as_the_run() {
     let run = kup.run("runs").exits(0).prints("done").stdout;
     let run = run.split_whitespace().next().unwrap();
     assert_eq!(kup.run(&format!("show {run} --json")).exits(0).stdout, live);
-    kup.run("show").exits(2);
+    assert_eq!(kup.run("show --json").exits(0).stdout, live);
     kup.run("status").exits(0).prints("state: done");
 }
 
