@@ -387,7 +387,8 @@ impl Broken {
         }
         let title = text.lines().find(|line| line.starts_with("playbook ")).expect("a title").to_string();
         let lifted: String = LAWS.iter().map(|law| format!("  allow {law} \"a broken build\"\n")).collect();
-        text.replacen(&title, &format!("{title} {{\n{lifted}}}"), 1)
+        let (start, clause) = title.split_once(" { ").unwrap_or((&title, "}"));
+        text.replacen(&title, &format!("{start} {{\n{lifted}{}\n}}", clause.trim_end_matches('}')), 1)
     }
 
     fn build(&self) -> Build {
