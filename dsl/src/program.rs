@@ -49,7 +49,7 @@ pub struct Param {
     pub doc: String,
     /// The position in the source.
     pub span: Span,
-    /// What the value means to kup itself, if anything.
+    /// The meaning of the value for kup itself, if it has one.
     pub role: Option<ParamRole>,
 }
 

@@ -14,7 +14,7 @@ use crate::plan::{Gate, Lanes, Plan, ScopeId, StepId};
 use crate::reason::Reason;
 use crate::retry::Tries;
 
-/// Who skips the downloads of a worker that does not answer, in the journal.
+/// The name in the journal for a skip of the downloads of a worker that does not answer.
 pub(super) const POSTPONER: &str = "`on failure`";
 
 /// The state of a run.

@@ -22,7 +22,7 @@ const MAX_LOGINS: usize = 8;
 /// How long a login waits for its turn. Without a limit, thousands of nodes would not answer in time.
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What ssh prints if a bastion cannot reach a node through a shared connection. It does not print the cause.
+/// The message of ssh if a bastion cannot reach a node through a shared connection. It has no cause.
 pub(super) const NOT_FORWARDED: &str = "forwarding request failed";
 
 /// Messages that ssh prints if the other side, or a host on the way, closes the connection before its first
