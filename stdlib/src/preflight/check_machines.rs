@@ -133,6 +133,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
         1 => "1 machine has what it needs".to_string(),
         many => format!("{many} machines have what they need"),
     };
+    for warning in &mut findings.warnings {
+        if warning.hint.is_empty() {
+            warning.hint = "repair this soon; the upgrade can run".to_string();
+        }
+        if warning.places.len() == all.len() && all.len() > 3 {
+            warning.places = vec!["all machines".to_string()];
+        }
+    }
     findings
         .conclude(summary, "repair these nodes first: an upgrade would stop halfway or leave them NotReady")
 }
@@ -400,12 +408,9 @@ mod tests {
         let old = Machine { runtime: "containerd://1.5.9", ..WELL };
         assert!(check(&old, "v1.25").await.is_ok());
         assert!(check(&old, "v1.26").await.unwrap_err().contains("CRI v1 only"));
-        assert!(
-            check(&WELL, "v1.36")
-                .await
-                .unwrap()
-                .contains("warning: n1: containerd 1.7.27: v1.35 is the last")
-        );
+        let warned = check(&WELL, "v1.36").await.unwrap();
+        assert!(warned.contains("warning: n1: containerd 1.7.27: v1.35 is the last"), "{warned}");
+        assert!(warned.ends_with("the upgrade can run"), "{warned}");
         assert!(check(&WELL, "v1.38").await.unwrap_err().contains("does not report its cgroup driver"));
         assert!(
             check(&Machine { runtime: "docker://20.10", ..WELL }, "v1.24")
