@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use clap::ValueEnum;
 
 use super::capture::{copy_cluster, no_kubeconfig, print_differences, shape_file};
-use crate::cli::args::{DEFAULT_SHAPE, Global, RehearseArgs, RunArgs};
+use crate::cli::args::{DEFAULT_SHAPE, FaultCount, Global, RehearseArgs, RunArgs};
 use crate::cli::atomic_write;
 use crate::cli::compile::digest;
 use crate::cli::config::{Cli, short};
@@ -146,13 +146,18 @@ impl Job<'_> {
         let rehearse =
             |seed: u64| rehearsals.rehearse(seed, choose(rehearsals.simulation.shape(), seed, *faults));
         let mut summary = Summary::new(&side_by_side(&(0..=*seeds), rehearse), times.map(EstimateLine::from));
+        if *seeds > 0 && !matches!(faults, Some(FaultCount::Zero)) {
+            self.print("one run has no faults; in the others, kup must finish or stop before it does harm:");
+        }
         self.print(&summary.text());
+        if times.is_some_and(Timetable::has_windows) {
+            self.print("these times include the wait for the maintenance window");
+        }
         times.iter().for_each(|times| self.print(&printable(&times.on_real_machines())));
         summary.prepare.extend(findings(verdict));
         let practice = summary.usual_pause().map(|seed| self.run_command(rehearsals, seed));
-        summary
-            .prepare
-            .extend(practice.map(|command| format!("practise the most frequent pause: `{command}`")));
+        let drill = "`kup doc rehearse` has a drill with a repair";
+        summary.prepare.extend(practice.map(|command| format!("look at a pause: `{command}`; {drill}")));
         let plan = RunArgs { sim: None, answer: Vec::new(), ..self.run.clone() }.command("plan", &cli.global);
         let has_cluster = rehearsals.simulation.shape().has_cluster();
         let hosts = if has_cluster { "" } else { " --hosts FILE --no-cluster" };

@@ -56,11 +56,14 @@ struct LongestRun {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Stopped {
     end: End,
-    /// The reason. Names with digits are replaced by `*`.
+    /// The reason. In a group of several runs, names with digits are replaced by `*`.
     reason: String,
     count: usize,
     /// The seed of one of them.
     seed: u64,
+    /// The faults of this seed.
+    #[serde(default)]
+    faults: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -127,9 +130,12 @@ impl Summary {
         finished.sort_unstable();
         let mut stopped: BTreeMap<(End, String), Stopped> = BTreeMap::new();
         for one in all.iter().filter(|one| !matches!(one.end, End::Finished | End::Stuck)) {
-            let (end, reason) = (one.end, general(&one.reason));
-            let group = stopped.entry((end, reason.clone()));
-            group.or_insert(Stopped { end, reason, count: 0, seed: one.seed }).count += 1;
+            let (end, seed, general) = (one.end, one.seed, general(&one.reason));
+            let reason = shortened(first_part(&one.reason.short));
+            stopped
+                .entry((end, general.clone()))
+                .and_modify(|group| (group.reason, group.count) = (general, group.count + 1))
+                .or_insert(Stopped { end, reason, count: 1, seed, faults: one.fault_names() });
         }
         let mut stopped: Vec<Stopped> = stopped.into_values().collect();
         stopped.sort_by_key(|group| (Reverse(group.count), group.seed));
@@ -175,8 +181,10 @@ impl Summary {
             format!(": median {}, longest {} (seed {seed})", took(self.median_ms), took(*ms))
         });
         lines.push(format!("{:6} finished{longest}", self.finished));
-        for Stopped { end, reason, count, seed } in self.stopped.iter().take(SHOWN_REASONS) {
-            lines.push(format!("{count:6} {}: {} (seed {seed})", end.words(), printable(reason)));
+        for Stopped { end, reason, count, seed, faults } in self.stopped.iter().take(SHOWN_REASONS) {
+            let faults: String = faults.iter().map(|fault| format!(", {fault}")).collect();
+            let (reason, faults) = (printable(reason), one_line(&faults));
+            lines.push(format!("{count:6} {}: {reason} (seed {seed}{faults})", end.words()));
         }
         let rest: usize = self.stopped.iter().skip(SHOWN_REASONS).map(|group| group.count).sum();
         if rest > 0 {
@@ -255,18 +263,25 @@ pub(crate) fn details(one: &Rehearsal) -> String {
 /// Returns a reason without the details that are different in each run: the node, and all words with digits.
 fn general(Reason { short, node, .. }: &Reason) -> String {
     let text = without_node(short, node);
-    let end = ["; ", "\n"].iter().filter_map(|mark| text.find(mark)).min();
-    let words = text[..end.unwrap_or(text.len())].split(' ').map(|word| {
+    let words = first_part(&text).split(' ').map(|word| {
         let mark = word.trim_start_matches(|c: char| !matches!(c, ':' | ','));
         match word.contains(|c: char| c.is_ascii_digit()) {
             true => format!("*{}", if mark.len() == 1 { mark } else { "" }),
             false => word.to_string(),
         }
     });
-    let text = words.collect::<Vec<_>>().join(" ");
+    shortened(&words.collect::<Vec<_>>().join(" "))
+}
+
+fn first_part(text: &str) -> &str {
+    let end = ["; ", "\n"].iter().filter_map(|mark| text.find(mark)).min();
+    &text[..end.unwrap_or(text.len())]
+}
+
+fn shortened(text: &str) -> String {
     match text.char_indices().nth(MAX_REASON) {
         Some((end, _)) => format!("{}...", &text[..end]),
-        None => text,
+        None => text.to_string(),
     }
 }
 
@@ -310,6 +325,7 @@ mod tests {
         let mut all: Vec<Rehearsal> = (0..3).map(|seed| rehearsal(seed, End::Finished, "", "")).collect();
         all.push(rehearsal(3, End::Paused, "drain: w1 is full", "w1"));
         all.push(rehearsal(4, End::Paused, "drain: w2 is full", "w2"));
+        all.push(rehearsal(5, End::Paused, "reboot: w2 does not return", "w2"));
         all[1].worst = Some(Shortage {
             workload: "shop/db".to_string(),
             ready: 1,
@@ -323,7 +339,8 @@ mod tests {
         let text = summary.text();
         for line in [
             "     3 finished: median 1m00s, longest 2m00s (seed 2)",
-            "     2 paused: drain: * is full (seed 3)",
+            "     2 paused: drain: * is full (seed 3, F26@w2)",
+            "     1 paused: reboot: w2 does not return (seed 5, F26@w2)",
             "worst moment: shop/db has 1 of 3 ready replicas for 40s while w2 is cordoned (seed 1)",
         ] {
             assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");

@@ -125,7 +125,9 @@ fn way_back(plan: &Plan, timetable: Option<&Timetable>) -> String {
     };
     let until: Vec<String> = actions.into_iter().map(starts).collect();
     let at = timetable.and_then(|times| times.no_return);
-    let at = at.map_or(String::new(), |at| format!(", {} after the start", about(at)));
+    let wait =
+        if timetable.is_some_and(Timetable::has_windows) { " and the wait for the window" } else { "" };
+    let at = at.map_or(String::new(), |at| format!(", {} after the start{wait}", about(at)));
     let (until, why) = (until.join(" or "), plan::one_way_reasons(&ends));
     let longer = match plan.params.get("way_back") {
         Some(Value::Duration(0)) => {

@@ -62,6 +62,11 @@ impl Estimated {
 }
 
 impl Timetable {
+    /// Returns whether the run needs a maintenance window.
+    pub(crate) fn has_windows(&self) -> bool {
+        self.ends.is_some()
+    }
+
     /// Estimates the times of a plan. Returns `None` if the plan changes nothing, or if it cannot run to its end.
     pub(crate) fn new(cli: &Cli, args: &RunArgs, planned: &Planned) -> Option<Timetable> {
         let Planned { plan, session, .. } = planned;
