@@ -81,7 +81,8 @@ fn a_plan_as_markdown_fits_into_a_change_request() {
     assert!(plan.stdout.starts_with("# Upgrade a kubeadm cluster by one minor version"), "{}", plan.stdout);
     let hash = kup.run(&format!("plan {MINOR} --json")).json()[0]["hash"].as_str().unwrap().to_string();
     plan.prints("| preflight | ready with warnings |\n")
-        .prints(&format!("| plan | `{hash}` |\n"))
+        .prints(&format!("| plan | `{}` |\n", &hash[..12]))
+        .prints(&format!("The SHA-256 of the plan is {hash}.\n"))
         .prints("| stage | nodes | takes |\n| --- | --- | --- |\n")
         .prints("\n- check etcd to=v1.34.2: etcd 3.5.21 ")
         .prints("\n## Way back\n\n`kup rollback` undoes the changes until ")
@@ -92,7 +93,9 @@ fn a_plan_as_markdown_fits_into_a_change_request() {
     assert!(page.lines().count() < 50, "{page}");
     for piece in [
         "| cluster | 3+5@v1.33.4 (simulated), 8 nodes |\n",
+        "| new version | v1.34.2 |\n",
         "| parameters | target=v1.34.2 (--set) |\n",
+        "| backup | etcd snapshot",
         "| window | none, so changes start at once |\n",
         "; not included: download packages, download images |\n",
         "## What users may notice\n\n- pods on 5 nodes stop",

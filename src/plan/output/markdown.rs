@@ -68,20 +68,25 @@ fn facts(planned: &Planned, verdict: &Verdict, timetable: Option<&Timetable>) ->
         [] => times.whole.text(),
         verbs => format!("{}; not included: {}", times.whole.text(), verbs.join(", ")),
     });
+    let has_simulated_dates = planned.cluster.simulated && timetable.is_some_and(Timetable::has_windows);
+    let backup = plan.steps.iter().find(|step| step.ensures.iter().any(|fact| *fact == "snapshot(cluster)"));
     let rows = [
         ("cluster", Some(planned.cluster.with_size(&session.inventory))),
         ("version now", session.inventory.version.as_ref().map(ToString::to_string)),
+        ("new version", plan.params.get("target").map(ToString::to_string)),
         ("parameters", Some(plan::params(plan))),
         ("left out", Some(session.inventory.excluded.join(", "))),
         ("only", Some(session.inventory.only.join(", "))),
         ("window", Some(windows(planned))),
         ("takes", takes),
         ("ends, if it starts now", timetable.and_then(|times| times.ends.clone())),
+        ("dates", has_simulated_dates.then(|| "those of the simulated cluster".to_string())),
+        ("backup", backup.map(|step| step.short_text())),
         ("changes", Some(format!("{number} on {}", count(nodes.len(), "node")))),
         ("approvals", plan.approval_count()),
         ("tables", Some(stdlib::tables::Tables::in_use().notes().join("; "))),
         ("preflight", Some(verdict.text())),
-        ("plan", Some(format!("`{}`", planned.hash()))),
+        ("plan", Some(format!("`{}`", &planned.hash()[..12]))),
     ];
     let rows = rows.into_iter().filter_map(|(name, value)| Some([name.to_string(), prose(&value?)]));
     rows.filter(|[_, value]| !value.is_empty()).collect()
@@ -134,6 +139,7 @@ fn commands(out: &mut String, cli: &Cli, args: &RunArgs, planned: &Planned) {
 
 fn appendix(out: &mut String, planned: &Planned, timetable: Option<&Timetable>) {
     let Planned { plan, session, .. } = planned;
+    out.push_str(&format!("The SHA-256 of the plan is {}.\n\n", planned.hash()));
     if let Some(times) = timetable {
         out.push_str("## Stages\n\n");
         let rows = stage_rows(times).into_iter().map(|row| row.map(|cell| prose(&cell)));
