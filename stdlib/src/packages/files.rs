@@ -63,6 +63,11 @@ impl<P: Action, F: Action> Action for BySource<P, F> {
 fn given(cx: &Context) -> Result<Option<String>, Failure> {
     let Some(base) = args::optional_text(cx, "base") else { return Ok(None) };
     let address = if base.starts_with('/') { format!("file://{base}") } else { base.to_string() };
+    // The node keeps the address, and later runs print it.
+    if address.split('/').nth(2).is_some_and(|host| host.contains('@')) {
+        let hint = "write the login into the files .curlrc of root and of your ssh user on each node, or use a folder there";
+        return Err(Failure::last("the address of the mirror contains a login").with_hint(hint));
+    }
     let is_url = ["https://", "http://", "file:///"].iter().any(|scheme| address.starts_with(scheme));
     if is_url && core(base).is_none() && !base.contains(char::is_whitespace) {
         return Ok(Some(address.trim_end_matches('/').to_string()));
