@@ -26,7 +26,13 @@ impl Shell for SearchPath {
         if !command.argv.first().is_some_and(|program| TOOLS.contains(&program.as_str())) {
             return self.shell.run(command).await;
         }
-        self.shell.run(&command.clone().with_env("PATH", &format!("{}:{USUAL}", self.folder))).await
+        let path = format!("{}:{USUAL}", self.folder);
+        let mut command = command.clone().with_env("PATH", &path);
+        // A unit does not inherit the search path, and kubeadm looks for the kubelet and for crictl.
+        if command.argv[0] == "systemd-run" && !USUAL.split(':').any(|usual| usual == self.folder) {
+            command.argv.insert(1, format!("--setenv=PATH={path}"));
+        }
+        self.shell.run(&command).await
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
@@ -43,5 +49,22 @@ impl Shell for SearchPath {
 
     async fn once(&self, command: &Command, marker: &str) -> Result<OnceOutput, ShellError> {
         self.shell.once(command, marker).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::bench::Bench;
+
+    #[tokio::test]
+    async fn a_unit_gets_a_folder_that_systemd_does_not_search() {
+        for (folder, is_passed) in [("/opt/bin", true), ("/usr/local/bin", false)] {
+            let bench = Bench::default();
+            let shell =
+                SearchPath { shell: Host::of(&bench.step(&[])).unwrap().shell, folder: folder.into() };
+            let _ = shell.run(&Command::change(["systemd-run", "--", "kubeadm"])).await;
+            assert_eq!(bench.sent().contains(&format!("--setenv=PATH={folder}:")), is_passed);
+        }
     }
 }
