@@ -6,12 +6,13 @@
 //! running version       kubelet_running, proxy_running, the image of a component's process
 //! ```
 
+use runtime::port::Output;
 use sha2::{Digest, Sha256};
 
 use super::process::Process;
 use super::release::Release;
 use super::{COMPONENTS, Node, Packages, binaries, kubelet, unit};
-use crate::cli::text;
+use crate::cli::{exit, success, text};
 use crate::faults::FaultKind;
 use crate::world::World;
 
@@ -157,6 +158,14 @@ pub(super) fn probe(world: &World, name: &str, url: &str) -> Option<u16> {
         "kube-apiserver" if !world.etcd.quorum() => 500,
         _ => 200,
     })
+}
+
+/// Answers a request for the version of the API server of a host.
+pub(super) fn server_version(world: &World, name: &str) -> Output {
+    match running(world, name, "kube-apiserver").filter(|_| world.component_up(name, "kube-apiserver")) {
+        Some(version) => success(format!("{{\"gitVersion\": \"{version}\"}}")),
+        None => exit(7, "", ""),
+    }
 }
 
 /// Identifies the file at a path as `stat -c %d:%i` does. Here, two paths with the same content are one file.

@@ -19,6 +19,20 @@ pub(crate) struct Component {
     path: &'static str,
 }
 
+impl Component {
+    /// Returns where a component with these flags answers on its own host.
+    fn address(&self, flags: &Flags) -> String {
+        let (flag, port) = self.port;
+        let port = flags.get(flag).cloned().unwrap_or_else(|| port.to_string());
+        let host = match flags.get("bind-address").map(String::as_str) {
+            None | Some("0.0.0.0" | "::") => "127.0.0.1".to_string(),
+            Some(v6) if v6.contains(':') => format!("[{v6}]"),
+            Some(own) => own.to_string(),
+        };
+        format!("{}://{host}:{port}", self.scheme)
+    }
+}
+
 /// The health endpoints: <https://kubernetes.io/docs/reference/using-api/health-checks/>,
 /// <https://kubernetes.io/docs/reference/networking/ports-and-protocols/>
 const COMPONENTS: [Component; 4] = [
@@ -129,10 +143,15 @@ async fn flags_of(host: &Host, shown: &str) -> Result<Flags, ShellError> {
     Ok(flags::collect(flags::pairs(exec_words(start).map(str::to_string))))
 }
 
-/// Returns the version of the API server of a host, if its process runs the installed file.
+/// Returns the version of the API server of a host. If its process does not run the installed file, only the process knows it.
 pub(crate) async fn server_version(host: &Host) -> Option<Version> {
-    state(host, SERVER).await.ok().filter(|state| state.current)?;
-    binary::version_of(host, &host.program(SERVER)?.path).await.ok()
+    let state = state(host, SERVER).await.ok()?;
+    if state.current {
+        return binary::version_of(host, &host.program(SERVER)?.path).await.ok();
+    }
+    let url = format!("{}/version", COMPONENTS[0].address(&state.flags));
+    let said = host.shell.run(&Command::read(["curl", "-sk", "--max-time", "5", &url])).await.ok()?.stdout;
+    serde_json::from_str::<serde_json::Value>(&said).ok()?["gitVersion"].as_str()?.parse().ok()
 }
 
 /// Returns why the API server of a host is not ready. This needs no root.
@@ -145,14 +164,7 @@ pub(crate) async fn server_problem(host: &Host) -> Option<Reason> {
 
 /// Queries the health endpoint of a component on its host. Returns `None` if the component is healthy.
 pub(crate) async fn health_problem(host: &Host, component: &Component, flags: &Flags) -> Option<Reason> {
-    let Component { name, scheme, port: (flag, port), path } = component;
-    let port = flags.get(*flag).cloned().unwrap_or_else(|| port.to_string());
-    let address = match flags.get("bind-address").map(String::as_str) {
-        None | Some("0.0.0.0" | "::") => "127.0.0.1".to_string(),
-        Some(v6) if v6.contains(':') => format!("[{v6}]"),
-        Some(own) => own.to_string(),
-    };
-    let url = format!("{scheme}://{address}:{port}{path}");
+    let (name, url) = (component.name, format!("{}{}", component.address(flags), component.path));
     // The certificate may not be valid for this address. It is not verified, because the connection stays on the host.
     let ask = ["curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "--max-time", "5", &url];
     let problem = match host.shell.run(&Command::read(ask)).await {
@@ -181,4 +193,23 @@ pub(crate) async fn others(host: Host, wanted: Version) -> Result<Vec<String>, F
         }
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::bench::Bench;
+
+    #[tokio::test]
+    async fn a_server_whose_file_is_newer_is_asked_at_the_port_of_its_process() {
+        let unit =
+            "MainPID=7\nExecStart={ path=/bin/kube-apiserver ; argv[]=/bin/kube-apiserver $FLAGS ; }\n";
+        let bench = Bench::default()
+            .says("systemctl show kube-apiserver -p ActiveState,SubState,NRestarts,MainPID,ExecStart", unit)
+            .says("stat -L -c %d:%i /proc/7/exe /bin/kube-apiserver", "1:2\n1:3\n")
+            .says("cat /proc/7/cmdline", "/bin/kube-apiserver\0--secure-port=8443\0")
+            .says("curl -sk --max-time 5 https://127.0.0.1:8443/version", r#"{"gitVersion": "v1.33.4"}"#);
+        let version = server_version(&Host::of(&bench.step(&[])).unwrap()).await;
+        assert_eq!(version, "v1.33.4".parse().ok());
+    }
 }

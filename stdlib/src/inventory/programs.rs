@@ -102,8 +102,8 @@ async fn read_kubelet(host: &Host, node: &mut Node) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sets the version of each API server that is a unit. If its process does not run the installed file, kup only knows the
-/// version that the API reports.
+/// Sets the version of each API server that is a unit. A server that does not tell its version gets the one that the API
+/// reports.
 pub(super) async fn read_servers(ports: &Ports, inventory: &mut Inventory) {
     let api = &inventory.version;
     let servers = inventory.nodes.values_mut().filter(|node| node.programs.contains_key(SERVER));

@@ -12,6 +12,9 @@ use crate::node::{Release, binaries, self_built, windows};
 pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) -> ToolResult {
     if process.on(|n| n.has_files()) && !args.iter().any(|arg| arg.contains("/v2/")) {
         let urls: Vec<&str> = args.iter().copied().filter(|arg| arg.contains("://")).collect();
+        if urls == ["https://127.0.0.1:6443/version"] {
+            return Ok(process.world(|w| self_built::server_version(w, &process.node)));
+        }
         let status = urls.first().and_then(|url| process.world(|w| self_built::probe(w, &process.node, url)));
         let Some(status) = status else { return download(process, args, &urls, (1000, 3000)).await };
         process.busy(10, 40).await?;
