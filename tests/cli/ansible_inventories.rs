@@ -146,6 +146,22 @@ fn hosts_get_the_names_of_the_nodes_with_their_addresses() {
 }
 
 #[test]
+fn variables_beside_the_playbook_are_a_warning() {
+    let kup =
+        Kup::new().with("inventory/hosts.ini", "w1\n").with("group_vars/all.yml", "ansible_user: ops\n");
+    kup.run("hosts inventory/hosts.ini").exits(0).says("does not read ./group_vars");
+}
+
+#[test]
+fn a_bastion_with_an_ipv6_address_gets_brackets() {
+    Kup::new()
+        .with("i", "[bastion]\nfd00::1\n[workers]\nw1\n")
+        .run("hosts i")
+        .exits(0)
+        .prints("ProxyJump [fd00::1]");
+}
+
+#[test]
 fn an_unclear_inventory_is_refused_without_its_values() {
     for (text, piece) in [
         ("[kube_node]\n# w1\n", "it has no host"),
@@ -161,6 +177,11 @@ fn an_unclear_inventory_is_refused_without_its_values() {
         ("a:\n  hosts: [hunter2\n", "not valid YAML"),
         ("a:\n  host:\n    w1:\n", "the group `a` has `host`"),
         ("a:\n  hosts:\n    w1: { ansible_private_key_file: \"a\\nb\" }\n", "several lines"),
+        ("ansible_become_password: hunter2\n", "must have entries"),
+        ("a:\n  hosts:\n    w1: ansible_password=hunter2\n", "must have entries"),
+        ("a:\n  hosts:\n    w1: {ansible_password:hunter2}\n", "must have entries"),
+        ("a:\n  hosts:\n    - w1 ansible_password=hunter2\n", "must have entries"),
+        ("a:\n  hosts: { w1: }\n---\nb:\n  hosts: { w2: }\n", "several YAML documents"),
         ("plugin: amazon.aws.aws_ec2\n", "--list | kup hosts -"),
     ] {
         let ran = Kup::new().with("inventory", text).run("hosts inventory").exits(2).says(piece);

@@ -51,6 +51,13 @@ pub(super) fn read(path: &Path) -> Result<Inventory, Error> {
     for (name, variables) in &mut inventory.hosts {
         variables.extend(variable_files(&folder.join("host_vars"), name, &mut inventory.notes)?);
     }
+    // Ansible also reads these folders beside the playbook.
+    for name in ["group_vars", "host_vars"] {
+        let is_other = |here| fs::canonicalize(folder.join(name)).ok() != Some(here);
+        let command = "ansible-inventory -i INVENTORY --playbook-dir . --list | kup hosts -";
+        let note = format!("kup does not read ./{name}; if you need it: {command}");
+        inventory.notes.extend(fs::canonicalize(name).is_ok_and(is_other).then_some(note));
+    }
     for file in [folder.join("ansible.cfg"), PathBuf::from("ansible.cfg")] {
         let text = runtime::file::read_text(&file).unwrap_or_default();
         for setting in ["remote_user", "remote_port", "private_key_file", "ssh_args", "ssh_common_args"] {
@@ -122,19 +129,29 @@ fn yaml(text: &str) -> Result<Variables, String> {
         let at = error.location().map(|at| format!("line {}, column {}: ", at.line(), at.column()));
         format!("{}this is not valid YAML", at.unwrap_or_default())
     })?;
-    mapping(documents.first().unwrap_or(&Json::Null), "the file")
+    match Vec::from_iter(documents.iter().filter(|document| !document.is_null()))[..] {
+        [] => Ok(Variables::new()),
+        [document] => mapping(document, "the file"),
+        _ => Err("it has several YAML documents; remove the `---` between them".to_string()),
+    }
 }
 
-/// Returns the entries of a mapping. A list of names, or one name, has entries without values.
+/// Returns the entries of a mapping. Messages quote their names, so a name must not contain a value.
 fn mapping(value: &Json, what: &str) -> Result<Variables, String> {
-    let entry = |name: &Json| Some((name.as_str()?.to_string(), Json::Null));
-    let entries = match value {
-        Json::Null => Some(Variables::new()),
-        Json::Object(entries) => Some(entries.clone()),
-        Json::Array(names) => names.iter().map(entry).collect(),
-        name => entry(name).map(|entry| Variables::from_iter([entry])),
-    };
-    entries.ok_or_else(|| format!("{what} must have entries such as `name: value`"))
+    let has_value =
+        |name: &String| name.contains('=') || (name.starts_with("ansible_") && name.contains(':'));
+    match value {
+        Json::Null => Ok(Variables::new()),
+        Json::Object(entries) if !entries.keys().any(has_value) => Ok(entries.clone()),
+        _ => Err(format!("{what} must have entries such as `name: value`")),
+    }
+}
+
+/// Returns the hosts or the inner groups of a group. They can also be a list of names, or one name.
+fn members(value: &Json, what: &str) -> Result<Variables, String> {
+    let names = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    let entries = names.iter().map(|name| Some((name.as_str()?.to_string(), Json::Null)));
+    mapping(&entries.collect::<Option<Variables>>().map_or_else(|| value.clone(), Json::Object), what)
 }
 
 impl Inventory {
@@ -169,7 +186,8 @@ impl Inventory {
                     "the group `{name}` has `{part}`, but only `hosts`, `children` and `vars` are possible"
                 ));
             }
-            for (key, value) in mapping(&value, &format!("`{part}` of the group `{name}`"))? {
+            let entries = if part == "vars" { mapping } else { members };
+            for (key, value) in entries(&value, &format!("`{part}` of the group `{name}`"))? {
                 match part.as_str() {
                     "hosts" => self.add_hosts(name, &key, mapping(&value, &format!("the host `{key}`"))?)?,
                     "children" => {

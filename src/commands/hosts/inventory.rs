@@ -110,7 +110,8 @@ pub(super) fn lookup(variables: &Variables, names: &[&str]) -> Result<Option<Str
         Some(text) => Ok(Some(text).filter(|text| !text.is_empty())),
         None => Err(format!(
             "kup cannot compute `{name}`: it is encrypted, or needs more than plain variables without secrets\n\
-             hint: give its value with `--set {name}=VALUE`"
+             hint: `--set {name}=VALUE` sets it for all hosts and the bastion, and VALUE can name a variable, as in \
+             '{{{{ ip }}}}'; for one host, write it into host_vars/HOST.yml"
         )),
     }
 }

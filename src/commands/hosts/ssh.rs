@@ -81,7 +81,12 @@ impl Login {
     /// Leads the login through a bastion, unless it has its own.
     pub(super) fn through(&mut self, bastion: &Login) {
         if self.address != bastion.address {
-            self.proxy.get_or_insert(format!("ProxyJump {}", bastion.destination()));
+            let mut jump = bastion.destination();
+            // Only here, an IPv6 address without a port needs brackets.
+            if bastion.port.is_none() && bastion.address.contains(':') {
+                jump = jump.replace(&bastion.address, &format!("[{}]", bastion.address));
+            }
+            self.proxy.get_or_insert(format!("ProxyJump {jump}"));
         }
     }
 
