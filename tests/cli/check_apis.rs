@@ -10,6 +10,21 @@ const GOOD: &str = "apiVersion: v1\nkind: Secret\nstringData: { note: \"apiVersi
 const FLOWS: &str = "apiVersion: flowcontrol.apiserver.k8s.io/v1beta3\nkind: FlowSchema\n";
 
 #[test]
+fn objects_inside_other_content_are_checked() {
+    let job = "{ apiVersion: batch/v1beta1, kind: CronJob, metadata: {} }";
+    let template = format!("apiVersion: template.openshift.io/v1\nkind: Template\nobjects: [{job}]\n");
+    for text in
+        [template, format!("- k8s: {{ definition: {job} }}\n"), format!("kind: List\nitems: [{job}]\n")]
+    {
+        Kup::new()
+            .with("a.yaml", format!("{GOOD}---\n{text}"))
+            .run("check-apis a.yaml")
+            .exits(4)
+            .prints("CronJob");
+    }
+}
+
+#[test]
 fn removed_apis_are_named_with_their_file_and_line() {
     let several = format!(
         "\u{feff}# apiVersion: batch/v1beta1\n{GOOD}---\n---\nkind: Deployment\napiVersion: 'extensions/v1beta1'\n"

@@ -132,7 +132,9 @@ impl Manifest {
             Some((key.strip_prefix(VERSION)?.strip_prefix(MARK)?.parse::<usize>().ok()?, version))
         });
         // An own key overrides one that `<<` has merged.
-        let Some((at, version)) = versions.max_by_key(|(at, _)| *at) else { return };
+        let Some((at, version)) = versions.max_by_key(|(at, _)| *at) else {
+            return fields.values().for_each(|inner| self.add_inner(inner, to));
+        };
         let is_plain = |text: &&str| text.chars().all(|c| c.is_ascii_alphanumeric() || "./-".contains(c));
         match (version.as_str().filter(is_plain), value["kind"].as_str().filter(is_plain)) {
             (Some(version), Some(kind)) => {
@@ -146,6 +148,20 @@ impl Manifest {
             _ => self.not_checked(at, "`apiVersion` or `kind` is not a plain name"),
         }
         self.add(&value["items"], to);
+        // A Template of OpenShift.
+        self.add(&value["objects"], to);
+    }
+
+    /// Adds the objects inside other content, such as a task of Ansible. A reference to an object has no `metadata`.
+    fn add_inner(&mut self, value: &Json, to: Minor) {
+        match value {
+            Json::Object(all) if all.contains_key("kind") && all.contains_key("metadata") => {
+                self.add(value, to)
+            }
+            Json::Object(all) => all.values().for_each(|one| self.add_inner(one, to)),
+            Json::Array(all) => all.iter().for_each(|one| self.add_inner(one, to)),
+            _ => {}
+        }
     }
 
     /// Finds the objects of a text that is not YAML by their first lines.
