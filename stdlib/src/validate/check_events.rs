@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
@@ -43,12 +43,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 /// Returns a warning for each reason of the events that first occurred after a time, and a note about the usual ones.
 pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     let mut findings = Findings::default();
-    let mut reasons: IndexMap<String, (Vec<String>, String)> = IndexMap::new();
+    let mut reasons: IndexMap<String, (IndexSet<String>, String)> = IndexMap::new();
     let add = |event: Event| {
         if first_time(&event).is_none_or(|first| first >= start) {
             let message = event.message.as_deref().unwrap_or_default().chars().take(MOST_CHARACTERS);
             let entry = reasons.entry(event.reason.clone().unwrap_or_default());
-            entry.or_insert_with(|| (Vec::new(), message.collect())).0.push(object(&event));
+            entry.or_insert_with(|| (IndexSet::new(), message.collect())).0.insert(object(&event));
         }
     };
     let listed = async {
@@ -61,6 +61,7 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     }
     let mut usual = Vec::new();
     for (reason, (objects, message)) in reasons {
+        let objects = Vec::from_iter(objects);
         if USUAL.contains(&reason.as_str()) {
             usual.push(format!("{reason} ({})", first_of(&objects, 1)));
         } else {
