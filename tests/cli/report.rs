@@ -173,6 +173,24 @@ fn events_and_the_report_have_clock_times_that_include_pauses() {
 }
 
 #[test]
+fn the_time_after_a_crash_is_no_part_of_a_step() {
+    let kup = Kup::new();
+    kup.run("run std/node-reboot --set always=true --set which=w1 --yes --sim 1+2@v1.33.4").exits(0);
+    let path = run_dir(&kup).join("journal.jsonl");
+    let whole = fs::read_to_string(&path).unwrap();
+    let wait = whole.find("step_waiting").unwrap();
+    fs::write(&path, &whole[..=wait + whole[wait..].find('\n').unwrap()]).unwrap();
+    fs::File::open(path).unwrap().set_modified(SystemTime::now() - Duration::from_secs(7500)).unwrap();
+    kup.run("resume --yes").exits(0);
+    let page = page(&kup);
+    assert!(page.contains("m in pauses</dd>"), "{page}");
+    assert!(
+        !page.split_once("<h2>Steps</h2>").unwrap().1.split("</section>").next().unwrap().contains("<td>2h"),
+        "{page}"
+    );
+}
+
+#[test]
 fn a_run_of_an_older_version_has_no_name_and_no_clock_times() {
     let packed = fs::read(repository().join("tests/released/0.2.0/runs/lost-worker.kuprun")).unwrap();
     let kup = Kup::new().with("old", packed);

@@ -4,6 +4,7 @@ use engine::event::Event;
 use engine::scheduler::Mode;
 
 use crate::record::run_record::RunRecord;
+use crate::report::summary::Period;
 use crate::report::{RunSummary, clock, for_people, local_time, mode_word};
 
 /// A run with its pauses. All times are in milliseconds since its first event.
@@ -70,6 +71,14 @@ impl History {
     pub(super) fn period(&self) -> Option<String> {
         let full = |at: u64| Some(local_time(self.start? + at, "%a %F %T %Z"));
         Some(format!("{} to {}", full(0)?, full(self.summary.end)?))
+    }
+
+    /// Returns the length of a period of a step without the pauses in it. After a crash, a period goes on until the resume.
+    pub(super) fn work(&self, period: &Period) -> u64 {
+        let to = period.to.unwrap_or(self.summary.end);
+        let paused =
+            |pause: &Pause| pause.to.unwrap_or(to).min(to).saturating_sub(pause.from.max(period.from));
+        to.saturating_sub(period.from).saturating_sub(self.pauses.iter().map(paused).sum())
     }
 
     /// Returns how long a pause took, if it has ended and the run has clock times.

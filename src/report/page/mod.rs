@@ -276,7 +276,7 @@ fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, histor
         out,
         "<i class=\"{class}\" style=\"left:{left:.3}%;width:{:.3}%\" title=\"{}\"></i>",
         axis.position(to) - left,
-        line(&format!("{name}{what} ({} from {})", took(to - from), history.clock(from)))
+        line(&format!("{name}{what} ({} from {})", took(history.work(period)), history.clock(from)))
     );
 }
 
@@ -319,14 +319,21 @@ fn steps(out: &mut String, plan: &Plan, history: &History, has_started: impl Fn(
     let run = &history.summary;
     let row = |(id, step): (&StepId, &StepSummary)| {
         let (class, word) = result(step);
-        let waited = step.time(Activity::Waiting, run.end);
+        let time = |activity: Activity| -> u64 {
+            step.periods
+                .iter()
+                .filter(|period| period.activity == activity)
+                .map(|period| history.work(period))
+                .sum()
+        };
+        let waited = time(Activity::Waiting);
         vec![
             step.periods.first().map_or(String::new(), |first| history.clock(first.from)),
             node(plan, *id),
             line(&plan.step(*id).text),
             format!("<span class=\"how h-{class}\">{word}</span>"),
             line(&step.outcome),
-            if step.periods.is_empty() { String::new() } else { took(step.time(Activity::Running, run.end)) },
+            if step.periods.is_empty() { String::new() } else { took(time(Activity::Running)) },
             if waited >= 1000 { took(waited) } else { String::new() },
             if step.attempts > 1 { step.attempts.to_string() } else { String::new() },
         ]
@@ -340,7 +347,7 @@ fn waits(out: &mut String, plan: &Plan, history: &History) {
     let (run, mut rows) = (&history.summary, Vec::new());
     for (id, step) in &run.steps {
         for wait in step.periods.iter().filter(|period| period.activity == Activity::Waiting) {
-            let time = wait.to.unwrap_or(run.end).saturating_sub(wait.from);
+            let time = history.work(wait);
             if time >= MIN_WAIT_MS {
                 let name = line(&plan.step(*id).text);
                 rows.push(vec![
