@@ -213,7 +213,8 @@ fn playbooks(reference: &Reference) -> String {
 fn verbs(reference: &Reference) -> String {
     let module = |module: &Module| {
         let link = format!("<a href=\"{}\">{}</a>", file_of(module.name), module.name);
-        let about = inline(module.about.lines().next().unwrap_or_default());
+        let about =
+            inline(module.about.replace('\n', " ").split_inclusive(". ").next().unwrap_or_default().trim());
         let rows = module.verbs.iter().map(|verb| row(&link_to(verb), &verb.name, &verb.first_sentence()));
         format!("{}<p>{about}</p>\n{}", heading(2, module.name, &link), list(rows))
     };
@@ -283,7 +284,10 @@ fn about(text: &str) -> String {
     let is_command = |line: &str| line.starts_with("   ");
     let lines: Vec<&str> = text.lines().collect();
     let blocks = lines.chunk_by(|line, next| is_command(line) == is_command(next)).map(|lines| {
-        let text: String = lines.iter().flat_map(|line| [line.trim(), "\n"]).collect();
+        // A line that ends with a sentence or has an address also ends its paragraph.
+        let is_last = |line: &str| line.ends_with('.') || line.contains("://");
+        let end = |line: &str| if is_last(line) && !is_command(line) { "\n\n" } else { "\n" };
+        let text: String = lines.iter().flat_map(|line| [line.trim(), end(line)]).collect();
         if is_command(lines[0]) { format!("\n```sh\n{text}```\n\n") } else { text }
     });
     blocks.collect()
@@ -347,7 +351,8 @@ fn parse<'t>(text: &'t str, from: &str) -> impl Iterator<Item = Event<'t>> {
             address.map(|to| Event::Start(Tag::Link { link_type, dest_url: to.into(), title, id }))
         }
         Event::End(TagEnd::Link) if is_plain => None,
-        // The texts contain no HTML, so anything that looks like HTML is shown as text.
+        Event::Html(html) if html.starts_with("<!--") => None,
+        // The texts contain no other HTML, so anything that looks like HTML is shown as text.
         Event::Html(html) | Event::InlineHtml(html) => Some(Event::Text(html)),
         event => Some(event),
     })
