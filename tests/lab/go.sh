@@ -60,6 +60,8 @@ module)
   dir=$(cd "$work" && go mod download -json "$mod" | sed -n 's/.*"Dir": "\(.*\)",/\1/p')
   cp -r "$dir" "$work/src"; chmod -R u+w "$work/src"; cd "$work/src"
   mkdir -p "$(dirname "$out")"
+  # These plugins of CoreDNS take most of its time to build, and a cluster does not use them.
+  [ ! -e core/plugin/zplugin.go ] || sed -i -E '/plugin\/(azure|clouddns|etcd|nomad|route53|trace)"/d' core/plugin/zplugin.go
   build -mod=mod -ldflags "-s -w" -o "$out.tmp" "$pkg"
   mv "$out.tmp" "$out"
   ;;

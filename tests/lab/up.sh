@@ -6,9 +6,9 @@ set -euo pipefail
 [ -e "$HERE/layouts/$LAYOUT.sh" ] || die "LAYOUT=$LAYOUT is no file of $HERE/layouts"
 [ -e "$LAB/ctd/.v$FROM" ] || "$HERE/build.sh" "$FROM"
 [ ! -e "$RUN" ] || die "cluster $CLUSTER is up already: run down.sh first"
-for n in $NODES; do [ ! -e "/run/netns/$P$n" ] || die "$n is a node of another cluster"; done
+for n in $NODES $ETCDS; do [ ! -e "/run/netns/$P$n" ] || die "$n is a node of another cluster"; done
 mkdir -p "$RUN" "$LAB"/{nodes,op,log}
-echo "$NODES" > "$RUN/nodes"
+echo $NODES $ETCDS > "$RUN/nodes"
 t0=$SECONDS
 
 # 1. The first cluster starts what all clusters share: names, the network and the apt repository.
@@ -22,7 +22,7 @@ shared() {
     echo "$k=$(cat "$k")" >> "$LAB/run/sysctl.saved"; echo "${kv#*=}" > "$k"
   done
   { echo "127.0.0.1 localhost"; echo "$NET.10 api.k8s.lab"; echo "$REPO pkgs.k8s.lab"; echo "$OP op"
-    for n in cp{1..8} w{1..8}; do echo "$(node_ip "$n") $n"; done
+    for n in cp{1..8} w{1..8} e{1..3}; do echo "$(node_ip "$n") $n"; done
     for c in {2..5}; do echo "$NET.10$c api$c.k8s.lab"; done; } > "$LAB/op/hosts"
   "$HERE/net.sh" up
   setsid nohup nsenter --net="/run/netns/${P}lb" "$LAB/bin/labsrv" repo -addr "$REPO:80" -dir "$LAB/repo" -fail "$LAB/repo.fail" -rate "$REPO_RATE" > "$LAB/log/repo.log" 2>&1 < /dev/null &
@@ -68,8 +68,8 @@ setsid nohup nsenter --net="/run/netns/${P}lb" unshare -m --propagation private 
 echo $! > "$RUN/haproxy.pid"
 
 # 3. the machines
-for n in $NODES; do rm -rf "${LAB:?}/nodes/$n"; "$HERE/net.sh" attach "$n"; "$HERE/node.sh" start "$n"; done
-for n in $NODES; do await 60 "$n: no ssh" on "$n" true 2> /dev/null; done
+for n in $NODES $ETCDS; do rm -rf "${LAB:?}/nodes/$n"; "$HERE/net.sh" attach "$n"; "$HERE/node.sh" start "$n"; done
+for n in $NODES $ETCDS; do await 60 "$n: no ssh" on "$n" true 2> /dev/null; done
 say "machines up: $((SECONDS-t0)) s"
 
 # 4. Kubernetes. A layout installs it, and writes the kubeconfig ADMIN_CONF.

@@ -77,6 +77,24 @@ each() { # each FUNCTION NODE...: calls a function for all these nodes at the sa
   for p in "${pids[@]}"; do wait "$p"; done
 }
 
+debian_packages() { # debian_packages NODE
+  on "$1" "echo 'deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] http://pkgs.k8s.lab/core:/stable:/v${FROM%.*}/deb/ /' > /etc/apt/sources.list.d/kubernetes.list
+    apt-get update && apt-get install -y cri-tools {kubeadm,kubelet,kubectl}=$FROM-1.1 && apt-mark hold kubeadm kubelet kubectl && systemctl enable kubelet" \
+    > "$LAB/log/packages-$1.log" 2>&1 || die "no packages on $1, see $LAB/log/packages-$1.log"
+}
+
+kubeadm_cluster() { # kubeadm_cluster [LINES]: creates the cluster on nodes that have their packages. LINES are further settings.
+  local n
+  join() { kubeadm_config "$1" "$API:6443" | kubeadm "$1" join /etc/kubernetes/kubeadm-join.yaml; }
+  kubeadm_config "$first" "$API:6443" "${1:-}" | kubeadm "$first" init /etc/kubernetes/kubeadm-init.yaml
+  (umask 077; on "$first" cat /etc/kubernetes/admin.conf > "$ADMIN_CONF")
+  cni "$first"
+  each join $WORKERS &
+  for n in ${CPS#"$first"}; do join "$n"; done
+  wait $!
+  cni ${NODES#"$first"}
+}
+
 cert() { # cert NAME SUBJECT [NAMES]: creates $PKI/NAME.pem and NAME-key.pem. The first one, `ca`, signs the others.
   local sign=()
   mkdir -p "$PKI"
@@ -106,8 +124,8 @@ install_etcd() { # install_etcd NODE
   on "$1" "cd /usr/local/bin && for p in etcd etcdctl etcdutl; do curl -fsSO http://pkgs.k8s.lab/etcd/${v%-*}/\$p && chmod 755 \$p; done"
 }
 
-members() { # members FORMAT: prints one text for each control plane host, with commas. FORMAT has %name and %ip.
+members() { # members FORMAT: prints one text for each host of etcd, with commas. FORMAT has %name and %ip.
   local n one all=()
-  for n in $CPS; do one=${1//%name/$n}; all+=("${one//%ip/$(node_ip "$n")}"); done
+  for n in ${ETCDS:-$CPS}; do one=${1//%name/$n}; all+=("${one//%ip/$(node_ip "$n")}"); done
   (IFS=,; echo "${all[*]}")
 }

@@ -12,22 +12,23 @@ HERE = Path(__file__).resolve().parent.parent
 
 
 class Cluster:
-    """Starts a cluster with these settings of env.sh. `with` stops it, unless KUP_LAB_KEEP is set."""
+    """Starts a cluster with these settings of env.sh. With IS_UP, it runs already. `with` stops it, unless KUP_LAB_KEEP is set."""
 
     def __init__(self, kup: Path, **settings: str) -> None:
         self.program = kup
         self.env = {**os.environ, **settings}
-        names = ["CPS", "WORKERS", "LB", "REPO", "LAB", "CLUSTER", "SSH_CONFIG", "ADMIN_CONF", "PROBE_STOP", "LAYOUT"]
+        names = ["CPS", "WORKERS", "LB", "REPO", "LAB", "CLUSTER", "SSH_CONFIG", "ADMIN_CONF", "PROBE_STOP", "LAYOUT", "ETCDS"]
         line = f'. {HERE}/env.sh; printf "%s\\n" ' + " ".join(f'"${name}"' for name in names)
         self.vars = dict(zip(names, self.call("bash", "-c", line).splitlines()))
         self.planes, self.workers = self.vars["CPS"].split(), self.vars["WORKERS"].split()
         self.folder = Path(self.vars["LAB"], "log", "matrix-" + self.vars["CLUSTER"])
 
     def __enter__(self) -> "Cluster":
-        self.call(HERE / "down.sh")
         self.call("rm", "-rf", self.folder)
         self.folder.mkdir(parents=True)
-        self.call(HERE / "up.sh")
+        if "IS_UP" not in self.env:
+            self.call(HERE / "down.sh")
+            self.call(HERE / "up.sh")
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -51,6 +52,9 @@ class Cluster:
     def kup(self, *words: str) -> subprocess.Popen:
         """Starts kup, which prints JSON."""
         options = ["--json", "--ssh-config", self.vars["SSH_CONFIG"], "--state-dir", "state"]
+        if words[0] == "run" and self.vars["ETCDS"]:
+            (self.folder / "hosts.toml").write_text("".join(f'[[host]]\nname = "{name}"\nroles = ["etcd"]\n' for name in self.vars["ETCDS"].split()))
+            options += ["--hosts", "hosts.toml"]
         command = [HERE / "op", self.program, *words, *options]
         return subprocess.Popen(command, env=self.env, cwd=self.folder, text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
 

@@ -1,6 +1,7 @@
 """One fault at a random moment of a run."""
 
 import random
+import shlex
 import subprocess
 import threading
 import time
@@ -49,9 +50,9 @@ class Fault:
             "dead mirror": (f"iptables -I {mirror}", f"iptables -D {mirror}"),
             "full disk": ("fallocate -l $(df --output=avail -B1 / | tail -1) /full", "rm /full"),
         }[self.kind]
-        self.cluster.on(node, begin, check=False)
-        time.sleep(DURATION)
-        self.cluster.on(node, end)
+        # The node ends the fault itself, also if this script is stopped.
+        self.cluster.on(node, "systemd-run --quiet sh -c " + shlex.quote(f"{begin}; sleep {DURATION}; {end}".replace("$", "$$")), check=False)
+        time.sleep(DURATION + 3)
 
     def wait(self) -> None:
         """Waits until the fault is over."""

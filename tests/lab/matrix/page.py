@@ -11,7 +11,7 @@ RESULTS = Path(__file__).resolve().parent / "results.jsonl"
 ROOT = RESULTS.parents[3]
 PAGE = ROOT / "docs/compatibility.md"
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.S)
-LAYOUTS = {"kubeadm": "kubeadm", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
+LAYOUTS = {"kubeadm": "kubeadm", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
 
 
 def minor(version: str) -> int:
@@ -23,9 +23,10 @@ def upgrades(passed: list[dict]) -> list[str]:
     rows = {}
     for result in passed:
         if result["from"] != result["to"]:
-            command = result.get("command") or f"matrix/run {result['row']} {result['from']} {result['to']}"
+            command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
-            rows[key] = f"yes: `{command}`"
+            if key not in rows or "fault" not in result:
+                rows[key] = f"yes: `{command}`"
     for old in range(32, 37):
         rows.setdefault((0, old, old + 1), "no")
     lines = ["| cluster | upgrade | proven, with this command of `tests/lab` |", "| --- | --- | --- |"]
@@ -37,7 +38,7 @@ def upgrades(passed: list[dict]) -> list[str]:
 
 def numbers(results: list[dict]) -> str:
     """Returns the sums of all upgrades that the matrix has counted, with their meaning."""
-    runs = [result for result in results if result.get("row") in ("hop", "hops")]
+    runs = [result for result in results if result.get("row") in ("hop", "hops", "etcd")]
     if not runs:
         return "The matrix has counted no upgrade yet."
     total = lambda key: sum(run.get(key, 0) for run in runs)
@@ -46,7 +47,11 @@ def numbers(results: list[dict]) -> str:
     failed, paused = len(runs) - total("passed"), sum(bool(run["pauses"]) for run in runs)
     text = f"The matrix has counted {len(runs)} real upgrades by a minor version, {faults.total()} of them with a fault at a random moment{kinds}. "
     text += f"{failed} failed, and {paused} needed a person for `kup resume`. "
-    text += f"Of {total('requests'):,} requests to a web service, {total('failed_requests'):,} failed. "
+    for with_fault, words in [(False, "Without a fault"), (True, "With a fault")]:
+        # The drain of the only worker stops every service.
+        served = [run for run in runs if ("fault" in run) == with_fault and not run["nodes"].endswith("+1")]
+        requests, unanswered = (sum(run.get(key, 0) for run in served) for key in ("requests", "failed_requests"))
+        text += f"{words}, {unanswered:,} of {requests:,} requests to a web service on several workers failed. " if served else ""
     text += f"Of {total('objects'):,} objects that were written during the upgrades, {total('lost_objects')} were lost."
     if failed == 0:
         text += f" With 95% certainty, this means only that less than {1 - 0.05 ** (1 / len(runs)):.0%} of such upgrades fail."

@@ -32,18 +32,24 @@ class Trial:
                     self.fault.see(json.loads(line), kup)
         return kup.wait()
 
+    def status(self) -> dict:
+        return json.loads(self.cluster.kup("status").communicate()[0])
+
+    def boots(self) -> set[str]:
+        return {node["status"]["nodeInfo"]["bootID"] for node in self.cluster.nodes()}
+
     def run(self, playbook: str, approve: list | None = None, **parameters: str) -> None:
         """`approve` has a function for each question of the playbook, which does what the question asks for."""
         code = self.kup("run", playbook, "--yes", *[f"--set={name}={value}" for name, value in parameters.items()])
         for work in approve or []:
             assert code == PAUSED, f"{playbook} ends with {code}, and does not ask"
             work()
-            code = self.kup("approve")
+            code = self.kup("approve", self.status()["run"])
         while self.fault and code in (PAUSED, KILLED) and len(self.pauses) < 3:
-            status = json.loads(self.cluster.kup("status").communicate()[0])
+            status = self.status()
             self.pauses.append("kup was killed" if code == KILLED else causes(status) or status["paused"])
             self.fault.wait()
-            code = self.kup("resume", "--yes")
+            code = self.kup("resume", status["run"], "--yes")
         assert code == 0, f"{playbook} ends with {code}"
         self.passed.append(playbook)
 
@@ -82,15 +88,26 @@ def patch(trial: Trial) -> None:
     trial.run("std/rollback-worker", to=trial.old)
     trial.run("std/rollback-control-plane", to=trial.old, approve=[lambda: None])
     trial.expect(trial.old)
+    boots = trial.boots()
+    for node in trial.cluster.planes + trial.cluster.workers:
+        trial.cluster.on(node, "touch /run/reboot-required")
     trial.upgrade("std/kubeadm-and-os")
+    assert not boots & trial.boots(), "a node did not reboot"
+
+
+def etcd(trial: Trial) -> None:
+    """with LAYOUT=external-etcd: an upgrade, a backup, and the updates of the operating system"""
+    trial.upgrade("std/kubeadm-minor")
+    trial.run("std/etcd-backup")
+    trial.run("std/os-patch")
 
 
 def nodes(trial: Trial) -> None:
     """a reboot of all nodes, a new machine for a worker, and a new key for the Secrets"""
     cluster, worker = trial.cluster, trial.cluster.workers[-1]
-    boots = {node["status"]["nodeInfo"]["bootID"] for node in cluster.nodes()}
+    boots = trial.boots()
     trial.run("std/node-reboot", always="true")
-    assert not boots & {node["status"]["nodeInfo"]["bootID"] for node in cluster.nodes()}, "a node did not reboot"
+    assert not boots & trial.boots(), "a node did not reboot"
 
     uid = ["get", "node", worker, "-o", "jsonpath={.metadata.uid}"]
     before = cluster.kubectl(*uid)
@@ -125,4 +142,4 @@ def rotate_key(trial: Trial) -> None:
     assert "k8s:enc:aescbc:v1:new:" in stored, "the Secret does not have the new key"
 
 
-ROWS = {row.__name__: row for row in [hop, hops, patch, nodes]}
+ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, nodes]}
