@@ -336,7 +336,7 @@ fn markdown(text: &str, from: &str) -> String {
     }
     let mut out = String::with_capacity(text.len() * 2);
     html::push_html(&mut out, events.into_iter());
-    // Wide tables scroll inside of their own box.
+    // Wide tables scroll inside a box.
     out.replace("<table>", "<div class=wide><table>").replace("</table>", "</table></div>")
 }
 

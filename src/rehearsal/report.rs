@@ -41,7 +41,7 @@ pub(crate) struct Summary {
     /// How long the run takes on real machines without faults, if it changes something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimate: Option<EstimateLine>,
-    /// What to do before the real run.
+    /// The preparations for the real run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) prepare: Vec<String>,
 }

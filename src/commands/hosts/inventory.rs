@@ -16,7 +16,7 @@ pub(super) struct Inventory {
     /// The hosts with their own variables.
     pub(super) hosts: IndexMap<String, Variables>,
     pub(super) groups: IndexMap<String, Group>,
-    /// What kup has not used, for the user.
+    /// Warnings about settings that kup has not used.
     pub(super) notes: IndexSet<String>,
 }
 

@@ -73,7 +73,7 @@ impl History {
         Some(format!("{} to {}", full(0)?, full(self.summary.end)?))
     }
 
-    /// Returns the length of a period of a step without the pauses in it. After a crash, a period goes on until the resume.
+    /// Returns the length of a period of a step without the pauses in it. After a crash, a period continues until the resume.
     pub(super) fn work(&self, period: &Period) -> u64 {
         let to = period.to.unwrap_or(self.summary.end);
         let paused =
