@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # take-over.sh hard-way|kubespray: creates a cluster with this layout, takes it from FROM to TO and back with kup, and stops
-# it. No request may fail. KUP selects the program. After a failure, the cluster stays up; $LAB/log/take-over has the output.
+# it. No request to the web service may fail, and with hard-way none to the API.
+# KUP selects the program. After a failure, the cluster stays up; $LAB/log/take-over has the output.
 # IS_UP=1 uses a cluster that runs already. A smaller cluster needs its own file in HOSTS. On a busy machine, raise TIMEOUT of probe.sh.
 set -euo pipefail
 export LAYOUT=${1:?usage: take-over.sh hard-way|kubespray}
