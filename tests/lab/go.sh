@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # go.sh k8s VERSION OUTDIR CMD...               commands of Kubernetes
 #       etcd VERSION OUTDIR [server]            etcd, and without "server" etcdctl and etcdutl
-#       module OUTFILE PACKAGE MODULE@VERSION   one command of any published module
+#       module OUTFILE PACKAGE MODULE@VERSION   one command of any published module; LINK has further flags for the linker
 # Builds commands from the Go module proxy, unless they exist. Kubernetes and etcd binaries of the right version are
 # copied from $KUBEBUILDER_ASSETS if they are there.
 set -euo pipefail
 kind=$1; shift
 work=$(mktemp -d); trap 'chmod -R u+w "$work"; rm -rf "$work"' EXIT
-build() { nice -n 10 go build -trimpath "$@"; }
+# The compiler is faster without debug data and with fewer garbage collections.
+build() { GOGC=800 nice -n 10 go build -trimpath -gcflags=all=-dwarf=false "$@"; }
 asset() { # asset NAME VERSION OUTFILE: copies a binary from KUBEBUILDER_ASSETS if it has this version
   local a=${KUBEBUILDER_ASSETS:-}/$1
   [ -n "${KUBEBUILDER_ASSETS:-}" ] && [ -x "$a" ] || return 1
@@ -62,7 +63,7 @@ module)
   mkdir -p "$(dirname "$out")"
   # These plugins of CoreDNS take most of its time to build, and a cluster does not use them.
   [ ! -e core/plugin/zplugin.go ] || sed -i -E '/plugin\/(azure|clouddns|etcd|nomad|route53|trace)"/d' core/plugin/zplugin.go
-  build -mod=mod -ldflags "-s -w" -o "$out.tmp" "$pkg"
+  build -mod=mod -ldflags "-s -w ${LINK:-}" -o "$out.tmp" "$pkg"
   mv "$out.tmp" "$out"
   ;;
 *) echo "usage: go.sh k8s|etcd|module ..." >&2; exit 2;;
