@@ -3,8 +3,8 @@
 import random
 import shlex
 import subprocess
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from cluster import HERE, Cluster
 
@@ -22,7 +22,7 @@ class Fault:
         self.nodes = cluster.planes + cluster.workers
         # An upgrade begins work in at least five steps on each node.
         self.steps_left, self.delay = dice.randint(1, 5 * len(self.nodes)), dice.uniform(0, 5)
-        self.step, self.thread = None, None
+        self.step, self.hitting = None, None
 
     def see(self, event: dict, kup: subprocess.Popen) -> None:
         nodes = [part for part in event.get("step", "").split("/") if part in self.nodes]
@@ -31,13 +31,13 @@ class Fault:
         self.steps_left -= 1
         if self.steps_left == 0:
             self.step = event["step"]
-            self.thread = threading.Thread(target=self.hit, args=(nodes[0], kup))
-            self.thread.start()
+            self.hitting = ThreadPoolExecutor().submit(self.hit, nodes[0], kup)
 
     def hit(self, node: str, kup: subprocess.Popen) -> None:
         time.sleep(self.delay)
         print(f"fault: {self.kind} at {self.step}", flush=True)
         if self.kind == "killed kup":
+            assert kup.poll() is None, "kup has ended already"
             return kup.kill()
         if self.kind == "power loss":
             self.cluster.call(HERE / "node.sh", "kill", node)
@@ -46,15 +46,17 @@ class Fault:
             return time.sleep(30)
         ssh, mirror = "INPUT -p tcp --dport 22 -j REJECT --reject-with tcp-reset", f"OUTPUT -d {self.cluster.vars['REPO']} -j REJECT"
         begin, end = {
-            "lost connection": (f"iptables -I {ssh}; pkill -KILL -f 'sshd:[ ]root'", f"iptables -D {ssh}"),
+            "lost connection": (f"iptables -I {ssh} && {{ pkill -KILL -f 'sshd:[ ]root'; true; }}", f"iptables -D {ssh}"),
             "dead mirror": (f"iptables -I {mirror}", f"iptables -D {mirror}"),
-            "full disk": ("fallocate -l $(df --output=avail -B1 / | tail -1) /full", "rm /full"),
+            "full disk": ("fallocate -l $(df --output=avail -B1 / | tail -1) /full; ! head -c 100M /dev/zero >> /full", "rm /full"),
         }[self.kind]
         # The node ends the fault itself, also if this script is stopped.
-        self.cluster.on(node, "systemd-run --quiet sh -c " + shlex.quote(f"{begin}; sleep {DURATION}; {end}".replace("$", "$$")), check=False)
-        time.sleep(DURATION + 3)
+        script = f"sleep 0.5; {begin} && touch /run/fault; sleep {DURATION}; {end}"
+        self.cluster.on(node, "systemd-run --quiet sh -c " + shlex.quote(script.replace("$", "$$")))
+        time.sleep(DURATION + 5)
+        self.cluster.on(node, "test -e /run/fault")
 
     def wait(self) -> None:
-        """Waits until the fault is over."""
-        if self.thread:
-            self.thread.join()
+        """Waits until the fault is over. Fails if it did not happen."""
+        assert self.hitting, "the run has ended before its fault"
+        self.hitting.result()
