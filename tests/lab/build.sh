@@ -104,12 +104,15 @@ imgbase() { # the libraries for Go binaries, iptables and nft for kube-proxy, an
   rm -rf "$d"; mkdir -p "$d"/{etc,tmp,usr/bin,usr/sbin,usr/lib64,usr/lib/x86_64-linux-gnu,var/run,proc,sys,dev}; chmod 1777 "$d/tmp"
   ln -s usr/bin "$d/bin"; ln -s usr/sbin "$d/sbin"; ln -s usr/lib "$d/lib"; ln -s usr/lib64 "$d/lib64"
   echo 'root:x:0:0:root:/:/bin/sh' > "$d/etc/passwd"; echo 'root:x:0:' > "$d/etc/group"; echo 'hosts: files dns' > "$d/etc/nsswitch.conf"
-  cp -L "$r"/usr/sbin/{xtables-nft-multi,nft,conntrack} "$d/usr/sbin/"
+  cp -L "$r"/usr/sbin/{xtables-nft-multi,xtables-legacy-multi,nft,conntrack} "$d/usr/sbin/"
   cp -L "$r"/usr/bin/{dash,cat,ls,sleep,kmod} "$d/usr/bin/"; ln -s dash "$d/usr/bin/sh"
-  for f in iptables iptables-save iptables-restore ip6tables ip6tables-save ip6tables-restore ebtables; do ln -s xtables-nft-multi "$d/usr/sbin/$f"; done
+  for f in iptables iptables-save iptables-restore ip6tables ip6tables-save ip6tables-restore ebtables; do ln -s xtables "$d/usr/sbin/$f"; done
+  # User-mode Linux has /proc/exitcode, and only the older kind of iptables.
+  printf '#!/bin/sh\n[ -e /proc/exitcode ] && kind=legacy || kind=nft\nexec xtables-$kind-multi "${0##*/}" "$@"\n' > "$d/usr/sbin/xtables"
+  chmod 755 "$d/usr/sbin/xtables"
   ln -s ../bin/kmod "$d/usr/sbin/modprobe"
   cp -a "$r/usr/lib/x86_64-linux-gnu/xtables" "$d/usr/lib/x86_64-linux-gnu/"
-  for f in /lib64/ld-linux-x86-64.so.2 $(chroot "$r" ldd /usr/sbin/haproxy /usr/sbin/xtables-nft-multi /usr/sbin/nft /usr/sbin/conntrack /usr/bin/dash /usr/bin/ls /usr/bin/kmod $(cd "$r" && printf '/%s\n' usr/lib/x86_64-linux-gnu/xtables/*.so) 2>/dev/null | grep -o '=> /lib[^ ]*' | cut -c4- | sort -u) \
+  for f in /lib64/ld-linux-x86-64.so.2 $(chroot "$r" ldd /usr/sbin/haproxy /usr/sbin/xtables-{nft,legacy}-multi /usr/sbin/nft /usr/sbin/conntrack /usr/bin/dash /usr/bin/ls /usr/bin/kmod $(cd "$r" && printf '/%s\n' usr/lib/x86_64-linux-gnu/xtables/*.so) 2>/dev/null | grep -o '=> /lib[^ ]*' | cut -c4- | sort -u) \
     /lib/x86_64-linux-gnu/libresolv.so.2 /lib/x86_64-linux-gnu/libpthread.so.0 /lib/x86_64-linux-gnu/libdl.so.2 /lib/x86_64-linux-gnu/libnss_files.so.2 /lib/x86_64-linux-gnu/libnss_dns.so.2; do
     cp -L "$r$f" "$d/usr$f" 2>/dev/null || true
   done
@@ -156,6 +159,7 @@ t "debootstrap" base
 keys
 t "node root filesystem" rootfs
 for v in "${@#v}"; do
+  if [[ $v = *+k3s* ]]; then t "v$v" "$HERE/extras.sh" k3s "$v"; v=$K3S_IMAGES; fi
   t "v$v: programs" programs "$v"
   release "$v"
   t "v$v: packages" "$HERE/debs.sh" "$v"

@@ -5,6 +5,7 @@ set -euo pipefail
 . "$(dirname "$0")/env.sh"
 [ -e "$HERE/layouts/$LAYOUT.sh" ] || die "LAYOUT=$LAYOUT is no file of $HERE/layouts"
 [ -e "$LAB/ctd/.v$FROM" ] || "$HERE/build.sh" "$FROM"
+[ -z "$OWN_KERNEL" ] || "$HERE/extras.sh" kernel
 [ ! -e "$RUN" ] || die "cluster $CLUSTER is up already: run down.sh first"
 for n in $NODES $ETCDS; do [ ! -e "/run/netns/$P$n" ] || die "$n is a node of another cluster"; done
 mkdir -p "$RUN" "$LAB"/{nodes,op,log}
@@ -69,7 +70,7 @@ echo $! > "$RUN/haproxy.pid"
 
 # 3. the machines
 for n in $NODES $ETCDS; do rm -rf "${LAB:?}/nodes/$n"; "$HERE/net.sh" attach "$n"; "$HERE/node.sh" start "$n"; done
-for n in $NODES $ETCDS; do await 60 "$n: no ssh" on "$n" true 2> /dev/null; done
+for n in $NODES $ETCDS; do await 300 "$n: no ssh" on "$n" true 2> /dev/null; done
 say "machines up: $((SECONDS-t0)) s"
 
 # 4. Kubernetes. A layout installs it, and writes the kubeconfig ADMIN_CONF.
@@ -92,7 +93,7 @@ cni() { # cni NODE...: the pod network of these nodes, and the routes to it
   {"type": "portmap", "capabilities": {"portMappings": true}}]}
 E
     ip -n "${P}net" route replace "$c" via "$(node_ip "$n")"
-    for m in $NODES; do [ "$m" = "$n" ] || ip -n "$P$m" route replace "$c" via "$(node_ip "$n")"; done
+    for m in $NODES; do [ "$m" = "$n" ] || has_own_kernel "$m" || ip -n "$P$m" route replace "$c" via "$(node_ip "$n")"; done
   done
 }
 . "$HERE/layouts/$LAYOUT.sh"

@@ -17,7 +17,7 @@ class Cluster:
     def __init__(self, kup: Path, **settings: str) -> None:
         self.program = kup
         self.env = {**os.environ, **settings}
-        names = ["CPS", "WORKERS", "LB", "REPO", "LAB", "CLUSTER", "SSH_CONFIG", "ADMIN_CONF", "PROBE_STOP", "LAYOUT", "ETCDS"]
+        names = ["CPS", "WORKERS", "LB", "REPO", "LAB", "CLUSTER", "SSH_CONFIG", "ADMIN_CONF", "PROBE_STOP", "LAYOUT", "ETCDS", "CONTAINERD"]
         line = f'. {HERE}/env.sh; printf "%s\\n" ' + " ".join(f'"${name}"' for name in names)
         self.vars = dict(zip(names, self.call("bash", "-c", line).splitlines()))
         self.planes, self.workers = self.vars["CPS"].split(), self.vars["WORKERS"].split()
@@ -75,7 +75,7 @@ class Probes:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.created, self.stop = cluster, [], threading.Event()
         Path(cluster.vars["PROBE_STOP"]).unlink(missing_ok=True)
-        self.web = subprocess.Popen([HERE / "probe.sh", "web", "10000"], env=cluster.env, stdout=subprocess.PIPE)
+        self.web = subprocess.Popen([HERE / "probe.sh", "web", "10000", cluster.folder / "web.json"], env=cluster.env, stdout=subprocess.PIPE)
         self.writer = threading.Thread(target=self.write, daemon=True)
         self.writer.start()
 

@@ -1,9 +1,12 @@
 """The rows of the matrix. Each one runs playbooks on a new cluster, and checks their results with kubectl."""
 
+import datetime
 import json
+import re
 import time
+from pathlib import Path
 
-from cluster import Cluster
+from cluster import HERE, Cluster
 from faults import Fault
 
 PAUSED, KILLED = 3, -9
@@ -53,9 +56,14 @@ class Trial:
         assert code == 0, f"{playbook} ends with {code}"
         self.passed.append(playbook)
 
+    def reboot(self) -> None:
+        boots = self.boots()
+        self.run("std/node-reboot", always="true")
+        assert not boots & self.boots(), "a node did not reboot"
+
     def upgrade(self, playbook: str, **parameters: str) -> None:
         # From v1.35 on, kubeadm refuses cgroups v1.
-        if int(self.new.split(".")[1]) >= 35 and "cgroups v1" in self.cluster.systems():
+        if int(self.new.split(".")[1]) >= 35 and "kubeadm" in playbook and "cgroups v1" in self.cluster.systems():
             parameters["ignore_preflight_errors"] = "SystemVerification"
         self.run(playbook, target=self.new, **parameters)
         self.expect(self.new)
@@ -79,6 +87,16 @@ def hop(trial: Trial) -> None:
 
 def hops(trial: Trial) -> None:
     """std/kubeadm-hops over several minor versions, which must all be built"""
+    # On the way, kup takes the newest patches of its table. So it gets a table with those that the lab has.
+    cluster, name = trial.cluster, "versions.toml"
+    cluster.call(cluster.program, "tables", "--write", cluster.folder / "built-in")
+    table = re.sub('known_until = ".*"', f'known_until = "{datetime.date.today()}"', (cluster.folder / "built-in" / name).read_text())
+    for minor in range(int(trial.old.split(".")[1]) + 1, int(trial.new.split(".")[1])):
+        patch = max(int(path.suffix[1:]) for path in Path(cluster.vars["LAB"], "ctd").glob(f".v1.{minor}.*"))
+        table = re.sub(rf'(minor = "v1.{minor}"\n.*?newest = )\d+', rf"\g<1>{patch}", table, count=1, flags=re.S)
+    (cluster.folder / "tables").mkdir()
+    (cluster.folder / "tables" / name).write_text(table)
+    cluster.env["KUP_TABLES"] = str(cluster.folder / "tables")
     trial.upgrade("std/kubeadm-hops")
 
 
@@ -102,12 +120,28 @@ def etcd(trial: Trial) -> None:
     trial.run("std/os-patch")
 
 
+def k3s(trial: Trial) -> None:
+    """with LAYOUT=k3s: std/k3s from 1.35.0+k3s1 to 1.35.1+k3s1"""
+    trial.upgrade("std/k3s", **{"from": "http://pkgs.k8s.lab/k3s"})
+
+
+def containerd(trial: Trial) -> None:
+    """containerd 2 on all nodes, and a reboot of all nodes"""
+    cluster, release = trial.cluster, trial.cluster.vars["CONTAINERD"]
+    cluster.call(HERE / "extras.sh", "containerd")
+    source = "deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] http://pkgs.k8s.lab/containerd/ /"
+    for node in cluster.planes + cluster.workers:
+        cluster.on(node, "cat > /etc/apt/sources.list.d/containerd.list && apt-get update", text=source)
+    trial.run("std/containerd", release=release, package="containerd", soak="10s")
+    runtimes = {node["status"]["nodeInfo"]["containerRuntimeVersion"] for node in cluster.nodes()}
+    assert runtimes == {"containerd://" + release}, f"the nodes have {runtimes}"
+    trial.reboot()
+
+
 def nodes(trial: Trial) -> None:
     """a reboot of all nodes, a new machine for a worker, and a new key for the Secrets"""
     cluster, worker = trial.cluster, trial.cluster.workers[-1]
-    boots = trial.boots()
-    trial.run("std/node-reboot", always="true")
-    assert not boots & trial.boots(), "a node did not reboot"
+    trial.reboot()
 
     uid = ["get", "node", worker, "-o", "jsonpath={.metadata.uid}"]
     before = cluster.kubectl(*uid)
@@ -142,4 +176,4 @@ def rotate_key(trial: Trial) -> None:
     assert "k8s:enc:aescbc:v1:new:" in stored, "the Secret does not have the new key"
 
 
-ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, nodes]}
+ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, k3s, containerd, nodes]}
