@@ -28,12 +28,15 @@ kernel() {
 
 # The Go module proxy has one commit of k3s. So all versions have the same code, and only report another version.
 k3s() {
-  local module=github.com/k3s-io/k3s out=$LAB/repo/k3s/v$1 link package
+  local module=github.com/k3s-io/k3s out=$LAB/repo/k3s/v$1 link package source
+  source=$module@v1.35.1-0.20260211145931-c5b158798933
   [ ! -e "$out/sha256sum-amd64.txt" ] || return 0
   link="-X $module/pkg/version.Version=v$1 -X $module/pkg/version.UpstreamGolang=$(go env GOVERSION)"
   for package in component-base client-go/pkg; do link+=" -X k8s.io/$package/version.gitVersion=v$1"; done
   GOFLAGS=-tags=ctrd,no_stage,no_cri_dockerd,providerless LINK=$link \
-    "$HERE/go.sh" module "$out/k3s" ./cmd/server "$module@v1.35.1-0.20260211145931-c5b158798933"
+    "$HERE/go.sh" module "$out/k3s" ./cmd/server "$source"
+  # A release has the rights of its controllers built in.
+  cat "$(go env GOMODCACHE)/$source"/manifests/ccm.yaml <(echo ---) "$(go env GOMODCACHE)/$source"/manifests/rolebindings.yaml > "$out/rights.yaml"
   ( cd "$out" && sha256sum k3s > sha256sum-amd64.txt )
 }
 

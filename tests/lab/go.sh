@@ -63,6 +63,8 @@ module)
   mkdir -p "$(dirname "$out")"
   # These plugins of CoreDNS take most of its time to build, and a cluster does not use them.
   [ ! -e core/plugin/zplugin.go ] || sed -i -E '/plugin\/(azure|clouddns|etcd|nomad|route53|trace)"/d' core/plugin/zplugin.go
+  # A release of k3s has a launcher around this program, which removes the first word of `k3s kubectl`.
+  [ ! -e pkg/cli/kubectl/kubectl.go ] || sed -i 's/^import (/& "os"/; s/kubectl.Main()/os.Args = os.Args[1:]; &/' pkg/cli/kubectl/kubectl.go
   build -mod=mod -ldflags "-s -w ${LINK:-}" -o "$out.tmp" "$pkg"
   mv "$out.tmp" "$out"
   ;;

@@ -20,6 +20,7 @@ S
 }
 
 server() {
+  put "$1" /var/lib/rancher/k3s/server/manifests/rights.yaml < "$LAB/repo/k3s/v$FROM/rights.yaml"
   k3s "$1" k3s server <<S
 $([ "$1" = "$first" ] && echo "cluster-init: true" || echo "server: https://$API:6443")
 tls-san: [$API, $LB]
