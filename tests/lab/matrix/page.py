@@ -18,21 +18,28 @@ def minor(version: str) -> int:
     return int(version.split(".")[1])
 
 
+def systems_of(results: list[dict], of_each_row: bool) -> str:
+    """Returns the cgroups and the runtimes of these runs, or else their other systems."""
+    found = {system for result in results for system in result["systems"]}
+    return ", ".join(sorted(system for system in found if system.startswith(("cgroups", "containerd")) == of_each_row))
+
+
 def upgrades(passed: list[dict]) -> list[str]:
     """Returns a table with each kind of upgrade that has passed, and each hop of kubeadm that has not."""
-    rows = {}
+    rows, runs = {}, collections.defaultdict(list)
     for result in passed:
         if result["from"] != result["to"]:
             command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
+            runs[key].append(result)
             if key not in rows or "fault" not in result:
                 rows[key] = f"yes: `{command}`"
     for old in range(32, 37):
         rows.setdefault((0, old, old + 1), "no")
-    lines = ["| cluster | upgrade | proven, with this command of `tests/lab` |", "| --- | --- | --- |"]
+    lines = ["| cluster | upgrade | nodes | proven, with this command of `tests/lab` |", "| --- | --- | --- | --- |"]
     for (layout, old, new), proof in sorted(rows.items()):
         upgrade = f"a patch of v1.{old}" if old == new else f"v1.{old} to v1.{new}"
-        lines.append(f"| {list(LAYOUTS.values())[layout]} | {upgrade} | {proof} |")
+        lines.append(f"| {list(LAYOUTS.values())[layout]} | {upgrade} | {systems_of(runs[layout, old, new], True)} | {proof} |")
     return lines
 
 
@@ -60,9 +67,8 @@ def numbers(results: list[dict]) -> str:
 
 def measured(results: list[dict]) -> str:
     passed = [result for result in results if result["passed"]]
-    systems = sorted({system for result in passed for system in result["systems"]}, key=str.lower)
     playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
-    lines = [f"kup is proven on real clusters with {', '.join(systems)}, for these upgrades:", "", *upgrades(passed), ""]
+    lines = [f"kup is proven on real clusters with {systems_of(passed, False)}, for these upgrades:", "", *upgrades(passed), ""]
     lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", "", numbers(results), ""]
     return "\n".join(lines)
 
