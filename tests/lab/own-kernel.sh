@@ -23,7 +23,7 @@ mount --bind /run/cpuinfo /proc/cpuinfo
 S
   printf '[Unit]\nBefore=ssh.service containerd.service kubelet.service\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -e /etc/network/start\n' \
     > "$R/etc/systemd/system/network.service"
-  ln -s ../network.service "$R/etc/systemd/system/multi-user.target.wants/"
+  ln -sf ../network.service "$R/etc/systemd/system/multi-user.target.wants/"
   truncate -s 16G "$D/machine.new"
   mkfs.ext4 -q -m 0 -d "$R" "$D/machine.new"
   mv "$D/machine.new" "$D/machine.img"

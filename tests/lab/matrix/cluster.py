@@ -43,7 +43,7 @@ class Cluster:
         return self.call(HERE / "op", "kubectl", *words, text=text)
 
     def on(self, node: str, line: str, text: str = "", check: bool = True) -> str:
-        """Runs a command line on a node, without ssh."""
+        """Runs a command line on a node. Only a node with its own kernel needs ssh for this."""
         return self.call(HERE / "node.sh", "shell", node, "bash", "-c", line, text=text, check=check)
 
     def nodes(self) -> list[dict]:

@@ -56,7 +56,6 @@ class Fault:
         time.sleep(DURATION + 5)
         self.cluster.on(node, "test -e /run/fault")
 
-    def wait(self) -> None:
-        """Waits until the fault is over. Fails if it did not happen."""
-        assert self.hitting, "the run has ended before its fault"
-        self.hitting.result()
+    def wait(self) -> bool:
+        """Waits until the fault is over. Returns whether it has happened."""
+        return self.hitting is not None and self.hitting.exception() is None

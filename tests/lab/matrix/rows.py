@@ -3,6 +3,7 @@
 import datetime
 import json
 import re
+import sys
 import time
 from pathlib import Path
 
@@ -92,7 +93,8 @@ def hops(trial: Trial) -> None:
     cluster.call(cluster.program, "tables", "--write", cluster.folder / "built-in")
     table = re.sub('known_until = ".*"', f'known_until = "{datetime.date.today()}"', (cluster.folder / "built-in" / name).read_text())
     for minor in range(int(trial.old.split(".")[1]) + 1, int(trial.new.split(".")[1])):
-        patch = max(int(path.suffix[1:]) for path in Path(cluster.vars["LAB"], "ctd").glob(f".v1.{minor}.*"))
+        built = [int(path.suffix[1:]) for path in Path(cluster.vars["LAB"], "ctd").glob(f".v1.{minor}.*")]
+        patch = max(built) if built else sys.exit(f"no patch of v1.{minor} is built: run build.sh for one")
         table = re.sub(rf'(minor = "v1.{minor}"\n.*?newest = )\d+', rf"\g<1>{patch}", table, count=1, flags=re.S)
     (cluster.folder / "tables").mkdir()
     (cluster.folder / "tables" / name).write_text(table)
