@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn playbooks_that_never_ran_on_a_real_cluster_are_experimental() {
+    fn playbooks_without_proof_on_a_real_cluster_are_experimental() {
         let experimental =
             all().filter(|playbook| status(playbook.text).is_some_and(|s| s.starts_with("experimental. ")));
         let names: Vec<&str> = experimental.map(|playbook| playbook.name).collect();

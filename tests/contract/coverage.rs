@@ -44,7 +44,7 @@ const JOBS: &[&[Job]] = &[
     &[("rollback-control-plane", &[("to", "v1.33.12"), ("snapshots", "HERE")])],
 ];
 
-/// Modules for clusters that were not set up by kubeadm, and for Windows workers. The test lab has none of them.
+/// Modules for clusters that were not set up by kubeadm, and for Windows workers. The cluster of the contract has none of them.
 const ELSEWHERE: [&str; 7] =
     ["std/aks", "std/binaries", "std/eks", "std/gke", "std/k3s", "std/rke2", "std/windows"];
 
