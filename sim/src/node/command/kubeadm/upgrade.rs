@@ -40,6 +40,7 @@ pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
 
 async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
     run.say("[upgrade/preflight] Running preflight checks");
+    verify_system(run)?;
     run.say("[upgrade] Running cluster health checks");
     cluster_health(run, PREFLIGHT)?;
     run.process.busy(2000, 4000).await?;
@@ -64,6 +65,7 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
 pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
     let to = run.configured().await?;
     run.say("[upgrade/preflight] Running pre-flight checks");
+    verify_system(run)?;
     let (minor, own) = (to.minor, run.version.minor);
     if minor > own {
         return Err(fail_in_phase("preflight", text!("kubeadm.higher_minor", to, minor, own)));
@@ -90,6 +92,16 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
         run.say("[upgrade/addon] Skipping the addon/kube-proxy phase. Not a control plane node.");
     }
     run.say(text!("kubeadm.node_upgraded"));
+    Ok(())
+}
+
+/// From v1.35 on, kubeadm refuses a node with cgroups v1.
+fn verify_system(run: &Run<'_>) -> Result<(), Output> {
+    const CHECK: &str = "SystemVerification";
+    let is_old = run.process.on(|n| n.files.text("/proc/self/cgroup").is_some_and(|t| !t.starts_with("0::")));
+    if is_old && run.version.minor >= 35 && !run.options.ignores(CHECK) {
+        return Err(preflight(CHECK, text!("kubeadm.old_cgroups")));
+    }
     Ok(())
 }
 
