@@ -2,10 +2,11 @@
 //! both, in the same order, from before an upgrade until after it. Then the answers are compared: the exit
 //! codes, the structure of JSON, and the words except times, numbers and addresses.
 //!
-//! The lab (`tests/lab`) uses a real cluster each time. `answers.json` contains its last recorded answers
+//! The lab (`tests/lab`) uses a real cluster each time. For each hop, a file contains its last recorded answers
 //! (`KUP_RECORD=1`), so every test run can compare the simulator with them.
 
 mod coverage;
+pub(crate) mod hop;
 mod members;
 mod perform;
 
@@ -17,6 +18,8 @@ use dsl::value::Value as Given;
 use runtime::port::{Command, Output, Ports, Shell};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+
+use hop::Hop;
 
 /// The parts of two answers that must be equal, in addition to the exit code.
 #[derive(Clone, Copy)]
@@ -191,10 +194,12 @@ fn before() -> Vec<Case> {
     ]
 }
 
-/// Returns the commands with which stdlib upgrades a node.
-fn upgrade(node: &'static str, first: bool) -> Vec<Entry> {
+/// Returns the commands with which stdlib upgrades a node. `ignored` is an option without which kubeadm refuses the node.
+fn upgrade(node: &'static str, first: bool, ignored: &str) -> Vec<Entry> {
     use Comparison::{Lines, Words};
     let on = |line: &str, alike| Entry::Command(case(node, line, alike));
+    let kubeadm = if first { "kubeadm upgrade apply v1.34.4 --yes" } else { "kubeadm upgrade node" };
+    let accepted = &format!("{kubeadm} {ignored}");
     let mut entries = vec![
         Entry::Switch(node),
         on(UPDATE, Words(&["Reading package lists..."])),
@@ -207,21 +212,24 @@ fn upgrade(node: &'static str, first: bool) -> Vec<Entry> {
         on("apt-mark hold kubeadm", Lines),
         on("kubeadm version -o short", Lines),
     ];
+    if !ignored.is_empty() {
+        entries.push(on(kubeadm, Words(&["[ERROR SystemVerification]: cgroups v1 support is deprecated"])));
+    }
     if first {
-        entries.push(on("kubeadm upgrade plan v1.34.4 -o json", Comparison::Json));
+        entries.push(on(&format!("kubeadm upgrade plan v1.34.4 -o json {ignored}"), Comparison::Json));
         entries.push(on(
-            "kubeadm upgrade apply v1.34.4 --yes",
+            accepted,
             Words(&["[upgrade] SUCCESS! A control plane node of your cluster was upgraded to \"v1.34.4\"."]),
         ));
         // kubeadm starts with a Job that must finish within 15 s, but the components that run it have just restarted.
         entries.push(Entry::Settle);
         entries.push(on(
-            "kubeadm upgrade apply v1.34.4 --yes",
+            accepted,
             Words(&["Current and new manifests of kube-apiserver are equal, skipping upgrade"]),
         ));
     } else {
         entries.push(on(
-            "kubeadm upgrade node",
+            accepted,
             Words(&["The kubelet configuration for this node was successfully upgraded!"]),
         ));
     }
@@ -289,7 +297,7 @@ fn files() -> tempfile::TempDir {
 }
 
 /// Returns all entries of the contract, in order.
-pub(crate) fn entries() -> Vec<Entry> {
+fn entries() -> Vec<Entry> {
     let mut entries = Vec::new();
     entries.extend(before().into_iter().map(Entry::Command));
     entries.push(Entry::Perform(CHECKS));
@@ -310,34 +318,27 @@ pub(crate) fn entries() -> Vec<Entry> {
     entries.push(Entry::Settle);
     entries.push(Entry::Perform(REJOIN));
     entries.push(Entry::Settle);
-    entries.extend(upgrade("cp1", true));
+    entries.extend(upgrade("cp1", true, ""));
     entries.push(Entry::Settle);
     entries.extend(patches());
-    entries.extend(upgrade("w1", false));
+    entries.extend(upgrade("w1", false, ""));
     entries.push(Entry::Settle);
     entries.extend(requests().into_iter().map(Entry::Request));
     entries
 }
 
-/// Runs the contract on a simulated cluster.
-pub(crate) fn simulated(entries: &[Entry]) -> Vec<Answer> {
-    sim::runtime().block_on(async {
-        let shape = sim::Shape::parse("1+1@v1.33.13").expect("a shape");
-        answers(&sim::Cluster::start(shape, 1, Vec::new()).ports(), entries).await
-    })
-}
-
 /// Compares the answers of the simulator with the real ones.
-pub(crate) fn compare(entries: &[Entry], real: &[Answer], simulated: &[Answer]) {
+pub(crate) fn compare(hop: &Hop, real: &[Answer]) {
+    let (entries, simulated) = ((hop.entries)(), hop.simulated());
     assert_eq!(
         real.len(),
         entries.len(),
         "the contract has changed since the answers were recorded: record them again"
     );
     let mut differences = Vec::new();
-    for ((entry, real), simulated) in entries.iter().zip(real).zip(simulated) {
-        if let Err(why) = entry.compare(real, simulated) {
-            differences.push(format!("{}\n  {why}", entry.name()));
+    for ((entry, real), simulated) in entries.iter().zip(real).zip(&simulated) {
+        if let Err(why) = entry.compare(hop, real, simulated) {
+            differences.push(format!("{}\n  {why}", hop.spell(&entry.name())));
         }
     }
     eprintln!("{} entries, {} answers differ", entries.len(), differences.len());
@@ -392,7 +393,7 @@ impl Entry {
         }
     }
 
-    fn compare(&self, real: &Answer, simulated: &Answer) -> Result<(), String> {
+    fn compare(&self, hop: &Hop, real: &Answer, simulated: &Answer) -> Result<(), String> {
         if real.code == UNRECORDED {
             return self.expected(simulated);
         }
@@ -417,9 +418,9 @@ impl Entry {
             Comparison::Code => Ok(()),
             Comparison::Lines => same("lines", lines(&real.text), lines(&simulated.text)),
             Comparison::Words(words) => {
-                for word in words {
+                for word in words.iter().map(|word| hop.spell(word)) {
                     for (who, answer) in [("real", real), ("simulated", simulated)] {
-                        if !answer.text.contains(word) {
+                        if !answer.text.contains(&word) {
                             return Err(format!("`{word}` is not in the {who} answer:\n{}", answer.text));
                         }
                     }
@@ -588,10 +589,10 @@ fn evictions() -> Vec<Request> {
     ]
 }
 
-pub(crate) async fn answers(ports: &Ports, entries: &[Entry]) -> Vec<Answer> {
+pub(crate) async fn answers(ports: &Ports, hop: &Hop) -> Vec<Answer> {
     let mut out = Vec::new();
     let (mut etcd, mut repository) = (String::new(), String::new());
-    for entry in entries {
+    for entry in &(hop.entries)() {
         out.push(match entry {
             Entry::Command(case) if case.argv[0] == "sleep" => {
                 ports.clock.sleep(Duration::from_secs(1)).await;
@@ -602,7 +603,8 @@ pub(crate) async fn answers(ports: &Ports, entries: &[Entry]) -> Vec<Answer> {
                 if repository.is_empty() {
                     repository = base(&*shell).await;
                 }
-                let argv = case.argv.iter().map(|w| w.replace("REPOSITORY", &repository)).collect();
+                let argv =
+                    case.argv.iter().map(|w| hop.spell(w).replace("REPOSITORY", &repository)).collect();
                 run(shell, argv, case.root).await
             }
             Entry::Etcd(case) => {
@@ -623,9 +625,9 @@ pub(crate) async fn answers(ports: &Ports, entries: &[Entry]) -> Vec<Answer> {
                 let text = written.as_ref().err().map(ToString::to_string).unwrap_or_default();
                 Answer { code: if written.is_ok() { 0 } else { -1 }, text }
             }
-            Entry::Switch(node) => switch(ports.shells.on(node)).await,
+            Entry::Switch(node) => switch(ports.shells.on(node), hop).await,
             Entry::Settle => settle(ports).await,
-            Entry::Perform(text) => performed(ports, text).await,
+            Entry::Perform(text) => performed(ports, &hop.spell(text)).await,
             Entry::Request(request) => send(ports, request).await,
         });
     }
@@ -697,11 +699,11 @@ async fn base(shell: &dyn Shell) -> String {
     url.split("/v1.").next().unwrap_or("").to_string()
 }
 
-async fn switch(shell: Arc<dyn Shell>) -> Answer {
+async fn switch(shell: Arc<dyn Shell>, hop: &Hop) -> Answer {
     let done = async {
         let old = shell.read(LIST).await.map_err(|e| e.to_string())?.ok_or("no such file")?;
         let old = String::from_utf8_lossy(&old).into_owned();
-        let new = old.replace("/v1.33/", "/v1.34/");
+        let new = old.replace(&hop.spell("/v1.33/"), &hop.spell("/v1.34/"));
         shell.write(LIST, new.as_bytes(), 0o644).await.map_err(|e| e.to_string())?;
         Ok::<String, String>(old)
     };
@@ -742,11 +744,4 @@ async fn send(ports: &Ports, request: &Request) -> Answer {
         }
     }
     Answer { code: -1, text: "no answer".into() }
-}
-
-#[test]
-fn the_simulator_answers_like_the_recorded_real_cluster() {
-    let real: Vec<Answer> = serde_json::from_str(include_str!("answers.json")).expect("recorded answers");
-    let entries = entries();
-    compare(&entries, &real, &simulated(&entries));
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh: creates a real cluster on this machine, compares the simulator with it, and upgrades it with faults.
-# An hour on two cores, and 20 minutes more with an empty Go cache.
+# An hour on two cores, and an hour more to build its four versions of Kubernetes.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 tests/lab/check-requirements.sh

@@ -13,11 +13,17 @@ pub(crate) struct Lab {
 impl Lab {
     /// Starts a new cluster with these nodes, such as `cp1 cp2 cp3` and `w1 w2`.
     pub(crate) fn up(control_planes: &str, workers: &str) -> Lab {
+        Lab::with_versions(control_planes, workers, &[])
+    }
+
+    /// The same, with other values for `FROM` and `TO` of `env.sh`. Builds these versions if they are missing.
+    pub(crate) fn with_versions(control_planes: &str, workers: &str, versions: &[(&str, &str)]) -> Lab {
         let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab");
         let lab = Lab { here, folder: tempfile::tempdir().expect("a folder") };
         lab.script("down.sh", &[]);
-        let up =
-            Command::new(lab.here.join("up.sh")).env("CPS", control_planes).env("WORKERS", workers).status();
+        lab.script("build.sh", &versions.iter().map(|(_, version)| *version).collect::<Vec<_>>());
+        let settings = [&[("CPS", control_planes), ("WORKERS", workers)], versions].concat();
+        let up = Command::new(lab.here.join("up.sh")).envs(settings).status();
         assert!(up.is_ok_and(|s| s.success()), "the lab does not come up; its logs are in $LAB/log");
         lab
     }
