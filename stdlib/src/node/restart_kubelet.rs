@@ -183,6 +183,10 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
     }
     // The counter of systemd starts at 0 again if a user restarts the unit.
     let loops = unit.restarts.saturating_sub(base);
+    // After `systemctl restart --no-block`, the old process ends first. Its journal says nothing about the new one.
+    if loops == 0 && unit.state.starts_with("deactivating") {
+        return Ok(Some(format!("waiting for {name} of {} to stop", host.name).into()));
+    }
     if !active || loops > 0 {
         let looping = format!("the {name} of {} does not stay up: {}", host.name, unit.state);
         let failure = systemd::with_journal(host, Failure::transient(looping.clone()), name).await;
@@ -391,6 +395,16 @@ mod tests {
         "systemctl show kubelet -p ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestamp";
     const RUNS: &str = "ActiveState=active\nSubState=running\nNRestarts=0\nExecMainStatus=0\n";
     const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n1";
+
+    #[tokio::test]
+    async fn an_old_process_that_ends_is_no_crash() {
+        let bench = Bench::default()
+            .ends("systemctl is-active kubelet", 3, "deactivating\n", "")
+            .says(SHOW, "ActiveState=deactivating\nSubState=stop-sigterm\nNRestarts=0\n");
+        let cx = bench.step(&[]);
+        let problem = waits_for(&cx, &Host::of(&cx).unwrap(), &Value::None, KUBELET).await.unwrap();
+        assert_eq!(problem.as_deref(), Some("waiting for kubelet of n1 to stop"));
+    }
 
     fn node() -> Bench {
         let bench = Bench::default()

@@ -3,7 +3,7 @@
 use dsl::value::Version;
 use engine::inventory::Node;
 
-use crate::host::binary;
+use crate::host::{binary, failure};
 use crate::verb::*;
 
 pub(crate) mod embedded_etcd;
@@ -103,7 +103,10 @@ impl Distribution {
         let argv = kubectl.iter().copied().chain(["get", "--raw", "/readyz"]);
         match host.shell.run(&Command::read(argv).as_root()).await {
             Ok(output) if output.ok() => None,
-            Ok(_) => Some(format!("the apiserver of {} is not ready", host.name).into()),
+            Ok(output) => {
+                let reason = Reason::from(format!("the apiserver of {} is not ready", host.name));
+                Some(reason.because(failure::tail(&output.stderr).lines().last().unwrap_or_default()))
+            }
             Err(_) => Some(host.no_answer()),
         }
     }
@@ -142,6 +145,13 @@ mod tests {
         };
         assert_eq!([unit(true, true), unit(true, false), unit(false, true)], ["rke2-server"; 3]);
         assert_eq!(unit(false, false), "rke2-agent");
+    }
+
+    #[tokio::test]
+    async fn names_why_a_server_is_not_ready() {
+        let bench = Bench::default().ends("k3s kubectl get --raw /readyz", 1, "", "error: no kubeconfig\n");
+        let reason = K3S.unready(&Host::of(&bench.step(&[])).unwrap(), "k3s").await;
+        assert_eq!(reason.unwrap().parts(), ["the apiserver of n1 is not ready", "error: no kubeconfig"]);
     }
 
     #[tokio::test]
