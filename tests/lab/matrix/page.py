@@ -54,9 +54,11 @@ def numbers(results: list[dict]) -> str:
     failed, paused = len(runs) - total("passed"), sum(bool(run["pauses"]) for run in runs)
     text = f"The matrix has counted {len(runs)} real upgrades by a minor version, {faults.total()} of them with a fault at a random moment{kinds}. "
     text += f"{failed} failed, and {paused} needed a person for `kup resume`. "
-    for with_fault, words in [(False, "Without a fault"), (True, "With a fault")]:
+    plain, faulty, slow = "Without a fault", "With a fault", "With a slow worker, whose kernel runs as a program"
+    kind = lambda run: faulty if "fault" in run else slow if "OWN_KERNEL" in run["command"] else plain
+    for words in [plain, faulty, slow]:
         # The drain of the only worker stops every service.
-        served = [run for run in runs if ("fault" in run) == with_fault and not run["nodes"].endswith("+1")]
+        served = [run for run in runs if kind(run) == words and not run["nodes"].endswith("+1")]
         requests, unanswered = (sum(run.get(key, 0) for run in served) for key in ("requests", "failed_requests"))
         text += f"{words}, {unanswered:,} of {requests:,} requests to a web service on several workers failed. " if served else ""
     text += f"Of {total('objects'):,} objects that were written during the upgrades, {total('lost_objects')} were lost."
