@@ -39,9 +39,8 @@ if ! ip link show br0 > /dev/null 2>&1; then
 fi
 mount -t proc proc /proc
 mount -t tmpfs -o size=3G tmpfs /dev/shm
-# For a reboot, this kernel runs the program that has its name, but keeps its tap device. So this program only ends, with
-# the code for which node.sh starts the node again.
-printf '#!/bin/sh\nexit 129\n' > /dev/shm/reboot; chmod 755 /dev/shm/reboot
+# For a reboot, this kernel runs the program that has its name, and sometimes it crashes before that. In both cases, the
+# code 129 lets node.sh start the node again.
 # It must not have the process ID 1, because it sends signals to itself.
-( exec -a /dev/shm/reboot "$LAB/uml/usr/bin/linux.uml" mem=2500M "ubd0=$D/machine.img" root=/dev/ubda rw uml_dir=/dev/shm con=null \
-  con0=null,fd:1 "vec0:transport=tap,ifname=tap0,mac=02:00:00:00:00:2${1#w}" systemd.unified_cgroup_hierarchy=1 ) < /dev/null || exit
+( exec -a /bin/false "$LAB/uml/usr/bin/linux.uml" mem=2500M "ubd0=$D/machine.img" root=/dev/ubda rw uml_dir=/dev/shm con=null \
+  con0=null,fd:1 "vec0:transport=tap,ifname=tap0,mac=02:00:00:00:00:2${1#w}" systemd.unified_cgroup_hierarchy=1 ) < /dev/null || exit 129
