@@ -58,4 +58,7 @@ class Fault:
 
     def wait(self) -> bool:
         """Waits until the fault is over. Returns whether it has happened."""
-        return self.hitting is not None and self.hitting.exception() is None
+        return self.problem() is None
+
+    def problem(self) -> object:
+        return self.hitting.exception() if self.hitting else "the run has ended before it"
