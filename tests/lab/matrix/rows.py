@@ -57,11 +57,6 @@ class Trial:
         assert code == 0, f"{playbook} ends with {code}"
         self.passed.append(playbook)
 
-    def reboot(self) -> None:
-        boots = self.boots()
-        self.run("std/node-reboot", always="true")
-        assert not boots & self.boots(), "a node did not reboot"
-
     def upgrade(self, playbook: str, **parameters: str) -> None:
         # From v1.35 on, kubeadm refuses cgroups v1.
         if int(self.new.split(".")[1]) >= 35 and "kubeadm" in playbook and "cgroups v1" in self.cluster.systems():
@@ -127,6 +122,13 @@ def k3s(trial: Trial) -> None:
     trial.upgrade("std/k3s", **{"from": "http://pkgs.k8s.lab/k3s"})
 
 
+def reboot(trial: Trial) -> None:
+    """a reboot of all nodes"""
+    boots = trial.boots()
+    trial.run("std/node-reboot", always="true")
+    assert not boots & trial.boots(), "a node did not reboot"
+
+
 def containerd(trial: Trial) -> None:
     """containerd 2 on all nodes, and a reboot of all nodes"""
     cluster, release = trial.cluster, trial.cluster.vars["CONTAINERD"]
@@ -137,13 +139,13 @@ def containerd(trial: Trial) -> None:
     trial.run("std/containerd", release=release, package="containerd", soak="10s")
     runtimes = {node["status"]["nodeInfo"]["containerRuntimeVersion"] for node in cluster.nodes()}
     assert runtimes == {"containerd://" + release}, f"the nodes have {runtimes}"
-    trial.reboot()
+    reboot(trial)
 
 
 def nodes(trial: Trial) -> None:
     """a reboot of all nodes, a new machine for a worker, and a new key for the Secrets"""
     cluster, worker = trial.cluster, trial.cluster.workers[-1]
-    trial.reboot()
+    reboot(trial)
 
     uid = ["get", "node", worker, "-o", "jsonpath={.metadata.uid}"]
     before = cluster.kubectl(*uid)
@@ -178,4 +180,4 @@ def rotate_key(trial: Trial) -> None:
     assert "k8s:enc:aescbc:v1:new:" in stored, "the Secret does not have the new key"
 
 
-ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, k3s, containerd, nodes]}
+ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, k3s, reboot, containerd, nodes]}
