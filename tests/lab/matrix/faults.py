@@ -20,8 +20,8 @@ class Fault:
         dice = random.Random(seed)
         self.cluster, self.kind = cluster, KINDS[seed % len(KINDS)]
         self.nodes = cluster.planes + cluster.workers
-        # An upgrade begins work in at least five steps on each node.
-        self.steps_left, self.delay = dice.randint(1, 5 * len(self.nodes)), dice.uniform(0, 5)
+        # An upgrade begins work in at least six steps on each node.
+        self.steps_left, self.delay = dice.randint(1, 6 * len(self.nodes)), dice.uniform(0, 5)
         self.step, self.hitting = None, None
 
     def see(self, event: dict, kup: subprocess.Popen) -> None:
