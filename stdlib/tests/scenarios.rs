@@ -214,6 +214,19 @@ fn undo_restores_the_old_version_of_a_worker() {
 }
 
 #[test]
+fn an_installation_that_was_undone_can_be_repeated() {
+    simulate("1+1@v1.33.13", &[], |mut scenario| async move {
+        let kubeadm = packages(&["kubeadm"]);
+        let minor = [("minor", Value::Minor("v1.34".parse().unwrap()))];
+        scenario.run("package repository", "cp1", &minor).await.unwrap();
+        let before = scenario.run("install", "cp1", &kubeadm).await.unwrap().unwrap();
+        let cx = scenario.context("install", "cp1", &kubeadm, 1);
+        scenario.actions.get("install").unwrap().undo(&cx, &before).await.unwrap();
+        assert_eq!(scenario.run("install", "cp1", &kubeadm).await, Ok(Some(before)));
+    });
+}
+
+#[test]
 fn runs_a_command_and_a_script_once() {
     simulate("1+1@v1.33.13", &[], |mut scenario| async move {
         let here = scenario.ports.shells.here();

@@ -8,7 +8,7 @@ use runtime::port::Output;
 
 use crate::host::FOLDER;
 use crate::host::background::{self, Unit};
-use crate::node::{package_repository, restart_kubelet};
+use crate::node::restart_kubelet;
 use crate::packages::{Hold, InstallMode, Package, Packages, checked_name, kubernetes};
 use crate::verb::*;
 
@@ -108,7 +108,7 @@ impl Action for Install {
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
         let host = Host::of(cx)?;
-        let packages = Packages::of(&host).await?;
+        let mut packages = Packages::of(&host).await?;
         let old = from_value(before.get("packages"));
         let held = read_texts(before.get("held"));
         let names: Vec<String> = old.iter().map(|package| package.name.clone()).collect();
@@ -121,11 +121,12 @@ impl Action for Install {
             hold_again(cx, &host, &packages, &held).await?;
         } else {
             let available = packages.available(&names).await?;
+            // Each minor release has a separate repository. The node's file stays, because the next attempt needs it.
             if !old.iter().all(|package| available.contains(package))
                 && let Some(version) = old.first().and_then(|package| kubernetes(&package.version))
+                && !packages.use_other(version.minor(), None).await?
             {
-                // Each minor release has a separate repository, and the step that changed the repository is undone after this one.
-                package_repository::point(&host, &packages, version.minor()).await?;
+                packages.update().await?;
             }
             let command = packages.install(&old, modes(before).1).await?;
             packages.hold(Hold::Unhold, &held).await?;
@@ -342,18 +343,23 @@ mod tests {
 
     #[tokio::test]
     async fn undo_uses_the_old_repository_and_restarts_the_kubelet() {
-        let path = "/etc/apt/sources.list.d/kubernetes.list";
+        let (path, copy) = ("/etc/apt/sources.list.d/kubernetes.list", "/var/cache/kup/kubernetes.list");
+        let other = format!(
+            " -o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList={copy} \
+             -o APT::Get::List-Cleanup=0 -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache="
+        );
         let bench = node()
             .says(QUERY, NEW)
-            .says("apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0", "")
+            .says(&format!("apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0{other}"), "")
             .file(path, "deb http://x/core:/stable:/v1.34/deb/ /\n")
             .says("apt-mark unhold kubelet", "")
             .says("apt-mark hold kubelet", "")
-            .says(&install(" --allow-downgrades", "1.33.4-1.1"), "");
+            .says(&install(&format!(" --allow-downgrades{other}"), "1.33.4-1.1"), "");
         let cx = bench.step(&args());
         let Check::Needs { undo_state: before, .. } = Install.check(&cx).await.unwrap() else { panic!() };
         Install.undo(&cx, &before).await.unwrap();
-        assert_eq!(bench.content(path).unwrap(), "deb http://x/core:/stable:/v1.33/deb/ /\n");
+        assert_eq!(bench.content(copy).unwrap(), "deb http://x/core:/stable:/v1.33/deb/ /\n");
+        assert_eq!(bench.content(path).unwrap(), "deb http://x/core:/stable:/v1.34/deb/ /\n");
         assert!(bench.sent().ends_with("systemctl daemon-reload\nsystemctl restart kubelet\n"));
     }
 

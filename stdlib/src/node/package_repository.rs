@@ -79,15 +79,6 @@ async fn switch(
         .with_hint("check whether this minor has been released, and whether your mirror has it"))
 }
 
-/// Changes the repository to a minor release and reads its index. An undo needs this if only an older repository has the old packages.
-pub(crate) async fn point(host: &Host, packages: &Packages<'_>, minor: Minor) -> Result<(), Failure> {
-    let file = Repository::expect(host, packages.manager).await?;
-    if file.minors() != [minor] {
-        file.pointed_at(minor, None).write(host).await?;
-    }
-    packages.update().await
-}
-
 /// Returns the part of the mirror's URL before `/v1.34/`, or `None` if no mirror is set.
 pub(crate) fn base(cx: &Context) -> Result<Option<&str>, Failure> {
     let Some(base) = args::optional_text(cx, "base") else { return Ok(None) };
