@@ -3,6 +3,7 @@
 
 import collections
 import json
+import math
 import re
 import sys
 from pathlib import Path
@@ -43,6 +44,12 @@ def upgrades(passed: list[dict]) -> list[str]:
     return lines
 
 
+def upper_bound(failed: int, runs: int) -> int:
+    """Returns the lowest rate of failures, in percent, with which so few failures have a chance below 5% (Clopper and Pearson)."""
+    chance = lambda rate: sum(math.comb(runs, count) * rate**count * (1 - rate) ** (runs - count) for count in range(failed + 1))
+    return next((percent for percent in range(100) if chance(percent / 100) < 0.05), 100)
+
+
 def numbers(results: list[dict]) -> str:
     """Returns the sums of all upgrades that the matrix has counted, with their meaning."""
     runs = [result for result in results if result.get("row") in ("hop", "hops", "etcd")]
@@ -62,9 +69,7 @@ def numbers(results: list[dict]) -> str:
         requests, unanswered = (sum(run.get(key, 0) for run in served) for key in ("requests", "failed_requests"))
         text += f"{words}, {unanswered:,} of {requests:,} requests to a web service on several workers failed. " if served else ""
     text += f"Of {total('objects'):,} objects that were written during the upgrades, {total('lost_objects')} were lost."
-    if failed == 0:
-        text += f" With 95% certainty, this means only that less than {1 - 0.05 ** (1 / len(runs)):.0%} of such upgrades fail."
-    return text
+    return text + f" With 95% certainty, this means only that less than {upper_bound(failed, len(runs))}% of such upgrades fail."
 
 
 def measured(results: list[dict]) -> str:
