@@ -222,7 +222,8 @@ fn an_installation_that_was_undone_can_be_repeated() {
         let before = scenario.run("install", "cp1", &kubeadm).await.unwrap().unwrap();
         let cx = scenario.context("install", "cp1", &kubeadm, 1);
         scenario.actions.get("install").unwrap().undo(&cx, &before).await.unwrap();
-        assert_eq!(scenario.run("install", "cp1", &kubeadm).await, Ok(Some(before)));
+        let again = scenario.context("install", "cp1", &kubeadm, 2);
+        assert_eq!(scenario.attempt("install", &again).await, Ok(Some(before)));
     });
 }
 
