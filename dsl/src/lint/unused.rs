@@ -138,6 +138,22 @@ mod tests {
     }
 
     #[test]
+    fn the_argument_of_an_order_is_a_use() {
+        check(
+            "playbook \"p\"\nstage s {\n\
+             each item in [\"a\", \"b\"] { each node in workers order by wanted(item) last { drain } }\n\
+             let output = read command \"a\" on=local\n\
+             each node in workers order by wanted(output) last { drain }\n\
+             sorted \"a\"\n}\n\
+             task sorted (key: string) { each node in workers order by wanted(key) last { drain } }\n\
+             task wanted (key: string) { gives key == \"a\" }",
+            expect![[r#"
+                ok
+            "#]],
+        );
+    }
+
+    #[test]
     fn an_unused_result_is_reported() {
         steps(
             "let a = read command \"a\" on=local\nlet b = read command \"b\" on=local\n\

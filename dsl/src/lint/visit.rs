@@ -180,6 +180,7 @@ fn expressions<'p>(policy: Option<&'p Policy>, block: &'p Block, into: &mut Vec<
                 into.extend(
                     [&each.batch, &each.canary, &each.soak].into_iter().flatten().chain([&each.over]),
                 );
+                into.extend(each.asks.iter().flat_map(|asked| &asked.args));
                 policies.push(&each.policy);
             }
             Stmt::If(choice) | Stmt::When(choice) => into.push(&choice.cond),
