@@ -59,21 +59,6 @@ pub(crate) const KEYWORDS: [&str; 26] = [
     "approve", "before", "after",
 ];
 
-/// The policy lines that a step can have, each with an example.
-pub(crate) const POLICIES: [(&str, &str); 11] = [
-    ("timeout", "timeout 5m"),
-    ("retry", "retry 3"),
-    ("backoff", "retry 3 backoff 5s..1m"),
-    ("undo", "undo { ... }"),
-    ("long", "long"),
-    ("name", "name \"...\""),
-    ("allow", "allow LAW \"why\""),
-    ("approve", "approve \"question\""),
-    ("window", "window \"Sat 02:00-05:00\""),
-    ("before", "before { ... }"),
-    ("after", "after { ... }"),
-];
-
 /// The names of the laws, which are the titles of their pages.
 pub(crate) static LAWS: LazyLock<Vec<&str>> = LazyLock::new(|| {
     let pages = explanations().iter().filter(|page| page.code.starts_with("K08"));
@@ -119,13 +104,6 @@ pub(crate) const SETS: [(&str, Set); 4] = [
 /// The options of `each`, with the names of their types.
 pub(crate) const EACH_OPTIONS: [(&str, &str); 3] =
     [("batch", "batch"), ("canary", "number"), ("soak", "duration")];
-
-/// The lines of a test that can also begin a step, each with an example.
-pub(crate) const TEST_LINES: [(&str, &str); 3] = [
-    ("answer", "answer \"cat /version\" on w1 with \"2.3.0\""),
-    ("join", "join w6 after=10m"),
-    ("leave", "leave w2 after=10m"),
-];
 
 /// The options of the lines of a test: the lines that have the option, its name and its type.
 pub(crate) static TEST_OPTIONS: [(&[&str], &str, Type); 4] = [

@@ -30,6 +30,7 @@ use crate::lint::{Subject, deletion, lint};
 use crate::messages::{Problem, name_list};
 use crate::playbook_test::Test;
 use crate::program::{Block, Hook, Param, Policy, Program, Stage, StageId, Step, Task};
+use crate::similar_names::synonym;
 use crate::source::{Loader, Sources};
 use crate::span::{FileId, Span};
 use crate::value::Type;
@@ -559,16 +560,10 @@ impl<'a> Checker<'a> {
 /// Reports an unknown type. The type of another language has one equivalent, which is the fix.
 fn unknown_type(name: &str, span: Span) -> Diagnostic {
     let problem = Problem::UnknownType(name.to_string()).at(span);
-    let equivalent = match name {
-        "text" | "str" => "string",
-        "int" | "integer" | "int64" => "number",
-        "boolean" => "bool",
-        "time" | "timeout" => "duration",
-        "file" => "path",
-        "percent" => "share",
-        name => return problem.suggest(name, type_names()),
-    };
-    problem.did_you_mean(equivalent).replace(Some(equivalent))
+    match synonym("type", name) {
+        Some(equivalent) => problem.did_you_mean(equivalent).replace(Some(equivalent)),
+        None => problem.suggest(name, type_names()),
+    }
 }
 
 /// Turns the `before` and `after` blocks of the playbook into separate stages.

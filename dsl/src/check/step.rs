@@ -7,11 +7,12 @@ use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
 use crate::lexer::{Kind, plain_line_ends, tokens};
 use crate::messages::{Problem, name_list};
-use crate::parse::{EQUALS, SEPARATE_UNIT, unit};
+use crate::parse::{EQUALS, SEPARATE_UNIT};
 use crate::program::{Effect, Expr, ExprKind, Policy, Step, TaskId};
+use crate::similar_names::synonym;
 use crate::span::Span;
 use crate::value::Type;
-use crate::vocabulary::POLICIES;
+use crate::vocabulary::describe;
 
 use super::expr::{Frame, HEADER, here};
 use super::unknown_verb::IGNORE_ERRORS;
@@ -235,7 +236,7 @@ impl<'a> Checker<'a> {
     fn separate_unit(&self, values: &[ast::Expr], next: Option<&Arg>) -> Option<Diagnostic> {
         let number = values.last().filter(|v| matches!(v.kind, Written::Quantity))?;
         let word = next.and_then(word)?;
-        let whole = format!("{}{}", self.text(number.span), unit(self.text(word))?);
+        let whole = format!("{}{}", self.text(number.span), synonym("unit", self.text(word))?);
         let problem = Problem::foreign(SEPARATE_UNIT, format!("write `{whole}`"));
         Some(problem.at(number.span.to(word)).replace(Some(&whole)))
     }
@@ -281,7 +282,7 @@ impl<'a> Checker<'a> {
 
 /// Returns what kup has instead of an argument, if it is a policy, or an argument of Ansible or kubectl.
 fn instead_of_argument(name: &str, known: &[&str]) -> Option<String> {
-    if let Some((_, line)) = POLICIES.iter().find(|(policy, _)| *policy == name) {
+    if let Some(line) = describe("policy", name) {
         return Some(format!("write it as a line of the block: `{{ {line} }}`"));
     }
     let hint = match name {

@@ -2,9 +2,10 @@
 
 use crate::diagnostic::Diagnostic;
 use crate::messages::{Problem, alternatives};
+use crate::similar_names::synonym;
 use crate::span::Span;
 use crate::value::Type;
-use crate::vocabulary::{KEYWORDS, POLICIES, fact, fact_names};
+use crate::vocabulary::{KEYWORDS, describe, fact, fact_names};
 
 use super::Checker;
 use super::expr::Frame;
@@ -61,13 +62,10 @@ impl<'a> Checker<'a> {
         if let (Some(_), Some((node, ..))) = (fact(name), node) {
             return Some(format!("write a fact with its node: `{node}.{name}`"));
         }
-        match name {
-            "yes" | "on" | "True" | "TRUE" => return Some("write `true`".to_string()),
-            "no" | "off" | "False" | "FALSE" => return Some("write `false`".to_string()),
-            "null" | "nil" | "None" => return Some("write `none`".to_string()),
-            _ => {}
+        if let Some(constant) = synonym("constant", name) {
+            return Some(format!("write `{constant}`"));
         }
-        if let Some((_, line)) = POLICIES.iter().find(|(policy, _)| *policy == name && name != "name") {
+        if let Some(line) = describe("policy", name).filter(|_| name != "name") {
             return Some(format!("write it in the block after the step: `{{ {line} }}`"));
         }
         if KEYWORDS.contains(&name) {

@@ -6,9 +6,9 @@ use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
 use crate::messages::{Problem, name_list};
 use crate::parse::program;
-use crate::similar_names::{begins_with, certain, nearest};
+use crate::similar_names::{begins_with, certain, nearest, synonyms};
 use crate::span::Span;
-use crate::vocabulary::{POLICIES, TEST_LINES};
+use crate::vocabulary::{describe, names};
 
 use super::Checker;
 use super::expr::Frame;
@@ -75,7 +75,7 @@ impl<'a> Checker<'a> {
         }
         let is_meant =
             |(name, verb): &(&str, &str)| begins_with(&typed.join(" "), name) && scope.contains_key(*verb);
-        let near = near.or_else(|| SYNONYMS.into_iter().find(is_meant).map(|(_, verb)| verb));
+        let near = near.or_else(|| synonyms("verb").find(is_meant).map(|(_, verb)| verb));
         if let Some(verb) = self.similar_shipped_verb(frame, typed, near.is_none()) {
             let words = width(typed, verb);
             return unknown(words).at(spans[0].to(spans[words - 1])).did_you_mean(verb);
@@ -87,11 +87,11 @@ impl<'a> Checker<'a> {
             let hint = format!("verbs that begin with `{}`: {}", typed[..good].join(" "), name_list(longer));
             return unknown(words).at(span).only_hint(hint);
         }
-        if let (None, Some((_, line))) = (near, TEST_LINES.iter().find(|(word, _)| *word == typed[0])) {
+        if let (None, Some(line)) = (near, describe("test-line", typed[0])) {
             return unknown(1).at(spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
         }
         // It can also be a line of a block or of a test, such as `timeout 5m`.
-        let lines = POLICIES.iter().chain(&TEST_LINES).map(|(word, _)| *word);
+        let lines = names("policy").chain(names("test-line"));
         let problem = unknown(words).at(span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
         match is_compared.then(|| self.certain_verb(scope, typed)).flatten() {
             Some((verb, words)) => problem.fix(spans[0].to(spans[words - 1]), verb),
@@ -205,15 +205,6 @@ fn foreign_statement(typed: &[&str], has_values: bool, first: Span) -> Option<Di
     };
     Some(Problem::foreign(what, instead).at(first).replace(fix))
 }
-
-/// Other names of verbs, and the verb that is meant.
-const SYNONYMS: [(&str, &str); 5] = [
-    ("command", "run command"),
-    ("exec", "run command"),
-    ("restart node", "reboot"),
-    ("shell", "run command"),
-    ("wait ready", "wait healthy"),
-];
 
 /// Returns how many words of a step to compare with a verb. If `_` or `-` joins the words of the verb, they are one word.
 fn width(typed: &[&str], verb: &str) -> usize {

@@ -8,8 +8,9 @@ use super::syntax_error::{first_word, is_word};
 use crate::diagnostic::{Diagnostic, Patch};
 use crate::lexer::{Kind, first};
 use crate::messages::Problem;
+use crate::similar_names::synonym;
 use crate::span::Span;
-use crate::vocabulary::{ITEMS, POLICIES};
+use crate::vocabulary::{ITEMS, describe};
 
 /// Foreign syntax with its position, and a fix if it is certain.
 pub(super) struct ForeignSyntax {
@@ -389,7 +390,7 @@ impl<'t> Place<'t> {
             _ => {
                 let is_percent = self.rest.starts_with('%');
                 let (word, end) = if is_percent { ("percent", self.at + 1) } else { (word, end) };
-                let whole = format!("{}{}", self.last, unit(word).filter(|_| is_count)?);
+                let whole = format!("{}{}", self.last, synonym("unit", word).filter(|_| is_count)?);
                 let start = self.before.len() - self.last.len();
                 let instead = format!("write `{whole}`");
                 Some(ForeignSyntax::new(SEPARATE_UNIT, instead, start..end).fix(whole))
@@ -403,7 +404,7 @@ pub(crate) const SEPARATE_UNIT: &str = "write the unit directly after the number
 
 /// Returns whether a line of policy begins with a word.
 fn is_policy(word: &str) -> bool {
-    POLICIES.iter().any(|(policy, _)| *policy == word && word != "backoff")
+    word != "backoff" && describe("policy", word).is_some()
 }
 
 /// Returns the offsets of the tokens and blanks of a line that are neither strings nor comments. It reads only as much
@@ -435,21 +436,6 @@ fn value_at(text: &str) -> &str {
         _ => text.find(|c: char| c.is_whitespace() || "{}),;".contains(c)).unwrap_or(text.len()),
     };
     text[..end].trim_end()
-}
-
-/// Returns the unit in kup for a unit that is written as a word.
-pub(crate) fn unit(word: &str) -> Option<&'static str> {
-    Some(match word {
-        "ms" | "milliseconds" | "millisecond" => "ms",
-        "s" | "sec" | "secs" | "second" | "seconds" => "s",
-        "m" | "min" | "mins" | "minute" | "minutes" => "m",
-        "h" | "hour" | "hours" => "h",
-        "d" | "day" | "days" => "d",
-        "percent" => "%",
-        "GiB" => "GiB",
-        "MiB" => "MiB",
-        _ => return None,
-    })
 }
 
 /// Returns whether the innermost open bracket at the end of a text starts a record.

@@ -14,7 +14,7 @@ use std::thread;
 
 use pest::Parser;
 
-pub(crate) use foreign_syntax::{EQUALS, SEPARATE_UNIT, is_name, program, unit};
+pub(crate) use foreign_syntax::{EQUALS, SEPARATE_UNIT, is_name, program};
 pub(crate) use syntax_error::starts_item;
 
 use crate::ast;

@@ -9,7 +9,7 @@ use super::marks::parser_input;
 use super::{Grammar, Rule};
 use crate::diagnostic::Diagnostic;
 use crate::messages::{END_OF_LINE, Problem, alternatives};
-use crate::similar_names::nearest;
+use crate::similar_names::{nearest, synonym};
 use crate::span::Span;
 use crate::vocabulary::{CLAIMS, CLAUSES, ITEMS};
 
@@ -24,7 +24,7 @@ pub(super) fn begins_item(line: &str) -> bool {
     let word = first_word(line);
     let is_key = line[word.len()..].starts_with(':');
     ITEMS.contains(&word)
-        || (!is_key && synonym(word).is_some())
+        || (!is_key && synonym("item", word).is_some())
         || (!is_key && word.len() > 2 && nearest(word, ITEMS).is_some())
 }
 
@@ -50,7 +50,7 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         let is_certain = item == "on failure" && line[word.len()..].trim_start().starts_with('{');
         return problem.did_you_mean(&item).replace(is_certain.then_some(item.as_str()));
     }
-    match (nearest(word, ITEMS), synonym(word)) {
+    match (nearest(word, ITEMS), synonym("item", word)) {
         (None, Some("use")) => problem.did_you_mean("use").replace(Some("use")),
         (None, Some(item)) => problem.did_you_mean(item),
         _ if line[word.len()..].starts_with(':') => problem,
@@ -73,17 +73,6 @@ fn separated(word: &str) -> Option<String> {
         (keyword @ ("stage" | "task" | "native"), name) => Some(format!("{keyword} {name}")),
         _ => None,
     }
-}
-
-/// Returns the kup keyword for a keyword of another language.
-fn synonym(word: &str) -> Option<&'static str> {
-    Some(match word {
-        "import" | "include" | "require" => "use",
-        "var" | "variable" | "input" | "const" => "param",
-        "def" | "fn" | "func" | "function" | "fun" => "task",
-        "job" | "phase" => "stage",
-        _ => return None,
-    })
 }
 
 /// Returns the position of the name of a broken item, which is the first word after its keyword.
