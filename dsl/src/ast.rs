@@ -267,6 +267,9 @@ impl Arg {
     }
 }
 
+/// An option: its name, and one value or several values joined by commas.
+pub(crate) type Named = (Span, Vec<Expr>);
+
 /// Returns the span of values that are joined by commas. There is at least one.
 pub(crate) fn span_of(values: &[Expr]) -> Span {
     values[0].span.to(values[values.len() - 1].span)
@@ -284,7 +287,7 @@ pub(crate) struct Each {
     /// The task of `order by TASK(node) last`, as a step.
     pub asks: Option<Step>,
     /// `batch=`, `canary=`, `soak=`
-    pub options: Vec<(Span, Vec<Expr>)>,
+    pub options: Vec<Named>,
     /// The steps of one lane.
     pub block: Block,
     /// The part before the block.
@@ -410,7 +413,7 @@ pub(crate) struct TestLines {
     /// `join w6 after=10m`, `leave w2 after=10m`
     pub nodes: Vec<NodeEvent>,
     /// `set target=v1.34.2 batch=10%`
-    pub set: Vec<(Span, Vec<Expr>)>,
+    pub set: Vec<Named>,
     /// `expect ...`, each with its line.
     pub expected: Vec<(Expect, Span)>,
     /// Each `playbook` and `on` after the first one.
@@ -434,7 +437,7 @@ pub(crate) struct NodeEvent {
     /// The name of the node.
     pub node: Span,
     /// `after=`, `pool=`, `version=`
-    pub options: Vec<(Span, Vec<Expr>)>,
+    pub options: Vec<Named>,
 }
 
 /// The output of a command in a test.
@@ -447,7 +450,7 @@ pub(crate) struct Answer {
     /// The text after `with`.
     pub output: Expr,
     /// `exit=`, `after=`
-    pub options: Vec<(Span, Vec<Expr>)>,
+    pub options: Vec<Named>,
 }
 
 /// An expectation of a test.

@@ -445,6 +445,11 @@ impl Task {
         matches!(self.body, TaskBody::Native)
     }
 
+    /// Returns the position of the parameter with this name, which is also its slot.
+    pub(crate) fn slot_of(&self, name: &str) -> Option<usize> {
+        self.params.iter().position(|param| param.name == name)
+    }
+
     /// Returns whether the first argument is a command line of the user.
     pub(crate) fn has_command_line(&self) -> bool {
         matches!(self.header.kind, Kind::Command | Kind::Query)

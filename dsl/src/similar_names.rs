@@ -12,6 +12,11 @@ pub(crate) fn begins_with(text: &str, name: &str) -> bool {
     name.split(SEPARATORS).all(|word| words.next() == Some(word))
 }
 
+/// Returns whether a text begins with exactly these words, and has a space before any further word.
+pub(crate) fn starts_with_words(text: &str, words: &str) -> bool {
+    text.strip_prefix(words).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+}
+
 /// Returns the words of a kind in `synonyms.txt`, each with the word that kup has for it.
 pub(crate) fn synonyms(kind: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let rows = include_str!("synonyms.txt").lines().filter_map(move |row| row.strip_prefix(kind));

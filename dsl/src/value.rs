@@ -182,6 +182,11 @@ impl Type {
         if let Type::Optional(of) = self { of.bare() } else { self }
     }
 
+    /// Returns the type of the elements if this is a list, or else the type itself.
+    pub(crate) fn element(&self) -> &Type {
+        if let Type::List(of) = self { of } else { self }
+    }
+
     /// Returns whether both types are enumerations, and the other one has all members of this one.
     pub(crate) fn is_part_of(&self, other: &Type) -> bool {
         matches!((self, other), (Type::Word(own), Type::Word(all)) if own.iter().all(|word| all.contains(word)))

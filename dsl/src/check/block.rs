@@ -452,10 +452,8 @@ impl<'a> Checker<'a> {
         let times = self.keep(count.map_err(|problem| problem.at(times))).unwrap_or(0);
         let (min, max) = backoff.map_or(BACKOFF, |(min, max)| (self.duration(min), self.duration(max)));
         if let Some((first, last)) = backoff.filter(|_| min > max) {
-            self.report(
-                Problem::OutOfRange("the first delay is longer than the last one".into()),
-                first.to(last),
-            );
+            let why = "the first delay is longer than the last one";
+            self.report(Problem::OutOfRange(why.into()), first.to(last));
         }
         Retry { times, min, max: max.max(min) }
     }

@@ -2,45 +2,43 @@
 
 use crate::span::Span;
 
+/// How far the work on a node of a graph is, such as the search for cycles or the check of a task.
 #[derive(Clone, Copy, PartialEq)]
-enum State {
+pub(super) enum Progress {
     New,
-    OnPath,
+    Started,
     Done,
 }
 
 /// Returns each cycle of a graph with the edge that closes it. The first node of a cycle is repeated at its end.
-/// `edge` returns the target and the position of the n-th edge of a node, or `None` after the last one.
-pub(super) fn cycles(
-    nodes: usize,
-    edge: impl Fn(usize, usize) -> Option<(Option<usize>, Span)>,
-) -> Vec<(Vec<usize>, Span)> {
-    let (mut state, mut found) = (vec![State::New; nodes], Vec::new());
+/// `edges` returns the target and the position of each edge of a node.
+pub(super) fn cycles<Edges>(nodes: usize, edges: impl Fn(usize) -> Edges) -> Vec<(Vec<usize>, Span)>
+where
+    Edges: Iterator<Item = (usize, Span)>,
+{
+    let (mut progress, mut found) = (vec![Progress::New; nodes], Vec::new());
     for start in 0..nodes {
-        if state[start] != State::New {
+        if progress[start] != Progress::New {
             continue;
         }
-        state[start] = State::OnPath;
-        let mut path: Vec<(usize, usize)> = vec![(start, 0)];
-        while let Some((node, next)) = path.last_mut() {
-            let Some((to, span)) = edge(*node, *next) else {
-                state[*node] = State::Done;
+        progress[start] = Progress::Started;
+        let mut path = vec![(start, edges(start))];
+        while let Some((node, remaining)) = path.last_mut() {
+            let Some((to, span)) = remaining.next() else {
+                progress[*node] = Progress::Done;
                 path.pop();
                 continue;
             };
-            *next += 1;
-            let Some(to) = to else { continue };
-            match state[to] {
-                State::New => {
-                    state[to] = State::OnPath;
-                    path.push((to, 0));
+            match progress[to] {
+                Progress::New => {
+                    progress[to] = Progress::Started;
+                    path.push((to, edges(to)));
                 }
-                State::OnPath => {
-                    let from = path.iter().position(|(node, _)| *node == to).unwrap_or(0);
-                    let cycle = path[from..].iter().map(|(node, _)| *node).chain([to]);
-                    found.push((cycle.collect(), span));
+                Progress::Started => {
+                    let cycle = path.iter().map(|(node, _)| *node).skip_while(|node| *node != to);
+                    found.push((cycle.chain([to]).collect(), span));
                 }
-                State::Done => {}
+                Progress::Done => {}
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::span::Span;
 use crate::value::{Batch, BatchSize, LOCAL, Minor, Type, Value, Version};
 use crate::vocabulary::{SETS, describe, fact, fact_names, is_taken, names, variant};
 
-use super::{Checker, Meaning};
+use super::{Checker, Fallible, Meaning};
 
 /// The `task` of a [`Frame`] in the header of a task. The undo step of a header is not a call from a body.
 pub(super) const HEADER: u32 = u32::MAX;
@@ -54,10 +54,10 @@ pub(super) enum Here {
     Task,
 }
 
-pub(super) type Checked = Result<Expr, Diagnostic>;
+pub(super) type Checked = Fallible<Expr>;
 
 /// The operands of an operator.
-type Sides = Result<(Expr, Expr), Diagnostic>;
+type Sides = Fallible<(Expr, Expr)>;
 
 /// Returns the value of an optional parameter that was not given.
 pub(super) fn none(ty: &Type, span: Span) -> Expr {
@@ -156,10 +156,9 @@ impl<'a> Checker<'a> {
     fn word(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
         let name = self.text(span);
         let bare_want = want.map(Type::bare);
-        let element = if let Some(Type::List(of)) = bare_want { Some(&**of) } else { bare_want };
-        let members = if let Some(Type::Word(members)) = element { Some(members) } else { None };
+        let element = bare_want.map(Type::element);
         let variable = self.variable(frame, name, span);
-        if let Some(members) = members
+        if let Some(Type::Word(members)) = element
             && members.iter().any(|m| m == name)
         {
             let same = |v: &Expr| element.is_some_and(|wanted| v.ty.bare().is_part_of(wanted));
@@ -195,7 +194,7 @@ impl<'a> Checker<'a> {
             "none" if is_optional => Ok(none(want.unwrap_or(&Type::Bool), span)),
             "local" => Ok(literal(Value::Node(LOCAL.to_string()), Type::Node, span)),
             "here" => here(frame.here, span, is_optional).ok_or_else(|| Problem::HereOutsideEach.at(span)),
-            _ => Err(self.unknown_name(frame, name, span, members, bare_want)),
+            _ => Err(self.unknown_name(frame, span, bare_want)),
         }
     }
 
@@ -224,7 +223,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the type of a record's field.
-    pub(super) fn field(&mut self, fields: &[(String, Type)], name: Span) -> Result<Type, Diagnostic> {
+    pub(super) fn field(&mut self, fields: &[(String, Type)], name: Span) -> Fallible<Type> {
         let text = self.text(name);
         if let Some((_, ty)) = fields.iter().find(|(field, _)| field == text) {
             self.references.add(name, Meaning::Field);
@@ -246,11 +245,8 @@ impl<'a> Checker<'a> {
         if text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-')) {
             return self.word(frame, span, want);
         }
-        Err(Problem::invalid(
-            text,
-            "is not a version; a version looks like `v1.34.2`, a minor version like `v1.34`",
-        )
-        .at(span))
+        let why = "is not a version; a version looks like `v1.34.2`, a minor version like `v1.34`";
+        Err(Problem::invalid(text, why).at(span))
     }
 
     fn list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span, want: Option<&Type>) -> Checked {
@@ -344,13 +340,8 @@ impl<'a> Checker<'a> {
             (_, [arg]) => arg,
         };
         // Outside a `where`, `label` refers to the node of the loop.
-        let of = match (func, frame.it) {
-            (Func::Label, false) => {
-                let node = here(frame.here, span, false);
-                Some(node.ok_or_else(|| Problem::LabelOutsideWhere.at(span))?)
-            }
-            _ => None,
-        };
+        let node = || here(frame.here, span, false).ok_or_else(|| Problem::LabelOutsideWhere.at(span));
+        let of = if func == Func::Label && !frame.it { Some(node()?) } else { None };
         if let (Func::First | Func::Rest, Some(Type::List(of))) = (func, self.listed(frame, arg)) {
             ty = if func == Func::Rest { Type::List(of.clone()) } else { (*of).clone() };
             want = Some(Type::List(of));
@@ -572,10 +563,9 @@ fn fit(expr: Expr, want: &Type) -> Checked {
         return Ok(expr);
     }
     let span = expr.span;
-    let retyped = |expr: Expr, ty: Type| Ok(Expr { ty, ..expr });
+    let retyped = |expr: Expr| Ok(Expr { ty: want.clone(), ..expr });
     match (&expr.ty, want) {
-        (Type::Optional(of), Type::Optional(to)) if of == to => Ok(expr),
-        (_, Type::Optional(_)) if expr.kind == ExprKind::Literal(Value::None) => retyped(expr, want.clone()),
+        (_, Type::Optional(_)) if expr.kind == ExprKind::Literal(Value::None) => retyped(expr),
         (_, Type::Optional(of)) => fit(expr, of),
         (Type::Version, Type::Minor) => match expr.kind {
             ExprKind::Literal(Value::Version(v)) => Ok(literal(Value::Minor(v.minor()), Type::Minor, span)),
@@ -586,27 +576,23 @@ fn fit(expr: Expr, want: &Type) -> Checked {
                 let batch = Batch(vec![batch_size(value, span)?]);
                 Ok(literal(Value::Batch(batch), Type::Batch, span))
             }
-            _ => retyped(expr, Type::Batch),
+            _ => retyped(expr),
         },
         (Type::Text, Type::Path) => match expr.kind {
             ExprKind::Literal(Value::Text(text)) => Ok(literal(Value::Path(text), Type::Path, span)),
-            _ => retyped(expr, Type::Path),
+            _ => retyped(expr),
         },
         (Type::Text, Type::Node) => match expr.kind {
             ExprKind::Literal(Value::Text(text)) => Ok(literal(Value::Node(text), Type::Node, span)),
             _ => Err(wrong(want, &expr.ty, span)),
         },
-        (Type::Path | Type::Node | Type::Word(_), Type::Text) => retyped(expr, Type::Text),
-        (Type::Node, Type::Nodes) => retyped(expr, Type::Nodes),
-        (own, _) if own.is_part_of(want) => retyped(expr, want.clone()),
-        (Type::List(of), Type::List(to)) if of.is_part_of(to) => retyped(expr, want.clone()),
+        (Type::Path | Type::Node | Type::Word(_), Type::Text) | (Type::Node, Type::Nodes) => retyped(expr),
+        (own, _) if own.is_part_of(want) => retyped(expr),
+        (Type::List(of), Type::List(to)) if of.is_part_of(to) => retyped(expr),
         (Type::List(_), Type::List(_)) => Err(wrong(want, &expr.ty, span)),
         (Type::Record(own), Type::Record(fields)) => {
-            let same = |(name, ty): &(String, Type)| own.iter().any(|(n, t)| n == name && t == ty);
-            match own.len() == fields.len() && fields.iter().all(same) {
-                true => retyped(expr, want.clone()),
-                false => Err(wrong(want, &expr.ty, span)),
-            }
+            let has_same_fields = own.len() == fields.len() && fields.iter().all(|field| own.contains(field));
+            if has_same_fields { retyped(expr) } else { Err(wrong(want, &expr.ty, span)) }
         }
         (_, Type::List(of)) => {
             let found = expr.ty.clone();

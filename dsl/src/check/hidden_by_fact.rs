@@ -24,9 +24,7 @@ impl<'a> Checker<'a> {
             _ => false,
         };
         let hides = |side: &Expr, other: &Expr| {
-            let mut names = Vec::new();
-            mentioned(side, &mut names);
-            names.into_iter().find(|span| {
+            mentioned(side).into_iter().find(|span| {
                 let name = self.text(*span);
                 fact(name).is_some()
                     && self.variable(frame, name, *span).is_some()
@@ -38,11 +36,11 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// Collects the names whose value an expression has, also as a part of a text.
-fn mentioned(expr: &Expr, into: &mut Vec<Span>) {
+/// Returns the names whose value an expression has, also as a part of a text.
+fn mentioned(expr: &Expr) -> Vec<Span> {
     match &expr.kind {
-        ExprKind::Word => into.push(expr.span),
-        ExprKind::Interpolated(parts) => parts.iter().for_each(|part| mentioned(part, into)),
-        _ => {}
+        ExprKind::Word => vec![expr.span],
+        ExprKind::Interpolated(parts) => parts.iter().flat_map(mentioned).collect(),
+        _ => Vec::new(),
     }
 }

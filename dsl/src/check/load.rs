@@ -7,7 +7,7 @@ use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::parse::parse;
 use crate::source::{BadScript, LoadError, Loader, Sources};
-use crate::span::{FileId, Span};
+use crate::span::Span;
 
 use super::cycles;
 
@@ -17,6 +17,13 @@ pub(super) struct Module {
     pub(super) ast: ast::File,
     /// The span of each `use`, and the module if it could be loaded.
     pub(super) uses: Vec<(Span, Option<usize>)>,
+}
+
+impl Module {
+    /// Returns the used modules that could be loaded, each with the span of its `use`.
+    pub(super) fn used(&self) -> impl Iterator<Item = (usize, Span)> {
+        self.uses.iter().filter_map(|(span, module)| Some(((*module)?, *span)))
+    }
 }
 
 /// All loaded files. Module 0 is the root.
@@ -141,17 +148,11 @@ impl Loaded {
 
     /// Reports modules that use each other.
     fn cycles(&mut self) {
-        let edge =
-            |module: usize, n: usize| self.modules[module].uses.get(n).map(|(span, used)| (*used, *span));
-        for (cycle, span) in cycles(self.modules.len(), edge) {
+        let uses = |module: usize| self.modules[module].used();
+        for (cycle, span) in cycles(self.modules.len(), uses) {
             let names: Vec<&str> = cycle.iter().map(|module| self.modules[*module].path.as_str()).collect();
             self.found.push(Problem::ModuleCycle(names.join(" -> ")).at(span));
         }
-    }
-
-    /// Returns the text of a module.
-    pub(super) fn text(&self, module: usize) -> &str {
-        self.sources.text(FileId(module as u32))
     }
 }
 

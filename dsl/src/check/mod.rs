@@ -36,12 +36,11 @@ use crate::span::{FileId, Span};
 use crate::value::Type;
 use crate::vocabulary::{is_taken, type_names};
 use block::Around;
-use cycle::cycles;
+use cycle::{Progress, cycles};
 use expr::Frame;
 use load::{Loaded, Module};
 use playbook_test::{Incomplete, Tested};
 use references::References;
-use task::Progress;
 
 pub(crate) use expr::batch_size;
 pub(crate) use references::{Meaning, Reference};
@@ -88,6 +87,12 @@ pub fn check_module(
     (model.sources, tasks, model.diagnostics)
 }
 
+/// The verbs that are in scope in a module: the tasks that have each name.
+type Verbs = FxHashMap<String, Vec<u32>>;
+
+/// The result of checking one construct.
+type Fallible<T> = Result<T, Diagnostic>;
+
 /// The word after `after` for the start of the run, unless a stage has this name.
 const START: &str = "start";
 
@@ -113,8 +118,8 @@ struct Checker<'a> {
     tasks: Vec<Task>,
     /// The module and the syntax tree of each task.
     declarations: Vec<(usize, &'a ast::Task)>,
-    /// The verbs that are in scope in each module, by name.
-    scopes: Vec<FxHashMap<String, Vec<u32>>>,
+    /// The verbs that are in scope in each module.
+    scopes: Vec<Verbs>,
     /// The number of words in the longest verb.
     longest: usize,
     /// The names of all `let`s, with the first place in each file. Computed when it is first needed.
@@ -148,13 +153,7 @@ struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    fn new(
-        loaded: &'a Loaded,
-        loader: &'a dyn Loader,
-        tested: Option<&'a Tested>,
-        found: Vec<Diagnostic>,
-        references: References,
-    ) -> Checker<'a> {
+    fn new(loaded: &'a Loaded, loader: &'a dyn Loader, tested: Option<&'a Tested>, kind: FileKind) -> Self {
         let broken_names = loaded.modules.iter().flat_map(|m| &m.ast.broken_names);
         Checker {
             loaded,
@@ -162,8 +161,8 @@ impl<'a> Checker<'a> {
             shipped_verbs: OnceCell::new(),
             missing_modules: BTreeSet::new(),
             tested,
-            found,
-            references,
+            found: loaded.found.clone(),
+            references: References { is_active: kind == FileKind::InEditor, ..References::default() },
             tasks: Vec::new(),
             declarations: Vec::new(),
             scopes: Vec::new(),
@@ -255,38 +254,31 @@ impl<'a> Checker<'a> {
         &self.loaded.modules[0]
     }
 
-    /// Returns the value, or records the error.
-    fn keep<T>(&mut self, result: Result<T, Diagnostic>) -> Option<T> {
-        match result {
-            Ok(value) => Some(value),
-            Err(d) => {
-                // Errors that are caused by another error have no code.
-                if !d.code.is_empty() {
-                    self.found.push(d);
-                }
-                None
-            }
+    /// Records an error. Errors that are caused by another error have no code, and are left out.
+    fn add_error(&mut self, error: Diagnostic) {
+        if !error.code.is_empty() {
+            self.found.push(error);
         }
     }
 
+    /// Returns the value, or records the error.
+    fn keep<T>(&mut self, result: Fallible<T>) -> Option<T> {
+        result.map_err(|error| self.add_error(error)).ok()
+    }
+
     /// Returns both values. If both are wrong, the second error is recorded.
-    fn both<A, B>(
-        &mut self,
-        first: Result<A, Diagnostic>,
-        second: Result<B, Diagnostic>,
-    ) -> Result<(A, B), Diagnostic> {
-        match (first, second) {
-            (Ok(first), Ok(second)) => Ok((first, second)),
-            (Err(why), Ok(_)) | (Ok(_), Err(why)) => Err(why),
-            (Err(why), other) => {
-                self.keep(other);
+    fn both<A, B>(&mut self, first: Fallible<A>, second: Fallible<B>) -> Fallible<(A, B)> {
+        match first {
+            Ok(first) => Ok((first, second?)),
+            Err(why) => {
+                self.keep(second);
                 Err(why)
             }
         }
     }
 
     /// Returns all values. The first error is returned, and the others are recorded.
-    fn all<T>(&mut self, results: Vec<Result<T, Diagnostic>>) -> Result<Vec<T>, Diagnostic> {
+    fn all<T>(&mut self, results: Vec<Fallible<T>>) -> Fallible<Vec<T>> {
         let (mut all, mut first) = (Vec::with_capacity(results.len()), None);
         for result in results {
             match result {
@@ -390,17 +382,11 @@ impl<'a> Checker<'a> {
                 None if matches!(ty, Type::Optional(_)) => Some(expr::none(&ty, param.span)),
                 None => None,
             };
-            let doc = task::param_doc(self.loaded.text(0), param.span);
-            self.param_ids.insert(name, self.params.len() as u32);
-            self.references.add(param.name, Meaning::Param(self.params.len() as u32));
-            self.params.push(Param {
-                name: name.to_string(),
-                ty,
-                default,
-                doc,
-                span: param.name,
-                role: None,
-            });
+            let (id, span) = (self.params.len() as u32, param.name);
+            let doc = task::param_doc(self.loaded.sources.text(span.file), param.span);
+            self.param_ids.insert(name, id);
+            self.references.add(span, Meaning::Param(id));
+            self.params.push(Param { name: name.to_string(), ty, default, doc, span, role: None });
         }
     }
 
@@ -452,10 +438,11 @@ impl<'a> Checker<'a> {
     }
 
     fn stage_cycle(&mut self, stages: &[Stage]) {
-        let edge = |stage: usize, n: usize| {
-            stages[stage].after.get(n).map(|before| (Some(before.0 as usize), stages[stage].span))
+        let earlier = |stage: usize| {
+            let Stage { after, span, .. } = &stages[stage];
+            after.iter().map(move |before| (before.0 as usize, *span))
         };
-        if let Some((cycle, _)) = cycles(stages.len(), edge).into_iter().next() {
+        if let Some((cycle, _)) = cycles(stages.len(), earlier).first() {
             let names: Vec<&str> = cycle.iter().rev().map(|stage| stages[*stage].name.as_str()).collect();
             self.found.push(Problem::StageCycle(names.join(" -> ")).at(stages[cycle[0]].span));
         }
@@ -485,15 +472,11 @@ impl<'a> Checker<'a> {
                 self.found.push(Problem::UnusedTask(self.tasks[i].name.clone()).at(declaration.name()));
             }
         }
-        for (span, module) in &self.root().uses {
-            let Some(module) = module else { continue };
-            if !used_modules[*module] && *module != 0 {
-                let problem = Problem::UnusedModule(self.text(*span).to_string()).at(*span);
-                self.found.push(problem.delete(deletion::module(
-                    &self.loaded.sources,
-                    &self.root().ast,
-                    *span,
-                )));
+        for (module, span) in self.root().used() {
+            if !used_modules[module] && module != 0 {
+                let problem = Problem::UnusedModule(self.text(span).to_string()).at(span);
+                let deletion = deletion::module(&self.loaded.sources, &self.root().ast, span);
+                self.found.push(problem.delete(deletion));
             }
         }
     }
@@ -503,12 +486,8 @@ impl<'a> Checker<'a> {
         let program = Program { tasks: std::mem::take(&mut self.tasks), ..program };
         let Loaded { sources, modules, prelude, .. } = self.loaded;
         let always: Vec<&str> = prelude.iter().map(|module| modules[*module].path.as_str()).collect();
-        self.found.extend(lint(&Subject {
-            sources,
-            tree: &self.root().ast,
-            always: &always,
-            program: &program,
-        }));
+        let subject = Subject { sources, tree: &self.root().ast, always: &always, program: &program };
+        self.found.extend(lint(&subject));
         program
     }
 
@@ -568,15 +547,11 @@ fn unknown_type(name: &str, span: Span) -> Diagnostic {
 
 /// Turns the `before` and `after` blocks of the playbook into separate stages.
 fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slots: u32) -> Vec<Stage> {
-    let stage = |name: &str, body: Block, after: Vec<StageId>, span: Span| Stage {
-        name: name.to_string(),
-        after,
-        policy: Policy::default(),
-        body,
-        slots,
-        span,
-    };
     let Some(span) = stages.first().map(|stage| stage.span) else { return stages };
+    let stage = |name: &str, body: Block, after: Vec<StageId>| {
+        let (name, policy) = (name.to_string(), Policy::default());
+        Stage { name, after, policy, body, slots, span }
+    };
     if let Some(before) = around.before {
         for one in &mut stages {
             one.after.iter_mut().for_each(|id| id.0 += 1);
@@ -585,12 +560,12 @@ fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slo
             }
         }
         hooks.iter_mut().filter_map(|hook| hook.stage.as_mut()).for_each(|id| id.0 += 1);
-        stages.insert(0, stage("before", before, Vec::new(), span));
+        stages.insert(0, stage("before", before, Vec::new()));
     }
     if let Some(after) = around.after {
         let is_last = |id: &StageId| stages.iter().all(|stage| !stage.after.contains(id));
         let last: Vec<StageId> = (0..stages.len() as u32).map(StageId).filter(is_last).collect();
-        stages.push(stage("after", after, last, span));
+        stages.push(stage("after", after, last));
     }
     stages
 }

@@ -132,11 +132,8 @@ impl<'a> Checker<'a> {
                     let why = first.unwrap_or_else(|| Problem::NoPlaybook.of_file()).message;
                     Problem::BrokenPlaybook { path: self.text(span).to_string(), why }.at(span)
                 };
-                checked
-                    .program
-                    .clone()
-                    .ok_or_else(broken)
-                    .map(|other| (Subject::Other(Arc::new(other)), path))
+                let other = checked.program.clone().ok_or_else(broken);
+                other.map(|other| (Subject::Other(Arc::new(other)), path))
             }
             None if has_steps => Ok((Subject::Steps(Box::new(stage)), root.clone())),
             None if is_playbook => Ok((Subject::File, root.clone())),
@@ -199,7 +196,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the values of the options of a line, such as `after=10m`.
-    fn options(&mut self, line: &str, written: &'a [(Span, Vec<ast::Expr>)]) -> HashMap<&'static str, Value> {
+    fn options(&mut self, line: &str, written: &'a [ast::Named]) -> HashMap<&'static str, Value> {
         let known = || TEST_OPTIONS.iter().filter(move |(lines, ..)| lines.contains(&line));
         let mut options = HashMap::new();
         for (name, values) in written {
@@ -226,12 +223,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the parameter values of a test, and that no required parameter is missing.
-    fn set(
-        &mut self,
-        values: &[(Span, Vec<ast::Expr>)],
-        subject: &Subject,
-        test: Span,
-    ) -> Vec<(String, String)> {
+    fn set(&mut self, values: &[ast::Named], subject: &Subject, test: Span) -> Vec<(String, String)> {
         let (own, params) = match subject {
             Subject::File | Subject::Steps(_) => (true, self.params.clone()),
             Subject::Other(program) => (false, program.params.clone()),
@@ -374,8 +366,7 @@ impl<'a> Checker<'a> {
                 Arg::Plain(values) => match positional.next() {
                     Some(param) if !is_of_nodes(&param.ty) => (param, values),
                     Some(_) | None => {
-                        let expected =
-                            "`on NODE`, `ran`, `skipped`, `failed`, `undone` or `before`".to_string();
+                        let expected = "`on NODE`, `ran`, `skipped`, `failed`, `undone` or `before`";
                         let found = format!("`{}`", self.text(values[0].span));
                         self.report(Problem::expected(expected, found), arg.span());
                         return None;
@@ -384,9 +375,7 @@ impl<'a> Checker<'a> {
                 Arg::Named(name, values) => {
                     let text = self.text(*name);
                     let Some(param) = task.params.iter().find(|p| p.name == text) else {
-                        let names: Vec<&str> = task.params.iter().map(|p| p.name.as_str()).collect();
-                        let of = format!("`{}`", task.name);
-                        self.found.push(self.unknown_argument(text, arg.span(), &of, &names));
+                        self.found.push(self.unknown_task_argument(text, arg.span(), task));
                         return None;
                     };
                     (param, values)

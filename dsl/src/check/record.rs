@@ -3,14 +3,16 @@
 use indexmap::IndexMap;
 
 use crate::ast;
-use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::program::{Expr, ExprKind};
 use crate::span::Span;
 use crate::value::{Type, Value};
 
 use super::expr::{Checked, Frame, literal, none, value};
-use super::{Checker, Meaning};
+use super::{Checker, Fallible, Meaning};
+
+/// The checked fields of a record, with their names.
+type Fields = Vec<(String, Expr)>;
 
 impl<'a> Checker<'a> {
     /// Checks a record. If `want` is a record type, it determines the fields and their order.
@@ -25,7 +27,7 @@ impl<'a> Checker<'a> {
             Some(Type::Record(fields)) => Some(fields),
             _ => None,
         };
-        let mut given: Vec<(String, Expr)> = Vec::with_capacity(fields.len());
+        let mut given: Fields = Vec::with_capacity(fields.len());
         for (name, value) in fields {
             let text = self.text(*name).to_string();
             if given.iter().any(|(known, _)| *known == text) {
@@ -42,7 +44,7 @@ impl<'a> Checker<'a> {
         }
         let ty = match wanted {
             Some(wanted) => {
-                given = self.complete(given, wanted, span)?;
+                given = complete(given, wanted, span)?;
                 Type::Record(wanted.clone())
             }
             None => Type::Record(given.iter().map(|(name, of)| (name.clone(), of.ty.clone())).collect()),
@@ -54,25 +56,20 @@ impl<'a> Checker<'a> {
             None => Expr { kind: ExprKind::Record(given), ty, span },
         })
     }
+}
 
-    /// Puts the fields into the order of the type. Optional fields that are missing become `none`.
-    fn complete(
-        &self,
-        mut given: Vec<(String, Expr)>,
-        wanted: &[(String, Type)],
-        span: Span,
-    ) -> Result<Vec<(String, Expr)>, Diagnostic> {
-        let mut all = Vec::with_capacity(wanted.len());
-        for (name, ty) in wanted {
-            all.push(match given.iter().position(|(known, _)| known == name) {
-                Some(at) => given.swap_remove(at),
-                None if matches!(ty, Type::Optional(_)) => (name.clone(), none(ty, span)),
-                None => {
-                    let (ty, example) = (ty.describe(), ty.example());
-                    return Err(Problem::MissingField { name: name.clone(), ty, example }.at(span));
-                }
-            });
-        }
-        Ok(all)
+/// Puts the fields into the order of the type. Optional fields that are missing become `none`.
+fn complete(mut given: Fields, wanted: &[(String, Type)], span: Span) -> Fallible<Fields> {
+    let mut all = Vec::with_capacity(wanted.len());
+    for (name, ty) in wanted {
+        all.push(match given.iter().position(|(known, _)| known == name) {
+            Some(at) => given.swap_remove(at),
+            None if matches!(ty, Type::Optional(_)) => (name.clone(), none(ty, span)),
+            None => {
+                let (ty, example) = (ty.describe(), ty.example());
+                return Err(Problem::MissingField { name: name.clone(), ty, example }.at(span));
+            }
+        });
     }
+    Ok(all)
 }

@@ -69,11 +69,6 @@ pub(crate) struct Local {
 }
 
 impl References {
-    /// Creates an empty list, which stays empty unless `is_active` is true.
-    pub(super) fn new(is_active: bool) -> References {
-        References { is_active, ..References::default() }
-    }
-
     /// Records the meaning of a name.
     pub(crate) fn add(&mut self, span: Span, meaning: Meaning) {
         if self.is_active {

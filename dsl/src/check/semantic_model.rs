@@ -1,12 +1,10 @@
 //! The result of checking a file and the modules that it uses: the program, the diagnostics, and the meaning of
 //! each name for the editor features.
 
-use rustc_hash::FxHashMap;
-
-use super::Checker;
-use super::load::{load, shipped_verbs};
+use super::load::{Module, load, shipped_verbs};
 use super::playbook_test::{absent_verbs, complete, tested_playbooks};
-use super::references::{Local, Meaning, Reference, References};
+use super::references::{Local, Meaning, Reference};
+use super::{Checker, Verbs};
 use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::messages::{NO_PLAYBOOK, Problem};
@@ -25,6 +23,8 @@ pub(crate) enum FileKind {
     Module,
     /// A playbook, or a module if it has no `playbook`.
     Any,
+    /// The same as [`FileKind::Any`], but the names are recorded for the editor features.
+    InEditor,
 }
 
 /// The information about a file and the modules that it uses.
@@ -47,7 +47,7 @@ pub(crate) struct SemanticModel {
     /// The syntax tree of each task. Only [`SemanticModel::for_editor`] keeps them.
     pub(crate) declarations: Vec<ast::Task>,
     /// The verbs that are in scope in each file, by name.
-    pub(crate) scopes: Vec<FxHashMap<String, Vec<u32>>>,
+    pub(crate) scopes: Vec<Verbs>,
     /// The parameters of the playbook.
     pub(crate) params: Vec<Param>,
     /// The names of the stages in source order.
@@ -66,7 +66,7 @@ pub(crate) struct SemanticModel {
 impl SemanticModel {
     /// Loads and checks a file for the editor features, which need the names in source order.
     pub(crate) fn for_editor(root: &str, loader: &dyn Loader, prelude: &[&str]) -> SemanticModel {
-        let mut model = SemanticModel::new(root, loader, prelude, FileKind::Any, true, &[]);
+        let mut model = SemanticModel::of(root, loader, prelude, FileKind::InEditor);
         model.references.sort_by_key(|r| (r.span.file, r.span.start, r.span.end));
         model.references.dedup();
         model.shipped_verbs = shipped_verbs(loader);
@@ -75,46 +75,35 @@ impl SemanticModel {
 
     /// Loads and checks a file. The modules in `prelude` are always in scope.
     pub(crate) fn of(root: &str, loader: &dyn Loader, prelude: &[&str], kind: FileKind) -> SemanticModel {
-        SemanticModel::new(root, loader, prelude, kind, false, &[])
+        SemanticModel::new(root, loader, prelude, kind, &[])
     }
 
-    /// Does the same as [`Self::of`], and records the names if `for_editor` is true. If steps need shipped modules
-    /// that no `use` names, it starts again with these modules in `implied`.
-    fn new(
-        root: &str,
-        loader: &dyn Loader,
-        prelude: &[&str],
-        kind: FileKind,
-        for_editor: bool,
-        implied: &[&str],
-    ) -> SemanticModel {
+    /// Does the same as [`Self::of`]. If steps need shipped modules that no `use` names, it starts again with these
+    /// modules in `implied`.
+    fn new(root: &str, loader: &dyn Loader, prelude: &[&str], kind: FileKind, implied: &[&str]) -> Self {
         let mut loaded = load(root, loader, prelude, implied);
-        let mut found = std::mem::take(&mut loaded.found);
         let is_module = kind == FileKind::Module;
-        if !is_module && loaded.modules[0].ast.items.is_empty() && found.is_empty() {
-            found.push(Problem::Empty.of_file());
+        if !is_module && loaded.modules[0].ast.items.is_empty() && loaded.found.is_empty() {
+            loaded.found.push(Problem::Empty.of_file());
         }
         let mut model = SemanticModel::default();
-        if !is_module && found.iter().any(|d| d.span.is_none()) {
-            model.diagnostics = found;
+        if !is_module && loaded.found.iter().any(|d| d.span.is_none()) {
+            model.diagnostics = loaded.found;
         } else {
-            let tested = match kind {
-                FileKind::TestedPlaybook => None,
-                _ => Some(tested_playbooks(&loaded, loader, prelude)),
-            };
-            let names = || References::new(for_editor);
-            let mut checker = Checker::new(&loaded, loader, tested.as_ref(), found.clone(), names());
+            let has_tests = kind != FileKind::TestedPlaybook;
+            let tested = has_tests.then(|| tested_playbooks(&loaded, loader, prelude));
+            let mut checker = Checker::new(&loaded, loader, tested.as_ref(), kind);
             if !is_module {
                 model.program = checker.check_playbook();
                 model.is_playbook = !checker.found.iter().any(|d| d.code == NO_PLAYBOOK);
             }
-            if is_module || (kind == FileKind::Any && !model.is_playbook) {
-                checker = Checker::new(&loaded, loader, tested.as_ref(), found, names());
+            if is_module || (matches!(kind, FileKind::Any | FileKind::InEditor) && !model.is_playbook) {
+                checker = Checker::new(&loaded, loader, tested.as_ref(), kind);
                 checker.check_module();
             }
             if checker.missing_modules.iter().any(|module| !implied.contains(module)) {
                 let implied: Vec<&str> = implied.iter().copied().chain(checker.missing_modules).collect();
-                return SemanticModel::new(root, loader, prelude, kind, for_editor, &implied);
+                return SemanticModel::new(root, loader, prelude, kind, &implied);
             }
             model.fill(checker);
         }
@@ -137,10 +126,8 @@ impl SemanticModel {
     }
 
     fn fill(&mut self, mut checker: Checker<'_>) {
-        for (span, used) in checker.loaded.modules.iter().flat_map(|module| &module.uses) {
-            if let Some(used) = used {
-                checker.references.add(*span, Meaning::Module(*used as u32));
-            }
+        for (used, span) in checker.loaded.modules.iter().flat_map(Module::used) {
+            checker.references.add(span, Meaning::Module(used as u32));
         }
         if !checker.has_errors() {
             let program = self.program.as_ref();

@@ -8,7 +8,7 @@ use crate::diagnostic::Diagnostic;
 use crate::lexer::{Kind, plain_line_ends, tokens};
 use crate::messages::{Problem, name_list};
 use crate::parse::{EQUALS, SEPARATE_UNIT};
-use crate::program::{Effect, Expr, ExprKind, Policy, Step, TaskId};
+use crate::program::{Effect, Expr, ExprKind, Policy, Step, Task, TaskId};
 use crate::similar_names::synonym;
 use crate::span::Span;
 use crate::value::Type;
@@ -16,12 +16,12 @@ use crate::vocabulary::describe;
 
 use super::expr::{Frame, HEADER, here};
 use super::unknown_verb::IGNORE_ERRORS;
-use super::{Checker, Meaning};
+use super::{Checker, Fallible, Meaning};
 
 impl<'a> Checker<'a> {
     /// Resolves a step without the block after it.
-    pub(super) fn step(&mut self, frame: &Frame<'a>, step: &ast::Step) -> Result<Step, Diagnostic> {
-        let leading = leading(&step.args);
+    pub(super) fn step(&mut self, frame: &Frame<'a>, step: &ast::Step) -> Fallible<Step> {
+        let leading = step.args.iter().map_while(word).count();
         let mut readings: Vec<(u32, Vec<Expr>)> = Vec::new();
         // The errors for the longest verb: the one to return, and the others.
         let (mut failure, mut others): (Option<Diagnostic>, Vec<Diagnostic>) = (None, Vec::new());
@@ -73,8 +73,8 @@ impl<'a> Checker<'a> {
             self.note_missing_modules(frame, &self.words(&step.args[..leading]));
             return Err(failure.unwrap_or_else(|| self.unknown_verb(frame, step, leading)));
         };
-        self.templates(frame, step.span, &args);
         if frame.module == 0 {
+            self.templates(frame, step.span, &args);
             self.command_line(id, &args);
         }
         if self.tasks[id as usize].header.effect == Effect::Decides && !frame.handler {
@@ -99,8 +99,7 @@ impl<'a> Checker<'a> {
         }
         for arg in &step.args[words..] {
             let Arg::Named(name, _) = arg else { continue };
-            let text = self.loaded.sources.slice(*name);
-            if let Some(at) = self.tasks[id as usize].params.iter().position(|p| p.name == text) {
+            if let Some(at) = self.tasks[id as usize].slot_of(self.text(*name)) {
                 self.references.add(*name, Meaning::Argument(id, at as u32));
             }
         }
@@ -118,13 +117,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Puts the arguments into the order of the parameters of a task.
-    fn arguments(
-        &mut self,
-        frame: &Frame<'a>,
-        id: u32,
-        args: &[Arg],
-        step: Span,
-    ) -> Result<Vec<Expr>, Diagnostic> {
+    fn arguments(&mut self, frame: &Frame<'a>, id: u32, args: &[Arg], step: Span) -> Fallible<Vec<Expr>> {
         let count = self.tasks[id as usize].params.len();
         let takes = self.tasks[id as usize].params.iter().filter(|p| p.positional).count();
         let mut given: Vec<Option<Expr>> = vec![None; count];
@@ -157,11 +150,8 @@ impl<'a> Checker<'a> {
                 Arg::Named(name, values) => {
                     named = true;
                     let text = self.text(*name);
-                    let Some(at) = self.tasks[id as usize].params.iter().position(|p| p.name == text) else {
-                        let task = &self.tasks[id as usize];
-                        let params: Vec<&str> = task.params.iter().map(|p| p.name.as_str()).collect();
-                        let of = format!("`{}`", task.name);
-                        wrong.push(self.unknown_argument(text, *name, &of, &params));
+                    let Some(at) = self.tasks[id as usize].slot_of(text) else {
+                        wrong.push(self.unknown_task_argument(text, *name, &self.tasks[id as usize]));
                         misplaced = true;
                         continue;
                     };
@@ -219,14 +209,14 @@ impl<'a> Checker<'a> {
             return Ok(complete);
         }
         let first = wrong.remove(0);
-        self.found.extend(wrong.into_iter().filter(|other| !other.code.is_empty()));
+        wrong.into_iter().for_each(|other| self.add_error(other));
         Err(first)
     }
 
     /// Recognizes the name of a parameter whose value follows without a `=`: `drain grace 2m`.
     fn without_equals(&self, id: u32, arg: &Arg, next: Option<&Arg>) -> Option<Diagnostic> {
         let (name, Arg::Plain(values)) = (word(arg)?, next?) else { return None };
-        let is_param = self.tasks[id as usize].params.iter().any(|param| param.name == self.text(name));
+        let is_param = self.tasks[id as usize].slot_of(self.text(name)).is_some();
         let value = ast::span_of(values);
         let instead = format!("write `{}={}`", self.text(name), one_line(self.text(value)));
         is_param.then(|| Problem::foreign(EQUALS, instead).at(name.to(value)))
@@ -265,6 +255,12 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Reports an argument that is not a parameter of a task.
+    pub(super) fn unknown_task_argument(&self, name: &str, span: Span, task: &Task) -> Diagnostic {
+        let known: Vec<&str> = task.params.iter().map(|param| param.name.as_str()).collect();
+        self.unknown_argument(name, span, &format!("`{}`", task.name), &known)
+    }
+
     /// Reports an argument that does not exist. `of` describes the owner of the known arguments.
     pub(super) fn unknown_argument(&self, name: &str, span: Span, of: &str, known: &[&str]) -> Diagnostic {
         let problem =
@@ -294,11 +290,6 @@ fn instead_of_argument(name: &str, known: &[&str]) -> Option<String> {
         _ => return None,
     };
     Some(hint.to_string())
-}
-
-/// Returns the number of plain words at the start.
-fn leading(args: &[Arg]) -> usize {
-    args.iter().take_while(|a| word(a).is_some()).count()
 }
 
 /// Returns the span of an argument that is a plain word, which can belong to the verb.

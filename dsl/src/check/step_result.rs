@@ -5,15 +5,14 @@
 use std::collections::HashMap;
 
 use crate::ast::{self, Item, Stmt, TaskBody};
-use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::program::{self, Binding, Expr, Step, UndoClass};
 use crate::span::{FileId, Span};
 use crate::value::Type;
 use crate::vocabulary::is_taken;
 
-use super::Checker;
 use super::expr::Frame;
+use super::{Checker, Fallible};
 
 impl<'a> Checker<'a> {
     /// Checks `let name = STEP`. The name is in scope from here to the end of the block.
@@ -74,7 +73,7 @@ impl<'a> Checker<'a> {
 
     /// Reports an error if an expression that is needed for building the plan depends on a result. `what`
     /// describes the construct that needs it.
-    pub(super) fn in_time(&mut self, frame: &Frame<'a>, expr: &Expr, what: &str) -> Result<(), Diagnostic> {
+    pub(super) fn in_time(&mut self, frame: &Frame<'a>, expr: &Expr, what: &str) -> Fallible<()> {
         for (slot, span) in expr.slots() {
             if frame.results.contains(&slot) {
                 let name = self.text(span).to_string();

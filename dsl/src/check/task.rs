@@ -1,8 +1,6 @@
 //! Checks tasks. Names and parameters are declared first, so that every task can call every other task.
 //! Headers and bodies follow.
 
-use rustc_hash::FxHashMap;
-
 use crate::ast;
 use crate::lexer::plain_line_ends;
 use crate::literal::quantity;
@@ -14,15 +12,7 @@ use crate::value::{Type, Value};
 use crate::vocabulary::{KEYWORDS, variant};
 
 use super::expr::{Frame, HEADER, Here, literal, none};
-use super::{Checker, Meaning, cycles};
-
-/// The progress of checking a task body.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Progress {
-    New,
-    Started,
-    Done,
-}
+use super::{Checker, Meaning, Progress, Verbs, cycles};
 
 impl<'a> Checker<'a> {
     /// Declares the tasks of all modules with their parameters, and builds the scopes.
@@ -51,12 +41,12 @@ impl<'a> Checker<'a> {
         self.progress = vec![Progress::New; self.tasks.len()];
         self.calls = vec![Vec::new(); self.tasks.len()];
         for m in 0..self.loaded.modules.len() {
-            let uses = self.loaded.modules[m].uses.iter().filter_map(|(_, used)| *used);
+            let uses = self.loaded.modules[m].used().map(|(used, _)| used);
             let mut visible: Vec<usize> =
                 std::iter::once(m).chain(self.loaded.prelude.iter().copied()).chain(uses).collect();
             visible.sort_unstable();
             visible.dedup();
-            let mut scope: FxHashMap<String, Vec<u32>> = FxHashMap::default();
+            let mut scope = Verbs::default();
             for id in visible.into_iter().flat_map(|v| own[v].iter()) {
                 let same = scope.entry(self.tasks[*id as usize].name.clone()).or_default();
                 let module = |t: u32| self.declarations[t as usize].0;
@@ -121,7 +111,7 @@ impl<'a> Checker<'a> {
         self.tasks.push(Task {
             name,
             module: self.loaded.modules[module].path.clone(),
-            doc: comments_above(self.loaded.text(module), task.start as usize, "##"),
+            doc: comments_above(self.loaded.sources.text(task.name().file), task.start as usize, "##"),
             params,
             header: Header::default(),
             body: TaskBody::Native,
@@ -136,10 +126,7 @@ impl<'a> Checker<'a> {
         for id in 0..self.tasks.len() {
             let ast::Task { body, clauses, .. } = self.declarations[id].1;
             match body {
-                ast::TaskBody::Native => {
-                    let (effect, gives) = (self.effect(id, clauses), self.gives(clauses));
-                    self.tasks[id].header = Header { effect, gives, ..self.details(clauses) };
-                }
+                ast::TaskBody::Native => self.tasks[id].header = self.plain_header(id, clauses),
                 // A script returns the value of its last line as text.
                 ast::TaskBody::Script(_) => self.tasks[id].header.gives = Some(Type::Text),
                 ast::TaskBody::Block(_) => {}
@@ -206,7 +193,7 @@ impl<'a> Checker<'a> {
         let task = &self.tasks[id];
         let mut locals = Scope::default();
         for name in declaration.params.iter().map(|(p, _)| self.text(p.name)) {
-            if let Some(slot) = task.params.iter().position(|p| p.name == name)
+            if let Some(slot) = task.slot_of(name)
                 && locals.get(name).is_none()
             {
                 locals.push(name, (task.params[slot].ty.clone(), slot as u32));
@@ -217,6 +204,24 @@ impl<'a> Checker<'a> {
         let here = slot.map_or(Here::Task, |slot| Here::Local(slot as u32));
         let (task, slots) = (Some(id as u32), task.params.len() as u32);
         Frame { module, task, locals, slots, here, ..Frame::default() }
+    }
+
+    /// Returns the header of a native task with the clauses that contain no expressions.
+    fn plain_header(&mut self, id: usize, clauses: &[ast::Clause]) -> Header {
+        let mut header = Header { effect: self.effect(id, clauses), ..Header::default() };
+        for clause in clauses {
+            if let ast::Clause::Gives(word, ty) = clause {
+                if header.gives.is_some() {
+                    self.duplicate("clause", *word);
+                }
+                header.gives = self.ty(ty).or(header.gives);
+            } else if let ast::Clause::Detail(word, values) = clause
+                && self.detail(&mut header, self.text(*word), values).is_none()
+            {
+                self.report(Problem::InvalidClause(self.text(*word).to_string()), ast::span_of(values));
+            }
+        }
+        header
     }
 
     fn effect(&mut self, id: usize, clauses: &[ast::Clause]) -> Effect {
@@ -241,36 +246,10 @@ impl<'a> Checker<'a> {
             // An invalid effect was already reported, so do not report a missing one.
             effect = effect.or(read).or(Some(Effect::Reads));
         }
-        effect.unwrap_or_else(|| {
-            let problem = Problem::NoEffect(self.tasks[id].name.clone());
-            self.found.push(problem.at(self.tasks[id].span));
-            Effect::Reads
-        })
-    }
-
-    fn gives(&mut self, clauses: &[ast::Clause]) -> Option<Type> {
-        let mut gives = None;
-        for clause in clauses {
-            let ast::Clause::Gives(word, ty) = clause else { continue };
-            if gives.is_some() {
-                self.duplicate("clause", *word);
-            }
-            gives = self.ty(ty).or(gives);
+        if effect.is_none() {
+            self.report(Problem::NoEffect(self.tasks[id].name.clone()), self.tasks[id].span);
         }
-        gives
-    }
-
-    /// Returns a header with the clauses that contain no expressions.
-    fn details(&mut self, clauses: &[ast::Clause]) -> Header {
-        let mut header = Header::default();
-        for clause in clauses {
-            let ast::Clause::Detail(word, values) = clause else { continue };
-            if self.detail(&mut header, self.text(*word), values).is_none() {
-                let span = ast::span_of(values);
-                self.report(Problem::InvalidClause(self.text(*word).to_string()), span);
-            }
-        }
-        header
+        effect.unwrap_or(Effect::Reads)
     }
 
     /// Adds a clause to a header. Returns `None` if it has the wrong values.
@@ -356,10 +335,8 @@ impl<'a> Checker<'a> {
 
     /// Reports tasks that call themselves.
     fn recursion(&mut self) {
-        let edge = |task: usize, n: usize| {
-            self.calls[task].get(n).map(|(called, span)| (Some(*called as usize), *span))
-        };
-        for (cycle, span) in cycles(self.tasks.len(), edge) {
+        let calls = |task: usize| self.calls[task].iter().map(|(called, span)| (*called as usize, *span));
+        for (cycle, span) in cycles(self.tasks.len(), calls) {
             let names: Vec<String> = cycle.iter().map(|t| format!("`{}`", self.tasks[*t].name)).collect();
             self.report(Problem::Recursion(names.join(" -> ")), span);
         }

@@ -15,9 +15,6 @@ const GO_WORDS: [&str; 4] = ["end", "else", "break", "continue"];
 impl<'a> Checker<'a> {
     /// Checks the strings that are written in a step of the playbook. `args` also has the default values of the verb.
     pub(super) fn templates(&mut self, frame: &Frame<'a>, step: Span, args: &[Expr]) {
-        if frame.module != 0 {
-            return;
-        }
         for arg in args {
             arg.any(&mut |part| {
                 let at = part.span;

@@ -2,7 +2,7 @@
 
 use crate::diagnostic::Diagnostic;
 use crate::messages::{Problem, alternatives};
-use crate::similar_names::synonym;
+use crate::similar_names::{starts_with_words, synonym};
 use crate::span::Span;
 use crate::value::Type;
 use crate::vocabulary::{KEYWORDS, describe, fact, fact_names};
@@ -12,15 +12,9 @@ use super::expr::Frame;
 
 impl<'a> Checker<'a> {
     /// Reports a name that is not defined at its position.
-    pub(super) fn unknown_name(
-        &self,
-        frame: &Frame<'a>,
-        name: &str,
-        span: Span,
-        members: Option<&Vec<String>>,
-        want: Option<&Type>,
-    ) -> Diagnostic {
-        if let Some(members) = members {
+    pub(super) fn unknown_name(&self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Diagnostic {
+        let name = self.text(span);
+        if let Some(Type::Word(members)) = want.map(Type::element) {
             let choices = alternatives(&members.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>());
             let problem =
                 Problem::NotAMember { word: name.to_string(), members: members.join(" | "), choices };
@@ -82,9 +76,7 @@ impl<'a> Checker<'a> {
     /// Returns a hint if a word in a step is not a value but the beginning of another step.
     pub(super) fn next_step(&self, frame: &Frame<'a>, word: &str) -> Option<String> {
         let is_value = frame.locals.get(word).is_some() || self.params.iter().any(|param| param.name == word);
-        let is_verb = |verb: &String| {
-            verb.strip_prefix(word).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
-        };
+        let is_verb = |verb: &String| starts_with_words(verb, word);
         // The defaults of tasks are checked before the scopes are built.
         let is_step =
             !is_value && self.scopes.get(frame.module).is_some_and(|scope| scope.keys().any(is_verb));

@@ -1,19 +1,17 @@
 //! Explains a step that begins with no known verb, and finds the verb that was probably meant.
 
-use rustc_hash::FxHashMap;
-
 use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
 use crate::messages::{Problem, name_list};
 use crate::parse::program;
-use crate::similar_names::{begins_with, certain, nearest, synonyms};
+use crate::similar_names::{begins_with, certain, nearest, starts_with_words, synonyms};
 use crate::span::Span;
 use crate::vocabulary::{describe, names};
 
-use super::Checker;
 use super::expr::Frame;
 use super::load::shipped_verbs;
 use super::step::word;
+use super::{Checker, Verbs};
 
 /// The hint for `ignore_errors` of Ansible.
 pub(super) const IGNORE_ERRORS: &str = "end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`";
@@ -52,8 +50,7 @@ impl<'a> Checker<'a> {
             None => return Problem::Consequence.at(step.span),
         };
         let found = format!("`{}`", self.text(span));
-        let problem = Problem::Expected { expected: "a verb such as `drain`".to_string(), found };
-        problem.at(span)
+        Problem::expected("a verb such as `drain`", found).at(span)
     }
 
     fn mistyped_verb(&self, frame: &Frame<'a>, typed: &[&str], spans: &[Span]) -> Diagnostic {
@@ -93,7 +90,7 @@ impl<'a> Checker<'a> {
         // It can also be a line of a block or of a test, such as `timeout 5m`.
         let lines = names("policy").chain(names("test-line"));
         let problem = unknown(words).at(span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
-        match is_compared.then(|| self.certain_verb(scope, typed)).flatten() {
+        match is_compared.then(|| certain_verb(scope, typed)).flatten() {
             Some((verb, words)) => problem.fix(spans[0].to(spans[words - 1]), verb),
             None => problem,
         }
@@ -105,29 +102,6 @@ impl<'a> Checker<'a> {
         uses.any(|(_, used)| used.is_none_or(|used| !self.loaded.modules[used].ast.broken_names.is_empty()))
     }
 
-    /// Returns the verb for an automatic fix, if only one verb is possible, and the number of words that it
-    /// replaces.
-    fn certain_verb<'s>(
-        &self,
-        scope: &'s FxHashMap<String, Vec<u32>>,
-        typed: &[&str],
-    ) -> Option<(&'s str, usize)> {
-        let mut sure = None;
-        for verb in scope.keys() {
-            let words = if begins_with(typed[0], verb) { 1 } else { verb.matches(' ').count() + 1 };
-            let Some(prefix) = typed.get(..words).map(|prefix| prefix.join(" ")) else { continue };
-            // The words may also be the start of a longer verb.
-            let begins = |v: &String| v.strip_prefix(&prefix).is_some_and(|rest| rest.starts_with(' '));
-            if certain(&prefix, [verb.as_str()]).is_none() || scope.keys().any(begins) {
-                continue;
-            }
-            if sure.replace((verb.as_str(), words)).is_some() {
-                return None;
-            }
-        }
-        sure
-    }
-
     /// Returns the verbs of shipped modules that are not in scope, each with its module.
     fn verbs_out_of_scope(&self, module: usize) -> impl Iterator<Item = (&str, &'static str)> {
         let all = self.shipped_verbs.get_or_init(|| shipped_verbs(self.loader)).iter();
@@ -137,10 +111,7 @@ impl<'a> Checker<'a> {
 
     /// Records the shipped modules that have a verb with which a wrong step begins.
     pub(super) fn note_missing_modules(&mut self, frame: &Frame<'a>, words: &str) {
-        let begins = |verb: &str| {
-            words.strip_prefix(verb).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
-        };
-        let verbs = self.verbs_out_of_scope(frame.module).filter(|(verb, _)| begins(verb));
+        let verbs = self.verbs_out_of_scope(frame.module).filter(|(verb, _)| starts_with_words(words, verb));
         let modules: Vec<&str> = verbs.map(|(_, module)| module).collect();
         self.missing_modules.extend(modules);
     }
@@ -154,6 +125,25 @@ impl<'a> Checker<'a> {
         let exact = verbs().filter(is_exact).min_by_key(|verb| std::cmp::Reverse(verb.len()));
         exact.or_else(|| verbs().find(|verb| may_be_near && nearest(&prefix(verb), [*verb]).is_some()))
     }
+}
+
+/// Returns the verb for an automatic fix, if only one verb is possible, and the number of words that it
+/// replaces.
+fn certain_verb<'s>(scope: &'s Verbs, typed: &[&str]) -> Option<(&'s str, usize)> {
+    let mut sure = None;
+    for verb in scope.keys() {
+        let words = if begins_with(typed[0], verb) { 1 } else { verb.matches(' ').count() + 1 };
+        let Some(prefix) = typed.get(..words).map(|prefix| prefix.join(" ")) else { continue };
+        // The words may also be the start of a longer verb.
+        let begins = |v: &String| v.strip_prefix(&prefix).is_some_and(|rest| rest.starts_with(' '));
+        if certain(&prefix, [verb.as_str()]).is_none() || scope.keys().any(begins) {
+            continue;
+        }
+        if sure.replace((verb.as_str(), words)).is_some() {
+            return None;
+        }
+    }
+    sure
 }
 
 /// Compares each verb with the same number of words from the step, and returns the most similar one.
@@ -176,7 +166,7 @@ fn continuing<'v>(words: &[&str], verbs: &[&'v str]) -> Vec<&'v str> {
 }
 
 /// Recognizes a step that begins with the name of a program. There may be a verb for its command.
-fn command_of_program(scope: &FxHashMap<String, Vec<u32>>, typed: &[&str]) -> Option<Problem> {
+fn command_of_program(scope: &Verbs, typed: &[&str]) -> Option<Problem> {
     let problem = program(typed[0])?;
     let mut verbs = (1..typed.len()).rev().map(|end| typed[1..=end].join(" "));
     let with_verb = |verb| Problem::foreign("kup has a verb for this command", format!("write `{verb}`"));

@@ -15,7 +15,7 @@ pub(super) fn timeout_below_grace(subject: &Subject<'_>, found: &mut Found) {
         if !task.is_native() {
             return;
         }
-        let Some(at) = task.params.iter().position(|p| p.name == "grace") else { return };
+        let Some(at) = task.slot_of("grace") else { return };
         let ExprKind::Literal(Value::Duration(grace)) = step.args[at].kind else { return };
         let mut policies = [&step.policy].into_iter().chain(around.policies.iter().rev().copied());
         // The timeout of the header has the lowest priority. In a task it is not used, because a caller can

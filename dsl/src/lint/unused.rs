@@ -52,7 +52,7 @@ pub(super) fn unused_task_param(subject: &Subject<'_>, found: &mut Found) {
         let used = used_slots(policy, body, gives.iter().chain(task.header.claim_parts()));
         for (param, _) in &declaration.params {
             let name = subject.text(param.name);
-            let Some(slot) = task.params.iter().position(|p| p.name == name) else { continue };
+            let Some(slot) = task.slot_of(name) else { continue };
             // A task can have the node of the lane as a parameter without using it.
             let default = task.params[slot].default.as_ref();
             let is_here = default.is_some_and(|default| matches!(default.kind, ExprKind::Here));

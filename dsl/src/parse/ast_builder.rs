@@ -394,7 +394,7 @@ impl<'t> Builder<'t> {
         Step { args, block, span }
     }
 
-    pub(super) fn named(&mut self, pair: Pair<'_, Rule>) -> (Span, Vec<Expr>) {
+    pub(super) fn named(&mut self, pair: Pair<'_, Rule>) -> Named {
         let mut inner = pair.into_inner();
         (self.next_span(&mut inner), inner.map(|p| self.expr(p)).collect())
     }
