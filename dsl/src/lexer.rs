@@ -146,6 +146,18 @@ pub(crate) fn plain_line_ends(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
+/// Returns the lines of a `"""` string without their common indentation. Empty lines do not count for it.
+pub(crate) fn unindented_lines(body: &str) -> impl Iterator<Item = &str> {
+    let indent = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
+    let common = body.lines().filter(|line| !line.trim().is_empty()).map(indent).min().unwrap_or(0);
+    body.split('\n').map(move |line| &line[common.min(indent(line))..])
+}
+
+/// Returns whether a word begins like a version.
+pub(crate) fn is_version(word: &str) -> bool {
+    matches!(word.as_bytes(), [b'v', b'0'..=b'9', ..])
+}
+
 fn is_word_byte(b: u8) -> bool {
     b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-')
 }

@@ -57,11 +57,19 @@ impl<'t> Layout<'t> {
         }
     }
 
+    /// Writes the comments among some entries, each on a separate line.
+    pub(super) fn comments(&mut self, entries: &[Entry<'t>], indent: usize) {
+        for entry in entries {
+            if let Entry::Comment { text, .. } = entry {
+                self.output.comment_line(indent, text);
+            }
+        }
+    }
+
     /// Writes the contents of a block.
     fn body(&mut self, entries: &[Entry<'t>], indent: usize) {
         for (i, entry) in entries.iter().enumerate() {
-            let (Entry::Comment { blank_above, .. } | Entry::Line(Line { blank_above, .. })) = entry;
-            if *blank_above && i > 0 {
+            if entry.has_blank_above() && i > 0 {
                 self.output.line(0);
             }
             match entry {
@@ -179,9 +187,10 @@ impl<'t> Layout<'t> {
         };
         let (mut line_ends, mut after_bracket) = (false, false);
         for (i, piece) in head.iter().enumerate() {
-            let after_comma = i > 0 && matches!(&head[i - 1], Piece::Token(t) if t.is(","));
+            let after_comma = i > 0 && head[i - 1].is(",");
             if let Piece::Comment(comment) = piece {
-                self.comment(*comment, deeper, &mut line_ends);
+                self.comment(*comment, deeper, line_ends);
+                line_ends = true;
                 continue;
             }
             let breaks = match role {
@@ -223,16 +232,16 @@ impl<'t> Layout<'t> {
         let indent = self.indent;
         self.put(group.open, role);
         self.depth += 1;
-        let comma = |p: &Piece<'_>| matches!(p, Piece::Token(t) if t.is(",") || t.is(";"));
-        let last = group.pieces.iter().rposition(|p| !matches!(p, Piece::Comment(_)));
+        let comma = |p: &Piece<'_>| p.is(",") || p.is(";");
+        let last = group.pieces.iter().rposition(|p| !p.is_comment());
         let is_list = (group.open.is("[") || group.open.is("{")) && group.pieces.iter().any(comma);
         let mut line_ends = true;
         for (i, piece) in group.pieces.iter().enumerate() {
             match piece {
                 Piece::Comment(comment) => {
                     // The first line ends with the opening bracket, and a comment can follow it.
-                    let mut ended = line_ends && i > 0 && matches!(&group.pieces[i - 1], Piece::Comment(_));
-                    self.comment(*comment, indent + INDENT, &mut ended);
+                    let has_ended = line_ends && i > 0 && group.pieces[i - 1].is_comment();
+                    self.comment(*comment, indent + INDENT, has_ended);
                     line_ends = true;
                     continue;
                 }
@@ -266,13 +275,12 @@ impl<'t> Layout<'t> {
 
     /// Writes a comment at the end of the line. If the comment was on a separate line in the source, it stays
     /// on a separate line.
-    fn comment(&mut self, comment: Token<'t>, indent: usize, line_ends: &mut bool) {
-        if comment.breaks == 0 && !*line_ends {
+    fn comment(&mut self, comment: Token<'t>, indent: usize, line_has_ended: bool) {
+        if comment.breaks == 0 && !line_has_ended {
             self.output.comment(comment.text);
         } else {
             self.output.comment_line(indent, comment.text);
         }
-        *line_ends = true;
     }
 
     /// Returns whether pieces fit on the current line with `left` columns to spare.
@@ -336,13 +344,13 @@ fn is_breakable(group: &Group<'_>, role: Role) -> bool {
 
 /// Returns the first piece and the pieces after it, up to the next comment or `name=value`.
 fn until_argument<'p, 't>(pieces: &'p [Piece<'t>]) -> &'p [Piece<'t>] {
-    let stop = |n: &usize| is_argument(&pieces[*n..]) || matches!(&pieces[*n], Piece::Comment(_));
+    let stop = |n: &usize| is_argument(&pieces[*n..]) || pieces[*n].is_comment();
     let end = (1..pieces.len()).find(stop);
     &pieces[..end.unwrap_or(pieces.len())]
 }
 
 /// Returns the pieces up to and including the next comma.
 fn until_comma<'p, 't>(pieces: &'p [Piece<'t>]) -> &'p [Piece<'t>] {
-    let end = pieces.iter().position(|p| matches!(p, Piece::Token(t) if t.is(",")));
+    let end = pieces.iter().position(|p| p.is(","));
     &pieces[..end.map_or(pieces.len(), |i| i + 1)]
 }

@@ -55,62 +55,41 @@ fn kept(text: &str) -> impl Iterator<Item = u8> {
     text.bytes().filter(|b| !b.is_ascii_whitespace() && !matches!(b, b',' | b';'))
 }
 
-/// The last element that was written.
-enum Before<'t> {
-    Nothing,
-    Comment,
-    /// An item: its first word, and whether it is on one line.
-    Item(&'t str, bool),
-}
-
 /// Writes the items of a file. A comment directly above an item belongs to it.
 fn items<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) {
-    let mut before = Before::Nothing;
+    // The item that was written last, unless a comment follows it: its first word, and whether it is on one line.
+    let mut before: Option<(&str, bool)> = None;
     let mut rest = entries;
     while let [first, ..] = rest {
-        let blank_above = has_blank_above(first);
+        let mut needs_blank = first.has_blank_above();
         let start = layout.output.lines();
-        let comments = 1 + rest[1..].iter().take_while(|e| is_comment(e) && !has_blank_above(e)).count();
+        let comments = 1 + rest[1..].iter().take_while(|e| is_comment(e) && !e.has_blank_above()).count();
         let comments = if is_comment(first) { comments } else { 0 };
-        for entry in &rest[..comments] {
-            if let Entry::Comment { text, .. } = entry {
-                layout.output.comment_line(0, text);
-            }
-        }
+        layout.comments(&rest[..comments], 0);
         rest = &rest[comments..];
-        let item = match rest {
-            [Entry::Line(line), ..] if comments == 0 || !line.blank_above => Some(line),
+        before = match rest {
+            [Entry::Line(line), ..] if comments == 0 || !line.blank_above => {
+                let (word, from) = (word(line), layout.output.lines());
+                rest = &rest[item_lines(layout, line, rest)..];
+                // A group of parameters spans several lines, but each parameter is on one line.
+                let is_short = word == PARAM || layout.output.lines() == from + 1;
+                // Only short items of the same kind can follow each other without an empty line.
+                needs_blank |= before.is_some_and(|before| !is_short || before != (word, true));
+                Some((word, is_short))
+            }
             _ => None,
         };
-        let (now, blank) = match item {
-            None => (Before::Comment, blank_above),
-            Some(line) => {
-                let word = word(line);
-                let from = layout.output.lines();
-                rest = &rest[item_lines(layout, rest)..];
-                // A group of parameters spans several lines, but each parameter is on one line.
-                let short = word == PARAM || layout.output.lines() == from + 1;
-                let blank = match before {
-                    Before::Item(last, true) if short && last == word => blank_above,
-                    Before::Item(..) => true,
-                    Before::Nothing | Before::Comment => blank_above,
-                };
-                (Before::Item(word, short), blank)
-            }
-        };
-        if blank && start > 0 {
+        if needs_blank && start > 0 {
             layout.output.blank_before(start);
         }
-        before = now;
     }
 }
 
-/// Writes the first item and returns the number of entries that belong to it. Consecutive parameters are
-/// written together, and so are a task and the clauses of its header.
-fn item_lines<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) -> usize {
-    let Some(Entry::Line(line)) = entries.first() else { return 1 };
+/// Writes `line`, which is the first entry, and returns the number of entries that belong to it. Consecutive parameters
+/// are written together, and so are a task and the clauses of its header.
+fn item_lines<'t>(layout: &mut Layout<'t>, line: &Line<'t>, entries: &[Entry<'t>]) -> usize {
     let role = match word(line) {
-        PARAM => return params(layout, entries),
+        PARAM => return params(layout, line, entries),
         "use" => Role::Uses,
         "task" | "native" => Role::Task,
         _ => Role::Plain,
@@ -118,22 +97,16 @@ fn item_lines<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) -> usize {
     layout.line(line, 0, role);
     let mut taken = 1;
     if word(line) == "native" {
-        // A comment belongs to the clause below it.
-        let mut next = taken;
-        while let Some(entry) = entries.get(next) {
-            next += 1;
+        for (at, entry) in entries.iter().enumerate().skip(1) {
             let Entry::Line(clause) = entry else { continue };
             if !is_clause(clause) {
                 break;
             }
-            for above in &entries[taken..next - 1] {
-                if let Entry::Comment { text, .. } = above {
-                    layout.output.comment_line(2, text);
-                }
-            }
+            // A comment belongs to the clause below it.
+            layout.comments(&entries[taken..at], 2);
             let is_list = LISTS.contains(&word(clause));
             layout.line(clause, 2, if is_list { Role::Claims } else { Role::Clause });
-            taken = next;
+            taken = at + 1;
         }
     }
     if word(line) == "task" && !has_body(line) {
@@ -159,7 +132,7 @@ const LISTS: [&str; 7] = ["needs", "ensures", "follows", "ends", "rights", "root
 const PARAM: &str = "param";
 
 /// Writes consecutive parameters as a table with the columns name, type and default.
-fn params<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) -> usize {
+fn params<'t>(layout: &mut Layout<'t>, first: &Line<'t>, entries: &[Entry<'t>]) -> usize {
     let mut rows: Vec<(Vec<String>, Option<&'t str>)> = Vec::new();
     for entry in entries {
         let Entry::Line(line) = entry else { break };
@@ -170,21 +143,17 @@ fn params<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) -> usize {
         rows.push((row, line.comment_after));
     }
     if rows.is_empty() {
-        if let Some(Entry::Line(line)) = entries.first() {
-            layout.line(line, 0, Role::Param);
-        }
+        layout.line(first, 0, Role::Param);
         return 1;
     }
     let width = |rows: &[(Vec<String>, _)], cell: usize| {
-        rows.iter().map(|(row, _)| row[cell].chars().count()).max().unwrap_or(0)
+        rows.iter().filter_map(|(row, _)| Some(row.get(cell)?.chars().count())).max().unwrap_or(0)
     };
     let types = 1 + width(&rows, 0);
-    let mut from = 0;
-    while from < rows.len() {
-        // Align the defaults of consecutive parameters that have one.
-        let run = rows[from..].iter().take_while(|(row, _)| row.len() > 2).count();
-        let defaults = types + width(&rows[from..from + run], 1) + 1;
-        for (row, comment) in &rows[from..from + run.max(1)] {
+    // Align the defaults of consecutive parameters that have one.
+    for run in rows.chunk_by(|(above, _), (below, _)| above.len() > 2 && below.len() > 2) {
+        let defaults = types + width(run, 1) + 1;
+        for (row, comment) in run {
             layout.output.line(0);
             for (cell, column) in row.iter().zip([0, types, defaults]) {
                 layout.output.pad(column);
@@ -194,7 +163,6 @@ fn params<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) -> usize {
                 layout.output.comment(comment);
             }
         }
-        from += run.max(1);
     }
     rows.len()
 }
@@ -202,7 +170,7 @@ fn params<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) -> usize {
 /// Splits a parameter into `param name:`, the type and `= default`. Returns `None` if it does not fit on one
 /// line.
 fn row<'t>(layout: &mut Layout<'t>, line: &Line<'t>) -> Option<Vec<String>> {
-    let mark = |mark: &str| line.pieces.iter().position(|p| matches!(p, Piece::Token(t) if t.is(mark)));
+    let mark = |mark: &str| line.pieces.iter().position(|p| p.is(mark));
     let colon = mark(":")? + 1;
     let equals = mark("=").unwrap_or(line.pieces.len());
     layout.cell(&line.pieces, Role::Param).filter(|whole| !whole.contains('\n'))?;
@@ -233,11 +201,6 @@ fn is_clause(line: &Line<'_>) -> bool {
 
 fn is_comment(entry: &Entry<'_>) -> bool {
     matches!(entry, Entry::Comment { .. })
-}
-
-fn has_blank_above(entry: &Entry<'_>) -> bool {
-    let (Entry::Comment { blank_above, .. } | Entry::Line(Line { blank_above, .. })) = entry;
-    *blank_above
 }
 
 #[cfg(test)]

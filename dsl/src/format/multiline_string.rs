@@ -3,29 +3,24 @@
 
 use std::borrow::Cow;
 
-use crate::lexer::plain_line_ends;
+use crate::lexer::{plain_line_ends, unindented_lines};
 
 /// Formats a `"""` string for a line with the given indentation.
 pub(super) fn indented(text: &str, indent: usize) -> Cow<'_, str> {
     let text = plain_line_ends(text);
     let body = text.strip_prefix("\"\"\"\n").and_then(|t| t.strip_suffix("\"\"\""));
-    let Some(body) = body else { return text };
-    let blanks = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
-    let filled = |line: &&str| !line.trim().is_empty();
-    // Like the parser, ignore empty lines.
-    let Some(common) = body.split('\n').filter(filled).map(blanks).min() else { return text };
+    let Some(body) = body.filter(|body| !body.trim().is_empty()) else { return text };
     let mut out = String::with_capacity(text.len() + 16);
     out.push_str("\"\"\"\n");
-    let mut lines = body.split('\n').peekable();
+    let mut lines = unindented_lines(body).peekable();
     while let Some(line) = lines.next() {
-        let rest = line.get(common.min(blanks(line))..).unwrap_or_default();
         let is_last = lines.peek().is_none();
-        if !rest.is_empty() {
+        if !line.is_empty() {
             out.extend(std::iter::repeat_n(' ', indent + 2));
         } else if is_last {
             out.extend(std::iter::repeat_n(' ', indent));
         }
-        out.push_str(rest);
+        out.push_str(line);
         if !is_last {
             out.push('\n');
         }

@@ -114,12 +114,10 @@ impl<'t> Output<'t> {
     /// Returns the complete text with aligned comments.
     pub(super) fn finish(self) -> String {
         let mut out = String::with_capacity(self.text.len() + self.lines.len() * 2);
-        let mut from = 0;
-        while from < self.lines.len() {
-            let run = self.lines[from..].iter().take_while(|l| l.comment.is_some()).count().max(1);
-            let widths = self.lines[from..from + run].iter().map(|l| self.width(l));
+        for run in self.lines.chunk_by(|above, below| above.comment.is_some() && below.comment.is_some()) {
+            let widths = run.iter().map(|line| self.width(line));
             let column = widths.filter(|w| *w <= ALIGNED).max().unwrap_or(0);
-            for line in &self.lines[from..from + run] {
+            for line in run {
                 out.push_str(&self.text[line.start..line.end]);
                 if let Some(text) = line.comment {
                     let gap = column.saturating_sub(self.width(line)) + 2;
@@ -128,7 +126,6 @@ impl<'t> Output<'t> {
                 }
                 out.push('\n');
             }
-            from += run;
         }
         out
     }

@@ -17,6 +17,13 @@ pub(super) enum Entry<'t> {
     Line(Line<'t>),
 }
 
+impl Entry<'_> {
+    pub(super) fn has_blank_above(&self) -> bool {
+        let (Entry::Comment { blank_above, .. } | Entry::Line(Line { blank_above, .. })) = self;
+        *blank_above
+    }
+}
+
 /// An item, a clause or a statement, with all lines of its blocks.
 pub(super) struct Line<'t> {
     pub(super) pieces: Vec<Piece<'t>>,
@@ -38,6 +45,17 @@ pub(super) enum Piece<'t> {
     Block(Box<Block<'t>>),
     /// A comment that is not at the end of the statement.
     Comment(Token<'t>),
+}
+
+impl Piece<'_> {
+    /// Returns whether the piece is this mark or word.
+    pub(super) fn is(&self, text: &str) -> bool {
+        matches!(self, Piece::Token(token) if token.is(text))
+    }
+
+    pub(super) fn is_comment(&self) -> bool {
+        matches!(self, Piece::Comment(_))
+    }
 }
 
 /// `( ... )`, `[ ... ]`, or the `{ ... }` of a record value or a record type
@@ -99,12 +117,21 @@ impl<'t> Reader<'_, 't> {
         self.tokens.get(self.at).copied()
     }
 
+    /// Reads the next token if it meets a condition.
+    fn next_if(&mut self, is_wanted: impl Fn(&Token<'t>) -> bool) -> Option<Token<'t>> {
+        let token = self.peek().filter(is_wanted)?;
+        self.at += 1;
+        Some(token)
+    }
+
+    /// Reads the comment at the end of the current line, if there is one.
+    fn comment_after(&mut self) -> Option<&'t str> {
+        self.next_if(|token| token.kind == Kind::Comment && token.breaks == 0).map(|token| token.text)
+    }
+
     /// Reads lines up to a `}` or the end of the text.
     fn entries(&mut self, entries: &mut Vec<Entry<'t>>) {
-        while let Some(token) = self.peek() {
-            if token.is("}") {
-                return;
-            }
+        while let Some(token) = self.peek().filter(|token| !token.is("}")) {
             if token.kind == Kind::Comment {
                 self.at += 1;
                 entries.push(Entry::Comment { text: token.text, blank_above: token.breaks > 1 });
@@ -122,24 +149,17 @@ impl<'t> Reader<'_, 't> {
             blank_above: first.breaks > 1,
             flush: first.flush,
         };
-        while let Some(token) = self.peek() {
-            if token.is("}") {
-                break;
-            }
+        while let Some(token) = self.peek().filter(|token| !token.is("}")) {
             if token.kind == Kind::Comment {
                 let end = self.tokens[self.at..].iter().position(|t| t.kind != Kind::Comment);
                 let next = end.map(|n| self.at + n);
                 if next.is_some_and(|next| self.continues(next, &line.pieces)) {
-                    while let Some(comment) = self.peek().filter(|t| t.kind == Kind::Comment) {
+                    while let Some(comment) = self.next_if(|t| t.kind == Kind::Comment) {
                         line.pieces.push(Piece::Comment(comment));
-                        self.at += 1;
                     }
                     continue;
                 }
-                if token.breaks == 0 {
-                    line.comment_after = Some(token.text);
-                    self.at += 1;
-                }
+                line.comment_after = self.comment_after();
                 break;
             }
             let opens_task = token.is("{") && first.is("task");
@@ -166,7 +186,7 @@ impl<'t> Reader<'_, 't> {
         let token = self.tokens[next];
         let argument =
             token.kind == Kind::Word && self.tokens.get(next + 1).is_some_and(|t| t.is("=") && !t.space);
-        match pieces.iter().rev().find(|p| !matches!(p, Piece::Comment(_))) {
+        match pieces.iter().rev().find(|p| !p.is_comment()) {
             Some(Piece::Token(last)) => last.is(",") || argument,
             Some(Piece::Block(_)) => token.is("else"),
             Some(Piece::Group(_)) => argument,
@@ -216,7 +236,7 @@ impl<'t> Reader<'_, 't> {
                 "," | ";" => {
                     self.at += 1;
                     // Put the comma directly after its value, and the comment after the comma.
-                    let end = group.pieces.iter().rposition(|p| !matches!(p, Piece::Comment(_)));
+                    let end = group.pieces.iter().rposition(|p| !p.is_comment());
                     group.pieces.insert(end.map_or(0, |i| i + 1), Piece::Token(token));
                 }
                 _ if token.kind == Kind::Comment => {
@@ -231,10 +251,10 @@ impl<'t> Reader<'_, 't> {
                 }
             }
         }
-        let last = group.pieces.iter().rposition(|p| !matches!(p, Piece::Comment(_)));
+        let last = group.pieces.iter().rposition(|p| !p.is_comment());
         if let Some(last) = last
             && (group.open.is("[") || group.open.is("{"))
-            && matches!(&group.pieces[last], Piece::Token(t) if t.is(","))
+            && group.pieces[last].is(",")
         {
             group.pieces.remove(last);
         }
@@ -242,22 +262,13 @@ impl<'t> Reader<'_, 't> {
     }
 
     fn block(&mut self) -> Block<'t> {
-        let mut block = Block { comment_after: None, entries: Vec::new(), on_one_line: true, close: None };
         let start = self.at;
-        if let Some(token) = self.peek()
-            && token.kind == Kind::Comment
-            && token.breaks == 0
-        {
-            self.at += 1;
-            block.comment_after = Some(token.text);
-        }
+        let (comment_after, mut entries) = (self.comment_after(), Vec::new());
         self.depth += 1;
-        self.entries(&mut block.entries);
+        self.entries(&mut entries);
         self.depth -= 1;
-        block.close = self.peek();
-        self.at += usize::from(block.close.is_some());
-        let inside = &self.tokens[start..self.at];
-        block.on_one_line = inside.iter().all(|t| t.breaks == 0 && !t.text.contains('\n'));
-        block
+        let close = self.next_if(|token| token.is("}"));
+        let on_one_line = self.tokens[start..self.at].iter().all(|t| t.breaks == 0 && !t.text.contains('\n'));
+        Block { comment_after, entries, on_one_line, close }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{Analysis, FILE};
 use crate::check::Meaning;
-use crate::lexer::{Kind, tokens};
+use crate::lexer::{Kind, is_version, tokens};
 use crate::vocabulary::describe;
 
 /// A part of the text with its class.
@@ -96,13 +96,11 @@ impl Analysis {
                 paint(start, end, class(reference.meaning), is_declaration);
                 (at, done) = (end, end);
             }
-            let is_version =
-                || token.text.starts_with('v') && token.text[1..].starts_with(|c: char| c.is_ascii_digit());
             let class = match token.kind {
                 Kind::Text | Kind::OpenText => TokenClass::String,
                 Kind::Comment => TokenClass::Comment,
                 Kind::Quantity => TokenClass::Number,
-                Kind::Word if is_version() => TokenClass::Number,
+                Kind::Word if is_version(token.text) => TokenClass::Number,
                 Kind::Word if describe("word", token.text).is_some() => TokenClass::Keyword,
                 Kind::Word | Kind::Infix | Kind::Mark => continue,
             };

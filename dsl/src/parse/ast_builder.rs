@@ -10,10 +10,10 @@ use pest::iterators::{Pair, Pairs};
 use pest::pratt_parser::{Assoc, Op as PrattOp, PrattParser};
 
 use super::foreign_syntax::{NO_TEMPLATES, in_interpolation, is_name};
-use super::{Grammar, Rule, parse_expr, part_starts, syntax_error};
+use super::{Grammar, Rule, part_starts, syntax_error};
 use crate::ast::*;
 use crate::diagnostic::Diagnostic;
-use crate::lexer::plain_line_ends;
+use crate::lexer::{is_version, plain_line_ends, unindented_lines};
 use crate::messages::Problem;
 use crate::span::{FileId, Span};
 
@@ -34,14 +34,10 @@ static PRECEDENCE: LazyLock<PrattParser<Rule>> = LazyLock::new(|| {
 /// deep to traverse.
 const MAX_PARTS: usize = 400;
 
-/// Builds the syntax tree of a file.
-pub(super) fn file(
-    file: FileId,
-    text: &str,
-    offset: usize,
-    mut pairs: Pairs<'_, Rule>,
-) -> (File, Vec<Diagnostic>) {
+/// Parses a part of a file that starts at `offset`. `input` is its text for the parser.
+pub(super) fn part(file: FileId, text: &str, input: &str, offset: usize) -> (File, Vec<Diagnostic>) {
     let mut builder = Builder::new(file, text, offset);
+    let mut pairs = Grammar::parse(Rule::file, input).expect("the rule `file` accepts every text");
     let pairs = next(&mut pairs).into_inner();
     let mut items = Vec::with_capacity(pairs.len());
     // Consecutive lines that cannot be parsed are usually one error, so they are reported together.
@@ -63,8 +59,10 @@ pub(super) fn file(
     (File { items, broken_names: builder.broken_names }, builder.found)
 }
 
-/// Builds the tree of a text that is a single expression. Returns `None` if the text has any error.
-pub(super) fn single_expr(text: &str) -> Option<Expr> {
+/// Parses a text that is a single expression. The spans are offsets in this text. Returns `None` if the text
+/// has any error.
+pub(crate) fn parse_expr(text: &str) -> Option<Expr> {
+    part_starts(FileId(0), text).ok()?;
     let pair = Grammar::parse(Rule::single_expr, text).ok()?.next()?.into_inner().next()?;
     let mut builder = Builder::new(FileId(0), text, 0);
     let expr = builder.expr(pair);
@@ -562,8 +560,7 @@ impl<'t> Builder<'t> {
         match (closed, parsed) {
             (Some(_), Ok(mut pairs)) => {
                 let offset = std::mem::replace(&mut self.offset, start);
-                let expr = pairs.next().and_then(|p| p.into_inner().next());
-                let expr = self.expr(expr.expect("`single_expr` contains one expression"));
+                let expr = self.expr(next(&mut next(&mut pairs).into_inner()));
                 self.offset = offset;
                 Some(expr)
             }
@@ -580,8 +577,7 @@ impl<'t> Builder<'t> {
 
 /// Returns whether an expression is a single word. Most expressions in strings are, and need no parser.
 fn is_variable(expr: &str) -> bool {
-    let is_version = expr.starts_with('v') && expr[1..].starts_with(|c: char| c.is_ascii_digit());
-    is_name(expr) && expr != "not" && !is_version
+    is_name(expr) && expr != "not" && !is_version(expr)
 }
 
 /// Parses `${{ name }}`, the syntax of CI systems. Returns the name and the length of the template.
@@ -600,8 +596,5 @@ fn template(text: &str) -> Option<(&str, usize)> {
 fn unindent(text: &str) -> String {
     let text = plain_line_ends(text);
     let Some(body) = text.strip_prefix('\n') else { return text.into_owned() };
-    let indent = |l: &str| l.len() - l.trim_start_matches([' ', '\t']).len();
-    let common = body.lines().filter(|l| !l.trim().is_empty()).map(indent).min().unwrap_or(0);
-    let lines: Vec<&str> = body.split('\n').map(|l| l.get(common.min(indent(l))..).unwrap_or("")).collect();
-    lines.join("\n")
+    unindented_lines(body).collect::<Vec<_>>().join("\n")
 }

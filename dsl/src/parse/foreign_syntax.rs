@@ -4,7 +4,7 @@
 use std::iter;
 use std::ops::Range;
 
-use super::syntax_error::{first_word, is_word};
+use super::syntax_error::{first_word, is_line_end, is_word};
 use crate::diagnostic::{Diagnostic, Patch};
 use crate::lexer::{Kind, first};
 use crate::messages::Problem;
@@ -262,7 +262,7 @@ impl<'t> Place<'t> {
             // `on= local`
             let spaced = self.text[..at].ends_with('=') && rest.starts_with([' ', '\t']);
             let value = self.after_blanks(at);
-            if !spaced || self.text[value..].starts_with(['\n', '\r', '#']) || value == self.text.len() {
+            if !spaced || is_line_end(self.text, value) {
                 return None;
             }
             let written = self.text[..at - 1].rsplit(|c| !is_word(c)).next().unwrap_or_default();

@@ -12,8 +12,7 @@ use std::ops::Range;
 use std::panic::resume_unwind;
 use std::thread;
 
-use pest::Parser;
-
+pub(crate) use ast_builder::parse_expr;
 pub(crate) use foreign_syntax::{EQUALS, SEPARATE_UNIT, is_name, program};
 pub(crate) use syntax_error::starts_item;
 
@@ -22,6 +21,7 @@ use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::source::LIMIT;
 use crate::span::{FileId, Span};
+use ast_builder::part;
 use marks::{Marks, hide};
 
 /// The parser that pest generates from the grammar.
@@ -83,19 +83,6 @@ fn parse_parts<T: Send>(file: FileId, text: &str, keep: fn((ast::File, Vec<Diagn
         }
         results
     })
-}
-
-/// Parses a part of a file that starts at `offset`. `input` is its text for the parser.
-fn part(file: FileId, text: &str, input: &str, offset: usize) -> (ast::File, Vec<Diagnostic>) {
-    let pairs = Grammar::parse(Rule::file, input).expect("the rule `file` accepts every text");
-    ast_builder::file(file, text, offset, pairs)
-}
-
-/// Parses a text that is a single expression. The spans are offsets in this text. Returns `None` if the text
-/// has any error.
-pub(crate) fn parse_expr(text: &str) -> Option<ast::Expr> {
-    part_starts(FileId(0), text).ok()?;
-    ast_builder::single_expr(text)
 }
 
 /// Returns the places where the parts of a text start, and the quotes to hide from the parser. Returns an error if the

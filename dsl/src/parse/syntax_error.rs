@@ -1,6 +1,7 @@
 //! Finds out why a piece of text cannot be parsed. The piece is parsed again separately to get the exact
 //! position of the error. At this position, [`super::foreign_syntax`] looks for syntax of other languages.
 
+use indexmap::IndexSet;
 use pest::Parser;
 use pest::error::{Error, ErrorVariant, InputLocation};
 
@@ -171,7 +172,7 @@ fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
         return foreign.diagnostic(span);
     }
     // At the end of a line, report the position after the last token.
-    let blank = text[at..].starts_with(['\n', '\r', '#']) || text[at..].is_empty();
+    let blank = is_line_end(text, at);
     let start = if blank { text[..at].trim_end_matches([' ', '\t']).len() } else { at };
     let end = if blank { start } else { token(text, at) };
     let problem = Problem::expected(names(&expected), found(text, at));
@@ -203,28 +204,24 @@ pub(super) fn first_word(text: &str) -> &str {
 /// Returns the end of the token that starts at an offset.
 fn token(text: &str, at: usize) -> usize {
     let rest = &text[at..];
-    let word = rest.find(|c: char| !is_word(c)).unwrap_or(rest.len());
+    let word = first_word(rest).len();
     if word > 0 { at + word } else { at + rest.chars().next().map_or(0, char::len_utf8) }
 }
 
+/// Returns whether only a comment or nothing follows an offset on its line.
+pub(super) fn is_line_end(text: &str, at: usize) -> bool {
+    at == text.len() || text[at..].starts_with(['\n', '\r', '#'])
+}
+
 fn found(text: &str, at: usize) -> String {
-    let rest = &text[at..];
-    if rest.is_empty() || rest.starts_with(['\n', '\r', '#']) {
-        return END_OF_LINE.to_string();
-    }
-    format!("`{}`", &text[at..token(text, at)])
+    if is_line_end(text, at) { END_OF_LINE.to_string() } else { format!("`{}`", &text[at..token(text, at)]) }
 }
 
 /// Describes the rules that pest expected.
 fn names(rules: &[Rule]) -> String {
-    let mut names: Vec<&str> = Vec::new();
-    for name in rules.iter().copied().map(name) {
-        if !names.contains(&name) {
-            names.push(name);
-        }
-    }
+    let mut names: IndexSet<&str> = rules.iter().copied().map(name).collect();
     // `expect` has too many forms to list them.
-    if names.contains(&name(Rule::expect_steps)) {
+    if names.contains(name(Rule::expect_steps)) {
         return name(Rule::expect_steps).to_string();
     }
     // Optional continuations are mentioned only if nothing else is expected.
@@ -233,7 +230,7 @@ fn names(rules: &[Rule]) -> String {
             names.retain(|n| *n != weak);
         }
     }
-    if names.is_empty() { OTHER.to_string() } else { alternatives(&names) }
+    if names.is_empty() { OTHER.to_string() } else { alternatives(&Vec::from_iter(names)) }
 }
 
 /// Returns the rows of `expected.txt`: some rules, and their description.
