@@ -34,8 +34,7 @@ pub trait Facts {
     /// path.
     fn hops(&self, to: &Version) -> Result<Vec<Value>, String>;
     /// Returns the result of a step in the plan, or `None` if there is no result yet.
-    fn result(&self, step: u32) -> Option<Value> {
-        let _ = step;
+    fn result(&self, _step: u32) -> Option<Value> {
         None
     }
 }
@@ -242,10 +241,8 @@ fn named_nodes(names: &[Expr], env: &Env<'_>) -> Result<Value, Diagnostic> {
         if env.facts.fact(&name, "name").is_none() {
             let problem = Problem::UnknownNode(name.clone()).at(written.span);
             let known = env.facts.set(Set::Nodes);
-            return Err(Diagnostic {
-                patch: None,
-                ..problem.suggest(&name, known.iter().map(String::as_str))
-            });
+            let problem = problem.suggest(&name, known.iter().map(String::as_str));
+            return Err(Diagnostic { patch: None, ..problem });
         }
         nodes.insert(name);
     }

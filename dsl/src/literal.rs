@@ -7,7 +7,7 @@ use crate::ast;
 use crate::messages::name_list;
 use crate::parse::parse_expr;
 use crate::span::Span;
-use crate::value::{Batch, BatchSize, Minor, Secret, TIME_UNITS, Type, Value, Version};
+use crate::value::{Batch, BatchSize, Minor, SIZE_UNITS, Secret, TIME_UNITS, Type, Value, Version};
 
 /// Parses a number with an optional unit. The error message continues a sentence that starts with the text
 /// itself.
@@ -75,19 +75,12 @@ fn share(text: &str) -> Result<u32, String> {
 fn size(text: &str) -> Option<Result<u64, String>> {
     let digits = text.find(|c: char| !c.is_ascii_digit())?;
     let (number, unit) = text.split_at(digits);
-    let shift = match unit {
-        "B" => 0,
-        "KiB" => 10,
-        "MiB" => 20,
-        "GiB" => 30,
-        "TiB" => 40,
-        "KB" | "MB" | "GB" | "TB" | "kB" | "K" | "M" | "G" | "T" | "Ki" | "Mi" | "Gi" | "Ti" => {
-            let unit = unit[..1].to_uppercase();
-            return Some(Err(format!("is not a size; write `{number}{unit}iB`")));
-        }
-        _ => return None,
-    };
-    let bytes = number.parse::<u64>().ok().and_then(|n| n.checked_mul(1 << shift));
+    if ["KB", "MB", "GB", "TB", "kB", "K", "M", "G", "T", "Ki", "Mi", "Gi", "Ti"].contains(&unit) {
+        let unit = unit[..1].to_uppercase();
+        return Some(Err(format!("is not a size; write `{number}{unit}iB`")));
+    }
+    let (_, size) = SIZE_UNITS.into_iter().find(|(name, _)| *name == unit)?;
+    let bytes = number.parse::<u64>().ok().and_then(|n| n.checked_mul(size));
     Some(bytes.ok_or_else(|| "is too large".to_string()))
 }
 
@@ -95,36 +88,30 @@ fn size(text: &str) -> Option<Result<u64, String>> {
 /// describes the expected type and shows an example.
 pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
     let trimmed = text.trim();
-    let wrong_type =
-        || format!("expected {}, found `{text}`; write for example `{}`", ty.describe(), plain(ty));
+    let expected = |example: String| {
+        format!("expected {}, found `{text}`; write for example `{example}`", ty.describe())
+    };
+    let wrong_type = || expected(plain(ty));
     let items = |list: &str| items(list).map_err(|why| format!("`{text}` {why}"));
     let is_nested = |item: &Type| match item {
         Type::Record(_) => true,
         Type::List(_) => trimmed.starts_with("[["),
         _ => false,
     };
-    let literal = |wanted: fn(&Value) -> bool| match quantity(trimmed) {
-        Ok(value) if trimmed.starts_with(|c: char| c.is_ascii_digit()) && wanted(&value) => Ok(value),
+    let literal = || match quantity(trimmed) {
+        _ if !trimmed.starts_with(|c: char| c.is_ascii_digit()) => Err(wrong_type()),
+        Ok(value) if ty.holds(&value) => Ok(value),
         Ok(_) => Err(wrong_type()),
-        Err(why) if trimmed.starts_with(|c: char| c.is_ascii_digit()) => {
-            Err(format!("`{text}` {why}; expected {}, for example `{}`", ty.describe(), plain(ty)))
-        }
-        Err(_) => Err(wrong_type()),
+        Err(why) => Err(format!("`{text}` {why}; expected {}, for example `{}`", ty.describe(), plain(ty))),
     };
     match ty {
-        Type::Bool => match trimmed {
-            "true" => Ok(Value::Bool(true)),
-            "false" => Ok(Value::Bool(false)),
-            _ => Err(wrong_type()),
-        },
+        Type::Bool => trimmed.parse().map(Value::Bool).map_err(|_| wrong_type()),
         // Values files can contain negative numbers.
         Type::Number => match trimmed.strip_prefix('-').map(quantity) {
             Some(Ok(Value::Number(n))) => Ok(Value::Number(-n)),
-            _ => literal(|v| matches!(v, Value::Number(_))),
+            _ => literal(),
         },
-        Type::Duration => literal(|v| matches!(v, Value::Duration(_))),
-        Type::Share => literal(|v| matches!(v, Value::Share(_))),
-        Type::Size => literal(|v| matches!(v, Value::Size(_))),
+        Type::Duration | Type::Share | Type::Size => literal(),
         Type::Text => Ok(Value::Text(text.to_string())),
         Type::Path if trimmed.is_empty() => Err(wrong_type()),
         Type::Path if unquoted(trimmed).is_some() => {
@@ -132,11 +119,10 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         }
         Type::Path => Ok(Value::Path(text.to_string())),
         Type::Version => trimmed.parse().map(Value::Version).map_err(|_| wrong_type()),
-        Type::Minor => match (trimmed.parse::<Minor>(), trimmed.parse::<Version>()) {
-            (Ok(minor), _) => Ok(Value::Minor(minor)),
-            (_, Ok(version)) => Ok(Value::Minor(version.minor())),
-            _ => Err(wrong_type()),
-        },
+        Type::Minor => {
+            let minor = trimmed.parse::<Minor>().or_else(|_| trimmed.parse().map(|v: Version| v.minor()));
+            minor.map(Value::Minor).map_err(|_| wrong_type())
+        }
         Type::Batch => {
             let size = |text: &String| BatchSize::from_value(&quantity(text).ok()?);
             match items(trimmed)?.iter().map(size).collect::<Option<Vec<_>>>() {
@@ -146,14 +132,12 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
                 )),
             }
         }
-        Type::Word(words) => match words.iter().find(|w| *w == trimmed) {
-            Some(word) => Ok(Value::Word(word.clone())),
-            None => {
-                let near = crate::nearest(trimmed, words.iter().map(String::as_str));
-                let hint = near.map_or_else(String::new, |n| format!("; did you mean `{n}`?"));
-                Err(format!("expected {}, found `{text}`{hint}", ty.describe()))
-            }
-        },
+        Type::Word(words) if words.iter().any(|word| word == trimmed) => Ok(Value::Word(trimmed.to_string())),
+        Type::Word(words) => {
+            let near = crate::nearest(trimmed, words.iter().map(String::as_str));
+            let hint = near.map_or_else(String::new, |n| format!("; did you mean `{n}`?"));
+            Err(format!("expected {}, found `{text}`{hint}", ty.describe()))
+        }
         Type::Node if trimmed.is_empty() => Err(wrong_type()),
         Type::Node => Ok(Value::Node(trimmed.to_string())),
         // This is probably an empty variable of a shell, and the playbook would do nothing.
@@ -176,11 +160,7 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
             match parse_expr(trimmed).filter(is_meant) {
                 Some(written) => read_written(trimmed, &written, ty),
                 // The example has quotes, because they are needed between brackets.
-                None => Err(format!(
-                    "expected {}, found `{text}`; write for example `{}`",
-                    ty.describe(),
-                    ty.example()
-                )),
+                None => Err(expected(ty.example())),
             }
         }
         Type::Secret => Secret::parse(trimmed).map(Value::Secret),
@@ -235,10 +215,7 @@ fn unquoted(text: &str) -> Option<String> {
     if let Some(inner) = text.strip_prefix('\'') {
         return inner.strip_suffix('\'').map(str::to_string);
     }
-    match parse_expr(text)?.kind {
-        ast::ExprKind::Text(text) => Some(text),
-        _ => None,
-    }
+    parse_expr(text)?.literal_text()
 }
 
 /// Reads a value that is written in playbook syntax. Strings without brackets do not need quotes.
@@ -352,15 +329,14 @@ impl Data {
 pub fn read_data(data: &Data, ty: &Type) -> Result<Value, String> {
     let wrong_type = || format!("expected {}, found {}", ty.describe(), data.describe());
     match (ty, data) {
-        (Type::Secret, Data::Record(fields)) if fields.len() == 1 => match fields.first() {
-            Some((source, Data::Text(of))) => Secret::of(source, of.clone()).map(Value::Secret),
-            _ => None,
-        }
-        .ok_or_else(|| NO_SECRET.to_string()),
+        (Type::Secret, Data::Record(fields)) => match fields.first() {
+            Some((source, Data::Text(of))) if fields.len() == 1 => {
+                Secret::of(source, of.clone()).map(Value::Secret).ok_or_else(|| NO_SECRET.to_string())
+            }
+            _ => Err(NO_SECRET.to_string()),
+        },
         // The value could be the secret itself, so the message does not repeat it.
-        (Type::Secret, Data::Bool(_) | Data::Number(_) | Data::List(_) | Data::Record(_)) => {
-            Err(NO_SECRET.to_string())
-        }
+        (Type::Secret, Data::Bool(_) | Data::Number(_) | Data::List(_)) => Err(NO_SECRET.to_string()),
         (Type::Bool, Data::Bool(b)) => Ok(Value::Bool(*b)),
         (Type::Number, Data::Number(n)) => Ok(Value::Number(*n)),
         (Type::Bool | Type::Number, _) => Err(wrong_type()),

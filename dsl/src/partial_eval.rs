@@ -16,10 +16,7 @@ pub fn simplify(expr: &Expr, env: &Env<'_>) -> Result<Expr, Diagnostic> {
     let part = |expr: &Expr| simplify(expr, env).map(Box::new);
     let parts = |exprs: &[Expr]| exprs.iter().map(|expr| simplify(expr, env)).collect::<Result<Vec<_>, _>>();
     let kind = match &expr.kind {
-        ExprKind::Local(slot) => match env.later(*slot) {
-            Some(later) => later.kind.clone(),
-            None => expr.kind.clone(),
-        },
+        ExprKind::Local(slot) => env.later(*slot).unwrap_or(expr).kind.clone(),
         ExprKind::Field(of, field) => match *part(of)? {
             // If only a part of a record is known, keep just the field that is accessed.
             Expr { kind: ExprKind::Record(fields), .. } if fields.iter().any(|(name, _)| name == field) => {

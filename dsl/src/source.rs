@@ -20,15 +20,13 @@ pub trait Loader {
 
     /// Returns the way from the folder of a playbook to a file that one of its modules names, if this file is next to the
     /// module.
-    fn file_of_module(&self, playbook: &str, module: &str, path: &str) -> Option<String> {
-        let _ = (playbook, module, path);
+    fn file_of_module(&self, _playbook: &str, _module: &str, _path: &str) -> Option<String> {
         None
     }
 
-    /// Checks a script, which is written in another language. The script can use the variables in `names`.
+    /// Checks a script, which is written in another language. The script can use the variables with these names.
     /// The default implementation accepts every script.
-    fn script(&self, text: &str, names: &[&str]) -> Result<(), BadScript> {
-        let _ = (text, names);
+    fn script(&self, _text: &str, _names: &[&str]) -> Result<(), BadScript> {
         Ok(())
     }
 }

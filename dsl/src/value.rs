@@ -589,6 +589,10 @@ pub(crate) fn joined<T>(items: impl IntoIterator<Item = T>, format: impl Fn(T) -
 pub(crate) const TIME_UNITS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
+/// The units of a size with their bytes, from the largest to the smallest.
+pub(crate) const SIZE_UNITS: [(&str, u64); 5] =
+    [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
+
 /// Formats milliseconds as a duration in kup syntax, for example `1h30m`, `15s` or `250ms`.
 pub fn duration(ms: u64) -> String {
     if ms == 0 {
@@ -613,12 +617,9 @@ fn share(hundredths: u32) -> String {
 }
 
 fn size(bytes: u64) -> String {
-    for (unit, size) in [("TiB", 1u64 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)] {
-        if bytes >= size && bytes.is_multiple_of(size) {
-            return format!("{}{unit}", bytes / size);
-        }
-    }
-    format!("{bytes}B")
+    let largest = SIZE_UNITS.into_iter().find(|(_, size)| bytes >= *size && bytes.is_multiple_of(*size));
+    let (unit, size) = largest.unwrap_or(("B", 1));
+    format!("{}{unit}", bytes / size)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use jiff::Timestamp;
-use jiff::civil::{Date, Weekday};
+use jiff::civil::Date;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
 use crate::similar_names::{certain, nearest};
@@ -11,7 +11,8 @@ use crate::similar_names::{certain, nearest};
 /// A weekly maintenance window in a time zone.
 #[derive(Clone, Debug)]
 pub struct Window {
-    days: Vec<Weekday>,
+    /// The days on which it starts, as indexes into [`DAYS`].
+    days: Vec<usize>,
     /// The start, in minutes after midnight.
     from: i16,
     /// The end, in minutes after midnight. If it is not later than `from`, the window ends on the next day.
@@ -42,15 +43,7 @@ pub struct WindowError {
 }
 
 const DAY: i16 = 24 * 60;
-const DAYS: [(&str, Weekday); 7] = [
-    ("Mon", Weekday::Monday),
-    ("Tue", Weekday::Tuesday),
-    ("Wed", Weekday::Wednesday),
-    ("Thu", Weekday::Thursday),
-    ("Fri", Weekday::Friday),
-    ("Sat", Weekday::Saturday),
-    ("Sun", Weekday::Sunday),
-];
+const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 /// The hint that shows the syntax of a window.
 const FORM: &str = "write days, hours and a time zone: `window \"Sat 02:00-05:00 Europe/Berlin\"`";
 
@@ -72,7 +65,7 @@ impl Window {
         };
         let days = read_days(days).map_err(|part| {
             let hint = "days are `Mon` to `Sun`, `Sat,Sun`, `Mon-Fri` or `daily`";
-            let near = certain(part, DAYS.iter().map(|(name, _)| *name).chain(["daily"]));
+            let near = certain(part, DAYS.into_iter().chain(["daily"]));
             let replacement = near.map(str::to_string);
             WindowError { replacement, ..wrong(part, format!("`{part}` is not a day"), hint) }
         })?;
@@ -127,7 +120,7 @@ impl Window {
 
     /// Returns when the window of a day starts and ends, or `None` if there is no window on that day.
     fn of(&self, date: Date) -> Option<(i64, i64)> {
-        if !self.days.contains(&date.weekday()) {
+        if !self.days.contains(&(date.weekday().to_monday_zero_offset() as usize)) {
             return None;
         }
         let end = if self.to <= self.from { date.tomorrow().ok()? } else { date };
@@ -176,22 +169,20 @@ fn zone_of(name: &str) -> Option<TimeZone> {
 }
 
 /// Parses `Sat`, `Sat,Sun`, `Mon-Fri` or `daily`. The error is the part that is not a day.
-fn read_days(text: &str) -> Result<Vec<Weekday>, &str> {
+fn read_days(text: &str) -> Result<Vec<usize>, &str> {
     if text == "daily" {
-        return Ok(DAYS.iter().map(|(_, day)| *day).collect());
+        return Ok((0..DAYS.len()).collect());
     }
     fn day_index(name: &str) -> Result<usize, &str> {
-        DAYS.iter().position(|(known, _)| *known == name).ok_or(if name.is_empty() { "," } else { name })
+        DAYS.iter().position(|known| *known == name).ok_or(if name.is_empty() { "," } else { name })
     }
     let mut days = Vec::new();
     for part in text.split(',') {
-        let (first, last) = match part.split_once('-') {
-            Some((first, last)) => (day_index(first)?, day_index(last)?),
-            None => (day_index(part)?, day_index(part)?),
-        };
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        let (first, last) = (day_index(first)?, day_index(last)?);
         // A range such as `Fri-Mon` crosses the end of the week.
         let number = (last + 7 - first) % 7 + 1;
-        days.extend((0..number).map(|i| DAYS[(first + i) % 7].1));
+        days.extend((0..number).map(|i| (first + i) % 7));
     }
     Ok(days)
 }
