@@ -1,13 +1,13 @@
 //! Completion: proposes verbs, arguments, values, facts and keywords for a position. The best matches come
 //! first.
 
-use super::completion_context::{BlockKind, Context, Purpose, context};
+use super::completion_context::{BlockKind, Context, POLICY, Purpose, context};
 use super::{Analysis, FILE};
 use crate::check::Meaning;
 use crate::program::{Effect, Func, Task, TaskBody};
 use crate::span::Span;
 use crate::value::{NAMED_TYPES, Type};
-use crate::vocabulary::{CLAUSES, FACTS, LAWS, TEST_OPTIONS, describe, described, fact, variant};
+use crate::vocabulary::{FACTS, TEST_OPTIONS, describe, described, fact, variant};
 
 /// A completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,12 +53,9 @@ pub enum CompletionKind {
     Example,
 }
 
-const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native task", "on failure", "test"];
 const TEST: [&str; 9] = ["expect", "on", "answer", "approve", "join", "leave", "fault", "set", "playbook"];
 const EXPECTED: [&str; 8] = ["done", "paused", "undone", "failed", "refused", "failure", "plan", "no"];
 const STEPS: [&str; 5] = ["each", "if", "when", "let", "parallel"];
-const POLICY: [&str; 11] =
-    ["timeout", "retry", "undo", "name", "long", "allow", "approve", "window", "hosts", "before", "after"];
 
 impl Analysis {
     /// Returns the completions for a byte offset in the file.
@@ -68,12 +65,7 @@ impl Analysis {
         let mut list = List { start, all: Vec::new() };
         match context {
             Context::Nothing => {}
-            Context::Item => list.keywords(&ITEMS),
-            Context::Clause => list.keywords(&CLAUSES),
-            Context::Event => list.keywords(&["failure", "run", "stage", "node", "step", "attempt"]),
             Context::Keywords(words) => list.keywords(words),
-            Context::Law => list.keywords(&LAWS),
-            Context::EachOption => list.keywords(&["where", "order by", "batch=", "canary=", "soak="]),
             Context::Module => self.modules(&mut list),
             Context::Type => {
                 for named in &NAMED_TYPES {
@@ -85,17 +77,14 @@ impl Analysis {
                 self.stages(&mut list);
                 list.keywords(&["start"]);
             }
-            Context::Fact(of) => {
-                let variables = self.variables(byte);
-                match variables.into_iter().find(|(name, ..)| Some(*name) == of) {
-                    Some((_, Type::Record(fields), _)) => {
-                        for (name, ty) in fields {
-                            list.add(name, CompletionKind::Fact, &ty.to_string(), "");
-                        }
+            Context::Fact(of) => match of.and_then(|name| self.variable_type(name, byte)) {
+                Some(Type::Record(fields)) => {
+                    for (name, ty) in fields {
+                        list.add(name, CompletionKind::Fact, &ty.to_string(), "");
                     }
-                    Some(_) | None => list.facts(),
                 }
-            }
+                Some(_) | None => list.facts(),
+            },
             Context::Statement(block) => self.statements(&mut list, block),
             Context::Expectation => {
                 list.keywords(&EXPECTED);
@@ -212,10 +201,7 @@ impl Analysis {
                 [one] => Type::named(one),
                 words => Some(Type::Word(words.iter().map(|w| (*w).to_string()).collect())),
             },
-            Purpose::SameAs(name) => {
-                let variable = self.variables(byte).into_iter().find(|(variable, ..)| *variable == name);
-                variable.map(|(_, ty, _)| ty.clone()).or_else(|| fact(name))
-            }
+            Purpose::SameAs(name) => self.variable_type(name, byte).cloned().or_else(|| fact(name)),
             Purpose::Argument { words, verb, name } => {
                 let (_, task, used) = self.verb(&words[..verb])?;
                 match name {
@@ -285,6 +271,11 @@ impl Analysis {
         let locals = locals.map(|l| (l.name.as_str(), &l.ty, ""));
         let params = self.model.params.iter().map(|p| (p.name.as_str(), &p.ty, p.doc.as_str()));
         locals.chain(params).collect()
+    }
+
+    /// Returns the type of the variable that has this name at an offset.
+    fn variable_type(&self, name: &str, byte: usize) -> Option<&Type> {
+        self.variables(byte).into_iter().find(|(variable, ..)| *variable == name).map(|(_, ty, _)| ty)
     }
 
     fn modules(&self, list: &mut List) {

@@ -2,17 +2,23 @@
 //! before this position.
 
 use crate::lexer::{Kind, Token, tokens};
-use crate::vocabulary::{CLAIMS, EACH_OPTIONS};
+use crate::vocabulary::{CLAIMS, CLAUSES, EACH_OPTIONS, LAWS};
+
+/// The first words of the top-level items.
+const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native task", "on failure", "test"];
+
+/// What can follow the set of an `each`.
+const AFTER_SET: [&str; 5] = ["where", "order by", "batch=", "canary=", "soak="];
+
+/// The first words of the lines of policy.
+pub(super) const POLICY: [&str; 11] =
+    ["timeout", "retry", "undo", "name", "long", "allow", "approve", "window", "hosts", "before", "after"];
 
 /// The kind of text that is expected at a position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Context<'t> {
     /// Nothing can be proposed: a comment, a string or a new name.
     Nothing,
-    /// A top-level item.
-    Item,
-    /// A clause of a native task.
-    Clause,
     /// The path of a module.
     Module,
     /// The name of a type.
@@ -21,16 +27,10 @@ pub(super) enum Context<'t> {
     Stage,
     /// The name of a stage, or `start`.
     EarlierStage,
-    /// The event of a handler.
-    Event,
-    /// The name of a law.
-    Law,
     /// One of these keywords.
     Keywords(&'static [&'static str]),
     /// A fact in `order by`, or a fact or field after a dot. The value is the name before the dot.
     Fact(Option<&'t str>),
-    /// An option after the set of an `each`.
-    EachOption,
     /// A statement of a block.
     Statement(BlockKind),
     /// An expectation of a test.
@@ -225,14 +225,14 @@ fn item<'t>(text: &'t str, begin: usize, line: &[Token<'t>], start: usize) -> Co
     let Some((first, rest)) = words.split_first() else {
         let head = &text[begin..start];
         return match !text[..start].ends_with('\n') && start > 0 {
-            true if head.starts_with("native") => Context::Clause,
+            true if head.starts_with("native") => Context::Keywords(&CLAUSES),
             true if head.starts_with("task") && !head.contains('{') => Context::Keywords(&CLAIMS),
-            _ => Context::Item,
+            _ => Context::Keywords(&ITEMS),
         };
     };
     match (*first, rest) {
         ("use", _) => Context::Module,
-        ("on", []) => Context::Event,
+        ("on", []) => Context::Keywords(&["failure", "run", "stage", "node", "step", "attempt"]),
         ("on", ["stage"]) => Context::Stage,
         ("on", ["run" | "node" | "step" | "attempt"] | ["stage", _]) => {
             Context::Keywords(&["started", "done", "failed", "waiting"])
@@ -274,13 +274,9 @@ fn statement<'t>(line: &[Token<'t>], block: BlockKind) -> Context<'t> {
         ["else"] => Context::Keywords(&["if", "when"]),
         ["else", "if" | "when", ..] => expression(&line[2..], Purpose::Any),
         ["if" | "when" | "gives", ..] => expression(&line[1..], Purpose::Any),
-        ["allow"] => Context::Law,
+        ["allow"] => Context::Keywords(&LAWS),
         ["retry", _] => Context::Keywords(&["backoff"]),
-        [
-            "timeout" | "retry" | "allow" | "approve" | "window" | "hosts" | "name" | "undo" | "before"
-            | "after" | "long" | "parallel",
-            ..,
-        ] => Context::Nothing,
+        [first, ..] if POLICY.contains(first) || *first == "parallel" => Context::Nothing,
         _ => step(line),
     }
 }
@@ -330,7 +326,7 @@ fn each<'t>(line: &[Token<'t>], words: &[&'t str]) -> Context<'t> {
         let ty = option.map_or("duration", |(_, ty)| ty);
         return match equals + 1 == words.len() || needs_operand(last) {
             true => expression(&line[equals + 1..], Purpose::Type(vec![ty])),
-            false => Context::EachOption,
+            false => Context::Keywords(&AFTER_SET),
         };
     }
     if at + 1 == words.len() || needs_operand(last) {
@@ -338,7 +334,7 @@ fn each<'t>(line: &[Token<'t>], words: &[&'t str]) -> Context<'t> {
     }
     match words.contains(&"where") {
         true => Context::Keywords(&["and", "or", "order", "batch=", "canary=", "soak="]),
-        false => Context::EachOption,
+        false => Context::Keywords(&AFTER_SET),
     }
 }
 

@@ -33,11 +33,8 @@ impl Analysis {
             Meaning::Verb(id) => {
                 let task = model.tasks().get(id as usize)?;
                 let doc = if task.doc.is_empty() { String::new() } else { format!("\n{}\n", task.doc) };
-                format!(
-                    "{}{doc}\n*{}*",
-                    code(&header(model, model.declarations.get(id as usize)?)),
-                    task.module
-                )
+                let header = header(model, model.declarations.get(id as usize)?);
+                format!("{}{doc}\n*{}*", code(&header), task.module)
             }
             Meaning::Argument(id, at) => {
                 let written = model.sources.slice(model.task_param(id, at)?.span);
