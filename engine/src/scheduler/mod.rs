@@ -40,6 +40,8 @@ pub use self::state::{Mode, OpenHook, Phase, ScopeRecord, State, StepRecord, Ste
 pub struct Scheduler {
     plan: Arc<Plan>,
     seed: u64,
+    /// The time of the input that is being handled, in milliseconds since the start of the run.
+    now: u64,
     state: State,
     events: VecDeque<Event>,
     operations: VecDeque<Operation>,
@@ -69,6 +71,7 @@ impl Scheduler {
     pub fn new(plan: Arc<Plan>, seed: u64) -> Scheduler {
         Scheduler {
             seed,
+            now: 0,
             state: State::new(&plan),
             events: VecDeque::new(),
             operations: VecDeque::new(),

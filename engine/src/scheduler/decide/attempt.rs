@@ -26,15 +26,15 @@ pub(super) struct FoundWork {
 
 impl Scheduler {
     /// Starts the next attempt of a step with a probe.
-    pub(super) fn start_attempt(&mut self, now: u64, step: StepId) {
+    pub(super) fn start_attempt(&mut self, step: StepId) {
         let attempt = self.state.step(step).attempt + 1;
-        self.emit(now, Event::AttemptStarted { step, attempt });
+        self.emit(Event::AttemptStarted { step, attempt });
         self.operations.push_back(Operation::Probe(step, attempt));
-        self.set_timeout(now, step, self.plan.step(step).timeout);
+        self.set_timeout(step, self.plan.step(step).timeout);
     }
 
     /// Continues with a step that was running: polls the work if it had started, and probes the step otherwise.
-    pub(super) fn continue_attempt(&mut self, now: u64, step: StepId) {
+    pub(super) fn continue_attempt(&mut self, step: StepId) {
         let record = self.state.step(step);
         let attempt = record.attempt;
         self.operations.push_back(match (record.state, record.handle.clone()) {
@@ -43,13 +43,13 @@ impl Scheduler {
             }
             _ => Operation::Probe(step, attempt),
         });
-        self.set_timeout(now, step, self.plan.step(step).timeout);
+        self.set_timeout(step, self.plan.step(step).timeout);
     }
 
     /// Sets the timeout of an attempt. When half of the time is over, the run reports the step as slow.
-    pub(super) fn set_timeout(&mut self, now: u64, step: StepId, timeout: u64) {
-        self.run.timers.set(Timer::Slow(step), now.saturating_add(timeout / 2));
-        self.run.timers.set(Timer::Timeout(step), now.saturating_add(timeout));
+    pub(super) fn set_timeout(&mut self, step: StepId, timeout: u64) {
+        self.run.timers.set(Timer::Slow(step), self.now.saturating_add(timeout / 2));
+        self.run.timers.set(Timer::Timeout(step), self.now.saturating_add(timeout));
     }
 
     /// Clears the timeout of an attempt that has ended or is no longer waited for.
@@ -68,12 +68,12 @@ impl Scheduler {
         is_awaited.then_some(phase)
     }
 
-    pub(super) fn probed(&mut self, now: u64, step: StepId, attempt: u32, check: Check) {
+    pub(super) fn probed(&mut self, step: StepId, attempt: u32, check: Check) {
         if self.phase(step, attempt) != Some(Phase::Probing) {
             return;
         }
         match check {
-            Check::Done(note) => self.step_done(now, step, attempt, note.into()),
+            Check::Done(note) => self.step_done(step, attempt, note.into()),
             Check::Needs { .. } if self.state.mode == Mode::Stopping => {
                 // The work has not started, and the run starts nothing new. The step stays as it is, and a
                 // resumed run probes the same attempt again.
@@ -81,67 +81,67 @@ impl Scheduler {
                 self.run.abandoned.insert(step);
             }
             Check::Needs { current, desired, undo_state } => {
-                self.start_lawful_work(now, step, attempt, FoundWork { current, desired, undo_state });
+                self.start_lawful_work(step, attempt, FoundWork { current, desired, undo_state });
             }
         }
     }
 
     /// Starts the work that a probe has found.
-    pub(super) fn start_work(&mut self, now: u64, step: StepId, attempt: u32, work: FoundWork) {
+    pub(super) fn start_work(&mut self, step: StepId, attempt: u32, work: FoundWork) {
         let FoundWork { current, desired, undo_state } = work;
         let before = undo_state.clone();
-        self.emit(now, Event::WorkFound { step, attempt, now: current, then: desired, before });
+        self.emit(Event::WorkFound { step, attempt, now: current, then: desired, before });
         self.operations.push_back(Operation::Start { step, attempt, before: undo_state });
     }
 
-    pub(super) fn work_started(&mut self, now: u64, step: StepId, attempt: u32, handle: Value) {
+    pub(super) fn work_started(&mut self, step: StepId, attempt: u32, handle: Value) {
         if self.phase(step, attempt) == Some(Phase::Starting) {
-            self.emit(now, Event::WorkBegan { step, attempt, handle: handle.clone() });
+            self.emit(Event::WorkBegan { step, attempt, handle: handle.clone() });
             self.operations.push_back(Operation::Follow { step, attempt, handle });
         }
     }
 
-    pub(super) fn waiting(&mut self, now: u64, step: StepId, attempt: u32, reason: Reason) {
+    pub(super) fn waiting(&mut self, step: StepId, attempt: u32, reason: Reason) {
         let is_awaited = self.phase(step, attempt).is_some() || self.is_undoing(step, attempt);
         if is_awaited && self.state.step(step).reason != reason {
-            self.emit(now, Event::StepWaiting { step, attempt, reason });
+            self.emit(Event::StepWaiting { step, attempt, reason });
         }
     }
 
-    pub(super) fn done(&mut self, now: u64, step: StepId, attempt: u32, returned: Returned) {
+    pub(super) fn done(&mut self, step: StepId, attempt: u32, returned: Returned) {
         if matches!(self.phase(step, attempt), Some(Phase::Starting | Phase::Following)) {
-            self.step_done(now, step, attempt, returned);
+            self.step_done(step, attempt, returned);
         }
     }
 
-    fn step_done(&mut self, now: u64, step: StepId, attempt: u32, returned: Returned) {
+    fn step_done(&mut self, step: StepId, attempt: u32, returned: Returned) {
         self.clear_timeout(step);
         // If an earlier probe found work and this one finds none, the step itself made the change. It must
         // count as a change, or a rollback would not undo it.
         let changed = self.has_found_work(step);
         let (value, warnings) = (returned.value, Some(returned.warnings));
-        self.emit(now, Event::StepDone { step, attempt, changed, value, warnings });
-        self.note_drain(now, step);
+        self.emit(Event::StepDone { step, attempt, changed, value, warnings });
+        self.note_drain(step);
     }
 
     /// Handles a failed attempt. If a user has accepted all its findings, the step succeeds.
-    pub(super) fn failed(&mut self, now: u64, step: StepId, attempt: u32, failure: Failure) {
+    pub(super) fn failed(&mut self, step: StepId, attempt: u32, failure: Failure) {
         if self.phase(step, attempt).is_some() {
             match failure.without(|finding| self.acceptance(finding)) {
-                Ok(note) => self.step_done(now, step, attempt, note.into()),
-                Err(failure) => self.attempt_failed(now, step, attempt, failure),
+                Ok(note) => self.step_done(step, attempt, note.into()),
+                Err(failure) => self.attempt_failed(step, attempt, failure),
             }
         }
     }
 
-    pub(super) fn attempt_failed(&mut self, now: u64, step: StepId, attempt: u32, mut failure: Failure) {
+    pub(super) fn attempt_failed(&mut self, step: StepId, attempt: u32, mut failure: Failure) {
         self.clear_timeout(step);
         let policy = self.plan.step(step);
         let reads = policy.effect == Effect::Reads;
-        let tries = self.state.step(step).tries.after(&failure, now);
+        let tries = self.state.step(step).tries.after(&failure, self.now);
         let round = tries.round(attempt);
-        let mut may_retry =
-            tries.can_help(&failure, reads) && tries.allow_more(attempt, &policy.retry, policy.timeout, now);
+        let mut may_retry = tries.can_help(&failure, reads)
+            && tries.allow_more(attempt, &policy.retry, policy.timeout, self.now);
         // The step's own attempts are limited by its own retry policy.
         let others = self.state.failed_in_a_row.saturating_sub(round as usize - 1);
         let budget = retry::budget(self.state.running + self.state.backing_off);
@@ -152,29 +152,29 @@ impl Scheduler {
             failure.add_remark(&retry::spent(others));
         }
         if !may_retry {
-            self.step_failed(now, step, attempt, failure);
-            return self.undo_failed_step(now, step);
+            self.step_failed(step, attempt, failure);
+            return self.undo_failed_step(step);
         }
         let at_once = failure.class == Class::Unknown;
         let delay = if at_once { 0 } else { retry::delay(&policy.retry, self.seed, step, attempt, round) };
-        let until = now.saturating_add(delay);
-        self.emit(now, Event::AttemptFailed { step, attempt, failure, until });
+        let until = self.now.saturating_add(delay);
+        self.emit(Event::AttemptFailed { step, attempt, failure, until });
         match self.state.mode {
-            Mode::Going if at_once => self.start_attempt(now, step),
+            Mode::Going if at_once => self.start_attempt(step),
             Mode::Going => self.run.timers.set(Timer::Backoff(step), until),
             _ => {}
         }
     }
 
     /// Lets a step fail for good, and does what `on failure` says.
-    pub(super) fn step_failed(&mut self, now: u64, step: StepId, attempt: u32, failure: Failure) {
+    pub(super) fn step_failed(&mut self, step: StepId, attempt: u32, failure: Failure) {
         let plan = self.plan.clone();
         let key = &plan.step(step).key;
         let reason = format!("`{key}` failed: {}", failure.message);
         self.run.reason.clone_from(&reason);
         // A missing image or a broken mirror would also break the node later.
         let may_be_lost = failure.class != Class::Final && !failure.is_busy();
-        self.emit(now, Event::StepFailed { step, attempt, failure });
+        self.emit(Event::StepFailed { step, attempt, failure });
         if self.state.mode != Mode::Going || self.run.finishing.is_some() {
             return;
         }
@@ -194,7 +194,7 @@ impl Scheduler {
                 let failed = self.state.failed_lanes(&plan);
                 if failed <= *budget as usize {
                     if may_be_lost {
-                        self.postpone_worker(now, step);
+                        self.postpone_worker(step);
                     }
                     return;
                 }
@@ -203,39 +203,37 @@ impl Scheduler {
             }
         };
         match guards_all {
-            true => self.stop(now, by, String::new(), then),
-            false => self.stop_after_failure(now, by, then),
+            true => self.stop(by, String::new(), then),
+            false => self.stop_after_failure(by, then),
         }
     }
 
-    pub(super) fn tick(&mut self, now: u64) {
-        while let Some(timer) = self.run.timers.pop(now) {
+    pub(super) fn tick(&mut self) {
+        while let Some(timer) = self.run.timers.pop(self.now) {
             match timer {
-                Timer::Slow(step) => self.report_slow(now, step),
-                Timer::Timeout(step) if self.run.undos.contains_key(&step) => self.undo_timed_out(now, step),
-                Timer::Timeout(step) => self.timed_out(now, step),
-                Timer::Backoff(step) if self.run.undos.contains_key(&step) => {
-                    self.start_undo_attempt(now, step)
-                }
+                Timer::Slow(step) => self.report_slow(step),
+                Timer::Timeout(step) if self.run.undos.contains_key(&step) => self.undo_timed_out(step),
+                Timer::Timeout(step) => self.timed_out(step),
+                Timer::Backoff(step) if self.run.undos.contains_key(&step) => self.start_undo_attempt(step),
                 Timer::Backoff(step) => match self.state.step(step).skipped_by.clone() {
-                    Some(reason) => self.emit(now, Event::StepSkipped { step, reason }),
-                    None => self.start_attempt(now, step),
+                    Some(reason) => self.emit(Event::StepSkipped { step, reason }),
+                    None => self.start_attempt(step),
                 },
-                Timer::Soak(each) => self.open_lanes(now, each),
-                Timer::Cluster => self.read_cluster(now),
+                Timer::Soak(each) => self.open_lanes(each),
+                Timer::Cluster => self.read_cluster(),
             }
         }
     }
 
-    fn report_slow(&mut self, now: u64, step: StepId) {
+    fn report_slow(&mut self, step: StepId) {
         let record = self.state.step(step);
         let attempt = if record.state == StepState::Undoing { record.undo_attempt } else { record.attempt };
         if let Some(until) = self.run.timers.at(Timer::Timeout(step)) {
-            self.emit(now, Event::StepSlow { step, attempt, until });
+            self.emit(Event::StepSlow { step, attempt, until });
         }
     }
 
-    fn timed_out(&mut self, now: u64, step: StepId) {
+    fn timed_out(&mut self, step: StepId) {
         let drain = self.run.drains.awaited.remove(&step);
         self.run.deadlocks.blocked.remove(&step);
         let record = self.state.step(step);
@@ -243,13 +241,13 @@ impl Scheduler {
         let failure = timeout(self.plan.step(drain.unwrap_or(step)).timeout, &record.reason);
         self.operations.push_back(Operation::Cancel(step, attempt));
         if state != (StepState::Running { phase: Phase::Following }) && drain.is_none() {
-            return self.attempt_failed(now, step, attempt, failure);
+            return self.attempt_failed(step, attempt, failure);
         }
         // The work ran for its full timeout, so another attempt would take too long again.
-        self.step_failed(now, step, attempt, Failure { class: Class::Final, ..failure });
+        self.step_failed(step, attempt, Failure { class: Class::Final, ..failure });
         // A detached command is still running, so the step must not be undone now.
         if !self.plan.step(step).long {
-            self.undo_failed_step(now, step);
+            self.undo_failed_step(step);
         }
     }
 }

@@ -12,9 +12,9 @@ const MAX_AGE: u64 = 10 * 60 * 1000;
 
 impl Scheduler {
     /// Accepts a finding after the run has started. Findings that were accepted earlier are part of the plan.
-    pub(super) fn accept(&mut self, now: u64, accepted: Accepted) {
+    pub(super) fn accept(&mut self, accepted: Accepted) {
         if self.state.started && self.acceptance(&accepted.finding).is_none() {
-            self.emit(now, Event::FindingAccepted(accepted));
+            self.emit(Event::FindingAccepted(accepted));
         }
     }
 
@@ -24,18 +24,18 @@ impl Scheduler {
     }
 
     /// Returns whether a step must wait for checks, and repeats those whose result is too old.
-    pub(super) fn must_await_checks(&mut self, now: u64, step: StepId) -> bool {
+    pub(super) fn must_await_checks(&mut self, step: StepId) -> bool {
         if !self.plan.step(step).changes() || self.state.step(step).attempt > 0 {
             return false;
         }
-        let oldest = now.saturating_sub(MAX_AGE);
+        let oldest = self.now.saturating_sub(MAX_AGE);
         let is_old = |(_, passed): &&(StepId, Option<u64>)| passed.is_none_or(|passed| passed < oldest);
         let old: Vec<StepId> =
             self.state.passed_checks.iter().take_while(is_old).map(|(check, _)| *check).collect();
         for check in old {
             // Checks in a failed lane are not repeated, and they do not block other lanes.
             if !self.is_out_of_service(self.plan.step(check).scope) {
-                self.start_attempt(now, check);
+                self.start_attempt(check);
             }
         }
         let must_wait = self.is_repeating_checks();

@@ -24,7 +24,7 @@ impl Scheduler {
     }
 
     /// Repeats the clean-ups that may have been in progress when kup ended.
-    pub(super) fn repeat_cleanups(&mut self, now: u64) {
+    pub(super) fn repeat_cleanups(&mut self) {
         for id in self.plan.ids() {
             let record = self.state.step(id);
             let is_undone = match record.state {
@@ -33,7 +33,7 @@ impl Scheduler {
                 // The step is not over, so its files may still be needed.
                 _ => continue,
             };
-            if record.ended_at.is_some_and(|ended| now.saturating_sub(ended) <= CLEANUP_TIMEOUT) {
+            if record.ended_at.is_some_and(|ended| self.now.saturating_sub(ended) <= CLEANUP_TIMEOUT) {
                 self.operations.extend(self.cleanup_of(id, is_undone));
             }
         }

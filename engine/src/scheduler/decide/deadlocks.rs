@@ -35,29 +35,29 @@ pub(super) struct Deadlocks {
 
 impl Scheduler {
     /// Handles the report that the drain of a node waits for other nodes, or does not wait for any.
-    pub(super) fn drain_blocked(&mut self, now: u64, node: &str, by: Vec<String>) {
+    pub(super) fn drain_blocked(&mut self, node: &str, by: Vec<String>) {
         let Some(step) = self.draining_step(node) else { return };
         let deadlocks = &mut self.run.deadlocks;
         if by.is_empty() {
             deadlocks.blocked.remove(&step);
             return;
         }
-        deadlocks.blocked.entry(step).or_insert((now, Vec::new())).1 = by;
+        deadlocks.blocked.entry(step).or_insert((self.now, Vec::new())).1 = by;
         // A run that stops lets its drains finish, so they must not block each other either.
         let may_undo = matches!(self.state.mode, Mode::Going | Mode::Stopping) && self.run.interrupts <= 1;
-        if may_undo && now >= deadlocks.next_search {
-            deadlocks.next_search = now.saturating_add(SEARCH_INTERVAL);
-            for steps in self.deadlocks(now) {
-                self.end_deadlock(now, &steps);
+        if may_undo && self.now >= deadlocks.next_search {
+            deadlocks.next_search = self.now.saturating_add(SEARCH_INTERVAL);
+            for steps in self.deadlocks() {
+                self.end_deadlock(&steps);
             }
             if self.state.mode == Mode::Stopping || self.run.finishing.is_some() {
-                self.fail_hopeless_drains(now);
+                self.fail_hopeless_drains();
             }
         }
     }
 
     /// Fails and undoes the drains that wait only for nodes that stay out of service. They would otherwise use their whole timeout.
-    fn fail_hopeless_drains(&mut self, now: u64) {
+    fn fail_hopeless_drains(&mut self) {
         let blocked = &self.run.deadlocks.blocked;
         // The node of another blocked drain comes back when that drain gives way or fails.
         let may_return = |node: &String, step: StepId| match self.draining_step(node) {
@@ -65,7 +65,7 @@ impl Scheduler {
             _ => self.lanes_to_finish().any(|lane| self.plan.node_of(lane) == Some(node)),
         };
         let is_hopeless = |(step, (since, by)): &(&StepId, &(u64, Vec<String>))| {
-            now.saturating_sub(*since) >= MIN_BLOCKED && !by.iter().any(|node| may_return(node, **step))
+            self.now.saturating_sub(*since) >= MIN_BLOCKED && !by.iter().any(|node| may_return(node, **step))
         };
         let hopeless: Vec<StepId> = blocked.iter().filter(is_hopeless).map(|(step, _)| *step).collect();
         for step in hopeless {
@@ -75,8 +75,8 @@ impl Scheduler {
             let attempt = record.attempt;
             self.clear_timeout(step);
             self.operations.push_back(Operation::Cancel(step, attempt));
-            self.step_failed(now, step, attempt, failure);
-            self.undo_failed_step(now, step);
+            self.step_failed(step, attempt, failure);
+            self.undo_failed_step(step);
         }
     }
 
@@ -95,9 +95,9 @@ impl Scheduler {
     }
 
     /// Returns the groups of steps that wait for each other.
-    fn deadlocks(&self, now: u64) -> Vec<Vec<StepId>> {
+    fn deadlocks(&self) -> Vec<Vec<StepId>> {
         let blocked = self.run.deadlocks.blocked.iter();
-        let blocked = blocked.filter(|(_, (since, _))| now.saturating_sub(*since) >= MIN_BLOCKED);
+        let blocked = blocked.filter(|(_, (since, _))| self.now.saturating_sub(*since) >= MIN_BLOCKED);
         let mut graph = DiGraph::<StepId, ()>::new();
         let vertices: Vec<_> = blocked.map(|(step, (_, by))| (graph.add_node(*step), by)).collect();
         let node_of = |vertex| law::kept_out(self.plan.step(self.drain_of(graph[vertex])));
@@ -113,7 +113,7 @@ impl Scheduler {
     }
 
     /// Lets one of the steps continue, and undoes the others.
-    fn end_deadlock(&mut self, now: u64, steps: &[StepId]) {
+    fn end_deadlock(&mut self, steps: &[StepId]) {
         // A repeated drain belongs to a step in the middle of the work on its node.
         let can_yield =
             |step: &StepId| self.drain_of(*step) == *step && self.plan.step(*step).undo == Undo::Itself;
@@ -128,12 +128,12 @@ impl Scheduler {
             let attempt = self.state.step(step).attempt;
             self.clear_timeout(step);
             self.operations.push_back(Operation::Cancel(step, attempt));
-            self.emit(now, Event::DrainGaveWay { step, attempt, to: first });
-            self.undo_step(now, step, true);
+            self.emit(Event::DrainGaveWay { step, attempt, to: first });
+            self.undo_step(step, true);
         }
         // The time in the deadlock does not count.
         self.run.deadlocks.blocked.remove(&first);
-        self.set_timeout(now, first, self.plan.step(self.drain_of(first)).timeout);
+        self.set_timeout(first, self.plan.step(self.drain_of(first)).timeout);
     }
 
     /// Returns whether a drain has given way and must still wait. It is queued again when it can start.

@@ -63,27 +63,27 @@ impl Scheduler {
     }
 
     /// Repeats a drain before a step, with the timeout of the drain.
-    pub(super) fn drain_again(&mut self, now: u64, step: StepId, attempt: u32, drain: StepId) {
-        self.set_timeout(now, step, self.plan.step(drain).timeout);
+    pub(super) fn drain_again(&mut self, step: StepId, attempt: u32, drain: StepId) {
+        self.set_timeout(step, self.plan.step(drain).timeout);
         self.run.drains.awaited.insert(step, drain);
         self.operations.push_back(Operation::DrainAgain { step, attempt, drain });
     }
 
     /// Continues with a step after its drain was repeated.
-    pub(super) fn drained_again(&mut self, now: u64, step: StepId, attempt: u32) {
+    pub(super) fn drained_again(&mut self, step: StepId, attempt: u32) {
         if self.phase(step, attempt) == Some(Phase::Probing)
             && let Some(drain) = self.run.drains.awaited.remove(&step)
         {
-            self.run.drains.done.insert(drain, now);
+            self.run.drains.done.insert(drain, self.now);
             // The drain may have taken hours, so the step is probed again.
-            self.continue_attempt(now, step);
+            self.continue_attempt(step);
         }
     }
 
     /// Remembers that a drain has ended.
-    pub(super) fn note_drain(&mut self, now: u64, step: StepId) {
+    pub(super) fn note_drain(&mut self, step: StepId) {
         if law::kept_out(self.plan.step(step)).is_some() {
-            self.run.drains.done.insert(step, now);
+            self.run.drains.done.insert(step, self.now);
         }
     }
 }

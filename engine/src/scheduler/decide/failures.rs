@@ -20,13 +20,13 @@ pub(super) struct Finishing {
 
 impl Scheduler {
     /// Stops the run after a failure. A rollback and an abort do not wait for other nodes.
-    pub(super) fn stop_after_failure(&mut self, now: u64, by: String, then: AfterStop) {
+    pub(super) fn stop_after_failure(&mut self, by: String, then: AfterStop) {
         let drains = self.plan.steps.iter().filter(|step| step.changes() && law::kept_out(step).is_some());
         let lanes = drains
             .filter_map(|step| self.plan.around(step.scope).find(|id| self.plan.node_of(*id).is_some()));
         let lanes: BTreeSet<ScopeId> = lanes.filter(|lane| self.state.scope(*lane).opened).collect();
         if !matches!(then, AfterStop::Pause(_)) || !lanes.iter().any(|lane| self.is_under_way(*lane)) {
-            return self.stop(now, by, String::new(), then);
+            return self.stop(by, String::new(), then);
         }
         let lanes = lanes.into_iter().filter(|lane| !self.state.scope(*lane).closed).collect();
         (self.run.after_stop, self.run.finishing) = (then, Some(Finishing { by, lanes }));
@@ -51,16 +51,16 @@ impl Scheduler {
     }
 
     /// Stops a run that has finished its nodes as far as it can.
-    pub(super) fn end_finishing(&mut self, now: u64) {
+    pub(super) fn end_finishing(&mut self) {
         if let Some(Finishing { by, .. }) = self.run.finishing.take() {
             let then = std::mem::take(&mut self.run.after_stop);
-            self.stop(now, by, String::new(), then);
+            self.stop(by, String::new(), then);
         }
     }
 
     /// Skips the downloads of a worker after one of them has failed, so that the next stage can start. The steps that upgrade
     /// the worker download what they need. Does nothing if the lane of the step does more than downloads.
-    pub(super) fn postpone_worker(&mut self, now: u64, step: StepId) {
+    pub(super) fn postpone_worker(&mut self, step: StepId) {
         let plan = self.plan.clone();
         let is_worker = |node: &&str| self.guard.as_ref().is_some_and(|guard| !guard.is_server(node));
         let Some(node) = plan.step(step).node.as_deref().filter(is_worker) else { return };
@@ -68,12 +68,7 @@ impl Scheduler {
         let steps: Vec<StepId> = plan.ids().filter(|id| plan.lane_of(plan.step(*id).scope) == lane).collect();
         if steps.iter().all(|id| plan.step(*id).only_downloads()) {
             for id in steps {
-                self.skip(
-                    now,
-                    id,
-                    POSTPONER.to_string(),
-                    format!("{node} does not answer, so it comes last"),
-                );
+                self.skip(id, POSTPONER.to_string(), format!("{node} does not answer, so it comes last"));
             }
         }
     }

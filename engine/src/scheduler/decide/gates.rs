@@ -17,15 +17,15 @@ pub(in crate::scheduler) struct WindowState {
 
 impl Scheduler {
     /// Returns whether the gate must wait for an approval, and requests it if necessary.
-    pub(super) fn must_await_approval(&mut self, now: u64, gate: Gate) -> bool {
-        self.approvals.contains_key(&gate) && !self.is_deferred(gate) && self.request_approval(now, gate)
+    pub(super) fn must_await_approval(&mut self, gate: Gate) -> bool {
+        self.approvals.contains_key(&gate) && !self.is_deferred(gate) && self.request_approval(gate)
     }
 
     /// Returns whether a `when` branch must wait for the approval of a scope around it, and requests it if necessary.
-    pub(super) fn must_await_deferred_approval(&mut self, now: u64, when: ScopeId) -> bool {
+    pub(super) fn must_await_deferred_approval(&mut self, when: ScopeId) -> bool {
         let mut must_wait = false;
         for gate in self.deferred_approvals.get(&when).cloned().unwrap_or_default() {
-            must_wait |= self.request_approval(now, gate);
+            must_wait |= self.request_approval(gate);
         }
         if must_wait {
             self.run.awaiting_approval.push(Vertex::Open(when));
@@ -38,55 +38,47 @@ impl Scheduler {
     }
 
     /// Requests the approval of a gate once. Returns false if it is given or not needed.
-    fn request_approval(&mut self, now: u64, gate: Gate) -> bool {
+    fn request_approval(&mut self, gate: Gate) -> bool {
         let Some(question) = self.approvals.get(&gate).filter(|_| !self.state.approved.contains(&gate))
         else {
             return false;
         };
         if !self.state.open_approvals.contains(&gate) {
             let question = question.clone();
-            self.emit(now, Event::ApprovalAsked { gate, question });
+            self.emit(Event::ApprovalAsked { gate, question });
         }
         true
     }
 
     /// Handles the answer to a request. An answer that was not requested is ignored.
-    pub(super) fn answered(
-        &mut self,
-        now: u64,
-        gate: Gate,
-        yes: bool,
-        (by, when, why): (String, String, String),
-    ) {
+    pub(super) fn answered(&mut self, gate: Gate, yes: bool, (by, when, why): (String, String, String)) {
         if !self.state.open_approvals.contains(&gate) {
             return;
         }
         if !yes {
             let reason = format!("{by} refused: {}", self.question(gate));
-            self.emit(now, Event::ApprovalRefused { gate, by: by.clone(), when });
+            self.emit(Event::ApprovalRefused { gate, by: by.clone(), when });
             if self.is_going() {
-                self.stop(now, by, why, AfterStop::Pause(reason));
+                self.stop(by, why, AfterStop::Pause(reason));
             }
             return;
         }
-        self.emit(now, Event::ApprovalGiven { gate, by, when, why });
+        self.emit(Event::ApprovalGiven { gate, by, when, why });
         if self.is_going() {
             match self.is_deferred(gate) {
                 true => self.run.ready.extend(self.run.awaiting_approval.drain(..)),
-                false => self.queue_gate(now, gate),
+                false => self.queue_gate(gate),
             }
         }
     }
 
     /// Queues the vertex that waited at a gate.
-    fn queue_gate(&mut self, now: u64, gate: Gate) {
+    fn queue_gate(&mut self, gate: Gate) {
         match gate {
             Gate::Step(id) => self.run.ready.push_back(Vertex::Step(id)),
-            Gate::Scope(id) if matches!(self.plan.scope(id).kind, ScopeKind::Each(_)) => {
-                self.open_lanes(now, id)
-            }
+            Gate::Scope(id) if matches!(self.plan.scope(id).kind, ScopeKind::Each(_)) => self.open_lanes(id),
             Gate::Scope(id) => match self.plan.each_of(id) {
-                Some(each) => self.open_lanes(now, each),
+                Some(each) => self.open_lanes(each),
                 None => self.run.ready.push_back(Vertex::Open(id)),
             },
         }
@@ -108,20 +100,20 @@ impl Scheduler {
     }
 
     /// Records that a window opened or closed, and queues the work that waited for it.
-    pub(super) fn window_changed(&mut self, now: u64, window: String, open: bool, until: String) {
+    pub(super) fn window_changed(&mut self, window: String, open: bool, until: String) {
         let waits = |gate: &Gate| self.windows.get(gate) == Some(&window);
         let gates: Vec<Gate> = self.state.awaited_windows.keys().copied().filter(waits).collect();
         self.window_states.insert(window, WindowState { open, until });
         if self.is_going() {
             for gate in gates {
-                self.queue_gate(now, gate);
+                self.queue_gate(gate);
             }
         }
     }
 
     /// Returns whether the gate must wait for its maintenance window. A window counts as closed until the
     /// driver has reported its state.
-    pub(super) fn must_await_window(&mut self, now: u64, gate: Gate) -> bool {
+    pub(super) fn must_await_window(&mut self, gate: Gate) -> bool {
         let Some(window) = self.windows.get(&gate) else { return false };
         let opens = match self.window_states.get(window) {
             Some(state) if state.open => return false,
@@ -130,7 +122,7 @@ impl Scheduler {
         };
         if self.state.awaited_windows.get(&gate) != Some(&opens) {
             let window = window.clone();
-            self.emit(now, Event::WindowAwaited { gate, window, opens });
+            self.emit(Event::WindowAwaited { gate, window, opens });
         }
         true
     }

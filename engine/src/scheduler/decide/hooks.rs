@@ -78,7 +78,7 @@ impl Scheduler {
     }
 
     /// Starts the hooks of an event.
-    pub(super) fn start_hooks(&mut self, now: u64, trigger: &Trigger) {
+    pub(super) fn start_hooks(&mut self, trigger: &Trigger) {
         let plan = self.plan.clone();
         for (subject, scope) in trigger.about.iter().copied() {
             let is_meant = |hook: &Hook| {
@@ -88,7 +88,7 @@ impl Scheduler {
                 let (step, attempt) = (trigger.step, trigger.attempt);
                 let fired = Fired { number: self.state.last_hook + 1, hook, scope, step, attempt };
                 let (reason, output) = (trigger.reason.clone(), trigger.output.clone());
-                self.emit(now, Event::HookStarted { fired, reason: reason.clone(), output: output.clone() });
+                self.emit(Event::HookStarted { fired, reason: reason.clone(), output: output.clone() });
                 self.operations.push_back(Operation::Hook { fired, reason, output });
             }
         }
@@ -105,17 +105,17 @@ impl Scheduler {
     }
 
     /// Records a new reason why a hook waits.
-    pub(super) fn hook_waits(&mut self, now: u64, fired: Fired, reason: String) {
+    pub(super) fn hook_waits(&mut self, fired: Fired, reason: String) {
         if self.is_hook_running(fired) && self.state.hooks[&fired.number].waits != reason {
-            self.emit(now, Event::HookWaiting { fired, reason });
+            self.emit(Event::HookWaiting { fired, reason });
         }
     }
 
-    pub(super) fn hook_ended(&mut self, now: u64, fired: Fired, end: HookEnd) {
+    pub(super) fn hook_ended(&mut self, fired: Fired, end: HookEnd) {
         if !self.is_hook_running(fired) {
             return;
         }
-        self.emit(now, Event::HookEnded { fired, end: end.clone() });
+        self.emit(Event::HookEnded { fired, end: end.clone() });
         let HookEnd::Stopped(why) = end else {
             return self.run.ready.extend(self.run.awaiting_hooks.drain(..));
         };
@@ -125,9 +125,9 @@ impl Scheduler {
             // The run would have succeeded, but it pauses instead. A resumed run starts the hook again.
             (Some(Outcome::Done), Mode::Going) => {
                 self.run.ending = None;
-                self.pause(now, reason);
+                self.pause(reason);
             }
-            (None, Mode::Going) => self.stop(now, name, String::new(), AfterStop::Pause(reason)),
+            (None, Mode::Going) => self.stop(name, String::new(), AfterStop::Pause(reason)),
             (None, Mode::Stopping) if self.follows_on_failure() => {
                 self.run.after_stop = AfterStop::Pause(reason);
             }
@@ -151,7 +151,7 @@ impl Scheduler {
 
     /// Returns whether the end of the run must be delayed. The hooks for the end of the run start first, and
     /// all running hooks may finish.
-    pub(super) fn must_await_hooks(&mut self, now: u64, outcome: Outcome) -> bool {
+    pub(super) fn must_await_hooks(&mut self, outcome: Outcome) -> bool {
         if self.plan.hooks.is_empty() || self.run.interrupts > 1 {
             return false;
         }
@@ -164,7 +164,7 @@ impl Scheduler {
             };
             let reason = std::mem::take(&mut self.run.reason);
             let trigger = Trigger { reason, ..Trigger::of_scope(when, HookSubject::Run, ScopeId(0)) };
-            self.start_hooks(now, &trigger);
+            self.start_hooks(&trigger);
         }
         self.has_running_hooks(false)
     }

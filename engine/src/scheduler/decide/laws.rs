@@ -67,47 +67,47 @@ enum Verdict {
 
 impl Scheduler {
     /// Starts the work of a step, as soon as this breaks no law.
-    pub(super) fn start_lawful_work(&mut self, now: u64, step: StepId, attempt: u32, work: FoundWork) {
+    pub(super) fn start_lawful_work(&mut self, step: StepId, attempt: u32, work: FoundWork) {
         if !self.guard.as_ref().is_some_and(|guard| guard.watches(self.plan.step(step))) {
-            return self.start_work(now, step, attempt, work);
+            return self.start_work(step, attempt, work);
         }
-        self.judge(now, [(step, HeldStep { attempt, work, since: now, conflict: None })]);
+        self.judge([(step, HeldStep { attempt, work, since: self.now, conflict: None })]);
     }
 
     /// Starts the undo of a step, as soon as its `undo` block breaks no law.
-    pub(super) fn start_lawful_undo(&mut self, now: u64, step: StepId) {
+    pub(super) fn start_lawful_undo(&mut self, step: StepId) {
         let block = self.plan.step(step).undo_block();
         if !self.guard.as_ref().is_some_and(|guard| block.iter().any(|undo| guard.watches(undo))) {
-            return self.perform_undo(now, step);
+            return self.perform_undo(step);
         }
-        self.run.cluster.held_undos.insert(step, (now, None));
-        self.read_cluster(now);
+        self.run.cluster.held_undos.insert(step, (self.now, None));
+        self.read_cluster();
     }
 
     /// Starts the undos that break no law. An undo that has waited long enough fails.
-    fn judge_undos(&mut self, now: u64, requested: u64) {
+    fn judge_undos(&mut self, requested: u64) {
         for (id, (since, known)) in std::mem::take(&mut self.run.cluster.held_undos) {
             if requested < since {
                 self.run.cluster.held_undos.insert(id, (since, known));
-                self.read_cluster(now);
+                self.read_cluster();
                 continue;
             }
             // An undo can repair an API that does not answer.
             let cluster = self.run.cluster.last.as_ref().and_then(|(_, cluster)| cluster.as_ref());
             let Some(conflict) = cluster.map_or(known, |cluster| self.undo_conflict(id, cluster)) else {
-                self.perform_undo(now, id);
+                self.perform_undo(id);
                 continue;
             };
             let attempt = self.state.step(id).undo_attempt;
-            if now.saturating_sub(since) >= MAX_WAIT {
+            if self.now.saturating_sub(since) >= MAX_WAIT {
                 let failure = Failure::last(format!("the undo cannot start: {}", conflict.reason));
                 let failure = failure.with_hint("repair that node first, then try again");
-                self.undone(now, id, attempt, Err(failure));
+                self.undone(id, attempt, Err(failure));
                 continue;
             }
-            self.waiting(now, id, attempt, conflict.reason.as_str().into());
+            self.waiting(id, attempt, conflict.reason.as_str().into());
             self.run.cluster.held_undos.insert(id, (since, Some(conflict)));
-            self.poll_later(now);
+            self.poll_later();
         }
         if self.run.interrupts > 0 {
             self.abandon_held_undos();
@@ -142,61 +142,61 @@ impl Scheduler {
         held.retain(|id, (_, conflict)| conflict.is_none() || undos.remove(id).is_none());
     }
 
-    fn poll_later(&mut self, now: u64) {
+    fn poll_later(&mut self) {
         if self.run.timers.at(Timer::Cluster).is_none() {
-            self.run.timers.set(Timer::Cluster, now.saturating_add(POLL_INTERVAL));
+            self.run.timers.set(Timer::Cluster, self.now.saturating_add(POLL_INTERVAL));
         }
     }
 
     /// Handles the state of the cluster.
-    pub(super) fn cluster_read(&mut self, now: u64, mut cluster: Option<LiveCluster>) {
+    pub(super) fn cluster_read(&mut self, mut cluster: Option<LiveCluster>) {
         if let Some(requested) = self.run.cluster.requested.take() {
             if let Some(cluster) = &mut cluster {
                 cluster.forget_others(&self.plan);
             }
             self.run.cluster.last = Some((requested, cluster));
             let held = self.take_held_steps();
-            self.judge(now, held);
-            self.judge_undos(now, requested);
+            self.judge(held);
+            self.judge_undos(requested);
         }
     }
 
     /// Requests the state of the cluster for the steps that wait.
-    pub(super) fn read_cluster(&mut self, now: u64) {
+    pub(super) fn read_cluster(&mut self) {
         if (!self.run.cluster.held.is_empty() || self.holds_undos()) && self.run.cluster.requested.is_none() {
-            self.run.cluster.requested = Some(now);
+            self.run.cluster.requested = Some(self.now);
             self.operations.push_back(Operation::ReadCluster);
         }
     }
 
     /// Starts the steps that break no law, and holds the others. The run pauses if one of them has waited long enough.
-    fn judge(&mut self, now: u64, steps: impl IntoIterator<Item = (StepId, HeldStep)>) {
+    fn judge(&mut self, steps: impl IntoIterator<Item = (StepId, HeldStep)>) {
         let (mut needs_state, mut pause) = (false, None);
         for (id, mut step) in steps {
-            let verdict = self.verdict(now, id, &step);
+            let verdict = self.verdict(id, &step);
             if matches!(verdict, Verdict::StartsUnjudged) {
-                self.waiting(now, id, step.attempt, UNJUDGED.into());
+                self.waiting(id, step.attempt, UNJUDGED.into());
             }
             match verdict {
                 Verdict::Starts if step.conflict.is_some() => {
                     // The step may have waited for hours, so it is probed again.
-                    self.continue_attempt(now, id);
+                    self.continue_attempt(id);
                     continue;
                 }
                 Verdict::Starts | Verdict::StartsUnjudged => {
-                    self.start_work(now, id, step.attempt, step.work);
+                    self.start_work(id, step.attempt, step.work);
                     continue;
                 }
                 Verdict::NeedsDrain(drain) => {
-                    self.drain_again(now, id, step.attempt, drain);
+                    self.drain_again(id, step.attempt, drain);
                     continue;
                 }
                 Verdict::NeedsState => needs_state = true,
                 Verdict::Waits(conflict) => {
                     self.clear_timeout(id);
-                    self.waiting(now, id, step.attempt, conflict.reason.as_str().into());
-                    self.poll_later(now);
-                    if now.saturating_sub(step.since) >= MAX_WAIT {
+                    self.waiting(id, step.attempt, conflict.reason.as_str().into());
+                    self.poll_later();
+                    if self.now.saturating_sub(step.since) >= MAX_WAIT {
                         pause = pause.or(Some((id, conflict.clone())));
                     }
                     step.conflict = Some(conflict);
@@ -210,9 +210,9 @@ impl Scheduler {
             self.state.running == waiting && self.state.backing_off == 0 && self.run.undos.is_empty();
         if let Some((id, Conflict { law, reason, fix, .. })) = pause.filter(|_| is_alone) {
             let reason = format!("`{}` cannot start: {reason}; {fix}", self.plan.step(id).key);
-            self.stop(now, format!("the law {}", law.name()), String::new(), AfterStop::Pause(reason));
+            self.stop(format!("the law {}", law.name()), String::new(), AfterStop::Pause(reason));
         } else if needs_state {
-            self.read_cluster(now);
+            self.read_cluster();
         }
     }
 
@@ -240,12 +240,12 @@ impl Scheduler {
         held
     }
 
-    fn verdict(&self, now: u64, id: StepId, held: &HeldStep) -> Verdict {
+    fn verdict(&self, id: StepId, held: &HeldStep) -> Verdict {
         let Some((requested, cluster)) = &self.run.cluster.last else { return Verdict::NeedsState };
         let is_newer = *requested >= held.since;
         let node = law::taken_out(self.plan.step(id));
         let is_shared = |cluster: &LiveCluster| {
-            now < requested.saturating_add(MAX_AGE)
+            self.now < requested.saturating_add(MAX_AGE)
                 && self.guard.as_ref().and_then(|guard| guard.server(self.plan.step(id))).is_none()
                 && !cluster.control_plane.iter().any(|server| Some(server.node.as_str()) == node)
         };

@@ -24,45 +24,45 @@ pub(super) enum AfterStop {
 
 impl Scheduler {
     /// Starts or resumes the run. With `only`, no other failed step is retried.
-    pub(super) fn start_run(&mut self, now: u64, by: String, why: String, only: Option<StepId>) {
+    pub(super) fn start_run(&mut self, by: String, why: String, only: Option<StepId>) {
         if self.run.active || self.state.is_over() {
             return;
         }
         if self.state.aborted && !self.state.rollback_started {
             // kup ended after the abort was recorded, but before the run was finished.
             if !matches!(self.state.mode, Mode::Finished(_)) {
-                self.emit(now, Event::RunFinished { outcome: Outcome::Failed });
+                self.emit(Event::RunFinished { outcome: Outcome::Failed });
             }
             return;
         }
-        self.activate(now, by, why, true);
+        self.activate(by, why, true);
         match self.state.rollback_started {
             true => self.resume_rollback(),
-            false => self.continue_forward(now, only),
+            false => self.continue_forward(only),
         }
     }
 
     /// Puts the run in progress, and repeats what may have been interrupted. `forward` is false if the run
     /// only rolls back.
-    fn activate(&mut self, now: u64, by: String, why: String, forward: bool) {
+    fn activate(&mut self, by: String, why: String, forward: bool) {
         self.run = ActiveRun { active: true, ..ActiveRun::default() };
         if !self.state.started {
-            return self.emit(now, Event::RunStarted);
+            return self.emit(Event::RunStarted);
         }
-        self.emit(now, Event::RunResumed { by, why });
-        self.repeat_cleanups(now);
+        self.emit(Event::RunResumed { by, why });
+        self.repeat_cleanups();
         self.repeat_hooks(forward && !self.state.rollback_started);
     }
 
     /// Queues everything that can continue after a pause or a crash.
-    fn continue_forward(&mut self, now: u64, only: Option<StepId>) {
+    fn continue_forward(&mut self, only: Option<StepId>) {
         self.queue_scopes(ScopeId(0));
         for id in self.plan.ids() {
             let record = self.state.step(id);
             let is_chosen = only == Some(id) || record.skipped_by.is_some();
             match record.state {
-                StepState::Running { .. } => self.continue_attempt(now, id),
-                StepState::Undoing => self.undo_step(now, id, true),
+                StepState::Running { .. } => self.continue_attempt(id),
+                StepState::Undoing => self.undo_step(id, true),
                 StepState::BackingOff { until } if !is_chosen => {
                     self.run.timers.set(Timer::Backoff(id), until)
                 }
@@ -75,12 +75,12 @@ impl Scheduler {
                 _ => {}
             }
         }
-        self.open_lanes_within(now, ScopeId(0));
+        self.open_lanes_within(ScopeId(0));
     }
 
     /// Queues what can start in a lane that is back in service. Vertices that became free in the meantime
     /// were not queued.
-    pub(super) fn wake(&mut self, now: u64, lane: ScopeId) {
+    pub(super) fn wake(&mut self, lane: ScopeId) {
         self.queue_scopes(lane);
         for id in self.plan.ids() {
             let step = self.plan.step(id);
@@ -89,7 +89,7 @@ impl Scheduler {
                 self.run.ready.push_back(Vertex::Step(id));
             }
         }
-        self.open_lanes_within(now, lane);
+        self.open_lanes_within(lane);
     }
 
     /// Queues the scopes within a scope that can open or close.
@@ -104,17 +104,17 @@ impl Scheduler {
         }
     }
 
-    fn open_lanes_within(&mut self, now: u64, within: ScopeId) {
+    fn open_lanes_within(&mut self, within: ScopeId) {
         let plan = self.plan.clone();
         for id in plan.within(within) {
             if matches!(plan.scope(id).kind, ScopeKind::Each(_)) && self.state.scope(id).opened {
-                self.open_lanes(now, id);
+                self.open_lanes(id);
             }
         }
     }
 
     /// Handles a request to roll back.
-    pub(super) fn roll_back(&mut self, now: u64, by: String, why: String) {
+    pub(super) fn roll_back(&mut self, by: String, why: String) {
         // A refused rollback changes nothing: running steps and open approvals stay as they are.
         if !self.state.rollback_started && self.point_of_no_return().is_some() {
             return;
@@ -123,23 +123,23 @@ impl Scheduler {
         if self.run.active {
             // A run that is already stopping records the new reason at once.
             if !self.state.rollback_started && matches!(self.state.mode, Mode::Going | Mode::Stopping) {
-                self.stop(now, by, why, then);
+                self.stop(by, why, then);
             }
             return;
         }
         if !self.state.started || self.state.mode == Mode::Finished(Outcome::Compensated) {
             return;
         }
-        self.activate(now, by.clone(), why.clone(), false);
+        self.activate(by.clone(), why.clone(), false);
         if self.state.rollback_started {
             return self.resume_rollback();
         }
-        self.stop(now, by, why, then);
+        self.stop(by, why, then);
         // Work in the background is followed to its end first. Other steps are undone in the state they are in.
         for id in self.plan.ids() {
             match self.state.step(id).state {
                 StepState::Running { phase: Phase::Following } if !self.only_waits(id) => {
-                    self.continue_attempt(now, id);
+                    self.continue_attempt(id);
                 }
                 StepState::Running { .. } => drop(self.run.abandoned.insert(id)),
                 _ => {}
@@ -147,7 +147,7 @@ impl Scheduler {
         }
     }
 
-    pub(super) fn interrupt(&mut self, now: u64, by: String, why: String) {
+    pub(super) fn interrupt(&mut self, by: String, why: String) {
         if !self.run.active {
             return;
         }
@@ -167,14 +167,14 @@ impl Scheduler {
         match (self.state.mode, &self.run.after_stop) {
             (Mode::Stopping, AfterStop::Pause(_) | AfterStop::Abort) => {}
             (Mode::Stopping, _) => self.run.after_stop = AfterStop::Pause(reason),
-            _ => self.stop(now, by, why, AfterStop::Pause(reason)),
+            _ => self.stop(by, why, AfterStop::Pause(reason)),
         }
         match self.run.interrupts {
             0 | 1 => {}
             2 => self.cancel_what_is_safe(),
             _ => match std::mem::take(&mut self.run.after_stop) {
-                AfterStop::Pause(reason) => self.pause(now, reason),
-                _ => self.pause(now, "interrupted".to_string()),
+                AfterStop::Pause(reason) => self.pause(reason),
+                _ => self.pause("interrupted".to_string()),
             },
         }
     }
@@ -213,7 +213,7 @@ impl Scheduler {
     }
 
     /// Starts nothing new. When no step is running any more, `then` follows.
-    pub(super) fn stop(&mut self, now: u64, by: String, why: String, then: AfterStop) {
+    pub(super) fn stop(&mut self, by: String, why: String, then: AfterStop) {
         // A failure stays the reason of the pause, also if an interrupt or a law ends the work on the other nodes.
         if self.run.finishing.take().is_none() || !matches!(then, AfterStop::Pause(_)) {
             self.run.after_stop = then;
@@ -228,35 +228,35 @@ impl Scheduler {
         self.abandon_held_steps();
         let waits: Vec<StepId> = self.plan.ids().filter(|id| self.only_waits(*id)).collect();
         waits.into_iter().for_each(|id| self.let_go(id));
-        self.emit(now, Event::Stopping { by, why });
+        self.emit(Event::Stopping { by, why });
     }
 
     /// Continues after the last running step has ended.
-    pub(super) fn stopped(&mut self, now: u64) {
+    pub(super) fn stopped(&mut self) {
         match std::mem::take(&mut self.run.after_stop) {
-            AfterStop::Nothing => self.pause(now, "stopped".to_string()),
-            AfterStop::Pause(reason) => self.pause(now, reason),
-            AfterStop::Rollback { by, why, .. } => self.start_rollback(now, by, why),
-            AfterStop::Abort => self.finish(now, Outcome::Failed),
+            AfterStop::Nothing => self.pause("stopped".to_string()),
+            AfterStop::Pause(reason) => self.pause(reason),
+            AfterStop::Rollback { by, why, .. } => self.start_rollback(by, why),
+            AfterStop::Abort => self.finish(Outcome::Failed),
         }
     }
 
-    pub(super) fn pause(&mut self, now: u64, reason: String) {
+    pub(super) fn pause(&mut self, reason: String) {
         self.run.reason.clone_from(&reason);
         // A run that a user has ended for good cannot be resumed, so it does not pause.
         if self.state.aborted && !self.state.rollback_started {
-            return self.finish(now, Outcome::Failed);
+            return self.finish(Outcome::Failed);
         }
-        self.emit(now, Event::RunPaused { reason });
-        self.finish(now, Outcome::Paused);
+        self.emit(Event::RunPaused { reason });
+        self.finish(Outcome::Paused);
     }
 
     /// Ends the run, as soon as its last hooks have ended.
-    pub(super) fn finish(&mut self, now: u64, outcome: Outcome) {
-        if self.must_await_hooks(now, outcome) {
+    pub(super) fn finish(&mut self, outcome: Outcome) {
+        if self.must_await_hooks(outcome) {
             return;
         }
-        self.emit(now, Event::RunFinished { outcome });
+        self.emit(Event::RunFinished { outcome });
         self.run = ActiveRun::default();
     }
 }

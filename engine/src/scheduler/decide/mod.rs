@@ -70,84 +70,85 @@ pub(super) struct ActiveRun {
 impl Scheduler {
     /// Handles an input that arrived `now` milliseconds after the start of the run.
     pub fn handle(&mut self, now: u64, input: Input) {
+        self.now = now;
         match input {
-            Input::StartRun { by, why } => self.start_run(now, by, why, None),
-            Input::Probed(step, attempt, check) => self.probed(now, step, attempt, check),
-            Input::WorkStarted(step, attempt, handle) => self.work_started(now, step, attempt, handle),
-            Input::Waiting(step, attempt, reason) => self.waiting(now, step, attempt, reason),
+            Input::StartRun { by, why } => self.start_run(by, why, None),
+            Input::Probed(step, attempt, check) => self.probed(step, attempt, check),
+            Input::WorkStarted(step, attempt, handle) => self.work_started(step, attempt, handle),
+            Input::Waiting(step, attempt, reason) => self.waiting(step, attempt, reason),
             Input::WaitsLong(step, attempt) => self.waits_long(step, attempt),
-            Input::DrainBlocked { node, by } => self.drain_blocked(now, &node, by),
-            Input::Done(step, attempt, value) => self.done(now, step, attempt, value),
-            Input::Failed(step, attempt, failure) => self.failed(now, step, attempt, failure),
-            Input::NodeGone(step, attempt, failure) => self.node_gone(now, step, attempt, failure),
-            Input::DrainedAgain(step, attempt) => self.drained_again(now, step, attempt),
-            Input::Undone(step, attempt, result) => self.undone(now, step, attempt, result),
-            Input::UndoNodeGone(step, attempt) => self.undo_node_gone(now, step, attempt),
-            Input::HookWaiting(fired, reason) => self.hook_waits(now, fired, reason),
-            Input::HookEnded(fired, end) => self.hook_ended(now, fired, end),
-            Input::Tick => self.tick(now),
-            Input::Interrupt { by, why } => self.interrupt(now, by, why),
-            Input::Rollback { by, why } => self.roll_back(now, by, why),
-            Input::Skip { step, by, why } => self.skip(now, step, by, why),
-            Input::ExcludeNode { node, by, why } => self.exclude_node(now, node, by, why),
-            Input::Retry { step, by, why } => self.retry(now, step, by, why),
-            Input::Accept(accepted) => self.accept(now, accepted),
-            Input::Abort { by, why } => self.abort(now, by, why),
+            Input::DrainBlocked { node, by } => self.drain_blocked(&node, by),
+            Input::Done(step, attempt, value) => self.done(step, attempt, value),
+            Input::Failed(step, attempt, failure) => self.failed(step, attempt, failure),
+            Input::NodeGone(step, attempt, failure) => self.node_gone(step, attempt, failure),
+            Input::DrainedAgain(step, attempt) => self.drained_again(step, attempt),
+            Input::Undone(step, attempt, result) => self.undone(step, attempt, result),
+            Input::UndoNodeGone(step, attempt) => self.undo_node_gone(step, attempt),
+            Input::HookWaiting(fired, reason) => self.hook_waits(fired, reason),
+            Input::HookEnded(fired, end) => self.hook_ended(fired, end),
+            Input::Tick => self.tick(),
+            Input::Interrupt { by, why } => self.interrupt(by, why),
+            Input::Rollback { by, why } => self.roll_back(by, why),
+            Input::Skip { step, by, why } => self.skip(step, by, why),
+            Input::ExcludeNode { node, by, why } => self.exclude_node(node, by, why),
+            Input::Retry { step, by, why } => self.retry(step, by, why),
+            Input::Accept(accepted) => self.accept(accepted),
+            Input::Abort { by, why } => self.abort(by, why),
             Input::LockTaken { by, from, why } => {
                 if self.state.started {
-                    self.emit(now, Event::LockTaken { by, from, why });
+                    self.emit(Event::LockTaken { by, from, why });
                 }
             }
-            Input::ClusterRead(cluster) => self.cluster_read(now, cluster),
-            Input::LaneAnswered(lane, answer) => self.lane_answered(now, lane, answer),
-            Input::Window { window, open, until } => self.window_changed(now, window, open, until),
-            Input::Approval { gate, yes, by, when, why } => self.answered(now, gate, yes, (by, when, why)),
+            Input::ClusterRead(cluster) => self.cluster_read(cluster),
+            Input::LaneAnswered(lane, answer) => self.lane_answered(lane, answer),
+            Input::Window { window, open, until } => self.window_changed(window, open, until),
+            Input::Approval { gate, yes, by, when, why } => self.answered(gate, yes, (by, when, why)),
         }
-        self.advance(now);
+        self.advance();
     }
 
     /// Records an event and applies it. Vertices that it frees are queued.
-    fn emit(&mut self, now: u64, event: Event) {
-        let freed = self.state.apply(&self.plan, now, &event);
+    fn emit(&mut self, event: Event) {
+        let freed = self.state.apply(&self.plan, self.now, &event);
         self.run.ready.extend(freed);
         self.operations.extend(self.cleanup(&event));
         let trigger = self.trigger(&event);
         self.events.push_back(event);
         if let Some(trigger) = trigger {
-            self.start_hooks(now, &trigger);
+            self.start_hooks(&trigger);
         }
     }
 
     /// Starts everything that can start, and ends the run if nothing is left to do.
-    fn advance(&mut self, now: u64) {
+    fn advance(&mut self) {
         self.requeue_after_checks();
         while self.is_going() {
             let Some(vertex) = self.run.ready.pop_front().or_else(|| self.next_after_deadlock()) else {
                 break;
             };
-            self.reach(now, vertex);
+            self.reach(vertex);
         }
         if !self.run.active {
             return;
         }
         if let Some(outcome) = self.run.ending {
-            return self.finish(now, outcome);
+            return self.finish(outcome);
         }
         if self.run.finishing.is_some() && (self.lanes_to_finish().next().is_none() || !self.waits()) {
-            self.end_finishing(now);
+            self.end_finishing();
         }
         let running = self.state.running - self.run.abandoned.len();
         match self.state.mode {
             // kup may have ended after the last scope closed, but before the run was finished. A check that is repeated can
             // fail after its lane has closed. Then the run is not done.
             Mode::Going if self.state.scope(ScopeId(0)).closed && self.state.repeated_checks.is_empty() => {
-                self.finish(now, Outcome::Done);
+                self.finish(Outcome::Done);
             }
-            Mode::Going if !self.waits() => self.pause(now, self.why_nothing_can_start()),
+            Mode::Going if !self.waits() => self.pause(self.why_nothing_can_start()),
             Mode::Stopping if running == 0 && !self.awaits_undo() && !self.awaits_failure_hooks() => {
-                self.stopped(now);
+                self.stopped();
             }
-            Mode::RollingBack => self.undo_next(now),
+            Mode::RollingBack => self.undo_next(),
             Mode::Going | Mode::Stopping | Mode::Paused | Mode::Finished(_) => {}
         }
     }

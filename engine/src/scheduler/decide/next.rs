@@ -10,7 +10,7 @@ use crate::scheduler::timers::Timer;
 
 impl Scheduler {
     /// Handles a vertex whose predecessors are all done.
-    pub(super) fn reach(&mut self, now: u64, vertex: Vertex) {
+    pub(super) fn reach(&mut self, vertex: Vertex) {
         let scope = match vertex {
             Vertex::Open(id) | Vertex::Close(id) => id,
             Vertex::Step(id) => self.plan.step(id).scope,
@@ -19,19 +19,19 @@ impl Scheduler {
             return;
         }
         match vertex {
-            Vertex::Open(id) => self.open(now, id),
-            Vertex::Step(id) => self.start_step(now, id),
+            Vertex::Open(id) => self.open(id),
+            Vertex::Step(id) => self.start_step(id),
             Vertex::Close(id) if self.state.scope(id).closed => {}
             Vertex::Close(id) => {
-                self.emit(now, Event::ScopeClosed { scope: id });
+                self.emit(Event::ScopeClosed { scope: id });
                 if let Some(each) = self.plan.each_of(id) {
-                    self.open_lanes(now, each);
+                    self.open_lanes(each);
                 }
             }
         }
     }
 
-    fn open(&mut self, now: u64, id: ScopeId) {
+    fn open(&mut self, id: ScopeId) {
         let plan = self.plan.clone();
         let kind = &plan.scope(id).kind;
         // A lane is opened by its `each`, which counts the open lanes.
@@ -40,7 +40,7 @@ impl Scheduler {
             return;
         }
         if let ScopeKind::When(branch) = kind
-            && !self.decide_when(now, id, branch)
+            && !self.decide_when(id, branch)
         {
             return;
         }
@@ -48,32 +48,32 @@ impl Scheduler {
         // for a maintenance window, so that a person can answer by day for work that starts at night.
         let is_each = matches!(kind, ScopeKind::Each(_));
         if !is_each && self.skipped_by_when(id).is_none() {
-            let is_deferred = self.must_await_deferred_approval(now, id);
+            let is_deferred = self.must_await_deferred_approval(id);
             let gate = Gate::Scope(id);
-            if self.must_await_approval(now, gate) || is_deferred || self.must_await_window(now, gate) {
+            if self.must_await_approval(gate) || is_deferred || self.must_await_window(gate) {
                 return;
             }
         }
-        self.emit(now, Event::ScopeOpened { scope: id });
+        self.emit(Event::ScopeOpened { scope: id });
         if is_each {
-            self.open_lanes(now, id);
+            self.open_lanes(id);
         }
     }
 
     /// Decides a `when` branch, unless it is already decided or lies in a skipped branch. Returns false if
     /// the run has to pause because the condition cannot be evaluated.
-    fn decide_when(&mut self, now: u64, id: ScopeId, branch: &Branch) -> bool {
+    fn decide_when(&mut self, id: ScopeId, branch: &Branch) -> bool {
         if self.state.scope(id).runs.is_some() || self.skipped_by_when(id).is_some() {
             return true;
         }
         match self.evaluate(branch) {
             Ok(done) => {
-                self.emit(now, Event::WhenDecided { scope: id, done, reason: branch.reason(done) });
+                self.emit(Event::WhenDecided { scope: id, done, reason: branch.reason(done) });
                 true
             }
             Err(failure) => {
                 let reason = format!("cannot evaluate `when {}`: {}", branch.text, failure.message);
-                self.stop(now, format!("`when {}`", branch.text), String::new(), AfterStop::Pause(reason));
+                self.stop(format!("`when {}`", branch.text), String::new(), AfterStop::Pause(reason));
                 false
             }
         }
@@ -86,22 +86,22 @@ impl Scheduler {
         Some(branch.reason(false))
     }
 
-    fn start_step(&mut self, now: u64, id: StepId) {
+    fn start_step(&mut self, id: StepId) {
         let (step, record) = (self.plan.step(id), self.state.step(id));
         // A step in backoff is only queued here if a user asked for it.
         if !record.state.may_start() || self.is_out_of_service(step.scope) {
             return;
         }
         if let Some(reason) = self.skipped_by_when(step.scope).or_else(|| record.skipped_by.clone()) {
-            return self.emit(now, Event::StepSkipped { step: id, reason });
+            return self.emit(Event::StepSkipped { step: id, reason });
         }
         // A step that has started is completed, even after its maintenance window has closed.
         let is_new = record.attempt == 0;
         let gate = Gate::Step(id);
         if self.must_give_way(id)
-            || self.must_await_approval(now, gate)
-            || (is_new && self.must_await_window(now, gate))
-            || self.must_await_checks(now, id)
+            || self.must_await_approval(gate)
+            || (is_new && self.must_await_window(gate))
+            || self.must_await_checks(id)
         {
             return;
         }
@@ -112,14 +112,14 @@ impl Scheduler {
             Work::Done(reason) if step.effect != Effect::Reads && !may_be_needed() => reason.to_string(),
             Work::NotNeeded(reason) => reason.clone(),
             // The result of a check in the plan says nothing about the current state, so the check runs again.
-            Work::Runs | Work::Change { .. } | Work::Done(_) => return self.start_attempt(now, id),
+            Work::Runs | Work::Change { .. } | Work::Done(_) => return self.start_attempt(id),
         };
-        self.emit(now, Event::StepSkipped { step: id, reason });
+        self.emit(Event::StepSkipped { step: id, reason });
     }
 
     /// Opens as many lanes as the canaries and the batch size allow. A failed lane keeps its place, because
     /// its node is out of service.
-    pub(super) fn open_lanes(&mut self, now: u64, id: ScopeId) {
+    pub(super) fn open_lanes(&mut self, id: ScopeId) {
         let plan = self.plan.clone();
         let ScopeKind::Each(lanes) = &plan.scope(id).kind else { return };
         if self.is_out_of_service(id) || self.is_held_back(id) {
@@ -134,7 +134,7 @@ impl Scheduler {
                 return;
             }
             if is_skipped && let Some(lane) = self.next_lane(id, lanes, false) {
-                self.emit(now, Event::ScopeOpened { scope: lane });
+                self.emit(Event::ScopeOpened { scope: lane });
                 continue;
             }
             if lanes.canary > 0 && opened >= lanes.canary {
@@ -142,22 +142,18 @@ impl Scheduler {
                     return;
                 }
                 let soaked = record.canaries_done.saturating_add(lanes.soak);
-                if now < soaked {
+                if self.now < soaked {
                     return self.run.timers.set(Timer::Soak(id), soaked);
                 }
             }
-            if !self.has_place(id)
-                || (opened >= lanes.canary && self.must_await_approval(now, Gate::Scope(id)))
-            {
+            if !self.has_place(id) || (opened >= lanes.canary && self.must_await_approval(Gate::Scope(id))) {
                 return;
             }
             let Some(lane) = self.next_lane(id, lanes, true) else { return };
-            if self.must_await_approval(now, Gate::Scope(lane))
-                || self.must_await_window(now, Gate::Scope(lane))
-            {
+            if self.must_await_approval(Gate::Scope(lane)) || self.must_await_window(Gate::Scope(lane)) {
                 return;
             }
-            self.emit(now, Event::ScopeOpened { scope: lane });
+            self.emit(Event::ScopeOpened { scope: lane });
         }
     }
 

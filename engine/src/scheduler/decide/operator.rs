@@ -36,11 +36,11 @@ impl Scheduler {
     }
 
     /// Skips a step. It keeps its place in the order: its successors still wait for its predecessors.
-    pub(super) fn skip(&mut self, now: u64, step: StepId, by: String, why: String) {
+    pub(super) fn skip(&mut self, step: StepId, by: String, why: String) {
         if self.awaits_decision_on_undo(step) {
             // The user has undone the step by hand.
-            self.emit(now, Event::StepWaived { step, by, why });
-            return self.emit(now, Event::UndoDone { step });
+            self.emit(Event::StepWaived { step, by, why });
+            return self.emit(Event::UndoDone { step });
         }
         let is_skipped = self.state.step(step).skipped_by.is_some();
         if is_skipped || self.state.aborted {
@@ -48,37 +48,37 @@ impl Scheduler {
         }
         // A law can hold the step while the run continues.
         if self.may_still_start(step) || (self.is_only_probed(step) && self.release(step)) {
-            self.decided(now, step, Event::StepWaived { step, by, why });
+            self.decided(step, Event::StepWaived { step, by, why });
         }
     }
 
     /// Skips the remaining steps of a node. The run must be paused or interrupted.
-    pub(super) fn exclude_node(&mut self, now: u64, node: String, by: String, why: String) {
+    pub(super) fn exclude_node(&mut self, node: String, by: String, why: String) {
         if self.may_change() && !self.run.active && !self.state.excluded_nodes.contains(&node) {
-            self.emit(now, Event::NodeLeftOut { node, by, why });
+            self.emit(Event::NodeLeftOut { node, by, why });
         }
     }
 
-    pub(super) fn retry(&mut self, now: u64, step: StepId, by: String, why: String) {
+    pub(super) fn retry(&mut self, step: StepId, by: String, why: String) {
         let has_started = self.state.step(step).state != StepState::Waiting;
         let can_retry = has_started || self.is_to_be_skipped(step);
         let is_open = self.may_still_start(step) && can_retry && !self.state.aborted;
         if is_open || self.awaits_decision_on_undo(step) {
-            self.decided(now, step, Event::RetryAsked { step, by: by.clone(), why: why.clone() });
-            self.start_run(now, by, why, Some(step));
+            self.decided(step, Event::RetryAsked { step, by: by.clone(), why: why.clone() });
+            self.start_run(by, why, Some(step));
         }
     }
 
     /// Records what a user decided about a step, and queues the step at once.
-    fn decided(&mut self, now: u64, step: StepId, event: Event) {
+    fn decided(&mut self, step: StepId, event: Event) {
         let scope = self.plan.step(step).scope;
         let lane = self.plan.lane_of(scope).filter(|lane| self.state.scope(*lane).failed);
-        self.emit(now, event);
+        self.emit(event);
         if !self.is_going() {
             return;
         }
         if let Some(lane) = lane.filter(|lane| !self.state.scope(*lane).failed) {
-            self.wake(now, lane);
+            self.wake(lane);
         }
         // If the lane stays out of service, the step's own timer ends its backoff.
         if self.is_out_of_service(scope) {
@@ -91,15 +91,15 @@ impl Scheduler {
     }
 
     /// Aborts the run for good.
-    pub(super) fn abort(&mut self, now: u64, by: String, why: String) {
+    pub(super) fn abort(&mut self, by: String, why: String) {
         if !self.may_change() {
             return;
         }
-        self.emit(now, Event::RunAborted { by: by.clone(), why: why.clone() });
+        self.emit(Event::RunAborted { by: by.clone(), why: why.clone() });
         match self.state.mode {
             // The run is not in progress, so no hooks start.
-            _ if !self.run.active => self.emit(now, Event::RunFinished { outcome: Outcome::Failed }),
-            Mode::Going => self.stop(now, by, why, AfterStop::Abort),
+            _ if !self.run.active => self.emit(Event::RunFinished { outcome: Outcome::Failed }),
+            Mode::Going => self.stop(by, why, AfterStop::Abort),
             Mode::Stopping => self.run.after_stop = AfterStop::Abort,
             // Only the last hooks of the pause are still running.
             Mode::Paused => self.run.ending = Some(Outcome::Failed),
@@ -113,16 +113,16 @@ impl Scheduler {
     }
 
     /// Ends an attempt whose node has left the cluster, and skips all remaining steps of that node.
-    pub(super) fn node_gone(&mut self, now: u64, step: StepId, attempt: u32, failure: Failure) {
+    pub(super) fn node_gone(&mut self, step: StepId, attempt: u32, failure: Failure) {
         if self.phase(step, attempt).is_none() {
             return;
         }
         let plan = self.plan.clone();
         let Some(node) = plan.step(step).node.as_deref() else {
-            return self.attempt_failed(now, step, attempt, failure);
+            return self.attempt_failed(step, attempt, failure);
         };
         self.clear_timeout(step);
-        self.emit(now, Event::AttemptFailed { step, attempt, failure, until: now });
+        self.emit(Event::AttemptFailed { step, attempt, failure, until: self.now });
         if self.state.mode != Mode::Going {
             // A resumed run will notice again that the node is missing.
             return;
@@ -130,7 +130,7 @@ impl Scheduler {
         for id in plan.ids() {
             let other = plan.step(id);
             if id == step || (other.node.as_deref() == Some(node) && other.work.is_wanted()) {
-                self.skip(now, id, "kup".to_string(), format!("{node} is gone from the cluster"));
+                self.skip(id, "kup".to_string(), format!("{node} is gone from the cluster"));
             }
         }
     }

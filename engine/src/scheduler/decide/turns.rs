@@ -87,7 +87,7 @@ impl Scheduler {
     }
 
     /// Handles the answer to a question about a lane. An answer that no `each` waits for is ignored.
-    pub(super) fn lane_answered(&mut self, now: u64, lane: ScopeId, answer: Result<bool, Failure>) {
+    pub(super) fn lane_answered(&mut self, lane: ScopeId, answer: Result<bool, Failure>) {
         if !self.is_going() || self.run.turns.get(&lane) != Some(&Turn::Asked) {
             return;
         }
@@ -95,7 +95,7 @@ impl Scheduler {
             Ok(is_last) => {
                 self.run.turns.insert(lane, if is_last { Turn::Last } else { Turn::Next });
                 let Some(each) = self.plan.each_of(lane) else { return };
-                self.open_lanes(now, each);
+                self.open_lanes(each);
                 let mut asked = self.run.turns.iter().filter(|(_, turn)| **turn == Turn::Asked);
                 if !asked.any(|(other, _)| self.plan.each_of(*other) == Some(each)) {
                     // If the lane could not open, this answer will be too old later.
@@ -108,7 +108,7 @@ impl Scheduler {
                 let said = [failure.message.as_str(), failure.output.trim()].join(": ");
                 let said = said.trim_end_matches(": ");
                 let reason = format!("the order is unknown, because {what} failed: {said}");
-                self.stop(now, what, String::new(), AfterStop::Pause(reason));
+                self.stop(what, String::new(), AfterStop::Pause(reason));
             }
         }
     }

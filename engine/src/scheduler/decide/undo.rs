@@ -46,17 +46,17 @@ impl Scheduler {
     }
 
     /// Starts the rollback, unless one of the changes has no undo.
-    pub(super) fn start_rollback(&mut self, now: u64, by: String, why: String) {
+    pub(super) fn start_rollback(&mut self, by: String, why: String) {
         if let Some((id, why)) = self.point_of_no_return() {
             let key = &self.plan.step(id).key;
             let reason = format!("cannot roll back past `{key}`: {why}; nothing was undone");
-            return self.pause(now, reason);
+            return self.pause(reason);
         }
         // An interrupt before the rollback does not apply to the rollback.
         self.run.interrupts = 0;
-        self.emit(now, Event::RollbackStarted { by, why });
+        self.emit(Event::RollbackStarted { by, why });
         self.queue_rollback();
-        self.undo_next(now);
+        self.undo_next();
     }
 
     /// Continues a rollback after a pause or a crash.
@@ -84,17 +84,17 @@ impl Scheduler {
     }
 
     /// Starts the next undo of the rollback, or ends the rollback.
-    pub(super) fn undo_next(&mut self, now: u64) {
+    pub(super) fn undo_next(&mut self) {
         if !self.run.undos.is_empty() {
             return;
         }
         while let Some(id) = self.run.rollback.next.pop_front() {
             if !self.run.rollback.failed.iter().any(|failed| self.holds_back(*failed, id)) {
-                return self.undo_step(now, id, false);
+                return self.undo_step(id, false);
             }
         }
         let is_clean = self.state.steps.iter().all(|step| step.state != StepState::UndoFailed);
-        self.finish(now, if is_clean { Outcome::Compensated } else { Outcome::Failed });
+        self.finish(if is_clean { Outcome::Compensated } else { Outcome::Failed });
     }
 
     /// Returns whether an earlier step must not be undone after a failed undo, because the failed step may depend on it.
@@ -141,35 +141,35 @@ impl Scheduler {
     }
 
     /// Undoes what a failed step has already changed, if the step has an undo.
-    pub(super) fn undo_failed_step(&mut self, now: u64, step: StepId) {
+    pub(super) fn undo_failed_step(&mut self, step: StepId) {
         // The first interrupt lets running steps finish, and that includes this undo.
         if self.run.interrupts <= 1 && self.can_undo(step) {
-            self.undo_step(now, step, false);
+            self.undo_step(step, false);
         }
     }
 
     /// Undoes a step. With `retry`, the step is retried afterwards, because the user resumed the run.
-    pub(super) fn undo_step(&mut self, now: u64, step: StepId, retry: bool) {
+    pub(super) fn undo_step(&mut self, step: StepId, retry: bool) {
         let tries = Tries::since(self.state.step(step).undo_attempt + 1);
         self.run.undos.insert(step, OpenUndo { tries, waits: false, retry });
-        self.start_undo_attempt(now, step);
+        self.start_undo_attempt(step);
     }
 
     /// Starts the next attempt to undo a step.
-    pub(super) fn start_undo_attempt(&mut self, now: u64, step: StepId) {
+    pub(super) fn start_undo_attempt(&mut self, step: StepId) {
         let attempt = self.state.step(step).undo_attempt + 1;
         if let Some(undo) = self.run.undos.get_mut(&step) {
             undo.waits = false;
         }
         self.run.abandoned.remove(&step);
-        self.emit(now, Event::UndoStarted { step, attempt });
-        self.start_lawful_undo(now, step);
+        self.emit(Event::UndoStarted { step, attempt });
+        self.start_lawful_undo(step);
     }
 
     /// Lets the driver perform the last attempt to undo a step.
-    pub(super) fn perform_undo(&mut self, now: u64, step: StepId) {
+    pub(super) fn perform_undo(&mut self, step: StepId) {
         self.operations.push_back(self.undo_operation(step));
-        self.set_timeout(now, step, self.undo_timeout(step));
+        self.set_timeout(step, self.undo_timeout(step));
     }
 
     /// Returns the operation of the last attempt to undo a step.
@@ -201,27 +201,27 @@ impl Scheduler {
     }
 
     /// Handles the answer of an undo attempt.
-    pub(super) fn undone(&mut self, now: u64, step: StepId, attempt: u32, result: Result<(), Failure>) {
+    pub(super) fn undone(&mut self, step: StepId, attempt: u32, result: Result<(), Failure>) {
         if self.is_undoing(step, attempt) {
             match result {
-                Ok(()) => self.end_undo(now, step, Event::UndoDone { step }),
-                Err(failure) => self.undo_attempt_failed(now, step, attempt, failure),
+                Ok(()) => self.end_undo(step, Event::UndoDone { step }),
+                Err(failure) => self.undo_attempt_failed(step, attempt, failure),
             }
         }
     }
 
     /// Handles an undo attempt whose node has left the cluster.
-    pub(super) fn undo_node_gone(&mut self, now: u64, step: StepId, attempt: u32) {
+    pub(super) fn undo_node_gone(&mut self, step: StepId, attempt: u32) {
         if self.is_undoing(step, attempt) {
             let node = self.plan.step(step).node.clone().unwrap_or_default();
             let why = format!("{node} has left the cluster, so there is nothing to undo there");
-            self.emit(now, Event::StepWaived { step, by: "kup".to_string(), why });
-            self.end_undo(now, step, Event::UndoDone { step });
+            self.emit(Event::StepWaived { step, by: "kup".to_string(), why });
+            self.end_undo(step, Event::UndoDone { step });
         }
     }
 
     /// Handles an undo attempt that reached its timeout.
-    pub(super) fn undo_timed_out(&mut self, now: u64, step: StepId) {
+    pub(super) fn undo_timed_out(&mut self, step: StepId) {
         let record = self.state.step(step);
         let (attempt, failure) = (record.undo_attempt, timeout(self.undo_timeout(step), &record.reason));
         // A drain has waited for its whole time, so another attempt would take too long again. A `retry` in the playbook
@@ -229,7 +229,7 @@ impl Scheduler {
         let is_last = !record.reason.is_empty() && !self.plan.step(step).own_retry;
         let failure = if is_last { Failure { class: Class::Final, ..failure } } else { failure };
         self.operations.push_back(Operation::Cancel(step, attempt));
-        self.undo_attempt_failed(now, step, attempt, failure);
+        self.undo_attempt_failed(step, attempt, failure);
     }
 
     /// Returns whether the scheduler waits for the answer of this undo attempt.
@@ -243,13 +243,14 @@ impl Scheduler {
         self.run.undos.values().any(|undo| !undo.waits || self.run.interrupts == 0)
     }
 
-    fn undo_attempt_failed(&mut self, now: u64, step: StepId, attempt: u32, failure: Failure) {
+    fn undo_attempt_failed(&mut self, step: StepId, attempt: u32, failure: Failure) {
         self.clear_timeout(step);
         let timeout = self.undo_timeout(step);
         let Some(undo) = self.run.undos.get_mut(&step) else { return };
         let policy = &self.plan.step(step).retry;
-        undo.tries = undo.tries.after(&failure, now);
-        if !undo.tries.can_help(&failure, false) || !undo.tries.allow_more(attempt, policy, timeout, now) {
+        undo.tries = undo.tries.after(&failure, self.now);
+        if !undo.tries.can_help(&failure, false) || !undo.tries.allow_more(attempt, policy, timeout, self.now)
+        {
             if self.state.rollback_started {
                 self.run.rollback.failed.push(step);
                 self.drain_no_other_node(step);
@@ -257,22 +258,22 @@ impl Scheduler {
                 let key = &self.plan.step(step).key;
                 *reason = format!("{reason}; `{key}` could not be undone: {}", failure.message);
             }
-            return self.end_undo(now, step, Event::UndoFailed { step, failure });
+            return self.end_undo(step, Event::UndoFailed { step, failure });
         }
         undo.waits = true;
         // The high bit gives undo attempts other random delays than normal attempts.
         let round = undo.tries.round(attempt);
-        let until = now.saturating_add(retry::delay(policy, self.seed, step, attempt | 1 << 31, round));
-        self.emit(now, Event::UndoRetried { step, attempt, failure, until });
+        let until = self.now.saturating_add(retry::delay(policy, self.seed, step, attempt | 1 << 31, round));
+        self.emit(Event::UndoRetried { step, attempt, failure, until });
         if self.run.interrupts == 0 {
             self.run.timers.set(Timer::Backoff(step), until);
         }
     }
 
-    fn end_undo(&mut self, now: u64, step: StepId, event: Event) {
+    fn end_undo(&mut self, step: StepId, event: Event) {
         self.clear_timeout(step);
         let retry = self.run.undos.remove(&step).is_some_and(|undo| undo.retry);
-        self.emit(now, event);
+        self.emit(event);
         if retry {
             self.run.ready.push_back(Vertex::Step(step));
         }
