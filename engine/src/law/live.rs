@@ -3,6 +3,7 @@
 //! work. So is an `undo` block. In a rollback, the undo of a step needs a drained node if the step or its `undo` block does.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use dsl::program::Effect;
 use dsl::value::Version;
@@ -45,6 +46,7 @@ pub struct LiveServer {
 /// The facts about the nodes of a run that the laws have before they look at the cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Guard {
+    plan: Arc<Plan>,
     /// The control plane nodes, and the hosts with a member of etcd.
     servers: HashSet<String>,
     /// The workers that the plan deletes.
@@ -52,7 +54,7 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    pub(crate) fn new(plan: &Plan, inventory: &Inventory) -> Guard {
+    pub(crate) fn new(plan: &Arc<Plan>, inventory: &Inventory) -> Guard {
         let servers = inventory.nodes.values().filter(|node| node.control_plane || node.etcd);
         let wanted = || plan.steps.iter().filter(|step| step.work.is_wanted());
         let is_worker = |name: &&str| inventory.nodes.get(*name).is_some_and(|node| !node.control_plane);
@@ -62,7 +64,7 @@ impl Guard {
         if leaving.len() == 1 && wanted().filter_map(rejoined).any(|node| leaving.contains(node)) {
             leaving.clear();
         }
-        Guard { servers: servers.map(|node| node.name.clone()).collect(), leaving }
+        Guard { plan: plan.clone(), servers: servers.map(|node| node.name.clone()).collect(), leaving }
     }
 
     /// Returns whether a node is a control plane node, or has a member of etcd.
@@ -88,13 +90,8 @@ impl Guard {
     }
 
     /// Returns the conflict of a command of the user with another server that is out of service.
-    pub(crate) fn command(
-        &self,
-        plan: &Plan,
-        id: StepId,
-        step: &Step,
-        cluster: &LiveCluster,
-    ) -> Option<Conflict> {
+    pub(crate) fn command(&self, id: StepId, step: &Step, cluster: &LiveCluster) -> Option<Conflict> {
+        let plan = &self.plan;
         let node = self.server(step).filter(|_| taken_out(step).is_none())?;
         // A repair often needs a command on a healthy node first. A loop over both nodes is not such a repair.
         let is_repaired = |broken: &str| {
@@ -259,18 +256,11 @@ pub(super) fn depends_on_cluster(step: &Step) -> bool {
     taken_out(step).is_some() || components(&step.ensures).next().is_some() || needs_drained(step).is_some()
 }
 
-/// Returns why a step must not start its work now. `current` and `desired` are the states before and after the step, as
-/// its check has found them.
-pub(crate) fn conflict(
-    step: &Step,
-    (current, desired): (&str, &str),
-    cluster: &LiveCluster,
-    places: Option<&Places<'_>>,
-) -> Option<Conflict> {
+/// Returns the conflict of a step with the servers of the cluster. `found` are the states before and after the step, as its
+/// check has found them.
+pub(crate) fn conflict(step: &Step, found: (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
     let node = taken_out(step).filter(|_| !step.allows(Law::OneControlPlaneAtATime));
-    node.and_then(|node| outage(node, cluster, &|_| false))
-        .or_else(|| skew(step, current, desired, cluster))
-        .or_else(|| places.and_then(|places| full_batch(step, places)))
+    node.and_then(|node| outage(node, cluster, &|_| false)).or_else(|| skew(step, found, cluster))
 }
 
 /// Returns the conflict of a node with another control plane node, or another member of etcd, that is out of service.
@@ -287,7 +277,7 @@ fn outage(node: &str, cluster: &LiveCluster, is_ignored: &dyn Fn(&str) -> bool) 
 }
 
 /// Returns the conflict with an API server that has another version than planned.
-fn skew(step: &Step, current: &str, desired: &str, cluster: &LiveCluster) -> Option<Conflict> {
+fn skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
     let to = minor(desired).or_else(|| own_version(step))?;
     components(&step.ensures).find_map(|(kind, of)| {
         let is_server = cluster.control_plane.iter().any(|server| server.node == of);
@@ -333,18 +323,18 @@ pub fn held_without(plan: &Plan, inventory: &Inventory, skipped: StepId) -> Vec<
     let cluster = LiveCluster { control_plane: control_plane.collect(), ..LiveCluster::default() };
     let is_held = |id: &StepId| {
         let step = plan.step(*id);
-        let (current, desired) = match &step.work {
+        let found = match &step.work {
             Work::Change { current, desired } => (current.as_str(), desired.as_str()),
             Work::Runs => ("", ""),
             Work::Done(_) | Work::NotNeeded(_) => return false,
         };
-        *id > skipped && skew(step, current, desired, &cluster).is_some()
+        *id > skipped && skew(step, found, &cluster).is_some()
     };
     plan.ids().filter(is_held).collect()
 }
 
 /// Returns the conflict with workers that have failed and use places of the batch. Without an `each`, there is one place.
-fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
+pub(crate) fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
     const LAW: Law = Law::Budget;
     let Places { batch, taken, failed } = places;
     if step.allows(LAW) || taken + failed.len() <= batch.unwrap_or(1) {

@@ -26,7 +26,7 @@ pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
 use self::facts::Facts;
 pub(crate) use self::live::{
-    Conflict, Guard, Places, conflict, cordoned, drains, is_repeatable, undo_needs_drained,
+    Conflict, Guard, Places, conflict, cordoned, drains, full_batch, is_repeatable, undo_needs_drained,
 };
 pub use self::live::{
     LiveCluster, LiveServer, held_without, kept_out, needs_drained, returned, started, stopped, taken_out,

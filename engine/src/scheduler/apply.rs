@@ -200,7 +200,7 @@ impl State {
             Event::NodeLeftOut { node, by, why } => self.exclude_node(plan, node, by, why),
             Event::RetryAsked { step, .. } => {
                 // The last decision about the step counts, but a node that was left out stays out.
-                let cancels_skip = !self.rollback_started && !self.is_left_out(plan, *step);
+                let cancels_skip = !self.rollback_started && self.left_out_node(plan, *step).is_none();
                 let record = self.step_mut(*step);
                 record.again = record.attempt > 0;
                 record.gave_way_to = None;

@@ -153,8 +153,7 @@ impl Scheduler {
 
     /// Returns whether the run changes only these nodes and those that a user has left out. Without them, it has nothing to do.
     pub fn changes_only(&self, nodes: &[&str]) -> bool {
-        let is_one_of_them =
-            |node: &str| nodes.contains(&node) || self.state.excluded_nodes.iter().any(|other| other == node);
+        let is_one_of_them = |node: &str| nodes.contains(&node) || self.state.is_excluded(node);
         let changes = self.plan.steps.iter().filter(|step| step.changes() && step.touches_cluster());
         let mut changed = changes.map(|step| step.node.as_deref()).peekable();
         changed.peek().is_some() && changed.all(|node| node.is_some_and(is_one_of_them))

@@ -283,9 +283,14 @@ impl State {
         !self.is_over() && !self.aborted && !self.rollback_started
     }
 
-    /// Returns whether a user has left out the node of a step.
-    pub(super) fn is_left_out(&self, plan: &Plan, step: StepId) -> bool {
-        plan.step(step).node.as_ref().is_some_and(|node| self.excluded_nodes.contains(node))
+    /// Returns whether a user has left out a node.
+    pub(super) fn is_excluded(&self, node: &str) -> bool {
+        self.excluded_nodes.iter().any(|excluded| excluded == node)
+    }
+
+    /// Returns the node of a step if a user has left it out, for example because its machine is lost.
+    pub(super) fn left_out_node<'p>(&self, plan: &'p Plan, step: StepId) -> Option<&'p str> {
+        plan.step(step).node.as_deref().filter(|node| self.is_excluded(node))
     }
 
     /// Returns the number of lanes that failed since the run was started or resumed. A postponed worker counts once.

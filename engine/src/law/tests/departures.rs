@@ -50,7 +50,9 @@ fn the_last_worker_waits_for_a_new_one() {
             room: room.iter().map(|name| name.to_string()).collect(),
             ..LiveCluster::default()
         };
-        Guard::new(&plan, &cluster).last_worker(&plan.steps[0], &live, is_new, &|node| node == "w4").is_some()
+        Guard::new(&plan.clone().into(), &cluster)
+            .last_worker(&plan.steps[0], &live, is_new, &|node| node == "w4")
+            .is_some()
     };
     let leave = ["drain", "delete node"];
     assert!(waits(&leave, "workers", &["w1"], true));

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::law::live::{
-    Conflict, LiveCluster, LiveServer, Places, conflict, depends_on_cluster, held_without,
+    Conflict, LiveCluster, LiveServer, Places, conflict, depends_on_cluster, full_batch, held_without,
 };
 use crate::plan::Work;
 
@@ -24,7 +24,7 @@ fn found(set: &str, steps: &[&str], verb: &str, node: &str, live: &LiveCluster) 
     let step = all.find(|step| step.action == verb && step.node.as_deref() == Some(node));
     let step = step.expect("the plan has the step");
     assert!(depends_on_cluster(step), "{verb}");
-    conflict(step, (OLD, ""), live, None)
+    conflict(step, (OLD, ""), live)
 }
 
 #[test]
@@ -98,9 +98,7 @@ fn new_kubelets_need_the_upgrade_of_their_api_servers() {
 #[test]
 fn failed_workers_use_places_of_a_batch() {
     let plan = planned(&cluster(OLD, OLD), &each("workers batch=3", &["drain"]), &[]);
-    let judged = |places: Places<'_>| {
-        conflict(&plan.steps[0], ("", ""), &LiveCluster::default(), Some(&places)).map(|found| found.reason)
-    };
+    let judged = |places: Places<'_>| full_batch(&plan.steps[0], &places).map(|found| found.reason);
     let found =
         |taken: usize, failed: &[&str]| judged(Places { batch: Some(3), taken, failed: failed.to_vec() });
     assert_eq!(found(3, &[]), None);

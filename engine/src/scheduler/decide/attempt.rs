@@ -60,6 +60,14 @@ impl Scheduler {
         self.run.deadlocks.blocked.remove(&step);
     }
 
+    /// Stops waiting for the last attempt of a step, and returns its number.
+    pub(super) fn cancel(&mut self, step: StepId) -> u32 {
+        let attempt = self.state.step(step).attempt;
+        self.clear_timeout(step);
+        self.operations.push_back(Operation::Cancel(step, attempt));
+        attempt
+    }
+
     /// Returns the phase of an attempt, or `None` if its answer is no longer waited for.
     pub(super) fn phase(&self, step: StepId, attempt: u32) -> Option<Phase> {
         let record = self.state.steps.get(step.0 as usize)?;
@@ -234,13 +242,11 @@ impl Scheduler {
     }
 
     fn timed_out(&mut self, step: StepId) {
-        let drain = self.run.drains.awaited.remove(&step);
-        self.run.deadlocks.blocked.remove(&step);
+        let drain = self.run.drains.awaited.get(&step).copied();
+        let attempt = self.cancel(step);
         let record = self.state.step(step);
-        let (attempt, state) = (record.attempt, record.state);
         let failure = timeout(self.plan.step(drain.unwrap_or(step)).timeout, &record.reason);
-        self.operations.push_back(Operation::Cancel(step, attempt));
-        if state != (StepState::Running { phase: Phase::Following }) && drain.is_none() {
+        if record.state != (StepState::Running { phase: Phase::Following }) && drain.is_none() {
             return self.attempt_failed(step, attempt, failure);
         }
         // The work ran for its full timeout, so another attempt would take too long again.

@@ -14,7 +14,7 @@ use petgraph::graph::DiGraph;
 use crate::event::{Event, Failure};
 use crate::law;
 use crate::plan::{StepId, Undo, Vertex};
-use crate::scheduler::{Mode, Operation, Scheduler, StepState};
+use crate::scheduler::{Mode, Scheduler, StepState};
 
 /// How long a drain must be blocked before it counts, in milliseconds. Another node may come back in this time.
 const MIN_BLOCKED: u64 = 30_000;
@@ -69,12 +69,9 @@ impl Scheduler {
         };
         let hopeless: Vec<StepId> = blocked.iter().filter(is_hopeless).map(|(step, _)| *step).collect();
         for step in hopeless {
-            let record = self.state.step(step);
-            let failure =
-                Failure::last("the run stops, and the drain cannot succeed").waiting_for(&record.reason);
-            let attempt = record.attempt;
-            self.clear_timeout(step);
-            self.operations.push_back(Operation::Cancel(step, attempt));
+            let attempt = self.cancel(step);
+            let reason = &self.state.step(step).reason;
+            let failure = Failure::last("the run stops, and the drain cannot succeed").waiting_for(reason);
             self.step_failed(step, attempt, failure);
             self.undo_failed_step(step);
         }
@@ -125,9 +122,7 @@ impl Scheduler {
             return;
         }
         for step in others {
-            let attempt = self.state.step(step).attempt;
-            self.clear_timeout(step);
-            self.operations.push_back(Operation::Cancel(step, attempt));
+            let attempt = self.cancel(step);
             self.emit(Event::DrainGaveWay { step, attempt, to: first });
             self.undo_step(step, true);
         }

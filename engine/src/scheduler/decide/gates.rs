@@ -5,7 +5,7 @@
 
 use super::lifecycle::AfterStop;
 use crate::event::Event;
-use crate::plan::{Gate, ScopeId, ScopeKind, Vertex};
+use crate::plan::{Gate, ScopeId, Vertex};
 use crate::scheduler::Scheduler;
 
 /// Whether a maintenance window is open, and until when.
@@ -39,30 +39,16 @@ impl Scheduler {
 
     /// Requests the approval of a gate once. Returns false if it is given or not needed.
     fn request_approval(&mut self, gate: Gate) -> bool {
-        let Some(question) = self.approvals.get(&gate).filter(|_| !self.state.approved.contains(&gate))
-        else {
-            return false;
-        };
+        let is_open = !self.state.approved.contains(&gate);
+        let Some(question) = self.approvals.get(&gate).filter(|_| is_open) else { return false };
         if !self.state.open_approvals.contains(&gate) {
-            let question = question.clone();
-            self.emit(Event::ApprovalAsked { gate, question });
+            self.emit(Event::ApprovalAsked { gate, question: question.clone() });
         }
         true
     }
 
-    /// Handles the answer to a request. An answer that was not requested is ignored.
-    pub(super) fn answered(&mut self, gate: Gate, yes: bool, (by, when, why): (String, String, String)) {
-        if !self.state.open_approvals.contains(&gate) {
-            return;
-        }
-        if !yes {
-            let reason = format!("{by} refused: {}", self.question(gate));
-            self.emit(Event::ApprovalRefused { gate, by: by.clone(), when });
-            if self.is_going() {
-                self.stop(by, why, AfterStop::Pause(reason));
-            }
-            return;
-        }
+    /// Handles an approval.
+    pub(super) fn approved(&mut self, gate: Gate, by: String, when: String, why: String) {
         self.emit(Event::ApprovalGiven { gate, by, when, why });
         if self.is_going() {
             match self.is_deferred(gate) {
@@ -72,11 +58,20 @@ impl Scheduler {
         }
     }
 
+    /// Handles the refusal of an approval.
+    pub(super) fn refused(&mut self, gate: Gate, by: String, when: String, why: String) {
+        let reason = format!("{by} refused: {}", self.question(gate));
+        self.emit(Event::ApprovalRefused { gate, by: by.clone(), when });
+        if self.is_going() {
+            self.stop(by, why, AfterStop::Pause(reason));
+        }
+    }
+
     /// Queues the vertex that waited at a gate.
     fn queue_gate(&mut self, gate: Gate) {
         match gate {
             Gate::Step(id) => self.run.ready.push_back(Vertex::Step(id)),
-            Gate::Scope(id) if matches!(self.plan.scope(id).kind, ScopeKind::Each(_)) => self.open_lanes(id),
+            Gate::Scope(id) if self.plan.lanes(id).is_some() => self.open_lanes(id),
             Gate::Scope(id) => match self.plan.each_of(id) {
                 Some(each) => self.open_lanes(each),
                 None => self.run.ready.push_back(Vertex::Open(id)),
@@ -121,8 +116,7 @@ impl Scheduler {
             None => "at an unknown time".to_string(),
         };
         if self.state.awaited_windows.get(&gate) != Some(&opens) {
-            let window = window.clone();
-            self.emit(Event::WindowAwaited { gate, window, opens });
+            self.emit(Event::WindowAwaited { gate, window: window.clone(), opens });
         }
         true
     }

@@ -117,9 +117,9 @@ impl Scheduler {
     /// Returns why the `undo` block of a step must not start now.
     fn undo_conflict(&self, id: StepId, cluster: &LiveCluster) -> Option<Conflict> {
         for undo in self.plan.step(id).undo_block() {
-            let own = || self.guard.as_ref()?.command(&self.plan, id, &undo, cluster);
+            let own = || self.guard.as_ref()?.command(id, &undo, cluster);
             // A failed worker does not hold a rollback, because it undoes only one node at a time.
-            if let Some(conflict) = law::conflict(&undo, ("", ""), cluster, None).or_else(own) {
+            if let Some(conflict) = law::conflict(&undo, ("", ""), cluster).or_else(own) {
                 return Some(conflict);
             }
             // The later steps of the block find another cluster.
@@ -172,26 +172,20 @@ impl Scheduler {
     /// Starts the steps that break no law, and holds the others. The run pauses if one of them has waited long enough.
     fn judge(&mut self, steps: impl IntoIterator<Item = (StepId, HeldStep)>) {
         let (mut needs_state, mut pause) = (false, None);
-        for (id, mut step) in steps {
-            let verdict = self.verdict(id, &step);
-            if matches!(verdict, Verdict::StartsUnjudged) {
-                self.waiting(id, step.attempt, UNJUDGED.into());
-            }
-            match verdict {
-                Verdict::Starts if step.conflict.is_some() => {
-                    // The step may have waited for hours, so it is probed again.
-                    self.continue_attempt(id);
-                    continue;
-                }
-                Verdict::Starts | Verdict::StartsUnjudged => {
+        for (id, step) in steps {
+            match self.verdict(id, &step) {
+                // The step may have waited for hours, so it is probed again.
+                Verdict::Starts if step.conflict.is_some() => self.continue_attempt(id),
+                Verdict::Starts => self.start_work(id, step.attempt, step.work),
+                Verdict::StartsUnjudged => {
+                    self.waiting(id, step.attempt, UNJUDGED.into());
                     self.start_work(id, step.attempt, step.work);
-                    continue;
                 }
-                Verdict::NeedsDrain(drain) => {
-                    self.drain_again(id, step.attempt, drain);
-                    continue;
+                Verdict::NeedsDrain(drain) => self.drain_again(id, step.attempt, drain),
+                Verdict::NeedsState => {
+                    needs_state = true;
+                    self.run.cluster.held.insert(id, step);
                 }
-                Verdict::NeedsState => needs_state = true,
                 Verdict::Waits(conflict) => {
                     self.clear_timeout(id);
                     self.waiting(id, step.attempt, conflict.reason.as_str().into());
@@ -199,10 +193,9 @@ impl Scheduler {
                     if self.now.saturating_sub(step.since) >= MAX_WAIT {
                         pause = pause.or(Some((id, conflict.clone())));
                     }
-                    step.conflict = Some(conflict);
+                    self.run.cluster.held.insert(id, HeldStep { conflict: Some(conflict), ..step });
                 }
             }
-            self.run.cluster.held.insert(id, step);
         }
         // As long as other steps run or will be retried, they can end the conflict, for example by an `uncordon`.
         let waiting = self.run.abandoned.len() + self.run.cluster.held.len();
@@ -261,7 +254,7 @@ impl Scheduler {
         let conflict = self.conflict(id, found, cluster).or_else(|| {
             let (guard, step) = (self.guard.as_ref()?, self.plan.step(id));
             let is_out = |node: &str| self.state.out_of_service.contains(node);
-            let command = guard.command(&self.plan, id, step, cluster);
+            let command = guard.command(id, step, cluster);
             command.or_else(|| guard.last_worker(step, cluster, is_newer, &is_out))
         });
         // A drain that is repeated must break no law either.
@@ -275,7 +268,9 @@ impl Scheduler {
 
     /// Returns why a step must not start its work now. `found` are the states before and after it.
     fn conflict(&self, id: StepId, found: (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
-        let mut found = law::conflict(self.plan.step(id), found, cluster, self.places(id, cluster).as_ref())?;
+        let step = self.plan.step(id);
+        let full_batch = || law::full_batch(step, &self.places(id, cluster)?);
+        let mut found = law::conflict(step, found, cluster).or_else(full_batch)?;
         if let Some(node) = &found.server
             && let Some(Step { key, action, .. }) = self.skipped_upgrade(node)
         {

@@ -6,7 +6,7 @@ use super::ActiveRun;
 use crate::event::{Event, Outcome};
 use crate::plan::{ScopeId, ScopeKind, StepId, Vertex};
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Mode, Operation, Phase, Scheduler, StepState};
+use crate::scheduler::{Mode, Phase, Scheduler, StepState};
 
 /// The action to take when no step is running any more.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -193,8 +193,7 @@ impl Scheduler {
     /// Stops waiting for a running step. A resumed run continues with it.
     fn let_go(&mut self, id: StepId) {
         if self.run.abandoned.insert(id) {
-            self.operations.push_back(Operation::Cancel(id, self.state.step(id).attempt));
-            self.clear_timeout(id);
+            self.cancel(id);
         }
     }
 

@@ -102,7 +102,10 @@ impl Scheduler {
             Input::ClusterRead(cluster) => self.cluster_read(cluster),
             Input::LaneAnswered(lane, answer) => self.lane_answered(lane, answer),
             Input::Window { window, open, until } => self.window_changed(window, open, until),
-            Input::Approval { gate, yes, by, when, why } => self.answered(gate, yes, (by, when, why)),
+            // An answer that was not requested is ignored.
+            Input::Approval { gate, .. } if !self.state.open_approvals.contains(&gate) => {}
+            Input::Approval { gate, yes: true, by, when, why } => self.approved(gate, by, when, why),
+            Input::Approval { gate, yes: false, by, when, why } => self.refused(gate, by, when, why),
         }
         self.advance();
     }

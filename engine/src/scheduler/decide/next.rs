@@ -81,8 +81,7 @@ impl Scheduler {
 
     /// Returns why the steps of a scope are skipped, or `None` if they are not.
     pub(super) fn skipped_by_when(&self, scope: ScopeId) -> Option<String> {
-        let mut branches = self.plan.whens(scope);
-        let (_, branch) = branches.find(|(id, _)| self.state.scope(*id).runs == Some(false))?;
+        let (_, branch) = self.plan.whens(scope).find(|(id, _)| self.state.scope(*id).runs == Some(false))?;
         Some(branch.reason(false))
     }
 
@@ -133,7 +132,7 @@ impl Scheduler {
             if opened >= lanes.lanes.len() {
                 return;
             }
-            if is_skipped && let Some(lane) = self.next_lane(id, lanes, false) {
+            if is_skipped && let Some(lane) = self.first_waiting(id) {
                 self.emit(Event::ScopeOpened { scope: lane });
                 continue;
             }
@@ -149,7 +148,7 @@ impl Scheduler {
             if !self.has_place(id) || (opened >= lanes.canary && self.must_await_approval(Gate::Scope(id))) {
                 return;
             }
-            let Some(lane) = self.next_lane(id, lanes, true) else { return };
+            let Some(lane) = self.next_lane(id, lanes) else { return };
             if self.must_await_approval(Gate::Scope(lane)) || self.must_await_window(Gate::Scope(lane)) {
                 return;
             }

@@ -20,7 +20,7 @@ impl Scheduler {
     /// Returns whether a user has decided to skip the step, but the run has not reached it. A retry cancels this.
     pub fn is_to_be_skipped(&self, step: StepId) -> bool {
         let is_skipped = self.state.step(step).skipped_by.is_some();
-        is_skipped && !self.state.is_left_out(&self.plan, step) && self.may_still_start(step)
+        is_skipped && self.state.left_out_node(&self.plan, step).is_none() && self.may_still_start(step)
     }
 
     /// Returns whether the undo of the step has failed in a rollback that has stopped, so that a user can decide about it.
@@ -54,7 +54,7 @@ impl Scheduler {
 
     /// Skips the remaining steps of a node. The run must be paused or interrupted.
     pub(super) fn exclude_node(&mut self, node: String, by: String, why: String) {
-        if self.may_change() && !self.run.active && !self.state.excluded_nodes.contains(&node) {
+        if self.may_change() && !self.run.active && !self.state.is_excluded(&node) {
             self.emit(Event::NodeLeftOut { node, by, why });
         }
     }

@@ -20,17 +20,12 @@ pub(super) enum Turn {
 
 impl Scheduler {
     /// Returns the lane of an `each` that opens next, or `None` if the run has to wait for an answer or for room in a pool.
-    /// Without `asks`, the order and the pools do not matter.
-    pub(super) fn next_lane(&mut self, id: ScopeId, lanes: &Lanes, asks: bool) -> Option<ScopeId> {
-        if !asks {
-            return self.state.queues[&id].iter().filter_map(|queue| queue.waiting.first()).min().copied();
-        }
+    pub(super) fn next_lane(&mut self, id: ScopeId, lanes: &Lanes) -> Option<ScopeId> {
         if lanes.questions.is_empty() {
             return self.next_in_order(id, lanes);
         }
         let is_waiting = |lane: &ScopeId| !self.state.scope(*lane).opened;
         let rest: Vec<ScopeId> = lanes.lanes.iter().copied().filter(is_waiting).collect();
-        let is_excluded = |node: &str| self.state.excluded_nodes.iter().any(|other| other == node);
         let mut next = rest.first().copied();
         // The only lane that is left needs no question.
         for lane in rest.iter().copied().filter(|_| rest.len() > 1) {
@@ -39,7 +34,7 @@ impl Scheduler {
                 Some(Turn::Asked) => return None,
                 Some(Turn::Next) => {}
                 // All steps of such a lane are skipped.
-                None if self.plan.node_of(lane).is_some_and(is_excluded) => {}
+                None if self.plan.node_of(lane).is_some_and(|node| self.state.is_excluded(node)) => {}
                 None => {
                     self.run.turns.insert(lane, Turn::Asked);
                     self.operations.push_back(Operation::AskAboutLane(lane));
@@ -53,6 +48,11 @@ impl Scheduler {
         next.filter(|lane| {
             self.pools(id, lanes).any(|(queue, has_room)| has_room && queue.waiting.contains(lane))
         })
+    }
+
+    /// Returns the first lane of an `each` that has not opened. The order and the pools do not matter.
+    pub(super) fn first_waiting(&self, id: ScopeId) -> Option<ScopeId> {
+        self.state.queues[&id].iter().filter_map(|queue| queue.waiting.first()).min().copied()
     }
 
     /// Returns the queue of each pool, and whether the pool has room for another lane.

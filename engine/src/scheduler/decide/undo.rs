@@ -106,20 +106,14 @@ impl Scheduler {
             let is_lane = |scope| matches!(&plan.scope(scope).kind, ScopeKind::Lane { of, .. } if of == node);
             step.node.as_deref() == Some(node) || plan.around(step.scope).any(is_lane)
         };
-        may_depend(plan, failed, earlier) && self.left_out_node(failed).is_none_or(is_about)
-    }
-
-    /// Returns the node of a step if a user has left it out, for example because its machine is lost. A failed undo there
-    /// says nothing about other nodes.
-    fn left_out_node(&self, step: StepId) -> Option<&str> {
-        let node = self.plan.step(step).node.as_ref()?;
-        self.state.excluded_nodes.contains(node).then_some(node.as_str())
+        // A failed undo on a node that is left out says nothing about other nodes.
+        may_depend(plan, failed, earlier) && self.state.left_out_node(plan, failed).is_none_or(is_about)
     }
 
     /// After a failed undo, removes the lanes from the rollback that would drain another node. The node of the failed undo
     /// can stay cordoned. If the same problem blocked all drains, the cluster would lose one node after the other.
     fn drain_no_other_node(&mut self, failed: StepId) {
-        if self.left_out_node(failed).is_some() {
+        if self.state.left_out_node(&self.plan, failed).is_some() {
             return;
         }
         let (plan, out) = (&self.plan, &self.state.out_of_service);
