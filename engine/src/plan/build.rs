@@ -10,7 +10,7 @@ use std::sync::Arc;
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::eval::{Env, Facts, eval, eval_ref};
 use dsl::partial_eval::{needs_result, simplify};
-use dsl::program::{Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Task};
+use dsl::program::{Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task};
 use dsl::span::Span;
 use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
@@ -20,6 +20,9 @@ use super::missing_facts::{none_in_text, refuse_missing_facts};
 use super::{Gate, Note, Plan, ScopeId, Takes, edges, expand, hooks, pools, stale_facts};
 use crate::claim::Claim;
 use crate::inventory::Inventory;
+
+/// The result of planning a part of a playbook.
+pub(super) type Result<T, E = Diagnostic> = std::result::Result<T, E>;
 
 /// Expands a program over an inventory. On failure, it returns all errors at once.
 pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Result<Plan, Vec<Diagnostic>> {
@@ -45,10 +48,8 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
 pub fn durations(program: &Program) -> BTreeMap<String, Takes> {
     let of = |Task { name, header, .. }: &Task| {
         let usually = header.takes?;
-        Some((
-            name.clone(),
-            Takes { usually, on_control_plane: header.takes_on_control_plane.unwrap_or(usually) },
-        ))
+        let on_control_plane = header.takes_on_control_plane.unwrap_or(usually);
+        Some((name.clone(), Takes { usually, on_control_plane }))
     };
     program.tasks.iter().filter_map(of).collect()
 }
@@ -158,26 +159,14 @@ impl<'p> Draft<'p> {
             cluster: Cluster::new(program, inventory),
             plan: Plan {
                 title: program.title.clone(),
-                params: named.collect::<IndexMap<_, _>>(),
-                origins: IndexMap::new(),
+                params: named.collect(),
                 steps: Vec::with_capacity(stages),
                 scopes: Vec::with_capacity(stages + 1),
                 graph: StableDiGraph::with_capacity(3 * stages + 2, 4 * stages),
                 on_failure: on_failure(program, params),
-                windows: BTreeMap::new(),
-                approvals: BTreeMap::new(),
-                scripts: IndexMap::new(),
                 takes: durations(program),
                 hosts: program.policy.hosts.clone(),
-                files: Default::default(),
-                hooks: Vec::new(),
-                accepted: Vec::new(),
-                holds: Vec::new(),
-                unneeded: Vec::new(),
-                shortened: HashSet::new(),
-                unmatched: Vec::new(),
-                notes: Vec::new(),
-                fails_now: BTreeSet::new(),
+                ..Plan::default()
             },
             stages: Vec::with_capacity(stages),
             facts_read: Vec::new(),
@@ -213,37 +202,35 @@ impl<'p> Draft<'p> {
 
     /// Evaluates an expression, and records an error as a finding.
     pub(super) fn eval(&mut self, expr: &Expr, frame: &Frame) -> Option<Value> {
-        let result = self.eval_in(expr, frame);
-        self.keep(result)
+        self.keep(self.eval_in(expr, frame))
     }
 
     /// Evaluates an expression.
-    pub(super) fn eval_in(&self, expr: &Expr, frame: &Frame) -> Result<Value, Diagnostic> {
+    pub(super) fn eval_in(&self, expr: &Expr, frame: &Frame) -> Result<Value> {
         eval(expr, &self.env(frame))
     }
 
     /// Evaluates the parts of an expression that are already known.
-    pub(super) fn simplify(&self, expr: &Expr, frame: &Frame) -> Result<Expr, Diagnostic> {
+    pub(super) fn simplify(&self, expr: &Expr, frame: &Frame) -> Result<Expr> {
         simplify(expr, &self.env(frame))
     }
 
+    /// Returns the task of a call.
+    pub(super) fn task(&self, call: &Call) -> &'p Task {
+        &self.program.tasks[call.task.0 as usize]
+    }
+
     /// Evaluates the arguments of a call. Returns the first error.
-    pub(super) fn args(&mut self, task: &Task, written: &[Expr], frame: &Frame) -> Result<Args, Diagnostic> {
-        let mut args = Args { known: Vec::with_capacity(written.len()), later: Vec::new() };
-        for (arg, param) in written.iter().zip(&task.params) {
+    pub(super) fn args(&mut self, call: &Call, frame: &Frame) -> Result<Args> {
+        let mut args = Args { known: Vec::with_capacity(call.args.len()), later: Vec::new() };
+        for (arg, param) in call.args.iter().zip(&self.task(call).params) {
             self.add_arg(&mut args, arg, &param.ty, frame)?;
         }
         Ok(args)
     }
 
     /// Evaluates the next argument of a call. `ty` is the type of its parameter.
-    pub(super) fn add_arg(
-        &mut self,
-        args: &mut Args,
-        arg: &Expr,
-        ty: &Type,
-        frame: &Frame,
-    ) -> Result<(), Diagnostic> {
+    pub(super) fn add_arg(&mut self, args: &mut Args, arg: &Expr, ty: &Type, frame: &Frame) -> Result<()> {
         let env = self.env(frame);
         refuse_missing_facts(arg, ty, &env)?;
         let none = none_in_text(arg, &env);
@@ -276,9 +263,15 @@ impl<'p> Draft<'p> {
         expr: &'e Expr,
         args: &'e [Value],
         here: Option<&'e str>,
-    ) -> Result<Cow<'e, Value>, Diagnostic> {
+    ) -> Result<Cow<'e, Value>> {
         let facts = &self.cluster;
         eval_ref(expr, &Env { params: self.params, locals: args, later: &[], here, it: None, facts })
+    }
+
+    /// Returns whether a line of a verb's header applies to the arguments of a call. `when` is its condition.
+    pub(super) fn applies(&self, when: &Option<Expr>, args: &[Value], here: Option<&str>) -> Result<bool> {
+        let Some(when) = when else { return Ok(true) };
+        Ok(*self.eval_header(when, args, here)? == Value::Bool(true))
     }
 
     /// Evaluates an expression that decides the shape of the plan, and records the facts about nodes that it reads.
@@ -293,7 +286,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the value, or records the error as a finding.
-    pub(super) fn keep<T>(&mut self, result: Result<T, Diagnostic>) -> Option<T> {
+    pub(super) fn keep<T>(&mut self, result: Result<T>) -> Option<T> {
         result.map_err(|finding| self.find(finding)).ok()
     }
 

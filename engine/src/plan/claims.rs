@@ -3,11 +3,10 @@
 
 use std::fmt::Write;
 
-use dsl::diagnostic::Diagnostic;
 use dsl::program::{self, Header};
 use dsl::value::Value;
 
-use super::build::{Draft, Frame};
+use super::build::{Draft, Frame, Result};
 use super::expand::changes_node;
 use super::{ScopeId, ScopeKind, Step, UndoClaims};
 use crate::claim::{ANY, Claim};
@@ -25,8 +24,7 @@ impl Draft<'_> {
         let mut facts = |claims: &[program::Claim]| -> Vec<Claim> {
             let mut facts = Vec::with_capacity(claims.len());
             for claim in claims {
-                let fact = self.fact(claim, args, here);
-                facts.extend(self.keep(fact).flatten().map(Claim::from));
+                facts.extend(self.keep(self.fact(claim, args, here)).flatten());
             }
             facts
         };
@@ -84,15 +82,8 @@ impl Draft<'_> {
     }
 
     /// Returns the fact if the claim applies to these arguments.
-    fn fact(
-        &self,
-        claim: &program::Claim,
-        args: &[Value],
-        here: Option<&str>,
-    ) -> Result<Option<String>, Diagnostic> {
-        if let Some(when) = &claim.when
-            && *self.eval_header(when, args, here)? != Value::Bool(true)
-        {
+    fn fact(&self, claim: &program::Claim, args: &[Value], here: Option<&str>) -> Result<Option<Claim>> {
+        if !self.applies(&claim.when, args, here)? {
             return Ok(None);
         }
         // A guess with room for the name of a node.
@@ -113,7 +104,7 @@ impl Draft<'_> {
             }
         }
         fact.push(')');
-        Ok(Some(fact))
+        Ok(Some(fact.into()))
     }
 }
 

@@ -14,9 +14,7 @@ use dsl::value::{Batch, BatchSize, LOCAL, Value};
 
 use super::build::{Args, Draft, Frame, finding};
 use super::policies::Policies;
-use super::{
-    Branch, Gate, Lanes, Note, Pools, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, pools,
-};
+use super::{Branch, Gate, Lanes, Note, Pools, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work};
 use crate::law::{self, Law};
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
@@ -26,8 +24,8 @@ pub(super) const DEEPEST: usize = 64;
 /// limit, a few tasks that each call the next one twice would fill the memory.
 const LARGEST: usize = 500_000;
 
-/// The place in the plan where a block is expanded.
-#[derive(Clone)]
+/// The place in the plan where a block is expanded. The default is the playbook itself.
+#[derive(Clone, Default)]
 struct Place<'p> {
     stage: ScopeId,
     scope: ScopeId,
@@ -56,16 +54,7 @@ impl<'p> Place<'p> {
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let program = draft.program;
     let root = draft.scope(ScopeKind::Playbook, String::new(), None);
-    let playbook = Place {
-        stage: root,
-        scope: root,
-        prefix: root,
-        policies: Default::default(),
-        allow: Default::default(),
-        line: None,
-        depth: 0,
-    };
-    let playbook = playbook.with(&program.policy);
+    let playbook = Place::default().with(&program.policy);
     draft.ask(&program.policy, &Frame::default(), Gate::Scope(root));
     for stage in &program.stages {
         let key = draft.key(root, &stage.name);
@@ -176,8 +165,7 @@ impl<'p> Draft<'p> {
 
     /// Creates a scope for each branch of a `when`. The run decides which of them it executes.
     fn when(&mut self, choice: &'p If, place: &Place<'p>, frame: &mut Frame) {
-        let cond = self.simplify(&choice.cond, frame);
-        let Some(cond) = self.keep(cond) else { return };
+        let Some(cond) = self.keep(self.simplify(&choice.cond, frame)) else { return };
         // In a `parallel` block, the `when` runs in parallel with its neighbors, but its branches run one after
         // the other.
         let place = match self.is_parallel(place) {
@@ -194,7 +182,7 @@ impl<'p> Draft<'p> {
     }
 
     fn call(&mut self, step: &'p program::Step, place: &Place<'p>, frame: &mut Frame) {
-        let task = &self.program.tasks[step.task.0 as usize];
+        let task = self.task(step);
         let mut args = Args { known: Vec::with_capacity(step.args.len()), later: Vec::new() };
         for (arg, param) in step.args.iter().zip(&task.params) {
             let added = self.add_arg(&mut args, arg, &param.ty, frame);
@@ -210,7 +198,7 @@ impl<'p> Draft<'p> {
         }
         let place = place.clone().with(&step.policy);
         let TaskBody::Steps { policy, body, gives, slots } = &task.body else {
-            return self.step(task, step, args, &place, frame);
+            return self.step(step, args, &place, frame);
         };
         if place.depth >= DEEPEST {
             return self.find(too_deep(task, step.span));
@@ -235,28 +223,21 @@ impl<'p> Draft<'p> {
         let first = self.plan.steps.len();
         self.block(body, &inner, &mut inner_frame);
         self.add_task_claims(&task.header, &inner_frame, inner.scope, first);
-        if let (Some(result), Some(gives)) = (&step.result, gives) {
-            let given = self.simplify(gives, &inner_frame);
-            if let Some(given) = self.keep(given) {
-                bind(frame, result, given);
-            }
+        if let (Some(result), Some(gives)) = (&step.result, gives)
+            && let Some(given) = self.keep(self.simplify(gives, &inner_frame))
+        {
+            bind(frame, result, given);
         }
     }
 
     /// Returns the `name` of a policy.
-    fn name(&mut self, policy: &'p Policy, frame: &Frame) -> Option<String> {
+    fn name(&mut self, policy: &Policy, frame: &Frame) -> Option<String> {
         let name = self.simplify(policy.name.as_deref()?, frame);
         Some(display(&self.keep(name)?))
     }
 
-    fn step(
-        &mut self,
-        task: &'p Task,
-        call: &'p program::Step,
-        args: Args,
-        place: &Place<'p>,
-        frame: &mut Frame,
-    ) {
+    fn step(&mut self, call: &program::Step, args: Args, place: &Place<'p>, frame: &mut Frame) {
+        let task = self.task(call);
         let action = self.action(task);
         let mut node = node_of(task, &args.known);
         if matches!(task.body, TaskBody::Script(_)) {
@@ -270,10 +251,8 @@ impl<'p> Draft<'p> {
             let hints = ["`kup plan` lists the nodes it knows"];
             self.find(finding("K0603", Some(call.span), text, "not in the inventory", &hints));
         }
-        let text = match self.name(&call.policy, frame) {
-            Some(name) => name,
-            None => self.text(task, &args, frame.here.as_deref()),
-        };
+        let name = self.name(&call.policy, frame);
+        let text = name.unwrap_or_else(|| self.text(task, &args, frame.here.as_deref()));
         let id = StepId(self.plan.steps.len() as u32);
         let gate = Gate::Step(id);
         self.ask(&call.policy, frame, gate);
@@ -284,7 +263,7 @@ impl<'p> Draft<'p> {
             let kind = ExprKind::Result(id.0, result.name.clone());
             bind(frame, result, Expr { kind, ty: ty.clone(), span: call.span });
         }
-        let undo = self.undo(task, call, &args, frame);
+        let undo = self.undo(call, &args, frame);
         let undo = self.keep(undo).unwrap_or(Undo::Nothing);
         let (timeout, retry) = place.policies.limits(&header.policy);
         let key = self.key(place.prefix, &task.name);
@@ -442,9 +421,7 @@ impl<'p> Draft<'p> {
 
     /// Lets the batch of an `each` count inside each pool. `barriers` are the places of the lanes that no later lane may pass.
     fn limit_pools(&mut self, each: ScopeId, batch: &[BatchSize], barriers: &[usize]) {
-        let (plan, cluster) = (&self.plan, &self.cluster);
-        let of = |lanes| pools::of(plan, cluster.inventory, &cluster.pool_sizes, lanes, batch);
-        if let Some(all) = plan.lanes(each).and_then(of)
+        if let Some(all) = self.pools(each, batch)
             && let ScopeKind::Each(lanes) = &mut self.plan.scopes[each.0 as usize].kind
         {
             lanes.pools = Pools { all, barriers: barriers.iter().map(|at| lanes.lanes[*at]).collect() };
@@ -550,15 +527,7 @@ impl<'p> Draft<'p> {
         if canary > 1 && canary >= total && total > 0 && inventory.only.is_empty() {
             self.note(each.over.span, Note::OnlyCanaries);
         }
-        let canary = canary.min(total);
-        Some(Lanes {
-            lanes: Vec::new(),
-            batches,
-            canary,
-            soak,
-            questions: Vec::new(),
-            pools: Pools::default(),
-        })
+        Some(Lanes { batches, canary: canary.min(total), soak, ..Lanes::default() })
     }
 
     /// Returns whether the lanes only write files that the control plane does not read, so that no node is interrupted.
@@ -568,7 +537,7 @@ impl<'p> Draft<'p> {
             let Some(ExprKind::Literal(Value::Text(path))) = step.args.first().map(|path| &path.kind) else {
                 return false;
             };
-            self.program.tasks[step.task.0 as usize].header.kind == program::Kind::File
+            self.task(step).header.kind == program::Kind::File
                 && step.policy.undo.is_none()
                 && !["kube", "etcd", "rancher"].iter().any(|part| path.contains(part))
         })

@@ -44,22 +44,17 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
     for (branch, _) in branches.iter_mut().zip(&surpassed).filter(|(_, is_surpassed)| **is_surpassed) {
         *branch = InBranch::Skipped(repeats::SURPASSED.to_string());
     }
-    let (wanted, certain, (later, too_early)) = {
-        let (plan, facts) = (&*plan, Facts::of(plan));
-        let restarts = Restarts::of(plan);
-        let forecast = Forecast { plan, order: &order, facts, probes: &known, previous: &previous, restarts };
-        let in_plan = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_)));
-        let in_plan: Vec<bool> = in_plan.collect();
-        let (wanted, is_any_reopened) = forecast.wanted_with_reopened(&in_plan);
-        // The steps that have work even if every undecided `when` skips its steps, and if no work must be repeated.
-        let in_any_case: Vec<bool> = branches.iter().map(|branch| matches!(branch, InBranch::Runs)).collect();
-        let certain = match is_any_reopened || in_any_case != in_plan {
-            true => forecast.wanted(&in_any_case, &[]),
-            false => vec![true; plan.steps.len()],
-        };
-        let checks = repeats::checks_after_changes(plan, &order, &wanted);
-        (wanted, certain, checks)
+    let (facts, restarts) = (Facts::of(plan), Restarts::of(plan));
+    let forecast = Forecast { plan, order: &order, facts, probes: &known, previous: &previous, restarts };
+    let in_plan: Vec<bool> = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_))).collect();
+    let (wanted, is_any_reopened) = forecast.wanted_with_reopened(&in_plan);
+    // The steps that have work even if every undecided `when` skips its steps, and if no work must be repeated.
+    let in_any_case: Vec<bool> = branches.iter().map(|branch| matches!(branch, InBranch::Runs)).collect();
+    let certain = match is_any_reopened || in_any_case != in_plan {
+        true => forecast.wanted(&in_any_case, &[]),
+        false => vec![true; plan.steps.len()],
     };
+    let (later, too_early) = repeats::checks_after_changes(plan, &order, &wanted);
     for id in order.steps.iter().copied() {
         let i = id.0 as usize;
         let mut work = match &branches[i] {
@@ -84,12 +79,9 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
         step.work = work;
     }
     plan.holds = holding(plan, probes);
-    let fails_now = plan.ids().filter(|id| {
-        let i = id.0 as usize;
-        let runs_again = later[i] && !too_early[i] && plan.step(*id).work.is_wanted();
-        runs_again && matches!(probes.get(id), Some(Err(_)))
-    });
-    plan.fails_now = fails_now.collect();
+    let runs_again = |i: usize| later[i] && !too_early[i] && plan.steps[i].work.is_wanted();
+    let failed = probes.iter().filter(|(id, probe)| probe.is_err() && runs_again(id.0 as usize));
+    plan.fails_now = failed.map(|(id, _)| *id).collect();
     let ignored = |id: &StepId| later[id.0 as usize] || surpassed[id.0 as usize];
     plan.ids().filter(|id| ignored(id) && !plan.fails_now.contains(id)).collect()
 }
@@ -134,6 +126,10 @@ impl InBranch {
 /// Returns whether the step's own probe is enough to decide that it has work.
 fn stands_alone(step: &Step) -> bool {
     !step.prepares && !only_follows(step)
+}
+
+fn prepares_node(step: &Step) -> bool {
+    step.prepares && changes_node(step.effect)
 }
 
 /// Returns whether the step has work only if an earlier step has work.
@@ -392,8 +388,7 @@ impl<'p> Facts<'p> {
             for fact in [&step.needs, &step.ensures, &step.follows, &step.ends].into_iter().flatten() {
                 all.push(number(&mut numbers, fact));
             }
-            let node = step.node.as_deref().filter(|_| step.prepares && changes_node(step.effect));
-            if let Some(node) = node {
+            if let Some(node) = step.node.as_deref().filter(|_| prepares_node(step)) {
                 of_node.entry(node).or_default().extend(own_claims(step).map(|fact| numbers[fact]));
             }
         }

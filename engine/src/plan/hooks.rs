@@ -34,17 +34,16 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     }
 }
 
-fn add<'p>(draft: &mut Draft<'p>, hook: &'p program::Hook, scope: Option<ScopeId>, node: Option<String>) {
+fn add(draft: &mut Draft<'_>, hook: &program::Hook, scope: Option<ScopeId>, node: Option<String>) {
     let mut locals: Vec<Value> = program::Hook::NAMES.iter().map(|name| Value::Text(mark(name))).collect();
     if let Some(node) = &node {
         locals[0] = Value::Node(node.clone());
     }
     locals.resize(hook.slots as usize, Value::None);
     let frame = Frame { locals, later: Vec::new(), here: node };
-    let mut steps = Vec::new();
-    let done = draft.flatten(&hook.body, &frame, 0, &mut steps);
-    steps.iter_mut().for_each(|step| step.text = unmarked(&step.text));
-    if draft.keep(done).is_some() && !steps.is_empty() {
+    let steps = draft.flatten(&hook.body, &frame, 0);
+    if let Some(mut steps) = draft.keep(steps).filter(|steps| !steps.is_empty()) {
+        steps.iter_mut().for_each(|step| step.text = unmarked(&step.text));
         let text = hook.text.clone();
         draft.plan.hooks.push(Hook { on: hook.on, when: hook.when, scope, text, steps });
     }

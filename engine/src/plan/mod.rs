@@ -59,12 +59,12 @@ pub use self::undo::UndoClaims;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StepId(pub u32);
 
-/// The id of a scope: its index in [`Plan::scopes`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+/// The id of a scope: its index in [`Plan::scopes`]. The default is the playbook.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ScopeId(pub u32);
 
 /// A program expanded over an inventory.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Plan {
     /// The title of the playbook.
     pub title: String,
@@ -470,7 +470,7 @@ impl ScopeKind {
 }
 
 /// The lanes of an `each`, and how many may run at once.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Lanes {
     /// The lanes, in order.
     pub lanes: Vec<ScopeId>,
@@ -615,6 +615,11 @@ impl Plan {
     /// Returns a scope and the scopes that it contains, in order.
     pub fn within(&self, scope: ScopeId) -> impl Iterator<Item = ScopeId> + '_ {
         self.scope_ids().filter(move |id| self.is_in(*id, scope))
+    }
+
+    /// Returns all stages, in the order of the text.
+    pub(crate) fn stages(&self) -> impl Iterator<Item = ScopeId> + '_ {
+        self.scope_ids().filter(|id| matches!(self.scope(*id).kind, ScopeKind::Stage(_)))
     }
 
     /// Returns the stages that must end before a stage starts.

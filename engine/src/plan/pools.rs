@@ -6,7 +6,8 @@ use dsl::value::BatchSize;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use super::{Lanes, Plan, ScopeId};
+use super::build::Draft;
+use super::{Lanes, ScopeId};
 use crate::inventory::Inventory;
 
 /// The limits of an `each` for its pools. Empty if the batch of the whole `each` is the only limit.
@@ -51,23 +52,21 @@ pub(super) fn sizes(inventory: &Inventory) -> HashMap<String, usize> {
     sizes
 }
 
-/// Returns the pools of an `each`, or `None` if none of them limits it. `batch` is the batch as it was written.
-pub(super) fn of(
-    plan: &Plan,
-    inventory: &Inventory,
-    sizes: &HashMap<String, usize>,
-    each: &Lanes,
-    batch: &[BatchSize],
-) -> Option<Vec<Pool>> {
-    let mut by_name: IndexMap<String, Vec<ScopeId>> = IndexMap::new();
-    for lane in &each.lanes {
-        by_name.entry(inventory.nodes.get(plan.node_of(*lane)?)?.batch_pool()).or_default().push(*lane);
+impl Draft<'_> {
+    /// Returns the pools of an `each`, or `None` if none of them limits it. `batch` is the batch as it was written.
+    pub(super) fn pools(&self, each: ScopeId, batch: &[BatchSize]) -> Option<Vec<Pool>> {
+        let each = self.plan.lanes(each)?;
+        let mut by_name: IndexMap<String, Vec<ScopeId>> = IndexMap::new();
+        for lane in &each.lanes {
+            let node = self.cluster.inventory.nodes.get(self.plan.node_of(*lane)?)?;
+            by_name.entry(node.batch_pool()).or_default().push(*lane);
+        }
+        let pool = |(name, lanes): (String, Vec<ScopeId>)| {
+            let nodes = self.cluster.pool_sizes.get(&name).copied().unwrap_or(lanes.len());
+            let batches = batch.iter().map(|size| size.of(nodes).min(nodes - 1).max(1)).collect();
+            Pool { name, lanes, batches }
+        };
+        let pools: Vec<Pool> = by_name.into_iter().map(pool).collect();
+        pools.iter().any(|pool| pool.limits(each)).then_some(pools)
     }
-    let pool = |(name, lanes): (String, Vec<ScopeId>)| {
-        let nodes = sizes.get(&name).copied().unwrap_or(lanes.len());
-        let batches = batch.iter().map(|size| size.of(nodes).min(nodes - 1).max(1)).collect();
-        Pool { name, lanes, batches }
-    };
-    let pools: Vec<Pool> = by_name.into_iter().map(pool).collect();
-    pools.iter().any(|pool| pool.limits(each)).then_some(pools)
 }

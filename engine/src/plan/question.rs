@@ -3,12 +3,12 @@
 
 use dsl::diagnostic::Diagnostic;
 use dsl::eval::{Env, Facts, eval};
-use dsl::program::{self, Expr, ExprKind, Set, Stmt, TaskBody};
+use dsl::program::{Expr, ExprKind, Set, Step as Call, Stmt, TaskBody};
 use dsl::value::{Type, Value, Version};
 use serde::{Deserialize, Serialize};
 
 use super::UndoStep;
-use super::build::{Draft, Frame, finding};
+use super::build::{Draft, Frame, Result, finding};
 use super::expand::{DEEPEST, bind, too_deep};
 use crate::event::Failure;
 
@@ -65,27 +65,20 @@ impl<F: Fn(u32) -> Option<Value>> Facts for Results<F> {
     }
 }
 
-impl<'p> Draft<'p> {
+impl Draft<'_> {
     /// Returns the question for the lane with this frame.
-    pub(super) fn question(&mut self, call: &'p program::Step, frame: &Frame) -> Option<Question> {
+    pub(super) fn question(&mut self, call: &Call, frame: &Frame) -> Option<Question> {
         let mut steps = Vec::new();
         let answer = self.answer(call, frame, 0, &mut steps);
         let answer = self.keep(answer)?;
-        Some(Question { task: self.program.tasks[call.task.0 as usize].name.clone(), steps, answer })
+        Some(Question { task: self.task(call).name.clone(), steps, answer })
     }
 
     /// Expands a call into steps, and returns its result.
-    fn answer(
-        &mut self,
-        call: &'p program::Step,
-        frame: &Frame,
-        depth: usize,
-        into: &mut Vec<UndoStep>,
-    ) -> Result<Expr, Diagnostic> {
-        let task = &self.program.tasks[call.task.0 as usize];
-        let args = self.args(task, &call.args, frame)?;
+    fn answer(&mut self, call: &Call, frame: &Frame, depth: usize, into: &mut Vec<UndoStep>) -> Result<Expr> {
+        let (task, args) = (self.task(call), self.args(call, frame)?);
         let TaskBody::Steps { body, gives, slots, .. } = &task.body else {
-            let step = self.single_step(task, call, args, frame);
+            let step = self.single_step(call, args, frame);
             if !step.later.is_empty() {
                 let text = format!("`{}` needs the result of another step", task.name);
                 return Err(too_complex(call, text));
@@ -113,7 +106,7 @@ impl<'p> Draft<'p> {
     }
 }
 
-fn too_complex(call: &program::Step, text: String) -> Diagnostic {
+fn too_complex(call: &Call, text: String) -> Diagnostic {
     let hints = ["kup asks this before each lane, so use only commands or a script, and `gives`"];
     finding("K0606", Some(call.span), text, "asked for an order", &hints)
 }

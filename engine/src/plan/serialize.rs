@@ -11,6 +11,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Gate, Plan, ScopeId, ScopeKind, StepId, UndoStep, Vertex};
 
+/// The graph of a plan.
+type Dag = StableDiGraph<Vertex, ()>;
+
 /// The approvals or the windows of a plan.
 type Gates = BTreeMap<Gate, String>;
 
@@ -46,18 +49,13 @@ impl From<&Gate> for Vertex {
     }
 }
 
-pub(super) fn write_graph<S: Serializer>(
-    graph: &StableDiGraph<Vertex, ()>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
+pub(super) fn write_graph<S: Serializer>(graph: &Dag, serializer: S) -> Result<S::Ok, S::Error> {
     let vertices = graph.node_weights().copied().collect();
     let edges = graph.edge_references().map(|edge| (edge.source().index(), edge.target().index()));
     Graph { vertices, edges: edges.collect() }.serialize(serializer)
 }
 
-pub(super) fn read_graph<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<StableDiGraph<Vertex, ()>, D::Error> {
+pub(super) fn read_graph<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Dag, D::Error> {
     let Graph { vertices, edges } = Graph::deserialize(deserializer)?;
     let mut graph = StableDiGraph::with_capacity(vertices.len(), edges.len());
     for vertex in vertices {

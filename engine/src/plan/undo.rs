@@ -1,12 +1,11 @@
 //! Decides how to undo each step: by its `undo` block if it has one, and otherwise as the header of the verb
 //! defines for these arguments.
 
-use dsl::diagnostic::Diagnostic;
-use dsl::program::{self, Block, Effect, Kind, Policy, Stmt, Task, TaskBody, UndoClass};
+use dsl::program::{Binding, Block, Effect, Kind, Policy, Step as Call, Stmt, TaskBody, UndoClass};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use super::build::{Args, Draft, Frame, finding};
+use super::build::{Args, Draft, Frame, Result, finding};
 use super::expand::{DEEPEST, elements, node_of, too_deep};
 use super::policies::Policies;
 use super::{Step, Undo, UndoStep, Work};
@@ -74,26 +73,17 @@ impl Step {
     }
 }
 
-impl<'p> Draft<'p> {
+impl Draft<'_> {
     /// Returns how to undo a call of a verb.
-    pub(super) fn undo(
-        &mut self,
-        task: &'p Task,
-        call: &'p program::Step,
-        args: &Args,
-        frame: &Frame,
-    ) -> Result<Undo, Diagnostic> {
-        let mut steps = Vec::new();
+    pub(super) fn undo(&mut self, call: &Call, args: &Args, frame: &Frame) -> Result<Undo> {
         if let Some(block) = &call.policy.undo {
-            self.flatten(block, frame, 0, &mut steps)?;
+            let steps = self.flatten(block, frame, 0)?;
             return Ok(if steps.is_empty() { Undo::Nothing } else { Undo::Steps(steps) });
         }
         let here = frame.here.as_deref();
         let is_lifted = call.policy.allow.iter().any(|(law, _)| law == Law::UndoOrSaySo.name());
-        for (class, when) in &task.header.undo {
-            if let Some(when) = when
-                && *self.eval_header(when, &args.known, here)? != Value::Bool(true)
-            {
+        for (class, when) in &self.task(call).header.undo {
+            if !self.applies(when, &args.known, here)? {
                 continue;
             }
             return Ok(match class {
@@ -104,8 +94,7 @@ impl<'p> Draft<'p> {
                 UndoClass::OneWay(why) => Undo::OneWay(why.clone()),
                 UndoClass::By(step) => {
                     let (locals, later, here) = (args.known.clone(), args.later.clone(), frame.here.clone());
-                    self.flatten_step(step, &Frame { locals, later, here }, 0, &mut steps)?;
-                    Undo::Steps(steps)
+                    Undo::Steps(self.flatten_step(step, &Frame { locals, later, here }, 0)?)
                 }
             });
         }
@@ -113,82 +102,68 @@ impl<'p> Draft<'p> {
     }
 
     /// Expands an `undo` block or a hook into one sequence of steps.
-    pub(super) fn flatten(
-        &mut self,
-        block: &'p Block,
-        frame: &Frame,
-        depth: usize,
-        into: &mut Vec<UndoStep>,
-    ) -> Result<(), Diagnostic> {
+    pub(super) fn flatten(&mut self, block: &Block, frame: &Frame, depth: usize) -> Result<Vec<UndoStep>> {
+        let mut steps = Vec::new();
         for stmt in &block.0 {
             match stmt {
-                Stmt::Step(step) => self.flatten_step(step, frame, depth, into)?,
+                Stmt::Step(step) => steps.extend(self.flatten_step(step, frame, depth)?),
                 // An `undo` can call a task that contains a `when`.
                 Stmt::When(choice) => {
                     let text = "kup builds an undo before the run, but this `when` is decided during the run";
                     let hints = ["call a task without `when` in the `undo`"];
                     return Err(finding("K0606", Some(choice.span), text, "decided during the run", &hints));
                 }
-                Stmt::Parallel(block) | Stmt::Sequence(block) => self.flatten(block, frame, depth, into)?,
+                Stmt::Parallel(block) | Stmt::Sequence(block) => {
+                    steps.extend(self.flatten(block, frame, depth)?)
+                }
                 Stmt::If(choice) => {
                     let holds = self.eval_in(&choice.cond, frame)? == Value::Bool(true);
-                    self.flatten(if holds { &choice.then } else { &choice.other }, frame, depth, into)?;
+                    let chosen = if holds { &choice.then } else { &choice.other };
+                    steps.extend(self.flatten(chosen, frame, depth)?);
                 }
                 Stmt::Each(each) => {
-                    let (mut inner, first) = (frame.clone(), into.len());
+                    let (mut inner, first) = (frame.clone(), steps.len());
                     for element in elements(self.eval_in(&each.over, frame)?) {
                         inner.set_element(each.slot, element);
-                        self.flatten(&each.body, &inner, depth, into)?;
+                        steps.extend(self.flatten(&each.body, &inner, depth)?);
                     }
-                    lift_laws(&mut into[first..], &each.policy);
+                    lift_laws(&mut steps[first..], &each.policy);
                 }
             }
         }
-        Ok(())
+        Ok(steps)
     }
 
-    fn flatten_step(
-        &mut self,
-        call: &'p program::Step,
-        frame: &Frame,
-        depth: usize,
-        into: &mut Vec<UndoStep>,
-    ) -> Result<(), Diagnostic> {
-        if let Some(program::Binding { name, .. }) = &call.result {
+    fn flatten_step(&mut self, call: &Call, frame: &Frame, depth: usize) -> Result<Vec<UndoStep>> {
+        if let Some(Binding { name, .. }) = &call.result {
             let text =
                 format!("kup builds an undo before the run, but `{name}` is known only during the run");
             let hints = ["call a task without `let` in the `undo`"];
             return Err(finding("K0606", Some(call.span), text, "known during the run", &hints));
         }
-        let task = &self.program.tasks[call.task.0 as usize];
-        let args = self.args(task, &call.args, frame)?;
-        let first = into.len();
-        if let TaskBody::Steps { body, slots, policy, .. } = &task.body {
+        let (task, args) = (self.task(call), self.args(call, frame)?);
+        let mut steps = if let TaskBody::Steps { body, slots, policy, .. } = &task.body {
             if depth >= DEEPEST {
                 return Err(too_deep(task, call.span));
             }
             let inner = Frame::of(args, *slots, frame.here.clone());
-            self.flatten(body, &inner, depth + 1, into)?;
+            let mut steps = self.flatten(body, &inner, depth + 1)?;
             let claims = self.claims(&task.header, &inner.locals, None, inner.here.as_deref());
-            add_task_claims(&mut into[first..], claims);
-            lift_laws(&mut into[first..], policy);
+            add_task_claims(&mut steps, claims);
+            lift_laws(&mut steps, policy);
+            steps
         } else {
             let node = node_of(task, &args.known);
             let claims = Some(self.claims(&task.header, &args.known, node.as_deref(), frame.here.as_deref()));
-            into.push(UndoStep { claims, ..self.single_step(task, call, args, frame) });
-        }
-        lift_laws(&mut into[first..], &call.policy);
-        Ok(())
+            vec![UndoStep { claims, ..self.single_step(call, args, frame) }]
+        };
+        lift_laws(&mut steps, &call.policy);
+        Ok(steps)
     }
 
     /// Returns the call of a native verb or a script as a step that is not part of the graph.
-    pub(super) fn single_step(
-        &mut self,
-        task: &'p Task,
-        call: &'p program::Step,
-        args: Args,
-        frame: &Frame,
-    ) -> UndoStep {
+    pub(super) fn single_step(&mut self, call: &Call, args: Args, frame: &Frame) -> UndoStep {
+        let task = self.task(call);
         let (timeout, retry) = Policies::default().with(&call.policy).limits(&task.header.policy);
         let (action, node) = (self.action(task), node_of(task, &args.known));
         let text = self.text(task, &args, frame.here.as_deref());

@@ -46,15 +46,12 @@ impl Plan {
             (first[i], is_certain[i]) = (found, is_over && !can_be_skipped);
         }
         let mut ends = Vec::new();
-        for (stage, found) in self.scope_ids().zip(first) {
-            if !matches!(self.scope(stage).kind, ScopeKind::Stage(_)) {
-                continue;
-            }
+        for stage in self.stages() {
             if self.waits_for(stage).any(|earlier| is_certain[earlier.0 as usize]) {
                 // The stages after this one come later, too.
                 is_certain[stage.0 as usize] = true;
             } else {
-                ends.extend(found);
+                ends.append(&mut first[stage.0 as usize]);
             }
         }
         ends

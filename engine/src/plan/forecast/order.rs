@@ -26,15 +26,12 @@ pub(super) struct Order {
 impl Order {
     pub(super) fn of(plan: &Plan) -> Order {
         let ranges = plan.step_ranges();
-        let is_stage = |id: &ScopeId| matches!(plan.scope(*id).kind, ScopeKind::Stage(_));
-        let stages: Vec<ScopeId> = plan.scope_ids().filter(is_stage).collect();
         // Sort the stages so that each one comes after those that it waits for.
         let mut waits = vec![0; plan.scopes.len()];
-        for stage in &stages {
-            waits[stage.0 as usize] = neighbors(plan, *stage, Incoming).count();
+        for stage in plan.stages() {
+            waits[stage.0 as usize] = neighbors(plan, stage, Incoming).count();
         }
-        let mut sorted: Vec<ScopeId> =
-            stages.into_iter().filter(|stage| waits[stage.0 as usize] == 0).collect();
+        let mut sorted: Vec<ScopeId> = plan.stages().filter(|stage| waits[stage.0 as usize] == 0).collect();
         let mut next = 0;
         while let Some(stage) = sorted.get(next).copied() {
             next += 1;

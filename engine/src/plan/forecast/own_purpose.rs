@@ -15,7 +15,7 @@ use std::collections::{HashMap, HashSet};
 use dsl::program::Effect;
 
 use super::order::Sweep;
-use super::{Forecast, changes_node, is_change, only_follows};
+use super::{Forecast, is_change, only_follows, prepares_node};
 use crate::plan::{Gate, ScopeId, Step, StepId};
 
 /// The things that happen to each fact after a step. The steps are visited from the last to the first.
@@ -108,8 +108,4 @@ impl Forecast<'_> {
     fn is_shortened(&self, step: &Step) -> bool {
         self.plan.lane_of(step.scope).is_some_and(|lane| self.plan.shortened.contains(&lane))
     }
-}
-
-fn prepares_node(step: &Step) -> bool {
-    step.prepares && changes_node(step.effect)
 }
