@@ -494,20 +494,17 @@ impl Failure {
     }
 
     /// Adds the end of a command's output.
-    pub fn with_output(mut self, output: impl Into<String>) -> Failure {
-        self.output = output.into();
-        self
+    pub fn with_output(self, output: impl Into<String>) -> Failure {
+        Failure { output: output.into(), ..self }
     }
 
     /// Adds a suggestion for the user.
-    pub fn with_hint(mut self, hint: impl Into<String>) -> Failure {
-        self.hint = hint.into();
-        self
+    pub fn with_hint(self, hint: impl Into<String>) -> Failure {
+        Failure { hint: hint.into(), ..self }
     }
 
     /// Marks the failure as certain: no verb can fix the cause, so the user has to fix it before the run.
-    pub fn for_certain(mut self) -> Failure {
-        self.certain = true;
-        self
+    pub fn for_certain(self) -> Failure {
+        Failure { certain: true, ..self }
     }
 }

@@ -1,9 +1,8 @@
 //! The conditions that a run decides, and what one of them says about others: without `a or b`, there is neither `a` nor `b`.
 
-use std::collections::HashMap;
-
 use dsl::partial_eval::{display, needed_results};
 use dsl::program::{Expr, ExprKind, Op};
+use indexmap::IndexSet;
 
 use crate::plan::Branch;
 
@@ -13,13 +12,9 @@ pub(super) type Decision = (usize, bool);
 /// The number of decisions up to which [`Conditions::add`] searches for hidden contradictions.
 const MOST_DECISIONS: usize = 24;
 
-/// The conditions of the `when` blocks in a plan, and their parts.
+/// The conditions of the `when` blocks in a plan, and their parts. The number of a condition is its index.
 #[derive(Default)]
-pub(super) struct Conditions {
-    numbers: HashMap<Condition, usize>,
-    /// By number, the two decisions of which a condition needs at least one. `None` if it has no such parts.
-    parts: Vec<Option<[Decision; 2]>>,
-}
+pub(super) struct Conditions(IndexSet<Condition>);
 
 #[derive(PartialEq, Eq, Hash)]
 enum Condition {
@@ -64,21 +59,17 @@ impl Conditions {
     fn single(&mut self, cond: &Expr) -> usize {
         let mut steps = Vec::new();
         needed_results(cond, &mut steps);
-        self.number(Condition::Single(display(cond), steps), None)
+        self.0.insert_full(Condition::Single(display(cond), steps)).0
     }
 
     fn any(&mut self, mut parts: [Decision; 2]) -> usize {
         parts.sort_unstable();
-        self.number(Condition::Any(parts), Some(parts))
+        self.0.insert_full(Condition::Any(parts)).0
     }
 
-    fn number(&mut self, condition: Condition, parts: Option<[Decision; 2]>) -> usize {
-        let next = self.parts.len();
-        let number = *self.numbers.entry(condition).or_insert(next);
-        if number == next {
-            self.parts.push(parts);
-        }
-        number
+    /// Returns the two decisions of which a condition needs at least one, if it has such parts.
+    fn parts(&self, when: usize) -> Option<[Decision; 2]> {
+        if let Condition::Any(parts) = self.0[when] { Some(parts) } else { None }
     }
 
     /// Returns the value of a condition after some decisions, or `None` if they leave it open.
@@ -86,7 +77,7 @@ impl Conditions {
         if let Some((_, is)) = made.iter().find(|(known, _)| *known == when) {
             return Some(*is);
         }
-        let parts = self.parts[when]?;
+        let parts = self.parts(when)?;
         match parts.map(|(part, is)| self.value(part, made).map(|value| value == is)) {
             [Some(true), _] | [_, Some(true)] => Some(true),
             [Some(false), Some(false)] => Some(false),
@@ -106,7 +97,7 @@ impl Conditions {
             return (known == is).then_some(made);
         }
         made.push(decision);
-        for (part, value) in self.parts[when].filter(|_| !is).into_iter().flatten() {
+        for (part, value) in self.parts(when).filter(|_| !is).into_iter().flatten() {
             made = self.follow(made, (part, !value))?;
         }
         Some(made)
@@ -116,7 +107,7 @@ impl Conditions {
     fn is_possible(&self, made: &[Decision]) -> bool {
         let mut open = None;
         for (when, _) in made.iter().filter(|(_, is)| *is) {
-            let Some(parts) = self.parts[*when] else { continue };
+            let Some(parts) = self.parts(*when) else { continue };
             match parts.map(|(part, is)| self.value(part, made).map(|value| value == is)) {
                 [Some(true), _] | [_, Some(true)] => {}
                 [Some(false), Some(false)] => return false,

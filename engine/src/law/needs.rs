@@ -65,9 +65,9 @@ pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
             continue;
         }
         let before = task.map_or("this step".to_string(), |task| format!("`{task}`"));
-        let (text, fix) = describe(judge, need, ended.is_empty(), &before);
-        let fix = unusual_fix(judge, need, claim, ended.first()).unwrap_or(fix);
-        let text = format!("{} {text}", judge.can_run(id));
+        let (when, fix) = describe(judge, need, ended.is_empty(), &before);
+        let fix = unusual_fix(judge, need, claim, &ended).unwrap_or(fix);
+        let text = format!("{} {when}", judge.can_run(id));
         judge.report(law, id, &[ended, vec![id]].concat(), text, &fix);
     }
 }
@@ -141,21 +141,15 @@ fn snapshot_fix(plan: &Plan, id: StepId) -> String {
 }
 
 /// Returns how to fix a need if the plan already has the right steps, but not in every schedule.
-fn unusual_fix(
-    judge: &Judge<'_>,
-    need: &Fact<'_>,
-    claim: &History,
-    ended: Option<&StepId>,
-) -> Option<String> {
+fn unusual_fix(judge: &Judge<'_>, need: &Fact<'_>, claim: &History, ended: &[StepId]) -> Option<String> {
     let (id, order) = (need.step, judge.order);
-    if let Some(end) = ended {
+    if let Some(end) = ended.first() {
         return (!order.is_before(*end, id)).then(|| order_fix(judge, id, *end));
     }
     // Such a step can have no work, because nothing after it needs it.
     let ensures = |other: &StepId| judge.plan.step(*other).ensures.iter().any(|fact| *fact == need.claim);
-    if let Some(beside) =
-        judge.plan.ids().filter(ensures).find(|other| judge.side_by_side(*other, id).is_some())
-    {
+    let is_beside = |other: &StepId| judge.side_by_side(*other, id).is_some();
+    if let Some(beside) = judge.plan.ids().filter(ensures).find(is_beside) {
         return Some(order_fix(judge, beside, id));
     }
     let made = order.decisions([id])?;
@@ -216,8 +210,7 @@ pub(super) fn judge_restores(judge: &mut Judge<'_>) {
             && plan.step(fact.step).kind == Kind::Restore
             && inventory.nodes.get(fact.of).is_some_and(|node| node.etcd)
     };
-    let restores = facts.ensured.iter().filter(is_restore).map(|fact| fact.step);
-    for id in restores {
+    for id in facts.ensured.iter().filter(is_restore).map(|fact| fact.step) {
         let is_earlier = |fact: &&Fact<'_>| fact.is_done || judge.order.is_before(fact.step, id);
         let earlier: Vec<&Fact<'_>> = facts.ensured.iter().filter(is_earlier).collect();
         let runs = |node: &str, pod: &str| {

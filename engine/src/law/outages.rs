@@ -41,6 +41,7 @@ pub(super) struct Outages<'p> {
 }
 
 /// The number of workers that each scope takes out of service.
+#[derive(Default)]
 struct Counts<'p> {
     /// The outages that count, because the playbook does not allow them.
     outages: Vec<Outage<'p>>,
@@ -131,9 +132,7 @@ impl<'p> Outages<'p> {
                 continue;
             }
             let mut others = others.iter().filter(|other| other.node != *node);
-            let Some(other) = others.find(|other| self.can_last(other, *step)) else {
-                continue;
-            };
+            let Some(other) = others.find(|other| self.can_last(other, *step)) else { continue };
             // The steps can already follow one another, and the other node does not return between them.
             let follows =
                 judge.order.is_before(other.step, *step) || self.own_turn(other.step, *step).is_some();
@@ -244,8 +243,7 @@ impl<'p> Outages<'p> {
 
     fn count(&self, outages: Vec<Outage<'p>>) -> Counts<'p> {
         let plan = self.plan;
-        let (left, mixed, most) = (HashMap::new(), HashSet::new(), vec![0; plan.scopes.len()]);
-        let mut counts = Counts { outages, left, mixed, most };
+        let mut counts = Counts { outages, most: vec![0; plan.scopes.len()], ..Counts::default() };
         // The workers that the steps directly in a scope take out of service.
         let mut direct: Vec<(ScopeId, &str)> = Vec::with_capacity(counts.outages.len());
         for outage in &counts.outages {
@@ -365,10 +363,8 @@ impl<'p> Outages<'p> {
                     continue;
                 }
                 judge.has_overlap = true;
-                let text = format!(
-                    "two `each` blocks can work on {} and other workers at the same time",
-                    outage.node
-                );
+                let node = outage.node;
+                let text = format!("two `each` blocks can work on {node} and other workers at the same time");
                 let fix = "give the blocks different nodes, or let one wait for the other, so that `batch` limits both";
                 judge.report(Law::Budget, outage.step, &[step, outage.step], text, fix);
             }

@@ -101,6 +101,7 @@ struct VersionClaim<'p> {
 
 /// A component with the minor versions that it has during the run.
 struct Component<'p> {
+    order: &'p Order<'p>,
     kind: Kind,
     node: &'p str,
     /// Whether it is the kubelet of a worker.
@@ -130,13 +131,8 @@ impl Component<'_> {
     }
 
     /// Returns whether one of the steps for which `is_done` returns true has certainly replaced a state.
-    fn has_left(
-        &self,
-        state: Option<StepId>,
-        order: &Order<'_>,
-        made: &[Decision],
-        is_done: &dyn Fn(StepId) -> bool,
-    ) -> bool {
+    fn has_left(&self, state: Option<StepId>, made: &[Decision], is_done: &dyn Fn(StepId) -> bool) -> bool {
+        let order = self.order;
         let is_later = |id: StepId| state.is_none_or(|state| order.is_before(state, id));
         let has_run = |id: StepId| is_done(id) && order.runs(id, made) == Some(true);
         let is_started = |installed: StepId| {
@@ -150,13 +146,14 @@ impl Component<'_> {
     }
 
     /// Returns whether a step can find the component in a state.
-    fn can_follow(&self, state: Option<StepId>, step: StepId, order: &Order<'_>) -> bool {
+    fn can_follow(&self, state: Option<StepId>, step: StepId) -> bool {
+        let order = self.order;
         if state.is_some_and(|state| state == step || order.is_before(step, state)) {
             return false;
         }
         let Some(made) = order.decisions(state.into_iter().chain([step])) else { return false };
         let is_done = |id: StepId| order.is_before(id, step);
-        !order.always(&made, || self.steps().collect(), &|made| self.has_left(state, order, made, &is_done))
+        !order.always(&made, || self.steps().collect(), &|made| self.has_left(state, made, &is_done))
     }
 
     fn describe(&self) -> String {
@@ -233,13 +230,13 @@ impl<'p> Versions<'p> {
 
     /// Returns a component, and adds it if necessary.
     fn component(&mut self, kind: Kind, node: &'p str) -> &mut Component<'p> {
-        let inventory = self.inventory;
+        let Versions { inventory, order, .. } = *self;
         self.components.entry((kind, node)).or_insert_with(|| {
             let of = inventory.nodes.get(node);
             let is_worker = kind == Kind::Kubelet && of.is_none_or(|node| !node.control_plane);
             let start = first_version(kind, of, inventory).map(|version| version.minor);
             let (changes, unknown, restarts) = (Vec::new(), Vec::new(), Vec::new());
-            Component { kind, node, is_worker, start, changes, unknown, restarts, is_open: false }
+            Component { order, kind, node, is_worker, start, changes, unknown, restarts, is_open: false }
         })
     }
 
@@ -302,7 +299,7 @@ impl<'p> Versions<'p> {
                 for (state, from) in server.states() {
                     if from.abs_diff(to) < 2
                         || !judge.is_new(step, Law::OneMinorAtATime)
-                        || !server.can_follow(state, step, judge.order)
+                        || !server.can_follow(state, step)
                     {
                         continue;
                     }
@@ -312,13 +309,8 @@ impl<'p> Versions<'p> {
                     let example = if is_kubeadm && from < to { ", as std/kubeadm-hops does" } else { "" };
                     let text = format!("{} can go from v1.{from} to v1.{to}", server.describe());
                     let fix = format!("bring all API servers to v1.{next} first{example}");
-                    judge.report(
-                        Law::OneMinorAtATime,
-                        step,
-                        &[state.as_slice(), &[step]].concat(),
-                        text,
-                        &fix,
-                    );
+                    let steps = [state.as_slice(), &[step]].concat();
+                    judge.report(Law::OneMinorAtATime, step, &steps, text, &fix);
                 }
             }
         }
@@ -369,8 +361,8 @@ fn can_meet(states: [(&Component<'_>, Option<StepId>); 2], order: &Order<'_>) ->
         state.is_some_and(|state| state == id || order.is_before(id, state))
     };
     let is_over = |made: &[Decision]| {
-        a.has_left(state_of_a, order, made, &|id| is_done(id, state_of_b))
-            || b.has_left(state_of_b, order, made, &|id| is_done(id, state_of_a))
+        a.has_left(state_of_a, made, &|id| is_done(id, state_of_b))
+            || b.has_left(state_of_b, made, &|id| is_done(id, state_of_a))
     };
     !order.always(&made, || a.steps().chain(b.steps()).collect(), &is_over)
 }
