@@ -68,7 +68,8 @@ fn wall(since: Duration) -> Duration {
     Duration::from_secs(EPOCH) + since
 }
 
-fn timestamp(since: Duration) -> Timestamp {
+/// Converts a time since the start to a timestamp.
+pub(crate) fn timestamp(since: Duration) -> Timestamp {
     // A simulation never reaches the last year that jiff supports.
     Timestamp::from_duration(jiff::SignedDuration::try_from(wall(since)).unwrap_or_default())
         .unwrap_or(Timestamp::UNIX_EPOCH)

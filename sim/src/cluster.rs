@@ -121,10 +121,9 @@ impl fmt::Debug for Cluster {
 /// Adds the hosts without a cluster, or the control plane, the workers and the hosts of an external etcd.
 fn add_hosts(world: &mut World) {
     let (packages, version) = (world.shape.packages, world.shape.version.clone());
+    let etcd = world.shape.has_stacked_etcd();
     let (role, mut names) = match world.shape.has_cluster() {
-        true => {
-            (Role::ControlPlane { etcd: world.shape.has_stacked_etcd() }, world.shape.control_plane_names())
-        }
+        true => (Role::ControlPlane { etcd }, world.shape.control_plane_names()),
         false => (Role::Host, world.shape.hosts.clone()),
     };
     // A managed cluster has a control plane too, but the API does not show it.
@@ -135,7 +134,7 @@ fn add_hosts(world: &mut World) {
     }
     world.shape.worker_names().iter().for_each(|name| add_worker(world, name, None));
     let Some(etcd) = world.shape.external_etcd().cloned() else { return };
-    let release = Release::parse(&version).unwrap_or(Release::new(34, 0));
+    let release = Release::parse_or_default(&version);
     let tag = etcd.version.as_deref().unwrap_or(release.etcd().trim_end_matches("-0"));
     for (number, name) in (11..).zip(world.shape.etcd_hosts()) {
         add_node(world, &name, Role::Etcd, etcd.packages, &version);
@@ -201,10 +200,10 @@ fn add_node<'w>(
         node.files.remove(node::CRICTL);
     }
     if node.control_plane {
-        let release = Release::parse(version).unwrap_or(Release::new(34, 0));
+        let release = Release::parse_or_default(version);
         node.etcd_service = world.shape.etcd == EtcdPlace::ControlPlane(Member::Service);
         if node.etcd_service {
-            node.files.write(&Data::path(node::ETCD_DATA_DIR), Data::FIRST.to_string(), 0o600);
+            Data::FIRST.write(&mut node.files, node::ETCD_DATA_DIR);
         }
         if node.etcd || node.etcd_service {
             world.etcd.join(name, release.etcd().trim_end_matches("-0"), node.address.clone());

@@ -37,12 +37,6 @@ impl Default for Data {
     }
 }
 
-impl std::fmt::Display for Data {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&json!(self).to_string())
-    }
-}
-
 impl Data {
     /// The data of a new cluster.
     pub(crate) const FIRST: Data = Data { cluster: 0x1f2e_3d4c_5b6a_7988, revision: None };
@@ -55,6 +49,11 @@ impl Data {
     /// Reads the data from a data directory.
     pub(crate) fn read(files: &Files, folder: &str) -> Option<Data> {
         serde_json::from_str(&files.text(&Data::path(folder))?).ok()
+    }
+
+    /// Writes the data to a data directory.
+    pub(crate) fn write(self, files: &mut Files, folder: &str) {
+        files.write(&Data::path(folder), json!(self).to_string(), 0o600);
     }
 
     /// Creates the data that a restore writes.
@@ -270,17 +269,8 @@ impl Etcd {
     fn status_of(&self, member: &Member, endpoint: &str, leader: u64, revision: u64) -> Value {
         let Member { id, version, size, .. } = member;
         let (header, index, term) = (self.header(*id, revision), revision + 200, self.term + 1);
-        object!(
-            "etcd.status",
-            endpoint,
-            header,
-            version,
-            size,
-            leader,
-            index,
-            term,
-            in_use = IN_USE.min(*size)
-        )
+        let in_use = IN_USE.min(*size);
+        object!("etcd.status", endpoint, header, version, size, leader, index, term, in_use)
     }
 
     /// Answers `member list -w json`.
@@ -289,9 +279,8 @@ impl Etcd {
             return no_quorum();
         }
         let member = |(name, m): (&String, &Member)| {
-            let peer = format!("https://{}:2380", m.address);
-            let mut member =
-                json!({"ID": m.id, "name": name, "peerURLs": [peer], "clientURLs": [m.endpoint()]});
+            let (peer, client) = (format!("https://{}:2380", m.address), m.endpoint());
+            let mut member = json!({"ID": m.id, "name": name, "peerURLs": [peer], "clientURLs": [client]});
             if m.learner {
                 member["isLearner"] = json!(true);
             }
@@ -330,7 +319,8 @@ impl Etcd {
 }
 
 impl Member {
-    fn endpoint(&self) -> String {
+    /// Returns the URL for clients.
+    pub(crate) fn endpoint(&self) -> String {
         format!("https://{}:2379", self.address)
     }
 }

@@ -126,10 +126,9 @@ async fn upgrade(world: &Shared, key: &Key, chart: &str, version: &str, values: 
         None => ("pending-install", "Initial install underway", "Install complete"),
         Some(_) => ("pending-upgrade", "Preparing upgrade", "Upgrade complete"),
     };
-    let message = if last.is_none() {
-        "does not exist. Installing it now."
-    } else {
-        "has been upgraded. Happy Helming!"
+    let message = match last {
+        None => "does not exist. Installing it now.",
+        Some(_) => "has been upgraded. Happy Helming!",
     };
     // `--version 1.19.1` also finds v1.19.1 if the versions of the chart start with a `v`.
     let has_v = last.as_ref().is_some_and(|last| last.version.starts_with('v'));
@@ -186,11 +185,9 @@ fn render((namespace, release): &Key, revision: &Revision) -> [(&'static str, Va
 
 impl Revision {
     fn show(&self, number: usize) -> Value {
-        json!({
-            "revision": number, "updated": self.updated, "status": self.status,
-            "chart": format!("{}-{}", self.chart, self.version), "app_version": self.version,
-            "description": self.description,
-        })
+        let Revision { updated, status, chart, version, description, .. } = self;
+        let chart = format!("{chart}-{version}");
+        object!("helm.revision", number, updated, status, chart, version, description)
     }
 }
 

@@ -6,15 +6,13 @@ use std::sync::LazyLock;
 use serde_json::{Value, json};
 
 use crate::api::{self, ChangeKind, Key};
+use crate::cli::{lines, object, text};
 use crate::clock::micro_stamp;
 use crate::controllers::Controllers;
-use crate::helm;
-use crate::kubelet_sync;
-use crate::managed;
 use crate::node::{Node, Release, image, kubespray};
-use crate::pod;
 use crate::shape::{Components, Distribution, Pool, Provider, Shape, System};
 use crate::world::World;
+use crate::{helm, kubelet_sync, managed, pod};
 
 /// The groups of objects that are the same in all clusters.
 static FIXED: LazyLock<Value> = LazyLock::new(|| {
@@ -28,7 +26,7 @@ const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 pub(crate) fn create(world: &mut World) -> Controllers {
     let mut controllers = Controllers::new(world);
     for name in ["default", "kube-flannel", "kube-node-lease", "kube-public", "kube-system", "shop"] {
-        world.store.create(namespace(name));
+        world.store.create(object!("cluster.namespace", name));
     }
     add_nodes(world);
     add_mirror_pods(world);
@@ -103,14 +101,6 @@ fn replace_words(value: &mut Value, words: &[(&str, &str)]) {
     }
 }
 
-pub(crate) fn namespace(name: &str) -> Value {
-    json!({
-        "apiVersion": "v1", "kind": "Namespace",
-        "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
-        "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"},
-    })
-}
-
 /// Registers the nodes, and creates the leases. Hosts of an external etcd and the control plane of a provider are not registered.
 fn add_nodes(world: &mut World) {
     let is_managed = world.shape.managed.is_some();
@@ -157,10 +147,10 @@ pub(crate) fn join_node(world: &mut World, name: &str) {
 /// Registers a node. `index` is its position in the cluster.
 fn add_node(world: &mut World, name: &str, index: usize) {
     let (shape, host, now) = (&world.shape, &world.nodes[name], world.clock.stamp());
-    let is_rancher = matches!(shape.distribution(), Distribution::K3s | Distribution::Rke2);
+    let is_rancher = shape.distribution().is_rancher();
     let mut node = node_object(host, &shape.os, index);
     let message = "Flannel is running on this node";
-    pod::set_condition(&mut node, "NetworkUnavailable", "False", "FlannelIsUp", message, &now);
+    pod::set_condition(&mut node, ("NetworkUnavailable", "False", "FlannelIsUp", message), &now);
     kubelet_sync::healthy(&mut node, &now);
     if host.control_plane {
         let labels = &mut node["metadata"]["labels"];
@@ -176,7 +166,7 @@ fn add_node(world: &mut World, name: &str, index: usize) {
         if is_rancher && host.etcd {
             node["metadata"]["labels"]["node-role.kubernetes.io/etcd"] = json!("true");
             let message = "Node is a voting member of the etcd cluster";
-            pod::set_condition(&mut node, "EtcdIsVoter", "True", "MemberNotLearner", message, &now);
+            pod::set_condition(&mut node, ("EtcdIsVoter", "True", "MemberNotLearner", message), &now);
         }
     }
     if let Some((pool, index)) = shape.pool_of(name) {
@@ -190,30 +180,9 @@ fn add_node(world: &mut World, name: &str, index: usize) {
 fn node_object(host: &Node, linux: &str, index: usize) -> Value {
     let (system, os) =
         if host.windows { ("windows", "Windows Server 2022 Datacenter") } else { ("linux", linux) };
-    json!({
-        "apiVersion": "v1", "kind": "Node",
-        "metadata": {
-            "name": host.name,
-            "labels": {
-                "beta.kubernetes.io/arch": "amd64", "kubernetes.io/arch": "amd64", "kubernetes.io/hostname": host.name,
-                "beta.kubernetes.io/os": system, "kubernetes.io/os": system,
-            },
-            "annotations": {"node.alpha.kubernetes.io/ttl": "0", "volumes.kubernetes.io/controller-managed-attach-detach": "true"},
-        },
-        "spec": {"podCIDR": format!("10.244.{}.0/24", index % 256)},
-        "status": {
-            "capacity": {"cpu": "4", "memory": "16384000Ki", "ephemeral-storage": "103079200Ki", "pods": "110"},
-            "allocatable": {},
-            "addresses": [{"type": "InternalIP", "address": host.address}, {"type": "Hostname", "address": host.name}],
-            "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
-            "nodeInfo": {
-                "machineID": host.machine_id, "systemUUID": host.machine_id, "bootID": host.boot_id,
-                "kernelVersion": host.kernel(), "osImage": os,
-                "containerRuntimeVersion": "containerd://1.7.27", "kubeletVersion": host.kubelet_running,
-                "kubeProxyVersion": "", "operatingSystem": system, "architecture": "amd64",
-            },
-        },
-    })
+    let Node { name, address, machine_id, boot_id, kubelet_running: kubelet, .. } = host;
+    let (cidr, kernel) = (format!("10.244.{}.0/24", index % 256), host.kernel());
+    object!("cluster.node", name, system, cidr, address, machine_id, boot_id, kernel, os, kubelet)
 }
 
 /// Adds the labels, taints and capacity of its pool to a worker. `index` is its position in the pool.
@@ -252,17 +221,12 @@ fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, 
 /// Creates a lease, unless it exists.
 fn add_lease(world: &mut World, namespace: &str, name: &str, holder: &str, seconds: u64) {
     let now = micro_stamp(world.now());
-    world.store.create(json!({
-        "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-        "metadata": {"name": name, "namespace": namespace},
-        "spec": {"holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": now},
-    }));
+    world.store.create(object!("cluster.lease", name, namespace, holder, seconds, now));
 }
 
 fn add_mirror_pods(world: &mut World) {
-    let hidden = matches!(world.shape.distribution(), Distribution::K3s | Distribution::SelfBuilt);
-    if hidden || world.shape.managed.is_some() {
-        return; // its components are not pods
+    if !world.shape.has_mirror_pods() {
+        return;
     }
     for ((node, component), process) in world.static_pods.clone() {
         let mut mirror = kubelet_sync::mirror_pod(world, &node, &component, &process);
@@ -278,13 +242,8 @@ fn config_maps(world: &World) -> Vec<Value> {
     if world.shape.distribution() != Distribution::Kubeadm {
         return Vec::new();
     }
-    let members = world.etcd.members.values();
-    let endpoints: String =
-        members.map(|member| format!("    - https://{}:2379\n", member.address)).collect();
-    let external = format!(
-        "  external:\n    caFile: /etc/kubernetes/pki/etcd/ca.crt\n    certFile: /etc/kubernetes/pki/apiserver-etcd-client.crt\n    \
-         endpoints:\n{endpoints}    keyFile: /etc/kubernetes/pki/apiserver-etcd-client.key"
-    );
+    let endpoints = lines(world.etcd.members.values().map(|member| format!("    - {}", member.endpoint())));
+    let external = text!("kubeadm.external_etcd", endpoints);
     let etcd =
         if world.shape.has_stacked_etcd() { "  local:\n    dataDir: /var/lib/etcd" } else { &external };
     let mut maps = fixed("kubeadm", &[("$ETCD", etcd), ("$VERSION", &world.shape.version)]);
@@ -298,25 +257,18 @@ fn config_maps(world: &World) -> Vec<Value> {
 /// provider run on no node of the cluster.
 fn apiserver_endpoints(world: &World) -> Value {
     let endpoint = |address: &str| json!({"addresses": [address], "conditions": {"ready": true}});
-    let endpoints = match world.shape.managed {
+    let endpoints: Vec<Value> = match world.shape.managed {
         Some(_) => vec![endpoint("172.16.0.2")],
         None => world.control_plane().map(|name| endpoint(&world.nodes[name].address)).collect(),
     };
-    json!({
-        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-        "metadata": {"name": "kubernetes", "namespace": "default", "labels": {"kubernetes.io/service-name": "kubernetes"}},
-        "endpoints": endpoints, "ports": [{"name": "https", "port": 6443, "protocol": "TCP"}],
-    })
+    object!("cluster.apiserver_endpoints", endpoints)
 }
 
 fn add_api_services(world: &mut World) {
     for group in ["", "apps", "batch", "coordination.k8s.io", "policy", "storage.k8s.io"] {
-        let mut service = json!({
-            "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": format!("v1.{group}")},
-            "spec": {"group": group, "version": "v1", "groupPriorityMinimum": 17000, "versionPriority": 15},
-        });
+        let mut service = object!("cluster.api_service", name = format!("v1.{group}"), group);
         let message = "Local APIServices are always available";
-        pod::set_condition(&mut service, "Available", "True", "Local", message, &world.clock.stamp());
+        pod::set_condition(&mut service, ("Available", "True", "Local", message), &world.clock.stamp());
         world.store.create(service);
     }
 }
@@ -345,7 +297,7 @@ fn workloads(shape: &Shape) -> Vec<Value> {
 
 /// Returns the system components that run as pods.
 pub(crate) fn system_workloads(shape: &Shape) -> Vec<Value> {
-    let coredns = image("coredns", Release::parse(&shape.version).unwrap_or(Release::new(34, 0)));
+    let coredns = image("coredns", Release::parse_or_default(&shape.version));
     let groups: &[&str] = match shape.distribution() {
         Distribution::K3s => &["k3s"],
         Distribution::Rke2 => &["rke2"],
@@ -375,34 +327,17 @@ fn shop(shape: &Shape) -> Vec<Value> {
     ];
     all[3]["spec"]["serviceName"] = json!("db");
     if workers > 1 {
-        let selector = |name: &str| json!({"matchLabels": {"app": name}});
-        all.push(budget("shop", "web", json!({"minAvailable": "75%", "selector": selector("web")})));
-        all.push(budget("shop", "db", json!({"maxUnavailable": 1, "selector": selector("db")})));
+        let budget = |name: &str, limit: &str, count: Value| {
+            let spec = json!({limit: count, "selector": {"matchLabels": {"app": name}}});
+            object!("cluster.budget", namespace = "shop", name, spec)
+        };
+        all.push(budget("web", "minAvailable", json!("75%")));
+        all.push(budget("db", "maxUnavailable", json!(1)));
     }
     all
 }
 
-pub(crate) fn budget(namespace: &str, name: &str, spec: Value) -> Value {
-    json!({
-        "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
-        "metadata": {"name": name, "namespace": namespace}, "spec": spec,
-        "status": {"currentHealthy": 0, "desiredHealthy": 0, "disruptionsAllowed": 0, "expectedPods": 0},
-    })
-}
-
 /// Returns a workload whose pods have one container, and a label with its name.
 pub(crate) fn workload(kind: &str, namespace: &str, name: &str, label: &str, image: &str) -> Value {
-    let labels = json!({label: name});
-    json!({
-        "apiVersion": "apps/v1", "kind": kind,
-        "metadata": {"name": name, "namespace": namespace, "labels": labels},
-        "spec": {
-            "selector": {"matchLabels": labels},
-            "template": {
-                "metadata": {"labels": labels},
-                "spec": {"containers": [{"name": name, "image": image}], "terminationGracePeriodSeconds": 30},
-            },
-        },
-        "status": {},
-    })
+    object!("cluster.workload", kind, name, namespace, labels = json!({label: name}), image)
 }

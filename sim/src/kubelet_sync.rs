@@ -6,20 +6,18 @@
 //!   store (bound pods, deleted pods) -----follow----> Running and Ready, or removed
 //! ```
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::api::ChangeKind;
-use crate::api::remove_stopped_pod;
+use crate::api::{ChangeKind, remove_stopped_pod};
 use crate::cli::object;
 use crate::clock::{micro_stamp, stamp};
+use crate::etcd::Member;
 use crate::faults::{FaultKind, connection, hidden_pod, pod_start};
 use crate::node::{Node, manifest_path};
 use crate::pod;
-use crate::shape::Distribution;
-use crate::world::{Shared, StaticPod, World, lock};
+use crate::world::{Shared, StaticPod, StaticPodKey, StaticPods, World, lock};
 
 /// How often a kubelet renews its lease.
 const LEASE_RENEWAL: u64 = 10;
@@ -44,6 +42,9 @@ const POD_STOP: (Duration, Duration) = (Duration::from_millis(500), Duration::fr
 const STATIC_POD_PROBE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(20));
 /// How long a kubelet takes to update the mirror pod of a changed static pod.
 const MIRROR_UPDATE: (Duration, Duration) = (Duration::from_millis(600), Duration::from_millis(1900));
+
+/// Sets the status of a running pod from the time of its start and the number of its restarts.
+type SetRunning = fn(&mut Value, &str, u32);
 
 /// The last state of a kubelet that the API knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,9 +86,8 @@ pub(crate) fn register(world: &mut World, name: &str) {
 pub(crate) fn set_version(world: &mut World, name: &str, version: &str) {
     let Some(node) = world.nodes.get_mut(name) else { return };
     node.kubelet_running = version.to_string();
-    world
-        .store
-        .update("nodes", "", name, |node| node["status"]["nodeInfo"]["kubeletVersion"] = json!(version));
+    let show = |node: &mut Value| node["status"]["nodeInfo"]["kubeletVersion"] = json!(version);
+    world.store.update("nodes", "", name, show);
 }
 
 /// Returns the last state of a kubelet that the API knows.
@@ -176,35 +176,30 @@ fn detect_kubelet_changes(shared: &Shared, world: &mut World, accesses: &mut u64
             Some(_) => NODE_GRACE_PERIOD,
             None => world.random.between(FIRST_REPORT.0, FIRST_REPORT.1),
         };
-        tokio::spawn(report(shared.clone(), name, heartbeat, wait));
+        let own = shared.clone();
+        write_later(shared, wait, move |world| report(&own, world, name, heartbeat));
     }
 }
 
-/// Writes the status of a node after a delay, unless its kubelet has changed again.
-async fn report(shared: Shared, name: String, heartbeat: Heartbeat, wait: Duration) {
-    tokio::time::sleep(wait).await;
-    api_up(&shared).await;
-    let mut world = lock(&shared);
-    if heartbeat_of(&world, &name) != Some(&heartbeat) {
-        return;
-    }
+/// Writes the status of a node, unless its kubelet has changed again.
+fn report(shared: &Shared, world: &mut World, name: String, heartbeat: Heartbeat) {
+    let is_unchanged = |host: &&Node| host.heartbeat.as_ref() == Some(&heartbeat);
+    let Some(host) = world.nodes.get(&name).filter(is_unchanged) else { return };
     let now = world.clock.stamp();
-    let kernel = world.nodes.get(&name).map(|node| node.kernel()).unwrap_or_default();
-    let runtime = world.nodes.get(&name).map(|node| format!("containerd://{}", node.packages.containerd()));
-    let machine = world.nodes.get(&name).map(|node| node.machine_id.clone());
     let mut gpus = false;
     world.store.update("nodes", "", &name, |node| {
         if heartbeat.silent.is_some() {
             for kind in ["MemoryPressure", "DiskPressure", "PIDPressure", "Ready"] {
                 let message = "Kubelet stopped posting node status.";
-                pod::set_condition(node, kind, "Unknown", "NodeStatusUnknown", message, &now);
+                pod::set_condition(node, (kind, "Unknown", "NodeStatusUnknown", message), &now);
             }
         } else {
-            node["status"]["nodeInfo"]["kubeletVersion"] = json!(heartbeat.version);
-            node["status"]["nodeInfo"]["bootID"] = json!(heartbeat.boot);
-            node["status"]["nodeInfo"]["machineID"] = json!(machine);
-            node["status"]["nodeInfo"]["kernelVersion"] = json!(kernel);
-            node["status"]["nodeInfo"]["containerRuntimeVersion"] = json!(runtime);
+            let info = &mut node["status"]["nodeInfo"];
+            info["kubeletVersion"] = json!(heartbeat.version);
+            info["bootID"] = json!(heartbeat.boot);
+            info["machineID"] = json!(host.machine_id);
+            info["kernelVersion"] = json!(host.kernel());
+            info["containerRuntimeVersion"] = json!(format!("containerd://{}", host.packages.containerd()));
             healthy(node, &now);
             gpus = node["status"]["capacity"].get("nvidia.com/gpu").is_some();
             if gpus {
@@ -215,19 +210,16 @@ async fn report(shared: Shared, name: String, heartbeat: Heartbeat, wait: Durati
     });
     if gpus && !world.nodes.get_mut(&name).is_some_and(|node| node.fault_occurs(FaultKind::GpuDriver)) {
         let wait = world.random.between(GPU_PLUGIN.0, GPU_PLUGIN.1);
-        tokio::spawn(offer_gpus(shared.clone(), name, heartbeat, wait));
+        write_later(shared, wait, move |world| offer_gpus(world, &name, &heartbeat));
     }
 }
 
-/// Makes the GPUs allocatable after a delay, because a device plugin must register again with a restarted kubelet.
-async fn offer_gpus(shared: Shared, name: String, heartbeat: Heartbeat, wait: Duration) {
-    tokio::time::sleep(wait).await;
-    api_up(&shared).await;
-    let mut world = lock(&shared);
-    if heartbeat_of(&world, &name) == Some(&heartbeat) {
-        world.store.update("nodes", "", &name, |node| {
-            node["status"]["allocatable"]["nvidia.com/gpu"] =
-                node["status"]["capacity"]["nvidia.com/gpu"].clone();
+/// Makes the GPUs allocatable, because a device plugin has registered again with a restarted kubelet.
+fn offer_gpus(world: &mut World, name: &str, heartbeat: &Heartbeat) {
+    if heartbeat_of(world, name) == Some(heartbeat) {
+        world.store.update("nodes", "", name, |node| {
+            let status = &mut node["status"];
+            status["allocatable"]["nvidia.com/gpu"] = status["capacity"]["nvidia.com/gpu"].clone();
         });
     }
 }
@@ -235,14 +227,14 @@ async fn offer_gpus(shared: Shared, name: String, heartbeat: Heartbeat, wait: Du
 /// Sets the conditions of a healthy node.
 pub(crate) fn healthy(node: &mut Value, now: &str) {
     let conditions = [
-        ("MemoryPressure", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
-        ("DiskPressure", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
-        ("PIDPressure", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
+        ("MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
+        ("DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
+        ("PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
+        ("Ready", "True", "KubeletReady", "kubelet is posting ready status"),
     ];
-    for (kind, reason, message) in conditions {
-        pod::set_condition(node, kind, "False", reason, message, now);
+    for condition in conditions {
+        pod::set_condition(node, condition, now);
     }
-    pod::set_condition(node, "Ready", "True", "KubeletReady", "kubelet is posting ready status", now);
 }
 
 pub(crate) fn taint(node: &mut Value, key: &str, wanted: bool) {
@@ -260,14 +252,8 @@ pub(crate) fn taint(node: &mut Value, key: &str, wanted: bool) {
 }
 
 /// Detects static pods that stopped, started or were replaced.
-fn detect_static_pod_changes(
-    shared: &Shared,
-    world: &mut World,
-    seen: &mut BTreeMap<(String, String), StaticPod>,
-) {
-    // k3s runs its components inside one process, so the API shows no pods for them.
-    let hidden = matches!(world.shape.distribution(), Distribution::K3s | Distribution::SelfBuilt);
-    if world.static_pods == *seen || hidden || world.shape.managed.is_some() {
+fn detect_static_pod_changes(shared: &Shared, world: &mut World, seen: &mut StaticPods) {
+    if world.static_pods == *seen || !world.shape.has_mirror_pods() {
         return;
     }
     for (key, now) in world.static_pods.clone() {
@@ -289,7 +275,7 @@ fn detect_static_pod_changes(
 /// changed again.
 pub(crate) async fn follow_static_pod(
     shared: Shared,
-    key: (String, String),
+    key: StaticPodKey,
     process: StaticPod,
     wait: Duration,
     probe: Duration,
@@ -303,12 +289,7 @@ pub(crate) async fn follow_static_pod(
 }
 
 /// Writes the mirror pod of a static pod. If the process runs, `up` sets the status.
-async fn update_mirror_pod(
-    shared: &Shared,
-    key: &(String, String),
-    process: &StaticPod,
-    up: fn(&mut Value, &str, u32),
-) {
+async fn update_mirror_pod(shared: &Shared, key: &StaticPodKey, process: &StaticPod, up: SetRunning) {
     kubelet_and_api_up(shared, &key.0).await;
     let mut world = lock(shared);
     if world.static_pods.get(key) != Some(process) {
@@ -336,10 +317,9 @@ pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &S
     let uid = world.store.get("nodes", "", node).map(|n| n["metadata"]["uid"].clone());
     let mut command = vec![component.to_string()];
     if component == "kube-apiserver" {
-        let url = |member: &crate::etcd::Member| format!("https://{}:2379", member.address);
         let servers = match world.shape.has_stacked_etcd() {
             true => "https://127.0.0.1:2379".to_string(),
-            false => world.etcd.members.values().map(url).collect::<Vec<_>>().join(","),
+            false => world.etcd.members.values().map(Member::endpoint).collect::<Vec<_>>().join(","),
         };
         let address = world.nodes.get(node).map_or("", |node| node.address.as_str());
         command.extend([format!("--advertise-address={address}"), format!("--etcd-servers={servers}")]);
@@ -437,7 +417,7 @@ pub(crate) async fn watch_pods(shared: Shared) {
     }
 }
 
-pub(crate) fn is_mirror(object: &Value) -> bool {
+fn is_mirror(object: &Value) -> bool {
     !object["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_null()
 }
 
@@ -486,6 +466,16 @@ async fn stop_pod(shared: Shared, id: pod::Id, wait: Duration) {
     if let Some(last) = remove_stopped_pod(&mut world, &id) {
         pod_start::detach_later(&shared, &world, &last);
     }
+}
+
+/// Changes the world after a delay, as soon as the API responds.
+pub(crate) fn write_later(shared: &Shared, wait: Duration, change: impl FnOnce(&mut World) + Send + 'static) {
+    let shared = shared.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep(wait).await;
+        api_up(&shared).await;
+        change(&mut lock(&shared));
+    });
 }
 
 /// Waits until the API responds.

@@ -12,12 +12,10 @@ use serde_json::Value;
 
 use crate::api::{Change, ChangeKind};
 use crate::cluster::Cluster;
-use crate::emulation;
 use crate::etcd::Data;
 use crate::node::{Node, Release};
-use crate::pod;
-use crate::shape::Distribution;
-use crate::world::{StaticPod, World, lock};
+use crate::world::{StaticPods, World, lock};
+use crate::{emulation, pod};
 
 /// How many minor versions a kubelet or kube-proxy can be older than an API server.
 /// <https://kubernetes.io/releases/version-skew-policy/>
@@ -63,7 +61,7 @@ struct Findings {
     /// The last known state of each host, by its index in the cluster.
     hosts: FxHashMap<usize, LastState>,
     /// The last known static pods.
-    static_pods: BTreeMap<(String, String), StaticPod>,
+    static_pods: StaticPods,
     /// The minor versions of the running API servers, by node.
     servers: BTreeMap<String, u16>,
     /// The minor versions of the kube-proxy pods, by node. A node has at most one.
@@ -200,8 +198,8 @@ impl Findings {
     fn proxy_changed(&mut self, pod: &Value, exists: bool) {
         let image = pod::field(&pod::field_in(pod, "spec", "containers")[0], "image").as_str();
         let Some(image) = image.filter(|image| image.contains("/kube-proxy:")) else { return };
-        match image.rsplit(':').next().and_then(minor).filter(|_| exists) {
-            Some(version) => self.proxies.insert(pod::node(pod).to_string(), version),
+        match Release::of_image(image).filter(|_| exists) {
+            Some(release) => self.proxies.insert(pod::node(pod).to_string(), release.minor),
             None => self.proxies.remove(pod::node(pod)),
         };
     }
@@ -253,7 +251,7 @@ impl Findings {
             true => self.servers.get(&node.name).copied().into_iter().collect(),
             false => all.clone(),
         };
-        let kubelet = minor(&node.kubelet_running).filter(|_| node.kubelet_active);
+        let kubelet = Release::minor_of(&node.kubelet_running).filter(|_| node.kubelet_active);
         self.compare(node, "kubelet", kubelet, &own, KUBELET_SKEW);
         if node.control_plane {
             for component in ["kube-controller-manager", "kube-scheduler"] {
@@ -262,7 +260,7 @@ impl Findings {
         }
         // kube-proxy is a systemd unit or a pod.
         let proxy = match node.self_built {
-            true => minor(&node.proxy_running),
+            true => Release::minor_of(&node.proxy_running),
             false => self.proxies.get(&node.name).copied(),
         };
         self.compare(node, "kube-proxy", proxy, &all, KUBELET_SKEW);
@@ -294,7 +292,7 @@ impl Findings {
         };
         self.hosts.insert(index, state);
         let Some(last) = last.filter(|_| !node.is_plain_host()) else { return };
-        let has_new_kubelet = minor(&last.kubelet) != minor(&node.kubelet_running);
+        let has_new_kubelet = Release::minor_of(&last.kubelet) != Release::minor_of(&node.kubelet_running);
         let has_rebooted = last.boots != node.boots;
         if has_rebooted && !was_told_to_reboot(node, self.now) {
             self.lost.insert(node.name.clone());
@@ -325,7 +323,7 @@ impl Findings {
             self.breaks("one-minor-at-a-time", &node.name, reason);
         }
         // kup does not save the external etcd of k3s and RKE2. That of a provider has no members here.
-        let is_rancher = matches!(world.shape.distribution(), Distribution::K3s | Distribution::Rke2);
+        let is_rancher = world.shape.distribution().is_rancher();
         let is_foreign = world.managed.is_some() || (is_rancher && world.shape.external_etcd().is_some());
         if world.snapshots.is_empty() && !world.has_own_snapshot && !is_foreign {
             let reason = format!("{} got an API server v1.{new}, and etcd was not saved before", node.name);
@@ -339,7 +337,7 @@ impl Findings {
             return;
         }
         let is_deleted = !world.store.has("nodes", "", &node.name);
-        let is_out = !node.up || !node.kubelet_active || is_deleted || is_cordoned(world, &node.name);
+        let is_out = !node.up || !node.kubelet_active || is_deleted || world.is_cordoned(&node.name);
         if !is_out {
             self.out.remove(&node.name);
         } else if self.out.insert(node.name.clone()) {
@@ -422,25 +420,16 @@ fn was_told_to_reboot(node: &Node, now: Duration) -> bool {
         || recent.any(|command| command.line == "systemctl reboot")
 }
 
-/// Returns the minor version in `v1.33.4`, `v1.33.4+k3s1` or `v1.33.4-eks-3025e55`.
-fn minor(version: &str) -> Option<u16> {
-    Release::parse(version).map(|release| release.minor)
-}
-
 /// Returns the minor version that a running control plane component on a node behaves like.
 fn running(world: &World, node: &str, component: &str) -> Option<u16> {
     let pod = world.static_pod(node, component).filter(|_| world.component_up(node, component))?;
     emulation::behaves_like(pod)
 }
 
-fn is_cordoned(world: &World, node: &str) -> bool {
-    world.store.get("nodes", "", node).is_some_and(|node| node["spec"]["unschedulable"] == true)
-}
-
 /// Returns whether a node is cordoned and has only pods that a drain leaves there. A node that is not in the API has
 /// no pods.
 fn is_drained(world: &World, node: &str) -> bool {
-    !world.store.has("nodes", "", node) || (is_cordoned(world, node) && world.pods_to_evict(node).is_empty())
+    !world.store.has("nodes", "", node) || (world.is_cordoned(node) && world.pods_to_evict(node).is_empty())
 }
 
 #[cfg(test)]

@@ -95,27 +95,16 @@ pub(crate) fn condition(object: &Value, name: &str) -> bool {
     conditions.any(|c| field(c, "type") == name && field(c, "status") == "True")
 }
 
+/// The type, the status, the reason and the message of a condition. The last two can be empty.
+pub(crate) type Condition<'a> = (&'a str, &'a str, &'a str, &'a str);
+
 /// Sets a condition of an object. `lastTransitionTime` changes only if the status changes.
-pub(crate) fn set_condition(
-    object: &mut Value,
-    name: &str,
-    status: &str,
-    reason: &str,
-    message: &str,
-    now: &str,
-) {
-    set_condition_in(&mut object["status"], name, status, reason, message, now);
+pub(crate) fn set_condition(object: &mut Value, condition: Condition, now: &str) {
+    set_condition_in(&mut object["status"], condition, now);
 }
 
 /// Sets a condition in the `status` of an object, in the same way.
-pub(crate) fn set_condition_in(
-    of: &mut Value,
-    name: &str,
-    status: &str,
-    reason: &str,
-    message: &str,
-    now: &str,
-) {
+pub(crate) fn set_condition_in(of: &mut Value, (name, status, reason, message): Condition, now: &str) {
     let names = ["type", "status", "lastTransitionTime", "reason", "message"];
     let texts = names.into_iter().zip([name, status, now, reason, message]);
     let texts = texts.filter(|(_, text)| !text.is_empty());
@@ -263,7 +252,7 @@ fn set_ready_briefly(pod: &mut Value, now: &str) {
     let mut status =
         object([("phase", "Running".into()), ("startTime", now.into()), ("conditions", conditions)]);
     for name in ["PodScheduled", "Ready"] {
-        set_condition_in(&mut status, name, "True", "", "", now);
+        set_condition_in(&mut status, (name, "True", "", ""), now);
     }
     pod["status"] = status;
 }
@@ -290,7 +279,7 @@ pub(crate) fn set_ready(pod: &mut Value, now: &str, restarts: u32) {
     status["startTime"] = json!(now);
     status["containerStatuses"] = Value::Array(statuses);
     for name in ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"] {
-        set_condition_in(status, name, "True", "", "", now);
+        set_condition_in(status, (name, "True", "", ""), now);
     }
 }
 
@@ -306,7 +295,7 @@ fn set_not_ready(pod: &mut Value, now: &str) {
         status["started"] = json!(false);
     }
     for name in ["Ready", "ContainersReady"] {
-        set_condition(pod, name, "False", "ContainersNotReady", "", now);
+        set_condition(pod, (name, "False", "ContainersNotReady", ""), now);
     }
 }
 
@@ -358,7 +347,7 @@ mod tests {
     fn a_condition_keeps_its_time_until_its_status_changes() {
         let mut pod = json!({});
         let mut set = |status: &str, reason: &str, now: &str| {
-            set_condition(&mut pod, "Ready", status, reason, "", now);
+            set_condition(&mut pod, ("Ready", status, reason, ""), now);
             pod["status"]["conditions"].clone()
         };
         let first = json!([{"type": "Ready", "status": "True", "lastTransitionTime": "1"}]);
@@ -370,7 +359,7 @@ mod tests {
         let last = json!([{"type": "Ready", "status": "False", "lastTransitionTime": "5"}]);
         assert_eq!(set("False", "", "5"), last);
         pod["status"]["conditions"][0]["lastProbeTime"] = json!("6");
-        set_condition(&mut pod, "Ready", "False", "", "", "7");
+        set_condition(&mut pod, ("Ready", "False", "", ""), "7");
         assert_eq!(pod["status"]["conditions"], last, "a client has added a field");
     }
 }

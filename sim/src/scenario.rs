@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::cli::{failure, success};
 use crate::cluster::add_worker;
 use crate::initial_objects::join_node;
-use crate::kubelet_sync;
+use crate::kubelet_sync::write_later;
 use crate::node::power_off;
 use crate::shape::{Pool, Shape, ShapeError, invalid, is_node_name, is_pool_name, minor};
 use crate::world::{Shared, World, lock};
@@ -94,26 +94,19 @@ pub(crate) fn check(shape: &mut Shape) -> Result<(), ShapeError> {
     }
     for join in &shape.joins {
         let name = &join.node;
-        let refused = |why: &str| invalid(format!("`{}` cannot join: {why}", name.escape_debug()));
-        if !is_node_name(name) {
-            return refused("write lowercase letters, digits, `-` and `.`");
-        }
-        if join.pool.is_none() && !is_pool_name(join.pool()) {
-            return refused("name its `pool`");
-        }
-        if join.pool() == "cp" {
-            return refused("a control plane node joins with `kubeadm join`");
-        }
-        if join.version.as_ref().is_some_and(|version| minor(version).is_none()) {
-            return refused("its version must look like `v1.33.4`");
-        }
+        let require = |is_true: bool, why: &str| {
+            if is_true { Ok(()) } else { invalid(format!("`{}` cannot join: {why}", name.escape_debug())) }
+        };
+        require(is_node_name(name), "write lowercase letters, digits, `-` and `.`")?;
+        require(join.pool.is_some() || is_pool_name(join.pool()), "name its `pool`")?;
+        require(join.pool() != "cp", "a control plane node joins with `kubeadm join`")?;
+        let is_version = join.version.as_ref().is_none_or(|version| minor(version).is_some());
+        require(is_version, "its version must look like `v1.33.4`")?;
         let has_left = shape.leaves.iter().any(|leave| leave.node == *name && leave.after < join.after);
-        if shape.has_node(name) && !has_left {
-            return refused("a node with this name exists, and does not leave before");
-        }
-        if shape.first_pool_of(name).is_some_and(|(pool, _)| pool.name != join.pool()) {
-            return refused("a node that returns stays in its pool");
-        }
+        let is_free = has_left || !shape.has_node(name);
+        require(is_free, "a node with this name exists, and does not leave before")?;
+        let keeps_pool = shape.first_pool_of(name).is_none_or(|(pool, _)| pool.name == join.pool());
+        require(keeps_pool, "a node that returns stays in its pool")?;
     }
     for join in shape.joins.clone() {
         if shape.pools.iter().all(|pool| pool.name != join.pool()) {
@@ -143,7 +136,7 @@ pub(crate) fn start(shared: &Shared) {
     let joins = lock(shared).shape.joins.clone();
     let leaves = lock(shared).shape.leaves.clone();
     for Join { node, version, after, .. } in joins {
-        at(shared, after, move |world| {
+        write_later(shared, after, move |world| {
             let boots = world.nodes.get(&node).map_or(0, |old| old.boots);
             add_worker(world, &node, version.as_deref());
             // A process of an earlier host with this name has ended.
@@ -154,21 +147,11 @@ pub(crate) fn start(shared: &Shared) {
         });
     }
     for Leave { node, after } in leaves {
-        at(shared, after, move |world| {
+        write_later(shared, after, move |world| {
             power_off(world, &node);
             world.store.remove("nodes", "", &node);
         });
     }
-}
-
-/// Changes the world at a time, as soon as the API responds.
-fn at(shared: &Shared, time: Duration, change: impl FnOnce(&mut World) + Send + 'static) {
-    let shared = shared.clone();
-    tokio::spawn(async move {
-        tokio::time::sleep(time).await;
-        kubelet_sync::api_up(&shared).await;
-        change(&mut lock(&shared));
-    });
 }
 
 #[cfg(test)]

@@ -344,6 +344,11 @@ impl Distribution {
             Some(_) | None => Distribution::Kubeadm,
         }
     }
+
+    /// Returns whether this is k3s or RKE2.
+    pub(crate) fn is_rancher(self) -> bool {
+        matches!(self, Distribution::K3s | Distribution::Rke2)
+    }
 }
 
 /// The reason why a shape is invalid.
@@ -403,6 +408,11 @@ impl Shape {
             Components::Systemd | Components::HardWay => Distribution::SelfBuilt,
             Components::Kubeadm | Components::Kubespray => Distribution::of(&self.version),
         }
+    }
+
+    /// Returns whether the API shows the components of the control plane as pods. k3s runs them inside one process.
+    pub(crate) fn has_mirror_pods(&self) -> bool {
+        self.managed.is_none() && matches!(self.distribution(), Distribution::Kubeadm | Distribution::Rke2)
     }
 
     /// Returns the names of the control plane nodes.
@@ -597,7 +607,7 @@ fn check_names<'n>(what: &str, lists: impl Iterator<Item = (usize, &'n [String])
     Ok(())
 }
 
-fn require(is_true: bool, why: &str) -> Result<(), ShapeError> {
+pub(crate) fn require(is_true: bool, why: &str) -> Result<(), ShapeError> {
     if is_true { Ok(()) } else { invalid(why) }
 }
 

@@ -7,11 +7,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::cli::object;
 use crate::faults::operator_budget::MANAGED;
-use crate::initial_objects::{budget, namespace, system_workloads, workload};
+use crate::initial_objects::{system_workloads, workload};
 use crate::pod;
 use crate::quantity::thousandths;
-use crate::shape::{Provider, Shape, ShapeError, System, invalid};
+use crate::shape::{Provider, Shape, ShapeError, System, invalid, require};
 
 /// Pods that are alike.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,7 +138,7 @@ impl Budget {
         // The merge leaves out the limit that the budget does not have.
         let limits = json!({"minAvailable": self.min_available, "maxUnavailable": self.max_unavailable});
         json_patch::merge(&mut spec, &limits);
-        let mut object = budget(&self.namespace, &self.name, spec);
+        let mut object = object!("cluster.budget", namespace = self.namespace, name = self.name, spec);
         if let Some(domain) = &self.operator {
             object["metadata"]["labels"][format!("{domain}{MANAGED}")] = json!("true");
         }
@@ -224,7 +225,7 @@ impl Shape {
 /// Returns the objects of some workloads and of the budgets of a shape, with their namespaces.
 pub(crate) fn objects(shape: &Shape, workloads: &[Workload]) -> Vec<Value> {
     let namespaces: BTreeSet<&str> = workloads.iter().map(|workload| workload.namespace.as_str()).collect();
-    let objects = namespaces.into_iter().map(namespace);
+    let objects = namespaces.into_iter().map(|name| object!("cluster.namespace", name));
     let objects = objects.chain(workloads.iter().map(|workload| workload.object(shape)));
     objects.chain(shape.budgets.iter().map(Budget::object)).collect()
 }
@@ -233,12 +234,9 @@ pub(crate) fn objects(shape: &Shape, workloads: &[Workload]) -> Vec<Value> {
 pub(crate) fn check(shape: &Shape) -> Result<(), ShapeError> {
     check_quantities(shape.pools.iter().flat_map(|pool| pool.cpu.iter().chain(&pool.memory)))?;
     let mut known = BTreeSet::new();
-    for Workload { name, namespace, kind, replicas, cpu, memory, pools, .. } in
-        shape.workloads.iter().flatten()
-    {
-        if name.is_empty() {
-            return invalid("a `[[workload]]` needs a `name`");
-        }
+    for workload in shape.workloads.iter().flatten() {
+        let Workload { name, namespace, kind, replicas, cpu, memory, pools, .. } = workload;
+        require(!name.is_empty(), "a `[[workload]]` needs a `name`")?;
         if !known.insert((namespace.as_str(), name.as_str())) {
             return invalid(format!("two workloads are named `{namespace}/{name}`"));
         }

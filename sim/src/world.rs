@@ -30,7 +30,7 @@ pub struct World {
     /// The nodes by name, control planes first.
     pub nodes: Nodes,
     /// The static pods by node and component (`etcd`, `kube-apiserver`, ...).
-    pub static_pods: BTreeMap<(String, String), StaticPod>,
+    pub static_pods: StaticPods,
     /// The files of the computer that runs kup. They exist only in memory.
     pub local_files: Files,
     /// The provider's state of a managed cluster.
@@ -70,6 +70,11 @@ pub struct World {
     /// in a random order, so the same seed would not give the same run.
     pub(crate) node_waiters: Arc<Notify>,
 }
+
+/// The node and the component of a static pod.
+pub type StaticPodKey = (String, String);
+/// The static pods of all nodes.
+pub type StaticPods = BTreeMap<StaticPodKey, StaticPod>;
 
 /// A static pod as the container runtime reports it. Its mirror pod in the API is updated later.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,6 +123,16 @@ impl World {
                 false => spec.remove("unschedulable"),
             };
         });
+    }
+
+    /// Returns whether the API has a node, and it is cordoned.
+    pub(crate) fn is_cordoned(&self, node: &str) -> bool {
+        self.store.get("nodes", "", node).is_some_and(|node| node["spec"]["unschedulable"] == true)
+    }
+
+    /// Returns a text in a ConfigMap of kube-system.
+    pub(crate) fn config_text(&self, map: &str, key: &str) -> Option<&str> {
+        self.store.get("configmaps", "kube-system", map)?["data"][key].as_str()
     }
 
     /// Drains a node at once, as if a command of the user had waited for its pods.

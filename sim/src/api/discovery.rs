@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::Server;
 use super::error::ApiError;
 use super::kind::{KINDS, Kind, custom, not_served};
+use crate::cli::object;
 use crate::world::lock;
 
 /// Answers a request with these parts of a path. Returns `None` if it is not a path of the discovery.
@@ -59,11 +60,8 @@ fn document(server: &Server, path: &[&str]) -> Result<Value, ApiError> {
     };
     let mut paths = Value::Null;
     for kind in kinds(server).filter(|kind| kind.group == group && kind.version == version) {
-        paths[format!("/{}/{}/{{name}}", path.join("/"), kind.plural())]["patch"] = json!({
-            "parameters": [{"name": "fieldValidation", "in": "query", "schema": {"type": "string"}}],
-            "responses": {},
-            "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": kind.name},
-        });
+        let path = format!("/{}/{}/{{name}}", path.join("/"), kind.plural());
+        paths[path]["patch"] = object!("api.patch_operation", group, version, kind = kind.name);
     }
     if paths.is_null() {
         return Err(ApiError::no_such_path());
@@ -75,20 +73,12 @@ fn resources(server: &Server, group: &str, version: &str) -> Result<Value, ApiEr
     let kinds: Vec<_> = kinds(server).filter(|kind| kind.group == group && kind.version == version).collect();
     let first = kinds.first().ok_or_else(|| not_served(&format!("/apis/{group}"), server.minor()))?;
     let resource = |kind: &Arc<Kind>| {
-        json!({
-            "name": kind.plural(), "singularName": kind.name.to_lowercase(), "namespaced": kind.namespaced,
-            "kind": kind.name, "verbs": ["create", "delete", "get", "list", "patch", "update", "watch"],
-        })
+        let (name, singular) = (kind.plural(), kind.name.to_lowercase());
+        object!("api.resource", name, singular, namespaced = kind.namespaced, kind = kind.name)
     };
     let mut resources: Vec<Value> = kinds.iter().map(resource).collect();
     if group.is_empty() {
-        resources.push(json!({
-            "name": "pods/eviction", "singularName": "", "namespaced": true, "group": "policy", "version": "v1",
-            "kind": "Eviction", "verbs": ["create"],
-        }));
+        resources.push(object!("api.eviction_resource"));
     }
-    let version = first.api_version();
-    Ok(
-        json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": resources}),
-    )
+    Ok(object!("api.resource_list", version = first.api_version(), resources))
 }

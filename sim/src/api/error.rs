@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::kind::Kind;
+use crate::cli::text;
 
 /// A failed request. It is sent as a `Status` object.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,19 +66,12 @@ impl ApiError {
 
     /// Returns the error for an update that is based on an old version.
     pub(super) fn modified(kind: &Kind, name: &str) -> ApiError {
-        let why =
-            "the object has been modified; please apply your changes to the latest version and try again";
-        ApiError::conflict(kind, name, why)
+        ApiError::conflict(kind, name, &text!("api.modified"))
     }
 
     /// Returns the error for an object whose UID differs from the precondition.
     pub(super) fn other_uid(kind: &Kind, name: &str, wanted: &str, found: &str) -> ApiError {
-        let message = format!(
-            "Operation cannot be fulfilled on {} \"{name}\": the UID in the precondition ({wanted}) does not match \
-             the UID in record ({found}). The object might have been deleted and then recreated",
-            kind.name
-        );
-        about(409, "Conflict", kind, name, message)
+        about(409, "Conflict", kind, name, text!("api.other_uid", kind = kind.name, name, found, wanted))
     }
 
     /// Returns the error for a request that cannot be parsed.
@@ -97,10 +91,8 @@ impl ApiError {
 
     /// Returns this error as a `Status` object.
     pub(super) fn body(&self) -> Value {
-        let mut status = json!({
-            "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
-            "message": self.message,
-        });
+        let mut status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"});
+        status["message"] = json!(self.message);
         if !self.reason.is_empty() {
             status["reason"] = json!(self.reason);
         }

@@ -11,6 +11,7 @@ use super::kind::{Kind, Target};
 use super::selector::selects;
 use super::verbs::{asks_for_dry_run, find, has_finalizers, mark_deleted, preconditions};
 use super::{Answer, respond};
+use crate::cli::text;
 use crate::faults::{FaultKind, operator_budget};
 use crate::pod;
 use crate::world::World;
@@ -26,9 +27,7 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
     let object = find(world, target)?;
     let named = eviction.metadata.name.unwrap_or_default();
     if !named.is_empty() && named != target.name {
-        return Err(ApiError::bad_request(
-            "name in URL does not match name in Eviction object: metadata.name should match the name of the pod",
-        ));
+        return Err(ApiError::bad_request(text!("api.other_eviction_name")));
     }
     let options = eviction.delete_options.unwrap_or_default();
     let dry = dry || asks_for_dry_run(&options);
@@ -53,7 +52,7 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
         mark_deleted(world, "pods", object, options.grace_period_seconds, |p| {
             if shows_reason {
                 let message = "Eviction API: evicting";
-                pod::set_condition(p, "DisruptionTarget", "True", "EvictionByEvictionAPI", message, &now);
+                pod::set_condition(p, ("DisruptionTarget", "True", "EvictionByEvictionAPI", message), &now);
             }
         });
     }
@@ -66,9 +65,7 @@ fn check_admission(world: &mut World, object: &Value) -> Result<(), ApiError> {
     let denies = node.is_some_and(|node| {
         pod::name(object) == format!("kafka-{}-0", node.name) && node.fault_occurs(FaultKind::DeniedEviction)
     });
-    let message = "admission webhook \"strimzi-drain-cleaner.strimzi.io\" denied the request: The pod will be rolled by the \
-                   Strimzi Cluster Operator";
-    if denies { Err(ApiError::new(500, "", message)) } else { Ok(()) }
+    if denies { Err(ApiError::new(500, "", text!("api.eviction_denied"))) } else { Ok(()) }
 }
 
 /// Returns the PodDisruptionBudget of a pod. More than one is an error.
@@ -78,9 +75,8 @@ fn budget_of(world: &World, object: &Value) -> Result<Option<Arc<Value>>, ApiErr
     let mut budgets = budgets.filter(|budget| selects(pod::field_in(budget, "spec", "selector"), labels));
     let first = budgets.next().cloned();
     if budgets.next().is_some() {
-        let message = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
         // The real server sends neither a reason nor details here.
-        return Err(ApiError::new(500, "", message));
+        return Err(ApiError::new(500, "", text!("api.several_budgets")));
     }
     Ok(first)
 }
@@ -122,13 +118,13 @@ fn too_many(budget: &str, why: &str) -> ApiError {
 }
 
 fn record_disruption(world: &mut World, budget: &Value, name: &str) {
-    let (now, namespace, budget) = (world.clock.stamp(), pod::namespace(budget), pod::name(budget));
-    world.store.update_status("poddisruptionbudgets", namespace, budget, |_, status| {
+    let now = world.clock.stamp();
+    world.store.update_status("poddisruptionbudgets", budget, |status| {
         let allowed = status["disruptionsAllowed"].as_i64().unwrap_or(0);
         status["disruptionsAllowed"] = json!(allowed - 1);
         status["disruptedPods"][name] = json!(now);
         if allowed == 1 {
-            pod::set_condition_in(status, "DisruptionAllowed", "False", "InsufficientPods", "", &now);
+            pod::set_condition_in(status, ("DisruptionAllowed", "False", "InsufficientPods", ""), &now);
         }
     });
 }

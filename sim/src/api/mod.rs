@@ -34,7 +34,7 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tower::{BoxError, service_fn};
 
 pub use changes::{Before, Change, ChangeKind};
@@ -45,6 +45,7 @@ pub use store::{Key, Snapshot, Store};
 pub use version::Tree;
 
 use self::error::ApiError;
+use crate::cli::{object, text};
 use crate::clock::{Clock, epoch};
 use crate::emulation;
 use crate::faults::FaultKind;
@@ -128,11 +129,7 @@ fn certificate_error(world: &World, node: &str) -> Option<io::Error> {
         return None;
     }
     let (now, end) = (epoch(now), epoch(end));
-    let text = format!(
-        "invalid peer certificate: certificate expired: verification time {now} (UNIX), but certificate is not valid \
-         after {end} ({} seconds ago)",
-        now - end
-    );
+    let text = text!("api.expired_certificate", now, end, seconds = now - end);
     Some(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
@@ -179,12 +176,8 @@ fn version(server: &Server) -> Value {
     let minor = crate::shape::minor(&version).and_then(|minor| u16::try_from(minor).ok()).unwrap_or_default();
     let emulated = image.and_then(|pod| pod.emulates).unwrap_or(minor);
     let compatible = emulation::min_compatibility(minor, emulated);
-    json!({
-        "major": "1", "minor": minor.to_string(), "gitVersion": version, "gitCommit": "0000000000000000000000000000000000000000",
-        "gitTreeState": "clean", "buildDate": "2025-08-13T14:15:20Z", "goVersion": "go1.24.5", "compiler": "gc",
-        "platform": "linux/amd64", "emulationMajor": "1", "emulationMinor": emulated.to_string(),
-        "minCompatibilityMajor": "1", "minCompatibilityMinor": compatible.to_string(),
-    })
+    let [minor, emulated, compatible] = [minor, emulated, compatible].map(|number| number.to_string());
+    object!("api.version", minor, version, emulated, compatible)
 }
 
 /// The checks are listed for `?verbose`, and whenever one fails.
@@ -197,10 +190,7 @@ fn health(server: &Server, path: &str, query: &str) -> Response {
     let (code, end) =
         if etcd { (StatusCode::OK, "passed") } else { (StatusCode::INTERNAL_SERVER_ERROR, "failed") };
     let (sign, result) = if etcd { ('+', "ok") } else { ('-', "failed: reason withheld") };
-    let checks = format!("[{sign}]etcd {result}\n[{sign}]etcd-readiness {result}");
-    let text =
-        format!("[+]ping ok\n[+]log ok\n{checks}\n[+]informer-sync ok\n[+]shutdown ok\n{path} check {end}\n");
-    (code, text).into_response()
+    (code, text!("api.health", sign, result, path, end)).into_response()
 }
 
 /// Waits for the etcd member on the node of an apiserver if fault F20 is set. Returns whether the request times out.
@@ -222,9 +212,7 @@ async fn hangs(server: &Server) -> bool {
 
 async fn objects(server: &Server, request: Request<kube::client::Body>) -> Answer {
     if hangs(server).await {
-        let message =
-            "Timeout: request did not complete within requested timeout - context deadline exceeded";
-        return Err(ApiError::new(504, "Timeout", message));
+        return Err(ApiError::new(504, "Timeout", text!("api.timeout")));
     }
     if !lock(&server.world).etcd.quorum() {
         tokio::time::sleep(ETCD_TIMEOUT).await;

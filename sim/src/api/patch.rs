@@ -4,6 +4,7 @@ use runtime::merge_patch::strategic;
 use serde_json::{Value, from_slice};
 
 use super::error::ApiError;
+use crate::cli::text;
 
 /// Applies a patch in the format that the content type names.
 pub(super) fn apply(object: &mut Value, content_type: &str, body: &[u8]) -> Result<(), ApiError> {
@@ -18,11 +19,8 @@ pub(super) fn apply(object: &mut Value, content_type: &str, body: &[u8]) -> Resu
         "application/strategic-merge-patch+json" => {
             strategic(object, &from_slice(body).map_err(undecodable)?)
         }
-        other => {
-            let message = format!(
-                "the body of the request was in an unknown format - accepted media types include: \
-                 application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json; got {other}"
-            );
+        format => {
+            let message = text!("api.unknown_patch_format", format);
             return Err(ApiError::new(415, "UnsupportedMediaType", message));
         }
     }

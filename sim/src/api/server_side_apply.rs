@@ -370,15 +370,10 @@ fn remove(object: &mut Value, path: &[String]) {
 
 /// Returns the managers of an object and their fields. An object without `managedFields` has one manager for all fields.
 fn managers(object: &Value, schema: Schema) -> Vec<Manager> {
-    let metadata = &object["metadata"];
-    match metadata["managedFields"].as_array() {
+    let created = pod::text(&object["metadata"], "creationTimestamp");
+    match object["metadata"]["managedFields"].as_array() {
         Some(entries) => entries.iter().map(Manager::parse).collect(),
-        None => vec![Manager::of_all(
-            BEFORE_FIRST_APPLY,
-            object,
-            schema,
-            pod::text(metadata, "creationTimestamp"),
-        )],
+        None => vec![Manager::of_all(BEFORE_FIRST_APPLY, object, schema, created)],
     }
 }
 
@@ -397,10 +392,8 @@ fn write(object: &mut Value, managers: &[Manager]) {
 /// Returns an object without its managers. It has no type either, because some pods are stored without it.
 fn content(object: &Value) -> Value {
     let mut object = object.clone();
-    json_patch::merge(
-        &mut object,
-        &json!({"kind": null, "apiVersion": null, "metadata": {"managedFields": null}}),
-    );
+    let removals = json!({"kind": null, "apiVersion": null, "metadata": {"managedFields": null}});
+    json_patch::merge(&mut object, &removals);
     object
 }
 

@@ -227,18 +227,12 @@ impl Store {
         self.replace(resource, &namespace, &name, |before| changed(resource, before, object))
     }
 
-    /// Changes the status of an object. `change` gets the object and its status. Most controllers write a status that is already
-    /// there, and then this needs no copy of the whole object.
-    pub(crate) fn update_status(
-        &mut self,
-        resource: &str,
-        namespace: &str,
-        name: &str,
-        change: impl FnOnce(&Value, &mut Value),
-    ) {
-        self.replace(resource, namespace, name, |before| {
+    /// Changes the status of the stored object with the same name. Most controllers write a status that is already there, and then
+    /// this needs no copy of the whole object.
+    pub(crate) fn update_status(&mut self, resource: &str, object: &Value, change: impl FnOnce(&mut Value)) {
+        self.replace(resource, pod::namespace(object), pod::name(object), |before| {
             let mut status = pod::field(before, "status").clone();
-            change(before, &mut status);
+            change(&mut status);
             let is_same = pod::same(&status, pod::field(before, "status"));
             (!is_same).then(|| with_status(before, status))
         });
@@ -585,8 +579,9 @@ mod tests {
                 json!({"metadata": {"name": "web", "namespace": "shop"}, "spec": {"replicas": 2}, "status": {}});
             store.insert("replicasets", set);
             let count = |store: &mut Store| {
-                let ready = |set: &Value, status: &mut Value| status["ready"] = set["spec"]["replicas"].clone();
-                store.update_status("replicasets", "shop", "web", ready);
+                let set = store.get("replicasets", "shop", "web").unwrap().clone();
+                let ready = |status: &mut Value| status["ready"] = set["spec"]["replicas"].clone();
+                store.update_status("replicasets", &set, ready);
                 store.revision()
             };
             let first = count(&mut store);
@@ -594,8 +589,9 @@ mod tests {
             let set = store.get("replicasets", "shop", "web").unwrap();
             assert_eq!((&set["status"]["ready"], &set["metadata"]["generation"]), (&json!(2), &json!(1)));
             assert_eq!(set["metadata"]["resourceVersion"], first.to_string());
-            store.insert("replicasets", json!({"metadata": {"name": "new", "namespace": "shop"}}));
-            store.update_status("replicasets", "shop", "new", |_, status| status["ready"] = json!(1));
+            let new = json!({"metadata": {"name": "new", "namespace": "shop"}});
+            store.insert("replicasets", new.clone());
+            store.update_status("replicasets", &new, |status| status["ready"] = json!(1));
             assert_eq!(store.get("replicasets", "shop", "new").unwrap()["status"], json!({"ready": 1}));
         });
     }

@@ -9,9 +9,8 @@ use serde_json::Value;
 use super::kind::Kind;
 use super::store::Listed;
 use super::version::Version;
-use crate::kubelet_sync;
-use crate::pod;
 use crate::world::World;
+use crate::{kubelet_sync, pod};
 
 /// Most texts are not much longer.
 const TYPICAL_LENGTH: usize = 2048;

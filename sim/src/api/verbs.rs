@@ -92,9 +92,9 @@ async fn establish(world: Shared) {
     let now = world.clock.stamp();
     for crd in world.store.list("customresourcedefinitions").cloned().collect::<Vec<_>>() {
         world.store.update("customresourcedefinitions", "", pod::name(&crd), |crd| {
-            pod::set_condition(crd, "NamesAccepted", "True", "NoConflicts", "no conflicts found", &now);
+            pod::set_condition(crd, ("NamesAccepted", "True", "NoConflicts", "no conflicts found"), &now);
             let message = "the initial names have been accepted";
-            pod::set_condition(crd, "Established", "True", "InitialNamesAccepted", message, &now);
+            pod::set_condition(crd, ("Established", "True", "InitialNamesAccepted", message), &now);
             crd["status"]["acceptedNames"] = crd["spec"]["names"].clone();
         });
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::StatusCode;
 use futures::stream;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
@@ -18,6 +18,7 @@ use super::kind::Target;
 use super::params::Params;
 use super::selector::Selector;
 use super::{Answer, Server, respond, text};
+use crate::cli::object;
 use crate::pod;
 use crate::world::{World, lock};
 
@@ -58,7 +59,9 @@ pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Par
         watch.ready = versions.map(|version| event("ADDED", text::object(world, kind, version))).collect();
     }
     if params.send_initial_events {
-        watch.ready.push_back(event("BOOKMARK", watch.bookmark()));
+        let (kind, revision) = (&watch.target.kind, watch.revision.to_string());
+        let bookmark = object!("api.bookmark", kind = kind.name, version = kind.api_version(), revision);
+        watch.ready.push_back(event("BOOKMARK", bookmark));
     }
     respond(StatusCode::OK, Body::from_stream(stream::unfold(watch, Watch::next)))
 }
@@ -117,16 +120,6 @@ impl Watch {
             (false, false) => return None,
         };
         Some(event(name, text::object(world, &self.target.kind, &change.new)))
-    }
-
-    fn bookmark(&self) -> Value {
-        json!({
-            "kind": self.target.kind.name, "apiVersion": self.target.kind.api_version(),
-            "metadata": {
-                "resourceVersion": self.revision.to_string(), "creationTimestamp": null,
-                "annotations": {"k8s.io/initial-events-end": "true"},
-            },
-        })
     }
 }
 

@@ -1,4 +1,4 @@
-# The JSON objects of the simulated tools and kubelets. `object!("eks.group", name, ...)` replaces each `$name` by a value.
+# The JSON objects of the simulated cluster and its tools. `object!("eks.group", name, ...)` replaces each `$name` by a value.
 
 aks.cluster:
   name: sim
@@ -21,6 +21,118 @@ aks.pool:
   powerState: { code: Running }
   mode: $mode
   upgradeSettings: { maxSurge: "10%" }
+
+api.bookmark:
+  kind: $kind
+  apiVersion: $version
+  metadata: { resourceVersion: $revision, creationTimestamp: null, annotations: { k8s.io/initial-events-end: "true" } }
+
+api.eviction_resource:
+  { name: pods/eviction, singularName: "", namespaced: true, group: policy, version: v1, kind: Eviction, verbs: [create] }
+
+api.patch_operation:
+  parameters: [{ name: fieldValidation, in: query, schema: { type: string } }]
+  responses: {}
+  x-kubernetes-group-version-kind: { group: $group, version: $version, kind: $kind }
+
+api.resource:
+  name: $name
+  singularName: $singular
+  namespaced: $namespaced
+  kind: $kind
+  verbs: [create, delete, get, list, patch, update, watch]
+
+api.resource_list: { kind: APIResourceList, apiVersion: v1, groupVersion: $version, resources: $resources }
+
+api.version:
+  major: "1"
+  minor: $minor
+  gitVersion: $version
+  gitCommit: "0000000000000000000000000000000000000000"
+  gitTreeState: clean
+  buildDate: "2025-08-13T14:15:20Z"
+  goVersion: go1.24.5
+  compiler: gc
+  platform: linux/amd64
+  emulationMajor: "1"
+  emulationMinor: $emulated
+  minCompatibilityMajor: "1"
+  minCompatibilityMinor: $compatible
+
+cluster.api_service:
+  apiVersion: apiregistration.k8s.io/v1
+  kind: APIService
+  metadata: { name: $name }
+  spec: { group: $group, version: v1, groupPriorityMinimum: 17000, versionPriority: 15 }
+
+cluster.apiserver_endpoints:
+  apiVersion: discovery.k8s.io/v1
+  kind: EndpointSlice
+  addressType: IPv4
+  metadata: { name: kubernetes, namespace: default, labels: { kubernetes.io/service-name: kubernetes } }
+  endpoints: $endpoints
+  ports: [{ name: https, port: 6443, protocol: TCP }]
+
+cluster.budget:
+  apiVersion: policy/v1
+  kind: PodDisruptionBudget
+  metadata: { name: $name, namespace: $namespace }
+  spec: $spec
+  status: { currentHealthy: 0, desiredHealthy: 0, disruptionsAllowed: 0, expectedPods: 0 }
+
+cluster.lease:
+  apiVersion: coordination.k8s.io/v1
+  kind: Lease
+  metadata: { name: $name, namespace: $namespace }
+  spec: { holderIdentity: $holder, leaseDurationSeconds: $seconds, renewTime: $now }
+
+cluster.namespace:
+  apiVersion: v1
+  kind: Namespace
+  metadata: { name: $name, labels: { kubernetes.io/metadata.name: $name } }
+  spec: { finalizers: [kubernetes] }
+  status: { phase: Active }
+
+cluster.node:
+  apiVersion: v1
+  kind: Node
+  metadata:
+    name: $name
+    labels:
+      beta.kubernetes.io/arch: amd64
+      kubernetes.io/arch: amd64
+      kubernetes.io/hostname: $name
+      beta.kubernetes.io/os: $system
+      kubernetes.io/os: $system
+    annotations: { node.alpha.kubernetes.io/ttl: "0", volumes.kubernetes.io/controller-managed-attach-detach: "true" }
+  spec: { podCIDR: $cidr }
+  status:
+    capacity: { cpu: "4", memory: "16384000Ki", ephemeral-storage: "103079200Ki", pods: "110" }
+    allocatable: {}
+    addresses: [{ type: InternalIP, address: $address }, { type: Hostname, address: $name }]
+    daemonEndpoints: { kubeletEndpoint: { Port: 10250 } }
+    nodeInfo:
+      machineID: $machine_id
+      systemUUID: $machine_id
+      bootID: $boot_id
+      kernelVersion: $kernel
+      osImage: $os
+      containerRuntimeVersion: "containerd://1.7.27"
+      kubeletVersion: $kubelet
+      kubeProxyVersion: ""
+      operatingSystem: $system
+      architecture: amd64
+
+cluster.workload:
+  apiVersion: apps/v1
+  kind: $kind
+  metadata: { name: $name, namespace: $namespace, labels: $labels }
+  spec:
+    selector: { matchLabels: $labels }
+    template:
+      metadata: { labels: $labels }
+      spec: { containers: [{ name: $name, image: $image }], terminationGracePeriodSeconds: 30 }
+  status: {}
 
 eks.addon:
   addon:
@@ -137,6 +249,9 @@ gke.pool:
   upgradeSettings: { maxSurge: 1, strategy: SURGE }
   management: { autoRepair: true, autoUpgrade: true }
 
+helm.revision:
+  { revision: $number, updated: $updated, status: $status, chart: $chart, app_version: $version, description: $description }
+
 helm.workload:
   apiVersion: apps/v1
   kind: $kind
@@ -193,3 +308,9 @@ kubelet.mirror_pod:
     tolerations: [{ operator: Exists, effect: NoExecute }]
     terminationGracePeriodSeconds: 30
   status: { phase: Pending, qosClass: Burstable }
+
+kubespray.proxy_config:
+  apiVersion: v1
+  kind: ConfigMap
+  metadata: { name: kube-proxy, namespace: kube-system }
+  data: { kubeconfig.conf: "server: https://127.0.0.1:6443\n" }

@@ -178,7 +178,7 @@ pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, k
         return true;
     }
     let now = world.clock.stamp();
-    world.store.update_status("poddisruptionbudgets", namespace, name, |budget, state| {
+    world.store.update_status("poddisruptionbudgets", &budget, |state| {
         state["observedGeneration"] = budget["metadata"]["generation"].clone();
         state["currentHealthy"] = json!(healthy);
         state["desiredHealthy"] = json!(desired);
@@ -190,7 +190,7 @@ pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, k
         }
         let (status, reason) =
             if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
-        pod::set_condition_in(state, "DisruptionAllowed", status, reason, "", &now);
+        pod::set_condition_in(state, ("DisruptionAllowed", status, reason, ""), &now);
     });
     false
 }

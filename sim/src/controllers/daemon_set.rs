@@ -121,12 +121,11 @@ impl Counts {
 
 /// Creates missing pods, replaces old ones, and updates the status. Returns whether the status is late.
 pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> bool {
-    let (namespace, name) = pod::key(owner);
     let (template, revision) = (&owner["spec"]["template"], round.cache.revision(owner));
     let state = round.daemon_sets.0.entry(pod::uid(owner).to_string()).or_default();
     state.refresh(round.cache, template, revision);
     for node in &state.missing {
-        let pod_name = format!("{name}-{}", world.random.suffix(5));
+        let pod_name = format!("{}-{}", pod::name(owner), world.random.suffix(5));
         let mut new = pod::from_template(owner, template, &pod_name);
         new["metadata"]["labels"]["controller-revision-hash"] = json!(revision);
         new["spec"]["nodeName"] = json!(node);
@@ -156,8 +155,8 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
     if round.can_be_late && is_almost_right(owner, counts, desired as i64) {
         return true;
     }
-    world.store.update_status("daemonsets", &namespace, &name, |set, status| {
-        status["observedGeneration"] = set["metadata"]["generation"].clone();
+    world.store.update_status("daemonsets", owner, |status| {
+        status["observedGeneration"] = owner["metadata"]["generation"].clone();
         status["desiredNumberScheduled"] = json!(desired);
         status["currentNumberScheduled"] = json!(desired.min(*all));
         status["updatedNumberScheduled"] = json!(updated);

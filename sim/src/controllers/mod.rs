@@ -21,9 +21,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::api::{Change, ChangeKind, Key};
-use crate::kubelet_sync;
-use crate::pod;
 use crate::world::{Shared, World, lock};
+use crate::{kubelet_sync, pod};
 use budget::BudgetIndex;
 use cache::Cache;
 use daemon_set::DaemonSets;

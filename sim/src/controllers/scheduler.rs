@@ -155,7 +155,7 @@ impl<'a> Round<'a> {
             let Some((_, host)) = self.select(world, &object, summary.owner, summary.needs) else {
                 let message = format!("0/{} nodes are available: no node fits the pod.", cache.sorted.len());
                 world.store.update("pods", namespace, name, |p| {
-                    pod::set_condition(p, "PodScheduled", "False", "Unschedulable", &message, &now);
+                    pod::set_condition(p, ("PodScheduled", "False", "Unschedulable", &message), &now);
                 });
                 continue;
             };
@@ -177,7 +177,7 @@ impl<'a> Round<'a> {
     /// Changes a pod that is bound to a node.
     pub(super) fn bind(&self, object: &mut Value, host: &str, now: &str) {
         object["spec"]["nodeName"] = json!(host);
-        pod::set_condition(object, "PodScheduled", "True", "", "", now);
+        pod::set_condition(object, ("PodScheduled", "True", "", ""), now);
         if let Some(set_ready) = self.set_ready {
             set_ready(object, now);
             let delay = pod::startup_delay(object);

@@ -176,27 +176,27 @@ fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets:
         let seconds = owner["spec"]["progressDeadlineSeconds"].as_u64().unwrap_or(600);
         let generation = owner["metadata"]["generation"].as_i64().unwrap_or(0);
         let counts = [generation, updated, ready, available, all - updated];
-        rollouts.record_progress(key.clone(), counts, Duration::from_secs(seconds), world.now())
+        rollouts.record_progress(key, counts, Duration::from_secs(seconds), world.now())
     };
-    world.store.update_status("deployments", &key.0, &key.1, |deployment, state| {
-        state["observedGeneration"] = deployment["metadata"]["generation"].clone();
+    world.store.update_status("deployments", owner, |state| {
+        state["observedGeneration"] = owner["metadata"]["generation"].clone();
         state["replicas"] = json!(all);
         state["updatedReplicas"] = json!(updated);
         state["readyReplicas"] = json!(ready);
         state["availableReplicas"] = json!(available);
         unless_zero(state, "unavailableReplicas", wanted - available);
-        match available >= wanted - wanted / 4 {
-            true => pod::set_condition_in(state, "Available", "True", "MinimumReplicasAvailable", "", &now),
-            false => {
-                pod::set_condition_in(state, "Available", "False", "MinimumReplicasUnavailable", "", &now)
-            }
-        }
+        let (status, reason) = match available >= wanted - wanted / 4 {
+            true => ("True", "MinimumReplicasAvailable"),
+            false => ("False", "MinimumReplicasUnavailable"),
+        };
+        pod::set_condition_in(state, ("Available", status, reason, ""), &now);
         if is_late {
             let message = format!("ReplicaSet \"{}\" has timed out progressing.", pod::name(new));
-            pod::set_condition_in(state, "Progressing", "False", "ProgressDeadlineExceeded", &message, &now);
+            let late = ("Progressing", "False", "ProgressDeadlineExceeded", message.as_str());
+            pod::set_condition_in(state, late, &now);
         } else {
             let reason = if updated >= wanted { "NewReplicaSetAvailable" } else { "ReplicaSetUpdated" };
-            pod::set_condition_in(state, "Progressing", "True", reason, "", &now);
+            pod::set_condition_in(state, ("Progressing", "True", reason, ""), &now);
         }
     });
 }
@@ -220,7 +220,6 @@ fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
 /// Creates missing pods, deletes those that are not needed, and updates the status. Returns whether the status is late.
 fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool {
     let cache = round.cache;
-    let (namespace, name) = pod::key(owner);
     let (have, ready) = cache.owned.get(pod::uid(owner)).map_or((0, 0), |owned| (owned.active, owned.ready));
     let wanted = replicas(owner);
     if have < wanted {
@@ -231,14 +230,14 @@ fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool
         spare.retain(|(_, p)| p.active());
         spare.sort_by_key(|(name, p)| (p.ready, p.node.is_some(), *name));
         for (name, _) in spare.into_iter().take((have - wanted) as usize) {
-            delete_pod(world, &namespace, name);
+            delete_pod(world, pod::namespace(owner), name);
         }
     }
     if round.can_be_late && is_almost_right(owner, [("replicas", have), ("readyReplicas", ready)], wanted) {
         return true;
     }
-    world.store.update_status("replicasets", &namespace, &name, |set, status| {
-        status["observedGeneration"] = set["metadata"]["generation"].clone();
+    world.store.update_status("replicasets", owner, |status| {
+        status["observedGeneration"] = owner["metadata"]["generation"].clone();
         status["replicas"] = json!(have);
         status["fullyLabeledReplicas"] = json!(have);
         status["readyReplicas"] = json!(ready);
@@ -302,8 +301,8 @@ fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
     {
         delete_pod(world, &namespace, name);
     }
-    world.store.update_status("statefulsets", &namespace, &name, |set, status| {
-        status["observedGeneration"] = set["metadata"]["generation"].clone();
+    world.store.update_status("statefulsets", owner, |status| {
+        status["observedGeneration"] = owner["metadata"]["generation"].clone();
         status["replicas"] = json!(pods.len());
         status["readyReplicas"] = json!(ready);
         status["availableReplicas"] = json!(ready);

@@ -1,26 +1,7 @@
 //! The faults that have not occurred, and why.
 
-use super::{FaultKind, setups};
+use super::{FaultKind, Place, setups};
 use crate::world::World;
-
-/// The faults that only a control plane node or a member of etcd can have.
-const OF_CONTROL_PLANE: [FaultKind; 15] = [
-    FaultKind::HealthJob,
-    FaultKind::PodHash,
-    FaultKind::StaticPodFile,
-    FaultKind::ComponentFlag,
-    FaultKind::SlowMember,
-    FaultKind::SecondControlPlane,
-    FaultKind::FullEtcd,
-    FaultKind::Learner,
-    FaultKind::OldStore,
-    FaultKind::SlowApi,
-    FaultKind::RemovedApi,
-    FaultKind::AdminRights,
-    FaultKind::ShortCertificates,
-    FaultKind::MirrorPod,
-    FaultKind::PatchedFlag,
-];
 
 /// Returns a sentence for each fault that has not occurred. It contains the reason, or describes the fault.
 pub(crate) fn missed(world: &World) -> Vec<String> {
@@ -31,7 +12,7 @@ pub(crate) fn missed(world: &World) -> Vec<String> {
         // A node that was replaced has no faults.
         let Some(active) = node.faults.iter().find(|active| active.kind == kind) else { continue };
         let is_control_plane = node.control_plane || world.etcd.members.contains_key(name);
-        let why = if OF_CONTROL_PLANE.contains(&kind) && !is_control_plane {
+        let why = if kind.place() == Place::ControlPlane && !is_control_plane {
             format!(": {name} is not a control plane node")
         } else if active.occurrences > 0 || setups::exists_from_start(kind) {
             continue;

@@ -2,7 +2,6 @@
 //!
 //! To add a fault, add a row to the table below. If the fault exists from the start, add its change to
 //! `setups.rs`. If it occurs later, call `Node::fault_occurs` in the simulation of the tool that it affects.
-//! A fault that only a control plane node can have also needs a row in `missed.rs`.
 
 pub(crate) mod connection;
 pub(crate) mod dpkg_lock;
@@ -44,109 +43,111 @@ pub struct ActiveFault {
     pub since: Option<Duration>,
 }
 
+/// The machines that can have a fault.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// Each machine, also a host without a cluster.
+    Host,
+    /// Each machine of a cluster.
+    Node,
+    /// Only a control plane node or a member of etcd.
+    ControlPlane,
+}
+
 /// Defines `FaultKind` and its table. A row has a name, the code in the fault catalogue, how often the fault
-/// occurs, and a description in one line.
+/// occurs, its [`Place`], and a description in one line.
 macro_rules! catalogue {
-    ($($kind:ident, $code:literal, $times:expr, $meaning:literal;)*) => {
+    ($($kind:ident, $code:literal, $times:expr, $place:ident, $meaning:literal;)*) => {
         /// The kinds of fault.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum FaultKind {
             $(#[doc = $meaning] $kind),*
         }
 
-        const CATALOGUE: &[(FaultKind, &str, u32, &str)] = &[$((FaultKind::$kind, $code, $times, $meaning)),*];
+        const CATALOGUE: &[(FaultKind, &str, u32, &str, Place)] =
+            &[$((FaultKind::$kind, $code, $times, $meaning, Place::$place)),*];
     };
 }
 
 const ALWAYS: u32 = u32::MAX;
 
 catalogue! {
-    HeldPackage, "F01", 1, "another tool holds the Kubernetes packages again when kup has released them; once";
-    DpkgLock, "F02", ALWAYS, "unattended-upgrades holds the locks of apt and dpkg for 60 s when kup first needs them";
-    OldMirror, "F03", ALWAYS, "the node's package mirror does not have newer minor versions: 404";
-    MovedMirror, "F04", ALWAYS, "the node's package mirror answers 403, because the repository has moved";
-    NewKubelet, "F05", ALWAYS, "an automatic update has already installed and started the kubelet of the next minor version";
-    OtherKubeadm, "F06", ALWAYS, "a copy of the old kubeadm in /usr/local/bin comes first on the PATH";
-    OldNode, "F07", ALWAYS, "the last upgrade to another minor version has left out this node";
-    HealthJob, "F08", 1, "the test job of kubeadm's preflight checks does not finish in time; once, up to 1.34";
-    Corefile, "F09", ALWAYS, "the configuration of CoreDNS has a plugin that kubeadm cannot migrate";
-    ImagePull, "F10", 2, "the registry denies kubeadm's image pull twice";
+    HeldPackage, "F01", 1, Node, "another tool holds the Kubernetes packages again when kup has released them; once";
+    DpkgLock, "F02", ALWAYS, Host, "unattended-upgrades holds the locks of apt and dpkg for 60 s when kup first needs them";
+    OldMirror, "F03", ALWAYS, Node, "the node's package mirror does not have newer minor versions: 404";
+    MovedMirror, "F04", ALWAYS, Node, "the node's package mirror answers 403, because the repository has moved";
+    NewKubelet, "F05", ALWAYS, Node, "an automatic update has already installed and started the kubelet of the next minor version";
+    OtherKubeadm, "F06", ALWAYS, Node, "a copy of the old kubeadm in /usr/local/bin comes first on the PATH";
+    OldNode, "F07", ALWAYS, Node, "the last upgrade to another minor version has left out this node";
+    HealthJob, "F08", 1, ControlPlane, "the test job of kubeadm's preflight checks does not finish in time; once, up to 1.34";
+    Corefile, "F09", ALWAYS, Node, "the configuration of CoreDNS has a plugin that kubeadm cannot migrate";
+    ImagePull, "F10", 2, Node, "the registry denies kubeadm's image pull twice";
     // The kubelet ignores the new manifest. kubeadm waits for five minutes and then restores the old manifests.
-    PodHash, "F11", 1, "the hash of the apiserver's static pod does not change in five minutes, and kubeadm restores its manifests; once";
-    StaticPodFile, "F12", ALWAYS, "the manifest directory contains a copy of the apiserver's manifest, and the kubelet runs it too";
+    PodHash, "F11", 1, ControlPlane, "the hash of the apiserver's static pod does not change in five minutes, and kubeadm restores its manifests; once";
+    StaticPodFile, "F12", ALWAYS, ControlPlane, "the manifest directory contains a copy of the apiserver's manifest, and the kubelet runs it too";
     // A static pod exits while its manifest has a flag that kubeadm itself does not set. A systemd unit exits
     // only after an upgrade to another minor version.
-    ComponentFlag, "F13", ALWAYS, "the apiserver does not support a flag that was added, and exits at once";
-    DiskFull, "F14", ALWAYS, "the disk of the node is nearly full";
-    SlowMember, "F15", 1, "the etcd member does not answer for 100 s after its upgrade; once";
+    ComponentFlag, "F13", ALWAYS, ControlPlane, "the apiserver does not support a flag that was added, and exits at once";
+    DiskFull, "F14", ALWAYS, Host, "the disk of the node is nearly full";
+    SlowMember, "F15", 1, ControlPlane, "the etcd member does not answer for 100 s after its upgrade; once";
     // It loses power while the etcd member of this node restarts. Of three members only one is left for a while.
-    SecondControlPlane, "F16", 1, "another control plane loses power while this one is upgraded, and stays off";
-    FullEtcd, "F17", ALWAYS, "the etcd member has used up its space quota, and etcd refuses all writes";
-    Learner, "F18", ALWAYS, "the etcd member is still a learner";
-    OldStore, "F19", ALWAYS, "the etcd member has custom data of the v2 API, with which etcd 3.6 exits at once";
-    SlowApi, "F20", ALWAYS, "requests to the apiserver hang while the etcd member on its node is down";
-    OldConnection, "F21", 1, "when an apiserver stops, the kubelet keeps its old connection for 15 minutes, and the node is NotReady; once";
-    OldApi, "F22", ALWAYS, "new pods do not start while the kubelet is newer than one of the apiservers";
-    KubeletFlag, "F23", ALWAYS, "a kubelet of another minor version does not support one of its flags, and exits at once";
-    CopiedKubelet, "F24", ALWAYS, "the unit of the kubelet runs a copy of the binary, which packages do not replace";
-    LostPlugin, "F25", 1, "the new kubelet package removes the network plugin, and new pods do not start until flannel has restarted; once";
-    Budget, "F26", ALWAYS, "a pod on the node has a disruption budget that never allows its eviction";
-    TwoBudgets, "F27", ALWAYS, "a pod on the node has two disruption budgets, with which no eviction is possible";
-    LonePod, "F28", ALWAYS, "a pod on the node has no controller, and data in an emptyDir";
-    StuckPod, "F29", ALWAYS, "a pod on the node has a finalizer that nobody removes, and stays in Terminating";
-    AttachedVolume, "F30", ALWAYS, "the volume of a pod stays attached to the node for six minutes after its eviction";
-    FullCluster, "F31", ALWAYS, "no other node has room for the pods of this node";
+    SecondControlPlane, "F16", 1, ControlPlane, "another control plane loses power while this one is upgraded, and stays off";
+    FullEtcd, "F17", ALWAYS, ControlPlane, "the etcd member has used up its space quota, and etcd refuses all writes";
+    Learner, "F18", ALWAYS, ControlPlane, "the etcd member is still a learner";
+    OldStore, "F19", ALWAYS, ControlPlane, "the etcd member has custom data of the v2 API, with which etcd 3.6 exits at once";
+    SlowApi, "F20", ALWAYS, ControlPlane, "requests to the apiserver hang while the etcd member on its node is down";
+    OldConnection, "F21", 1, Node, "when an apiserver stops, the kubelet keeps its old connection for 15 minutes, and the node is NotReady; once";
+    OldApi, "F22", ALWAYS, Node, "new pods do not start while the kubelet is newer than one of the apiservers";
+    KubeletFlag, "F23", ALWAYS, Node, "a kubelet of another minor version does not support one of its flags, and exits at once";
+    CopiedKubelet, "F24", ALWAYS, Node, "the unit of the kubelet runs a copy of the binary, which packages do not replace";
+    LostPlugin, "F25", 1, Node, "the new kubelet package removes the network plugin, and new pods do not start until flannel has restarted; once";
+    Budget, "F26", ALWAYS, Node, "a pod on the node has a disruption budget that never allows its eviction";
+    TwoBudgets, "F27", ALWAYS, Node, "a pod on the node has two disruption budgets, with which no eviction is possible";
+    LonePod, "F28", ALWAYS, Node, "a pod on the node has no controller, and data in an emptyDir";
+    StuckPod, "F29", ALWAYS, Node, "a pod on the node has a finalizer that nobody removes, and stays in Terminating";
+    AttachedVolume, "F30", ALWAYS, Node, "the volume of a pod stays attached to the node for six minutes after its eviction";
+    FullCluster, "F31", ALWAYS, Node, "no other node has room for the pods of this node";
     // The simulated apiserver never calls webhooks, so only preflight checks see this fault.
-    Webhook, "F32", ALWAYS, "a required admission webhook has no ready endpoints";
-    RemovedApi, "F33", ALWAYS, "a client of this apiserver uses an API that a later minor version removes";
-    ProxyGate, "F34", ALWAYS, "the kube-proxy of a newer minor version does not know a feature gate in its configuration, and exits at once";
-    DnsMemory, "F35", ALWAYS, "a newer CoreDNS needs more memory than its limit, and is killed";
-    AdminRights, "F36", ALWAYS, "the admin.conf of this control plane has no rights any more";
+    Webhook, "F32", ALWAYS, Node, "a required admission webhook has no ready endpoints";
+    RemovedApi, "F33", ALWAYS, ControlPlane, "a client of this apiserver uses an API that a later minor version removes";
+    ProxyGate, "F34", ALWAYS, Node, "the kube-proxy of a newer minor version does not know a feature gate in its configuration, and exits at once";
+    DnsMemory, "F35", ALWAYS, Node, "a newer CoreDNS needs more memory than its limit, and is killed";
+    AdminRights, "F36", ALWAYS, ControlPlane, "the admin.conf of this control plane has no rights any more";
     // The role that the first control plane has just written has not reached every apiserver.
-    KubeletConfig, "F37", 2, "`kubeadm upgrade node` is not allowed to read kubelet-config; twice";
+    KubeletConfig, "F37", 2, Node, "`kubeadm upgrade node` is not allowed to read kubelet-config; twice";
     // The kubelets, the controllers and etcd continue with expired certificates.
-    ShortCertificates, "F38", ALWAYS, "the certificates of this control plane expire one hour after the start, and then clients refuse its apiserver";
-    ClockSkew, "F39", ALWAYS, "the clock of the node is five minutes slow";
+    ShortCertificates, "F38", ALWAYS, ControlPlane, "the certificates of this control plane expire one hour after the start, and then clients refuse its apiserver";
+    ClockSkew, "F39", ALWAYS, Host, "the clock of the node is five minutes slow";
     // It breaks during the first command that changes the node for more than a second or starts a background job.
-    LostConnection, "F40", 1, "the ssh connection breaks once during a command, which continues";
-    Reboot, "F41", 1, "the node reboots during its kubeadm step or its operating system upgrade; once";
+    LostConnection, "F40", 1, Host, "the ssh connection breaks once during a command, which continues";
+    Reboot, "F41", 1, Host, "the node reboots during its kubeadm step or its operating system upgrade; once";
     // It occurs only if something can continue the run: see `Cluster::on_crash`.
-    Crash, "F42", 1, "the machine with kup crashes during a change of the node, and `kup resume` must continue the run; once";
-    CertificateRequest, "F43", ALWAYS, "a certificate request of the node's kubelet is not approved";
-    GpuDriver, "F44", ALWAYS, "the GPU driver does not load after a restart of the kubelet, and the node offers no GPU";
-    PinnedEtcd, "F45", ALWAYS, "the ClusterConfiguration keeps etcd at its old version";
-    MirrorPod, "F46", 1, "the API does not show the apiserver's pod for two minutes after a restart of the kubelet; once";
-    ApiService, "F47", ALWAYS, "the API of metrics-server does not answer";
-    NewInstance, "F48", ALWAYS, "the new instance for this node of an EKS node group does not join the cluster";
-    LostAnswer, "F49", 1, "the provider of a managed cluster starts an upgrade, but its answer gets lost; once";
-    OtherMachine, "F50", ALWAYS, "ssh reaches another machine than the node";
-    DeniedEviction, "F51", ALWAYS, "an admission webhook denies the eviction of a pod on the node";
-    PodImage, "F52", ALWAYS, "the registry denies the node the images of new pods";
-    Swap, "F53", ALWAYS, "swap is on, but the kubelet notices it only at its next start";
-    RemovedGate, "F54", ALWAYS, "the apiserver has a feature gate that a later minor version removes; on a worker, the kubelet has one that it locks";
-    OldAddon, "F55", ALWAYS, "an add-on is too old for the cluster";
-    LostHost, "F56", 1, "the host is lost at its first change, but its Node object stays";
-    RemovedNode, "F57", 1, "an autoscaler removes the node at its first change";
-    OldKey, "F58", ALWAYS, "the key with which apt verifies the package repository has expired";
-    MissingImage, "F59", ALWAYS, "the node's registry does not have the images of newer versions";
-    SlowMirror, "F60", ALWAYS, "the node's package mirror is so slow that a download takes hours";
-    BusyMirror, "F61", ALWAYS, "the node's package mirror answers 503 for two minutes";
-    PatchedFlag, "F62", ALWAYS, "the apiserver has a flag that came with kubeadm's --patches=/etc/kubernetes/patches";
-    Cordoned, "F63", ALWAYS, "a person has cordoned the node";
-    OperatorBudget, "F64", ALWAYS, "a disruption budget of Longhorn forbids the eviction of a pod on the node, until Longhorn removes it after a minute";
-    NoCrictl, "F65", ALWAYS, "the node has no crictl";
-    Renamed, "F66", ALWAYS, "the node was renamed, and the API still has a node with its old name, which is not Ready";
+    Crash, "F42", 1, Node, "the machine with kup crashes during a change of the node, and `kup resume` must continue the run; once";
+    CertificateRequest, "F43", ALWAYS, Node, "a certificate request of the node's kubelet is not approved";
+    GpuDriver, "F44", ALWAYS, Node, "the GPU driver does not load after a restart of the kubelet, and the node offers no GPU";
+    PinnedEtcd, "F45", ALWAYS, Node, "the ClusterConfiguration keeps etcd at its old version";
+    MirrorPod, "F46", 1, ControlPlane, "the API does not show the apiserver's pod for two minutes after a restart of the kubelet; once";
+    ApiService, "F47", ALWAYS, Node, "the API of metrics-server does not answer";
+    NewInstance, "F48", ALWAYS, Node, "the new instance for this node of an EKS node group does not join the cluster";
+    LostAnswer, "F49", 1, Node, "the provider of a managed cluster starts an upgrade, but its answer gets lost; once";
+    OtherMachine, "F50", ALWAYS, Node, "ssh reaches another machine than the node";
+    DeniedEviction, "F51", ALWAYS, Node, "an admission webhook denies the eviction of a pod on the node";
+    PodImage, "F52", ALWAYS, Node, "the registry denies the node the images of new pods";
+    Swap, "F53", ALWAYS, Node, "swap is on, but the kubelet notices it only at its next start";
+    RemovedGate, "F54", ALWAYS, Node, "the apiserver has a feature gate that a later minor version removes; on a worker, the kubelet has one that it locks";
+    OldAddon, "F55", ALWAYS, Node, "an add-on is too old for the cluster";
+    LostHost, "F56", 1, Host, "the host is lost at its first change, but its Node object stays";
+    RemovedNode, "F57", 1, Node, "an autoscaler removes the node at its first change";
+    OldKey, "F58", ALWAYS, Node, "the key with which apt verifies the package repository has expired";
+    MissingImage, "F59", ALWAYS, Node, "the node's registry does not have the images of newer versions";
+    SlowMirror, "F60", ALWAYS, Node, "the node's package mirror is so slow that a download takes hours";
+    BusyMirror, "F61", ALWAYS, Node, "the node's package mirror answers 503 for two minutes";
+    PatchedFlag, "F62", ALWAYS, ControlPlane, "the apiserver has a flag that came with kubeadm's --patches=/etc/kubernetes/patches";
+    Cordoned, "F63", ALWAYS, Node, "a person has cordoned the node";
+    OperatorBudget, "F64", ALWAYS, Node, "a disruption budget of Longhorn forbids the eviction of a pod on the node, until Longhorn removes it after a minute";
+    NoCrictl, "F65", ALWAYS, Node, "the node has no crictl";
+    Renamed, "F66", ALWAYS, Node, "the node was renamed, and the API still has a node with its old name, which is not Ready";
 }
-
-/// The faults that also occur on a host without a cluster.
-const OF_HOSTS: [FaultKind; 6] = [
-    FaultKind::DpkgLock,
-    FaultKind::DiskFull,
-    FaultKind::ClockSkew,
-    FaultKind::LostConnection,
-    FaultKind::Reboot,
-    FaultKind::LostHost,
-];
 
 impl FaultKind {
     /// Returns all kinds of faults.
@@ -158,16 +159,21 @@ impl FaultKind {
     pub fn meaning(self) -> &'static str {
         CATALOGUE[self as usize].3
     }
+
+    fn place(self) -> Place {
+        CATALOGUE[self as usize].4
+    }
 }
 
 impl Fault {
     /// Returns an error if this fault does not occur on a host without a cluster.
     pub fn check_host(&self) -> Result<(), String> {
         let code = |kind: FaultKind| CATALOGUE[kind as usize].1;
-        if OF_HOSTS.contains(&self.kind) {
+        if self.kind.place() == Place::Host {
             return Ok(());
         }
-        let others = OF_HOSTS.map(code).join(", ");
+        let of_hosts = FaultKind::all().filter(|kind| kind.place() == Place::Host);
+        let others = of_hosts.map(code).collect::<Vec<_>>().join(", ");
         Err(format!("{} needs a cluster; hosts without one can have {others}", code(self.kind)))
     }
 
@@ -178,7 +184,7 @@ impl Fault {
         };
         let Some((kind, ..)) = CATALOGUE.iter().find(|(_, code, ..)| code.eq_ignore_ascii_case(wanted))
         else {
-            let rows = CATALOGUE.iter().map(|(_, code, _, meaning)| format!("\n  {code}  {meaning}"));
+            let rows = CATALOGUE.iter().map(|(_, code, _, meaning, _)| format!("\n  {code}  {meaning}"));
             return Err(format!("no fault `{wanted}`; there are{}", rows.collect::<String>()));
         };
         Ok(Fault { kind: *kind, node: node.to_string() })
@@ -199,7 +205,7 @@ impl Node {
 
     /// Returns whether a fault occurs now, and counts it.
     pub(crate) fn fault_occurs(&mut self, kind: FaultKind) -> bool {
-        let (_, _, times, _) = CATALOGUE[kind as usize];
+        let (_, _, times, ..) = CATALOGUE[kind as usize];
         let fault = self.fault(kind).filter(|fault| fault.occurrences < times);
         fault.map(|fault| fault.occurrences += 1).is_some()
     }

@@ -42,11 +42,9 @@ fn lift_of_shape(world: &mut World, object: &Value) {
     }
     let (now, namespace) = (world.now().as_secs(), pod::namespace(object));
     let blocks = |budget: &Value| {
-        let mut labels = budget["metadata"]["labels"].as_object().into_iter().flatten();
-        let count = |field: &str| budget["status"][field].as_i64().unwrap_or_default();
-        labels.any(|(label, _)| label.ends_with(MANAGED))
-            && count("desiredHealthy") >= count("expectedPods")
-            && selects(&budget["spec"]["selector"], &object["metadata"]["labels"])
+        pod::fields(pod::labels(budget)).any(|(label, _)| label.ends_with(MANAGED))
+            && pod::count(budget, "desiredHealthy") >= pod::count(budget, "expectedPods")
+            && selects(&budget["spec"]["selector"], pod::labels(object))
     };
     let found = world.store.list_in("poddisruptionbudgets", namespace).find(|budget| blocks(budget)).cloned();
     let Some(budget) = found else { return };

@@ -30,12 +30,13 @@ pub(crate) fn problem(world: &mut World, id: &pod::Id) -> Option<Problem> {
     }
     let object: &Value = &id.find(&world.store).filter(|pod| !pod::terminating(pod))?.clone();
     let waiting = |reason, message: String| Some(Problem { reason, message, ended: None });
-    if is_attached_elsewhere(world, object) || lacks_plugin(world, object) {
+    let is_attached_elsewhere = attached_to(world, object).is_some_and(|node| node != pod::node(object));
+    if is_attached_elsewhere || lacks_plugin(world, object) {
         return waiting("ContainerCreating", String::new());
     }
     let image = object["spec"]["containers"][0]["image"].as_str().unwrap_or_default();
     let oldest = oldest_apiserver(world);
-    let initial = Release::parse(&world.shape.version).unwrap_or(Release::new(34, 0));
+    let initial = Release::parse_or_default(&world.shape.version);
     let node = world.nodes.get_mut(pod::node(object))?;
     if oldest.is_some() && node.kubelet_minor() > oldest && node.fault_occurs(FaultKind::OldApi) {
         let message = "services have not yet been read at least once, cannot construct envvars";
@@ -67,11 +68,6 @@ pub(crate) fn problem(world: &mut World, id: &pod::Id) -> Option<Problem> {
 fn oldest_apiserver(world: &World) -> Option<u16> {
     let all = world.static_pods.iter().filter(|((_, component), _)| component == "kube-apiserver");
     all.filter_map(|(_, process)| emulation::own(process)).min()
-}
-
-/// Returns whether the volume of a pod is still attached to another node (F30).
-fn is_attached_elsewhere(world: &World, object: &Value) -> bool {
-    attached_to(world, object).is_some_and(|node| node != pod::node(object))
 }
 
 /// Returns the node to which the volume of a pod is attached. Only the pods of F30 have a volume.

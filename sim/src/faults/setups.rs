@@ -5,15 +5,14 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{FaultKind, dpkg_lock, operator_budget, removed, swap};
-use crate::kubelet_sync;
 use crate::node::keyring::{self, KEYRING};
 use crate::node::{
     COPIED_KUBELET, CRICTL, Node, OTHER_KUBEADM, Release, UNKNOWN_PLUGIN, first_static_pods, manifest,
     manifest_path,
 };
-use crate::pod;
 use crate::shape::Distribution;
 use crate::world::World;
+use crate::{kubelet_sync, pod};
 
 /// Changes a node of the simulated world.
 type Setup = fn(&mut World, &str);
@@ -96,7 +95,7 @@ const SETUPS: [(FaultKind, Setup); 31] = [
         create(world, node, include_str!("certificate_request.yaml"));
     }),
     (FaultKind::PinnedEtcd, |world, _| {
-        let tag = Release::parse(&world.shape.version).unwrap_or(Release::new(34, 0)).etcd();
+        let tag = Release::parse_or_default(&world.shape.version).etcd();
         let pinned = format!("  local:\n    imageTag: {tag}\n");
         replace_in_map(world, "kubeadm-config", "ClusterConfiguration", "  local:\n", &pinned);
     }),
@@ -129,7 +128,7 @@ const SETUPS: [(FaultKind, Setup); 31] = [
         old["metadata"]["name"] = json!(format!("old-{node}"));
         old["metadata"]["uid"] = Value::Null;
         let (message, now) = ("Kubelet stopped posting node status.", world.clock.stamp());
-        pod::set_condition(&mut old, "Ready", "Unknown", "NodeStatusUnknown", message, &now);
+        pod::set_condition(&mut old, ("Ready", "Unknown", "NodeStatusUnknown", message), &now);
         kubelet_sync::taint(&mut old, "node.kubernetes.io/unreachable", true);
         world.store.insert("nodes", old);
     }),
@@ -154,7 +153,7 @@ fn show_learner(world: &mut World, name: &str) {
     let now = world.clock.stamp();
     world.store.update("nodes", "", name, |node| {
         if pod::condition(node, "EtcdIsVoter") {
-            pod::set_condition(node, "EtcdIsVoter", "False", "MemberIsLearner", message, &now);
+            pod::set_condition(node, ("EtcdIsVoter", "False", "MemberIsLearner", message), &now);
         }
     });
 }

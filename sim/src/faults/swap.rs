@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use crate::node::{KUBELET_CONFIG, Node, SWAPS};
-use crate::shape::Distribution;
 
 /// The file in which the kernel lists the active swap. The simulation does not know /etc/fstab, so a reboot changes nothing.
 const ACTIVE: &str = "/proc/swaps";
@@ -35,7 +34,7 @@ pub(crate) fn error(node: &Node) -> Option<&'static str> {
 
 fn is_allowed(node: &Node) -> bool {
     // k3s and RKE2 set failSwapOn to false (k3s:pkg/daemons/agent/agent.go). The kubelet of Windows ignores it.
-    if node.windows || matches!(node.distribution(), Distribution::K3s | Distribution::Rke2) {
+    if node.windows || node.distribution().is_rancher() {
         return true;
     }
     let text = |path: &str| node.files.text(path).unwrap_or_default();

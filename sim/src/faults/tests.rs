@@ -43,7 +43,7 @@ fn some_faults_need_a_cluster() {
 #[test]
 fn an_unknown_fault_lists_all_faults() {
     let error = Fault::parse("F99@w1").unwrap_err();
-    for (_, code, _, meaning) in CATALOGUE {
+    for (_, code, _, meaning, _) in CATALOGUE {
         assert!(error.contains(&format!("\n  {code}  {meaning}")), "{error}");
     }
     assert!(CATALOGUE.is_sorted_by_key(|(_, code, ..)| code));

@@ -29,13 +29,8 @@ pub(super) fn az(world: &mut World, managed: &Managed, all: &[&str]) -> ToolResu
         }
         ["aks", "show", ..] => {
             let (version, state) = progress(managed, "", managed.version());
-            Ok(pretty_json(object!(
-                "aks.cluster",
-                version,
-                state,
-                group = RESOURCE_GROUP,
-                pools = pools(managed)
-            )))
+            let (group, pools) = (RESOURCE_GROUP, pools(managed));
+            Ok(pretty_json(object!("aks.cluster", version, state, group, pools)))
         }
         ["aks", "get-upgrades", ..] => Ok(pretty_json(upgrades(managed))),
         ["aks", "nodepool", "show", ..] => {

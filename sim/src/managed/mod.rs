@@ -106,7 +106,7 @@ const FAILURE_MINUTES: u32 = 15;
 impl Managed {
     /// Creates the provider's state of a new cluster.
     pub(crate) fn new(world: &World, provider: Provider) -> Managed {
-        let release = Release::parse(&world.shape.version).unwrap_or(Release::new(34, 0));
+        let release = Release::parse_or_default(&world.shape.version);
         let mut parts = IndexMap::new();
         parts.insert(String::new(), Part { kind: PartKind::ControlPlane, version: release.to_string() });
         for pool in world.shape.pools.iter().filter(|pool| pool.is_group()) {
@@ -249,11 +249,8 @@ fn upgrade_pool(
         }
         let Some(node) = world.nodes.get_mut(&name) else { continue };
         if provider == Provider::Eks && node.fault_occurs(FaultKind::NewInstance) {
-            return fail_later(State::Failed(
-                "NodeCreationFailure",
-                text!("eks.not_joining", pool),
-                vec![name],
-            ));
+            let text = text!("eks.not_joining", pool);
+            return fail_later(State::Failed("NodeCreationFailure", text, vec![name]));
         }
         if !has_taken(begins + NODE_MINUTES) {
             return State::Running;

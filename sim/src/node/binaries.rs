@@ -4,16 +4,27 @@
 use sha2::{Digest, Sha512};
 
 use super::files::lossy;
-use super::{Node, Release, rancher, self_built, windows};
+use super::{Node, Packages, Release, rancher, self_built, windows};
 use crate::cli::{hex, sha256};
 use crate::faults::mirror;
 
+/// The directory of the binaries on a Linux node.
+pub(super) const BIN: &str = "/usr/local/bin";
 /// The download address of releases: <https://kubernetes.io/releases/download/>
 const RELEASE_PAGE: &str = "https://dl.k8s.io/release/";
 
 /// Returns the content of a binary.
 pub(super) fn content(name: &str, version: &str) -> String {
     format!("{name} {version}\n")
+}
+
+/// Replaces the Kubernetes packages of a Linux node, and their repository, with binaries in [`BIN`].
+pub(super) fn replace_packages<'n>(node: &mut Node, names: impl Iterator<Item = &'n str>, version: &str) {
+    node.packages = Packages::empty(node.packages.manager);
+    node.files.remove_files(&["/etc/apt/sources.list.d", "/etc/yum.repos.d"]);
+    for name in names {
+        node.files.write(&format!("{BIN}/{name}"), content(name, version), 0o755);
+    }
 }
 
 /// Returns the name and version of an executable binary, found by its path or by its name in a folder.

@@ -12,7 +12,7 @@ use crate::cli::{hex, text};
 use crate::emulation;
 use crate::etcd::Data;
 use crate::faults::{FaultKind, hidden_pod, swap};
-use crate::world::{StaticPod, World};
+use crate::world::{StaticPod, StaticPodKey, World};
 
 /// How long the initial certificates are valid. The cluster was created some weeks before the simulation starts.
 pub(crate) const INITIAL_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(300 * 24 * 3600);
@@ -153,9 +153,8 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     let emulates = emulation::of_manifest(&text);
     let mut pod = StaticPod { image: image.to_string(), emulates, hash, up, restarts, since: now };
     // A program that does not accept the flag exits at once.
-    pod.up &= emulation::own(&pod)
-        .zip(emulates)
-        .is_none_or(|(own, emulated)| emulation::is_accepted(own, emulated));
+    let versions = emulation::own(&pod).zip(emulates);
+    pod.up &= versions.is_none_or(|(own, emulated)| emulation::is_accepted(own, emulated));
     let up = pod.up;
     world.static_pods.insert(key, pod);
     if component == "etcd" {
@@ -222,7 +221,7 @@ pub(crate) fn restart_static_pod(process: &Process, component: &'static str, sto
 }
 
 /// Returns the initial static pods of a control plane node.
-pub fn first_static_pods(node: &Node, release: Release) -> Vec<((String, String), StaticPod)> {
+pub fn first_static_pods(node: &Node, release: Release) -> Vec<(StaticPodKey, StaticPod)> {
     let pod = |component: &str| {
         let image = built_in_image(node, component).unwrap_or_else(|| image(component, release));
         let hash = hash(&manifest(node, component, &image, ""));

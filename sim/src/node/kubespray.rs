@@ -3,26 +3,17 @@
 
 use serde_json::{Value, json};
 
-use super::self_built::BIN;
-use super::{KUBELET_CONFIG, Node, Packages, binaries};
-
-/// The properties of the kubelet's unit.
-pub(super) const UNIT: &str = "ExecStart={ path=/usr/local/bin/kubelet ; argv[]=/usr/local/bin/kubelet $KUBELET_ARGS ; }\n\
-    EnvironmentFiles=/etc/kubernetes/kubelet.env (ignore_errors=yes)\n";
-
-const SETTINGS: &str = "KUBELET_ARGS=\"--config=/etc/kubernetes/kubelet-config.yaml --kubeconfig=/etc/kubernetes/kubelet.conf\"\n";
+use super::{KUBELET_CONFIG, Node, binaries};
+use crate::cli::{object, text};
 
 /// Replaces the packages of a node with files. Only a control plane node has kubectl.
 pub(crate) fn set_up(node: &mut Node, version: &str) {
     node.kubespray = true;
-    node.packages = Packages::empty(node.packages.manager);
-    node.files.remove_files(&["/etc/apt/sources.list.d", "/etc/yum.repos.d"]);
-    for name in ["kubeadm", "kubelet"].into_iter().chain(node.control_plane.then_some("kubectl")) {
-        node.files.write(&format!("{BIN}/{name}"), binaries::content(name, version), 0o755);
-    }
+    let names = ["kubeadm", "kubelet"].into_iter().chain(node.control_plane.then_some("kubectl"));
+    binaries::replace_packages(node, names, version);
     let configuration = node.files.text(KUBELET_CONFIG).unwrap_or_default();
     node.files.write("/etc/kubernetes/kubelet-config.yaml", configuration, 0o600);
-    node.files.write("/etc/kubernetes/kubelet.env", SETTINGS, 0o600);
+    node.files.write("/etc/kubernetes/kubelet.env", text!("kubespray.kubelet_settings"), 0o600);
     if node.control_plane {
         let text = format!("kind: ClusterConfiguration\nkubernetesVersion: {version}\n");
         node.files.write("/etc/kubernetes/kubeadm-config.yaml", text, 0o640);
@@ -32,12 +23,8 @@ pub(crate) fn set_up(node: &mut Node, version: &str) {
 /// Changes the ConfigMaps of kubeadm: the certificates have another folder, and kube-proxy uses a load balancer on its node.
 pub(crate) fn change_maps(maps: &mut Vec<Value>) {
     for text in maps.iter_mut().filter_map(|map| map.pointer_mut("/data/ClusterConfiguration")) {
-        *text = json!(
-            text.as_str().unwrap_or_default().replace("Dir: /etc/kubernetes/pki", "Dir: /etc/kubernetes/ssl")
-        );
+        let old = text.as_str().unwrap_or_default();
+        *text = json!(old.replace("Dir: /etc/kubernetes/pki", "Dir: /etc/kubernetes/ssl"));
     }
-    maps.push(json!({
-        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
-        "data": {"kubeconfig.conf": "server: https://127.0.0.1:6443\n"},
-    }));
+    maps.push(object!("kubespray.proxy_config"));
 }

@@ -228,7 +228,7 @@ impl Node {
             return rancher::set_up(self, version);
         }
         // A version that is not in the table, such as `v1.34.0-rc.1`, still has a minor and a patch version.
-        let release = Release::parse(version).unwrap_or(Release::new(34, 0));
+        let release = Release::parse_or_default(version);
         self.packages = Packages::new(self.packages.manager, release);
         self.files.make_folder("/etc/kubernetes");
         self.use_repository(release.minor);
@@ -259,7 +259,7 @@ impl Node {
     fn write_control_plane_files(&mut self, data: Data, manifest: impl Fn(&Node, &str) -> String) {
         self.files.write("/etc/kubernetes/admin.conf", "kind: Config\n", 0o600);
         if self.etcd {
-            self.files.write(&Data::path(ETCD_DATA_DIR), data.to_string(), 0o600);
+            data.write(&mut self.files, ETCD_DATA_DIR);
         } else {
             // The apiserver connects to an external etcd with these certificates.
             for file in ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"] {

@@ -42,11 +42,11 @@ pub(crate) fn replace_lost_host(world: &mut World, name: &str) {
     if old.up || old.windows || old.etcd_service || world.shape.distribution() != Distribution::Kubeadm {
         return;
     }
-    let Some(map) = world.store.get("configmaps", "kube-system", "kubeadm-config") else { return };
-    let mut lines = map["data"]["ClusterConfiguration"].as_str().unwrap_or_default().lines();
+    let mut lines = world.config_text("kubeadm-config", "ClusterConfiguration").unwrap_or_default().lines();
     let Some(version) = lines.find_map(|line| line.strip_prefix("kubernetesVersion: ")) else { return };
     let role = if old.control_plane { Role::ControlPlane { etcd: false } } else { Role::Worker };
-    let mut new = Node::new(name, index, role, old.packages.manager, version, world.random.bits());
+    let version = version.to_string();
+    let mut new = Node::new(name, index, role, old.packages.manager, &version, world.random.bits());
     (new.boots, new.kubelet_active) = (old.boots + 1, false);
     new.files.remove("/etc/kubernetes");
     new.files.make_folder("/etc/kubernetes");

@@ -41,6 +41,8 @@ impl From<Killed> for Output {
 
 /// The result of a command.
 pub(crate) type CommandResult = Result<Output, Killed>;
+/// The result of a command, without an output if a function does not know this command.
+pub(crate) type KnownResult = Result<Option<Output>, Killed>;
 
 impl Process {
     /// Starts a process. Returns `None` if the node does not exist or is not running.

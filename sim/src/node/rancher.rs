@@ -5,8 +5,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::process::Process;
-use super::release::Release;
-use super::{COMPONENTS, ETCD_DATA_DIR, Node, binaries, kubelet};
+use super::{COMPONENTS, ETCD_DATA_DIR, Node, Release, binaries, kubelet};
 use crate::cli::sha256;
 use crate::etcd::Data;
 use crate::shape::Distribution;
@@ -31,7 +30,7 @@ pub(super) fn set_up(node: &mut Node, version: &str) {
     if node.control_plane {
         let token = format!("K10{}::server:1f2e3d4c\n", "0".repeat(64));
         node.files.write(&format!("/var/lib/rancher/{program}/server/token"), token, 0o600);
-        node.files.write(&Data::path(ETCD_DATA_DIR), Data::FIRST.to_string(), 0o600);
+        Data::FIRST.write(&mut node.files, ETCD_DATA_DIR);
         let config = format!("/etc/rancher/{program}/{program}.yaml");
         node.files.write(&config, "apiVersion: v1\nkind: Config\n", 0o600);
     }
@@ -117,10 +116,7 @@ pub(super) fn save(world: &mut World, name: &str, base: &str) -> Option<String> 
     bytes.resize(20 * 4096, 0);
     bytes.extend(Sha256::digest(&bytes));
     let node = world.nodes.get_mut(name)?;
-    node.files.write(
-        &format!("/var/lib/rancher/{}/server/db/snapshots/{file}", program(node)?),
-        bytes,
-        0o600,
-    );
+    let path = format!("/var/lib/rancher/{}/server/db/snapshots/{file}", program(node)?);
+    node.files.write(&path, bytes, 0o600);
     Some(file)
 }

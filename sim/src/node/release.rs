@@ -68,6 +68,11 @@ impl Release {
         Some(Release { minor: minor.parse().ok()?, patch: patch.parse().ok()? })
     }
 
+    /// Parses a version. Returns 1.34.0 for a text that [`Release::parse`] does not accept.
+    pub(crate) fn parse_or_default(text: &str) -> Release {
+        Release::parse(text).unwrap_or(Release::new(34, 0))
+    }
+
     /// Returns the minor version in a text that [`Release::parse`] accepts.
     pub(crate) fn minor_of(text: &str) -> Option<u16> {
         Release::parse(text).map(|release| release.minor)

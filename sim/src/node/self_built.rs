@@ -9,15 +9,12 @@
 use runtime::port::Output;
 use sha2::{Digest, Sha256};
 
+use super::binaries::{self, BIN};
 use super::process::Process;
-use super::release::Release;
-use super::{COMPONENTS, Node, Packages, binaries, kubelet, unit};
+use super::{COMPONENTS, Node, Release, kubelet, unit};
 use crate::cli::{exit, success, text};
 use crate::faults::FaultKind;
 use crate::world::World;
-
-/// The directory of the binaries.
-pub(super) const BIN: &str = "/usr/local/bin";
 
 /// The units of a node with their process IDs. Only a control plane has the first three, and only a node the others.
 const UNITS: [(&str, u32); 5] = [
@@ -39,16 +36,8 @@ const PROBES: [(&str, &str); 4] = [
 /// Replaces the files of kubeadm with those of a self-built node.
 pub(crate) fn set_up(node: &mut Node, version: &str) {
     node.self_built = true;
-    node.packages = Packages::empty(node.packages.manager);
-    node.files.remove_files(&[
-        "/etc/kubernetes",
-        "/var/lib/kubelet",
-        "/etc/apt/sources.list.d",
-        "/etc/yum.repos.d",
-    ]);
-    for name in units(node).map(|(unit, _)| unit).chain(["kubectl"]) {
-        node.files.write(&format!("{BIN}/{name}"), binaries::content(name, version), 0o755);
-    }
+    node.files.remove_files(&["/etc/kubernetes", "/var/lib/kubelet"]);
+    binaries::replace_packages(node, units(node).map(|(unit, _)| unit).chain(["kubectl"]), version);
     if node.outside_cluster {
         node.kubelet_active = false;
     } else {

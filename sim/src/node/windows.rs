@@ -2,8 +2,7 @@
 //! C:\k, which is on the PATH, and a service runs the kubelet. Files are stored under Unix paths:
 //! C:\k\kubelet.exe is /k/kubelet.exe.
 
-use super::release::Release;
-use super::{Node, Packages, binaries};
+use super::{Node, Packages, Release, binaries};
 use crate::cli::text;
 
 /// The directory of the Kubernetes programs.
@@ -34,11 +33,8 @@ pub(crate) fn set_up(node: &mut Node, version: &str) {
     node.files.remove_files(&LINUX_PATHS);
     node.files.write("/proc/sys/kernel/osrelease", "10.0.20348.2227\n", 0o444);
     for name in PROGRAMS.iter().filter(|name| installed.contains_key(**name)) {
-        node.files.write(
-            &format!("/k/{name}.exe"),
-            binaries::content(&format!("{name}.exe"), version),
-            0o755,
-        );
+        let file = format!("{name}.exe");
+        node.files.write(&format!("/k/{file}"), binaries::content(&file, version), 0o755);
     }
     let mut script = text!("windows.start_script", host = node.name);
     if Release::minor_of(version) >= Some(35) {

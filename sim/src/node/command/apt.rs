@@ -16,6 +16,9 @@ use crate::shape::PackageManager;
 /// The exit code of apt after an error.
 const FAILED: i32 = 100;
 
+/// The output of a command so far, or its result if it ends early.
+type Printed = Result<String, Output>;
+
 /// Runs `apt-get`.
 pub(super) async fn get(process: &Process, all: &[&str]) -> ToolResult {
     let args = Args::parse(all, &["-o"]);
@@ -51,9 +54,8 @@ fn repository(node: &Node, args: &Args<'_>) -> Option<Repository> {
 
 /// Returns the URL of this call's repository, and the versions that it offers.
 fn offered(node: &Node, args: &Args<'_>) -> (String, Vec<Release>) {
-    repository(node, args)
-        .map(|found| (found.url.clone(), node.packages.offered_by(&found)))
-        .unwrap_or_default()
+    let Some(found) = repository(node, args) else { return Default::default() };
+    (found.url.clone(), node.packages.offered_by(&found))
 }
 
 async fn update(process: &Process, args: &Args<'_>) -> ToolResult {
@@ -84,7 +86,7 @@ async fn update(process: &Process, args: &Args<'_>) -> ToolResult {
 }
 
 /// Waits for the dpkg lock up to the requested timeout. Returns the messages about the wait.
-async fn wait_for_lock(process: &Process, args: &Args<'_>) -> Result<String, Output> {
+async fn wait_for_lock(process: &Process, args: &Args<'_>) -> Printed {
     let seconds = args.setting(&["-o"], "DPkg::Lock::Timeout").and_then(|seconds| seconds.parse().ok());
     let (mut timeout, mut text) = (Duration::from_secs(seconds.unwrap_or(0)), String::new());
     while let Some(installation::Lock { pid, name, left }) = locks(process).next() {
@@ -99,7 +101,7 @@ async fn wait_for_lock(process: &Process, args: &Args<'_>) -> Result<String, Out
 }
 
 /// Aborts without `-y`, because no person answers the question of apt. `text` is the output so far.
-fn confirm(args: &Args<'_>, text: String) -> Result<String, Output> {
+fn confirm(args: &Args<'_>, text: String) -> Printed {
     if args.has(&["-y", "--yes", "--assume-yes"]) { Ok(text) } else { Err(exit(1, text, "Abort.\n")) }
 }
 
@@ -132,11 +134,8 @@ fn resolve(node: &Node, args: &Args<'_>, word: &str) -> Result<Change, String> {
     // An installed version is also known from the status of dpkg.
     let (from, (_, offered)) = (node.packages.version(name), offered(node, args));
     let to = offered.into_iter().chain(from).find(|release| fits(version, &release.deb()));
-    Ok(Change {
-        name,
-        from,
-        to: to.ok_or_else(|| format!("E: Version '{version}' for '{name}' was not found\n"))?,
-    })
+    let to = to.ok_or_else(|| format!("E: Version '{version}' for '{name}' was not found\n"))?;
+    Ok(Change { name, from, to })
 }
 
 async fn install(process: &Process, wanted: &[&str], args: &Args<'_>) -> ToolResult {
@@ -169,12 +168,7 @@ async fn install(process: &Process, wanted: &[&str], args: &Args<'_>) -> ToolRes
 }
 
 /// Adds the list of changes to the output. Fails if the arguments do not allow them.
-fn announce(
-    packages: &Packages,
-    changes: &[Change],
-    args: &Args<'_>,
-    mut text: String,
-) -> Result<String, Output> {
+fn announce(packages: &Packages, changes: &[Change], args: &Args<'_>, mut text: String) -> Printed {
     let line = |change: &Change| format!("  {}", change.name);
     let held = lines(changes.iter().filter(|change| packages.held.contains(change.name)).map(line));
     if !held.is_empty() {
@@ -204,9 +198,8 @@ pub(super) async fn cache(process: &Process, all: &[&str]) -> ToolResult {
     let (url, offered) = process.on(|node| offered(node, &args));
     let output = for_each(names, |name| {
         if NAMES.contains(&name) {
-            return Ok(lines(
-                offered.iter().map(|r| format!("{name:>10} | {:>10} | {url}  Packages", r.deb())),
-            ));
+            let line = |r: &Release| format!("{name:>10} | {:>10} | {url}  Packages", r.deb());
+            return Ok(lines(offered.iter().map(line)));
         }
         let line =
             |version| format!("{name} | {version} | https://download.docker.com/linux/debian  Packages");

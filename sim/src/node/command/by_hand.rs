@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use runtime::port::{Command, Output};
+use runtime::port::Command;
 
 use super::execute;
 use super::sh::{self, Machine};
 use crate::cli::success;
 use crate::node::files::{Files, folder_of, name_of};
 use crate::node::packages::fits;
-use crate::node::process::{CommandResult, Killed, Process};
+use crate::node::process::{CommandResult, Killed, KnownResult, Process};
 use crate::node::{COMPONENTS, kubelet, manifest_path, power, rancher};
 
 /// The home directory of root, in which a command begins.
@@ -108,11 +108,7 @@ fn paths(machine: Machine<'_>, arg: &str, folder: &str) -> Vec<String> {
 }
 
 /// Runs a command that works on a node and on the computer that runs kup. Returns `None` for other commands.
-pub(super) async fn run(
-    machine: Machine<'_>,
-    argv: &[&str],
-    command: &Command,
-) -> Result<Option<Output>, Killed> {
+pub(super) async fn run(machine: Machine<'_>, argv: &[&str], command: &Command) -> KnownResult {
     let has = |word: &str| argv.contains(&word);
     match argv {
         ["sleep", time] => {

@@ -6,9 +6,8 @@ use serde_json::json;
 use super::etcd;
 use crate::cli::{ToolResult, exit, failure, lines, option, output, success, text, unsupported};
 use crate::faults::image_pull;
-use crate::node::COMPONENTS;
-use crate::node::kubelet;
 use crate::node::process::Process;
+use crate::node::{COMPONENTS, kubelet};
 use crate::world::World;
 
 pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {

@@ -42,11 +42,9 @@ pub(super) async fn download(
     time: (u64, u64),
 ) -> ToolResult {
     process.busy(100, 400).await?;
-    let (head, mode) = if process.on(|n| n.windows) {
-        ("HTTP/1.1 200 OK\n\n", 0o755)
-    } else {
-        ("HTTP/2 200 \r\n\r\n", 0o644)
-    };
+    let is_windows = process.on(|n| n.windows);
+    let head = if is_windows { "HTTP/1.1 200 OK\n\n" } else { "HTTP/2 200 \r\n\r\n" };
+    let mode = if is_windows { 0o755 } else { 0o644 };
     let mut paths = args.windows(2).filter(|pair| pair[0] == "--output").map(|pair| pair[1]);
     let mut stdout = String::new();
     for url in urls {

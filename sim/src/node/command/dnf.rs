@@ -175,11 +175,8 @@ impl Dnf<'_> {
 
     async fn make_cache(&self) -> ToolResult {
         self.process.busy(900, 2500).await?;
-        match self
-            .args
-            .value(&["--enablerepo"])
-            .filter(|id| self.configured().is_none_or(|own| own.id != *id))
-        {
+        let is_unknown = |id: &&str| self.configured().is_none_or(|own| own.id != *id);
+        match self.args.value(&["--enablerepo"]).filter(is_unknown) {
             Some(id) => Err(failure(1, format!("Error: Unknown repo: '{id}'\n"))),
             None => self.refresh().map(|_| success("")),
         }
@@ -235,11 +232,8 @@ impl Dnf<'_> {
         let is_named =
             |r: &Release| pattern.is_empty() || fits(pattern, &r.rpm()) || fits(pattern, &r.to_string());
         let to = offered.iter().copied().filter(|r| lock.is_none_or(|lock| lock == *r)).find(is_named);
-        Ok(Change {
-            name,
-            from,
-            to: to.ok_or_else(|| unable(if lock.is_some() { EXCLUDED } else { "No match" }))?,
-        })
+        let to = to.ok_or_else(|| unable(if lock.is_some() { EXCLUDED } else { "No match" }))?;
+        Ok(Change { name, from, to })
     }
 
     async fn install(&self, wanted: &[&str]) -> ToolResult {

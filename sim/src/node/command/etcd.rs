@@ -196,9 +196,7 @@ fn restore(node: &mut Node, path: &str, flags: &[&str]) -> ToolResult {
         return Err(error(format!("data-dir \"{folder}\" not empty or could not be read")));
     }
     if !members.split(',').any(|member| member == format!("{name}={url}")) {
-        return Err(error(format!(
-            "couldn't find local name \"{name}\" in the initial cluster configuration"
-        )));
+        return Err(error(text!("etcd.unknown_name", name)));
     }
     let content =
         node.files.read(path).ok_or_else(|| error(format!("open {path}: no such file or directory")))?;
@@ -208,6 +206,6 @@ fn restore(node: &mut Node, path: &str, flags: &[&str]) -> ToolResult {
         return Err(error(why));
     }
     let data = Data::restored(token, members, snapshot_properties(node, path)?["revision"].as_u64());
-    node.files.write(&Data::path(folder), data.to_string(), 0o600);
+    data.write(&mut node.files, folder);
     Ok(output!("etcd.restored", path))
 }

@@ -14,7 +14,7 @@ use super::shell_syntax::{FUNCTION, Link, Part, VARIABLE, parse};
 use super::{by_hand, coreutils, file_changes};
 use crate::cli::{failure, success};
 use crate::node::files::{Files, lossy};
-use crate::node::process::{CommandResult, Killed, Process};
+use crate::node::process::{CommandResult, Killed, KnownResult, Process};
 use crate::scenario::{self, LOCAL};
 use crate::world::{Shared, World, lock};
 
@@ -208,7 +208,7 @@ struct Block {
 
 impl Shell<'_> {
     /// Returns the answer of the user to a line. It takes as long as an unknown command.
-    async fn answer(&self, line: &str) -> Result<Option<Output>, Killed> {
+    async fn answer(&self, line: &str) -> KnownResult {
         let answer = self.machine.world(|w| scenario::answer(w, self.machine.name(), line));
         if answer.is_some() && self.note_unknown(line.split_whitespace().next().unwrap_or_default()) {
             self.machine.sleep(Duration::from_secs(1)).await?;
@@ -217,7 +217,7 @@ impl Shell<'_> {
     }
 
     /// Runs all parts of a text. Returns `None` for a probe with an unknown command.
-    async fn run_parts(&mut self, parts: &[Part], text: &str) -> Result<Option<Output>, Killed> {
+    async fn run_parts(&mut self, parts: &[Part], text: &str) -> KnownResult {
         let (mut all, mut blocks) = (success(""), Vec::<Block>::new());
         let (mut is_skipped, mut ends_on_error, mut answered) = (false, false, None);
         // The output of the last command for a pipe. `None` if that command is unknown.
@@ -301,7 +301,7 @@ impl Shell<'_> {
     }
 
     /// Runs one command. Returns `None` if the simulator does not know its result.
-    async fn run_command(&mut self, part: &Part, input: Option<String>) -> Result<Option<Output>, Killed> {
+    async fn run_command(&mut self, part: &Part, input: Option<String>) -> KnownResult {
         let assignments = &part.words[usize::from(part.words[0] == "export")..];
         if assignments.iter().all(|word| by_hand::is_assignment(word)) {
             for (name, value) in assignments.iter().filter_map(|word| word.split_once('=')) {
@@ -347,7 +347,7 @@ impl Shell<'_> {
 
     /// Runs a program. Returns `None` if the simulation has no real result: it has neither all programs, nor the files and the
     /// servers of the user.
-    async fn run_program(&self, argv: &[&str], command: &Command) -> Result<Option<Output>, Killed> {
+    async fn run_program(&self, argv: &[&str], command: &Command) -> KnownResult {
         // The probes of kup's verbs ask about services that can be missing, so the simulation must not invent them.
         let is_user = command.changes || self.is_single;
         let output = match (by_hand::run(self.machine, argv, command).await?, self.machine) {

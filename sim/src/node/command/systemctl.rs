@@ -6,10 +6,10 @@ use runtime::port::Output;
 
 use crate::cli::{Args, ToolResult, exit, lines, option, output, success, text, unsupported};
 use crate::node::kubelet::{self, RESTART_SECONDS};
-use crate::node::process::{Killed, Process};
+use crate::node::process::{Killed, KnownResult, Process};
 use crate::node::service::{self, Service};
 use crate::node::unit::{self, UnitState};
-use crate::node::{COPIED_KUBELET, Node, etcd_service, kubespray, power, rancher, self_built};
+use crate::node::{COPIED_KUBELET, Node, etcd_service, power, rancher, self_built};
 use crate::world::World;
 
 /// The spellings of the option that selects properties.
@@ -78,7 +78,7 @@ async fn control_etcd(process: &Process, verb: &str) -> ToolResult {
 }
 
 /// Runs a command for services of the user. Returns `None` if it names other units, or if `properties` has the answer.
-async fn user_services(process: &Process, args: &Args<'_>) -> Result<Option<Output>, Killed> {
+async fn user_services(process: &Process, args: &Args<'_>) -> KnownResult {
     let Some((units, changes)) = service::named(args) else { return Ok(None) };
     // A command line of the user creates the services that it names.
     for unit in units.iter().filter(|_| process.is_user) {
@@ -151,7 +151,7 @@ fn kubelet_command(node: &Node) -> String {
         Some(program) => {
             text!("systemctl.rancher_command", path = format!("{}/{program}", node.rancher_folder()), role)
         }
-        None if node.kubespray => kubespray::UNIT.to_string(),
+        None if node.kubespray => text!("kubespray.kubelet_unit"),
         None if node.self_built => format!("ExecStart={}\n", self_built::exec_start("kubelet")),
         None if node.files.exists(COPIED_KUBELET) => {
             text!("systemctl.kubeadm_drop_in", path = COPIED_KUBELET)
@@ -162,8 +162,7 @@ fn kubelet_command(node: &Node) -> String {
 
 /// Formats a time as systemd does: `Thu 2026-01-01 00:00:01 UTC`.
 fn systemd_time(since: Duration) -> String {
-    let time = jiff::Timestamp::UNIX_EPOCH + Duration::from_secs(crate::clock::epoch(since));
-    time.strftime("%a %Y-%m-%d %H:%M:%S UTC").to_string()
+    crate::clock::timestamp(since).strftime("%a %Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
 /// Stops and unloads a transient unit, unless it has failed. Returns whether the unit existed.

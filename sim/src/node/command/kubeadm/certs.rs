@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::facts::{Certificate, FACTS};
 use super::{Run, fail};
 use crate::cli::{ToolResult, lines, object, output, pretty_json, text, unsupported};
-use crate::clock::{epoch, stamp};
+use crate::clock::{stamp, timestamp};
 
 const AUTHORITIES: [&str; 3] = ["ca", "etcd-ca", "front-proxy-ca"];
 
@@ -64,10 +64,9 @@ fn document(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: D
 /// Prints the same data as a table (kubernetes: cmd/kubeadm/app/cmd/certs.go, `certTextPrinter`).
 fn table(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: Duration) -> Output {
     let cells = |end: Duration| {
-        let date = jiff::Timestamp::UNIX_EPOCH + Duration::from_secs(epoch(end));
         let days = end.saturating_sub(now).as_secs() / 86400;
         let left = if days >= 2 * 365 { format!("{}y", days / 365) } else { format!("{days}d") };
-        format!("{:<22}   {left:<13}", date.strftime("%b %d, %Y %H:%M UTC").to_string())
+        format!("{:<22}   {left:<13}", timestamp(end).strftime("%b %d, %Y %H:%M UTC").to_string())
     };
     let leaf = |c: &&Certificate| format!("{:<24}   {}   {:<21}   no      ", c.name, cells(end), c.authority);
     let authorities =

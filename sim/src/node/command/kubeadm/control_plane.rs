@@ -44,7 +44,7 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
     let process = run.process;
     let stamp = crate::clock::stamp(process.now()).replace(['T', ':'], "-").replace('Z', "");
     run.say(text!("kubeadm.writing_manifests", number = process.on(|n| n.random.below(1 << 31))));
-    let keeps_etcd = run.options.args.value(&["--etcd-upgrade"]) == Some("false");
+    let keeps_etcd = run.args.value(&["--etcd-upgrade"]) == Some("false");
     let configuration = process.world(|w| cluster_configuration(w));
     let mut phase = Phase { run, configuration, stamp, replaced: Vec::new() };
     // kubeadm does not upgrade an external etcd.
@@ -60,9 +60,7 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
             maybe_reboot(process)?;
         }
     }
-    phase
-        .run
-        .say("[upgrade/control-plane] The control plane instance for this node was successfully upgraded!");
+    phase.run.say(text!("kubeadm.instance_upgraded"));
     Ok(())
 }
 
@@ -124,8 +122,7 @@ impl Phase<'_, '_> {
             process.sleep(POLL_INTERVAL).await?;
             waited += POLL_INTERVAL;
         }
-        self.run.say(format!("[apiclient] Found 1 Pods for label selector component={component}"));
-        self.run.say(format!("[upgrade/staticpods] Component \"{component}\" upgraded successfully!"));
+        self.run.say(text!("kubeadm.component_upgraded", component));
         Ok(())
     }
 
@@ -161,11 +158,9 @@ impl Phase<'_, '_> {
         if self.becomes_available().await? {
             return Ok(());
         }
-        self.run.say(format!("[upgrade/etcd] Failed to healthcheck etcd: {UNAVAILABLE}"));
-        self.run.say("[upgrade/etcd] Rolling back etcd data");
+        self.run.say(text!("kubeadm.restoring_etcd_data", why = UNAVAILABLE));
         process.busy(1000, 3000).await?;
-        self.run
-            .say("[upgrade/etcd] Etcd data rollback successful\n[upgrade/etcd] Rolling back etcd manifest");
+        self.run.say(text!("kubeadm.restoring_etcd_manifest"));
         self.restore("etcd");
         process.busy(12_000, 15_000).await?;
         self.run.say("[upgrade/etcd] Waiting for previous etcd to become available");

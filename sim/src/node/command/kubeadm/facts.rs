@@ -13,6 +13,7 @@ pub(super) static FACTS: LazyLock<Facts> = LazyLock::new(|| {
 #[derive(Deserialize)]
 pub(super) struct Facts {
     pub(super) patch_targets: Vec<String>,
+    pub(super) created_paths: Vec<String>,
     pub(super) certificates: Vec<Certificate>,
     /// The first minor version of each phase, by command.
     pub(super) phases: BTreeMap<String, BTreeMap<String, u16>>,

@@ -33,7 +33,7 @@ pub(super) async fn phase(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
         run.say("[control-plane] Using manifest folder \"/etc/kubernetes/manifests\"");
     }
     run.say(format!("[control-plane] Creating static Pod manifest for \"{component}\""));
-    run.options.patches = own["patches"]["directory"].as_str().map(str::to_string);
+    run.patches = own["patches"]["directory"].as_str().map(str::to_string);
     let new = run.process.on(|node| new_manifest(&configuration, node, component, to));
     let new = run.patched("control-plane", component, new)?;
     let path = manifest_path(component);
@@ -46,7 +46,7 @@ pub(super) async fn phase(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
 
 /// Returns the ClusterConfiguration of the cluster.
 pub(super) fn cluster_configuration(world: &World) -> Value {
-    document(&super::configuration(world).unwrap_or_default(), "ClusterConfiguration")
+    document(super::configuration(world).unwrap_or_default(), "ClusterConfiguration")
 }
 
 /// Returns the manifest that kubeadm of a release writes for a component of a node. The ClusterConfiguration can add flags,

@@ -4,22 +4,12 @@
 use runtime::port::Output;
 use serde_json::Value;
 
+use super::facts::FACTS;
 use super::init::{cluster_configuration, document, new_manifest};
 use super::{Run, configuration, fail, fail_in_phase, preflight, version_of};
 use crate::cli::{failure, text};
 use crate::node::{COMPONENTS, KUBELET_CONFIG, Release, kubelet, manifest_path};
 use crate::world::World;
-
-/// The files and directories that kubeadm creates on a node.
-const CREATED_PATHS: [&str; 7] = [
-    "/etc/kubernetes/admin.conf",
-    "/etc/kubernetes/kubelet.conf",
-    "/etc/kubernetes/manifests",
-    "/etc/kubernetes/pki",
-    "/var/lib/etcd",
-    "/var/lib/kubelet/config.yaml",
-    "/var/lib/kubelet/pki",
-];
 
 /// Runs `kubeadm token create --ttl TTL --print-join-command`.
 pub(super) async fn token(run: &mut Run<'_>) -> Result<(), Output> {
@@ -57,7 +47,7 @@ pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
         }
         let Some(node) = w.nodes.get_mut(&name) else { return };
         (node.kubelet_active, node.etcd) = (false, false);
-        CREATED_PATHS.iter().for_each(|path| _ = node.files.remove(path));
+        FACTS.created_paths.iter().for_each(|path| _ = node.files.remove(path));
         w.etcd.set_up(&name, false);
         w.static_pods.retain(|(node, _), _| *node != name);
         w.nodes_changed();
@@ -78,7 +68,7 @@ pub(super) async fn join(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output>
     if is_control_plane {
         prepare_control_plane(run, given["controlPlane"]["certificateKey"].as_str()).await?;
     }
-    run.options.patches = given["patches"]["directory"].as_str().map(str::to_string);
+    run.patches = given["patches"]["directory"].as_str().map(str::to_string);
     // Fails before anything is written if the directory of patches does not exist.
     run.patched("control-plane-prepare/control-plane", "", String::new())?;
     run.process.world(|w| write_node_files(w, &run.process.node, to, is_control_plane));
@@ -108,7 +98,7 @@ async fn check_cluster(run: &mut Run<'_>, given: &Value) -> Result<Release, Outp
     if !run.process.world(|w| w.tokens.iter().any(|t| given["discovery"]["bootstrapToken"]["token"] == *t)) {
         return Err(fail(format!("{FAILED}: invalid token")));
     }
-    match run.process.world(|w| version_of(&configuration(w)?)) {
+    match run.process.world(|w| version_of(configuration(w)?)) {
         Some(to) if to.minor == run.version.minor => Ok(to),
         Some(to) => Err(fail(text!("kubeadm.other_minor", minor = run.version.minor, to))),
         None => Err(fail("configmaps \"kubeadm-config\" not found")),

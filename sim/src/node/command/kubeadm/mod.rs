@@ -19,12 +19,10 @@ use std::time::Duration;
 use runtime::port::Output;
 use serde_json::Value;
 
-use self::options::Options;
-use crate::cli::{ToolResult, lines, output, success, text, unsupported};
+use crate::cli::{Args, ToolResult, lines, output, success, text, unsupported};
 use crate::faults::FaultKind;
 use crate::node::process::Process;
-use crate::node::release::Release;
-use crate::node::{Node, OTHER_KUBEADM, kubelet};
+use crate::node::{Node, OTHER_KUBEADM, Release, kubelet};
 use crate::world::World;
 
 /// The beginning of the errors of the phase `preflight`.
@@ -33,10 +31,11 @@ const PREFLIGHT: &str = "error execution phase preflight:";
 /// Runs `kubeadm`.
 pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
     let version = process.on(|n| first_on_path(n)).ok_or_else(|| super::not_found(&["kubeadm"]))?;
-    let options =
-        if args.first() == Some(&"upgrade") { Options::parse(args, version)? } else { Options::default() };
-    let mut run = Run { process, version, options, stdout: String::new() };
-    let words = if args.first() == Some(&"upgrade") { run.options.args.words.clone() } else { args.to_vec() };
+    let is_upgrade = args.first() == Some(&"upgrade");
+    let options = if is_upgrade { options::parse(args, version)? } else { Args::default() };
+    let words = if is_upgrade { options.words.clone() } else { args.to_vec() };
+    let patches = options.value(&["--patches"]).map(str::to_string);
+    let mut run = Run { process, version, args: options, patches, stdout: String::new() };
     let done = match words.as_slice() {
         ["version", "-o", "short"] | ["version", "-o=short"] => return Ok(success(format!("v{version}\n"))),
         ["certs", rest @ ..] => return certs::certs(&run, rest).await,
@@ -66,7 +65,10 @@ struct Run<'a> {
     process: &'a Process,
     /// The version of kubeadm.
     version: Release,
-    options: Options<'a>,
+    /// The arguments of `kubeadm upgrade`. Empty for other commands.
+    args: Args<'a>,
+    /// The directory of patches. Other commands than `upgrade` read it from their configuration file.
+    patches: Option<String>,
     stdout: String,
 }
 
@@ -83,7 +85,7 @@ impl Run<'_> {
 
     /// Returns the text of a manifest or configuration after applying the patches from `--patches`.
     fn patched(&self, phase: &str, target: &str, text: String) -> Result<String, Output> {
-        let Some(folder) = &self.options.patches else { return Ok(text) };
+        let Some(folder) = &self.patches else { return Ok(text) };
         let patched =
             self.process.on(|n| patches::apply(&n.files, folder.trim_end_matches('/'), target, text));
         patched.map_err(|why| fail_in_phase(phase, format!("failed to patch {target}: {why}")))
@@ -98,7 +100,7 @@ impl Run<'_> {
         if let Some(why) = self.process.world(|w| refusal(w, &self.process.node)) {
             return Err(fail(format!("{FAILED}: {why}")));
         }
-        let version = self.process.world(|w| configuration(w).and_then(|text| version_of(&text)));
+        let version = self.process.world(|w| configuration(w).and_then(version_of));
         version.ok_or_else(|| fail(format!("{FAILED}: configmaps \"kubeadm-config\" not found")))
     }
 
@@ -155,9 +157,8 @@ fn refusal(world: &mut World, name: &str) -> Option<String> {
 }
 
 /// Returns the text of the ClusterConfiguration.
-fn configuration(world: &World) -> Option<String> {
-    let map = world.store.get("configmaps", "kube-system", "kubeadm-config")?;
-    map["data"]["ClusterConfiguration"].as_str().map(ToString::to_string)
+fn configuration(world: &World) -> Option<&str> {
+    world.config_text("kubeadm-config", "ClusterConfiguration")
 }
 
 fn version_of(configuration: &str) -> Option<Release> {
@@ -224,7 +225,7 @@ mod tests {
                 assert_eq!(w.etcd.members["cp2"].version, "3.5.24");
                 let key = ("cp1".to_string(), "kube-apiserver".to_string());
                 assert_eq!(w.static_pods[&key].image, image("kube-apiserver", NEW));
-                assert_eq!(super::configuration(w).and_then(|c| super::version_of(&c)), Some(NEW));
+                assert_eq!(super::configuration(w).and_then(super::version_of), Some(NEW));
                 assert_eq!(w.nodes["cp1"].kubelet_running, "v1.33.13");
             });
             let again = s.succeeds("cp1", "kubeadm upgrade apply v1.34.4 --yes").await;

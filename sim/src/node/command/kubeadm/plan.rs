@@ -30,15 +30,12 @@ pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
     // `plan` has no phases, so its error message is different.
     cluster_health(run, "[upgrade/health] FATAL:")?;
     run.process.busy(2000, 4000).await?;
-    let (is_json, target) = (run.options.args.value(&["-o"]) == Some("json"), format!("v{to}"));
+    let (is_json, target) = (run.args.value(&["-o"]) == Some("json"), format!("v{to}"));
     run.process.world(|world| {
         let rows = rows(world, run.version, to, &target);
         if is_json {
-            return Ok(pretty_json(if run.version.minor < 30 {
-                v1alpha2(rows)
-            } else {
-                v1alpha3(world, rows, to)
-            }));
+            let plan = if run.version.minor < 30 { v1alpha2(rows) } else { v1alpha3(world, rows, to) };
+            return Ok(pretty_json(plan));
         }
         let line = |r: &Row<'_>| {
             format!("{:<25} {:<9} {:<10} {}", r.name, r.node_name, r.current_version, r.new_version)

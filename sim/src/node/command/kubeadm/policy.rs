@@ -4,7 +4,7 @@ use runtime::port::Output;
 
 use super::fail_in_phase;
 use crate::cli::{lines, text};
-use crate::node::release::Release;
+use crate::node::Release;
 
 /// The versions that the policy compares.
 pub(super) struct Versions {

@@ -8,9 +8,9 @@ use super::{PREFLIGHT, Run, addon_image, checks_failed, configure, control_plane
 use super::{fail_in_phase, parse_version, preflight, running};
 use crate::cli::text;
 use crate::faults::{FaultKind, image_pull};
+
 use crate::node::process::{Killed, Process};
-use crate::node::release::Release;
-use crate::node::{KUBELET_CONFIG, Node, UNKNOWN_PLUGIN, image, kubelet, manifest_path, power};
+use crate::node::{KUBELET_CONFIG, Node, Release, UNKNOWN_PLUGIN, image, kubelet, manifest_path, power};
 use crate::pod;
 use crate::world::World;
 
@@ -21,7 +21,7 @@ pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
         return Err(fail(text!("kubeadm.no_admin_conf")));
     }
     run.configured().await?;
-    if !run.options.skips("preflight") {
+    if !run.skips("preflight") {
         preflight_of_apply(run, to).await?;
     }
     run.say(text!("kubeadm.applying", to));
@@ -44,8 +44,8 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
     run.say("[upgrade] Running cluster health checks");
     cluster_health(run, PREFLIGHT)?;
     run.process.busy(2000, 4000).await?;
-    let force = run.options.args.has(&["-f", "--force"]);
-    if !force && !run.options.args.has(&["-y", "--yes"]) {
+    let force = run.args.has(&["-f", "--force"]);
+    if !force && !run.args.has(&["-y", "--yes"]) {
         run.say("[upgrade] Are you sure you want to proceed? [y/N]: ");
         return Err(fail(text!("kubeadm.not_confirmed")));
     }
@@ -56,8 +56,7 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
         kubeadm: run.version,
         kubelets: w.nodes.values().filter_map(kubelet).collect(),
     });
-    run.say(format!("[upgrade/versions] Cluster version: {}", versions.cluster));
-    run.say(format!("[upgrade/versions] kubeadm version: v{}", run.version));
+    run.say(text!("kubeadm.versions", cluster = versions.cluster, kubeadm = run.version));
     versions.check(to, force)?;
     pull_images(run, to).await
 }
@@ -76,8 +75,7 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
         run.say(text!("kubeadm.upgrading_node", to));
         control_plane::upgrade(run, to).await?;
     } else {
-        run.say("[upgrade/preflight] Skipping prepull. Not a control plane node.");
-        run.say("[upgrade/control-plane] Skipping phase. Not a control plane node.");
+        run.say(text!("kubeadm.skipping_control_plane"));
     }
     run.api("error execution phase kubelet-config").await?;
     if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
@@ -88,8 +86,7 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
     if control_plane_node {
         addons(run, to).await?;
     } else {
-        run.say("[upgrade/addon] Skipping the addon/coredns phase. Not a control plane node.");
-        run.say("[upgrade/addon] Skipping the addon/kube-proxy phase. Not a control plane node.");
+        run.say(text!("kubeadm.skipping_addons"));
     }
     run.say(text!("kubeadm.node_upgraded"));
     Ok(())
@@ -99,7 +96,7 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
 fn verify_system(run: &Run<'_>) -> Result<(), Output> {
     const CHECK: &str = "SystemVerification";
     let is_old = run.process.on(|n| n.files.text("/proc/self/cgroup").is_some_and(|t| !t.starts_with("0::")));
-    if is_old && run.version.minor >= 35 && !run.options.ignores(CHECK) {
+    if is_old && run.version.minor >= 35 && !run.ignores(CHECK) {
         return Err(preflight(CHECK, text!("kubeadm.old_cgroups")));
     }
     Ok(())
@@ -123,7 +120,7 @@ pub(super) fn maybe_reboot(process: &Process) -> Result<(), Killed> {
 pub(super) fn cluster_health(run: &Run<'_>, context: &str) -> Result<(), Output> {
     const PLUGINS: &str = "CoreDNSUnsupportedPlugins";
     let process = run.process;
-    if let Some(why) = process.world(|w| unsupported_plugin(w)).filter(|_| !run.options.ignores(PLUGINS)) {
+    if let Some(why) = process.world(|w| unsupported_plugin(w)).filter(|_| !run.ignores(PLUGINS)) {
         return Err(checks_failed(context, &[(PLUGINS, why)]));
     }
     let mut errors = Vec::new();
@@ -144,13 +141,13 @@ pub(super) fn cluster_health(run: &Run<'_>, context: &str) -> Result<(), Output>
     if !missing.is_empty() {
         errors.push(("StaticPodManifest", format!("manifest files not found: [{}]", missing.join(" "))));
     }
-    errors.retain(|(check, _)| !run.options.ignores(check));
+    errors.retain(|(check, _)| !run.ignores(check));
     if errors.is_empty() { Ok(()) } else { Err(checks_failed(context, &errors)) }
 }
 
 fn all_cordoned(world: &World) -> bool {
     let mut nodes = world.nodes.values().filter(|node| !node.outside_cluster);
-    nodes.all(|n| world.store.get("nodes", "", &n.name).is_some_and(|n| n["spec"]["unschedulable"] == true))
+    nodes.all(|node| world.is_cordoned(&node.name))
 }
 
 /// Returns whether a node is Ready. A node that the API does not have counts as Ready while it runs.
@@ -160,9 +157,8 @@ fn is_ready(world: &World, name: &str) -> bool {
 
 /// Returns the error of kubeadm for a plugin of CoreDNS whose configuration it cannot migrate.
 fn unsupported_plugin(world: &World) -> Option<String> {
-    let map = world.store.get("configmaps", "kube-system", "coredns")?;
+    let has_plugin = world.config_text("coredns", "Corefile")?.contains(UNKNOWN_PLUGIN);
     let version = addon_image(world, "deployments", "coredns")?.rsplit(":v").next()?;
-    let has_plugin = map["data"]["Corefile"].as_str().is_some_and(|text| text.contains(UNKNOWN_PLUGIN));
     has_plugin.then(|| text!("kubeadm.unknown_plugin", plugin = UNKNOWN_PLUGIN, version))
 }
 
@@ -174,7 +170,7 @@ async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
         return Ok(run.process.busy(100, 300).await?);
     }
     run.process.busy(6000, 12_000).await?;
-    if run.options.ignores("ImagePull") {
+    if run.ignores("ImagePull") {
         return Ok(());
     }
     for image in missing {
@@ -196,17 +192,14 @@ pub(super) async fn kubelet_config(run: &mut Run<'_>) -> Result<(), Output> {
 }
 
 async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
-    if run.options.skips("kubelet-config") {
+    if run.skips("kubelet-config") {
         return Ok(());
     }
     run.process.busy(300, 600).await?;
     maybe_reboot(run.process)?;
-    let kept = run.process.world(|w| {
-        let map = w.store.get("configmaps", "kube-system", "kubelet-config")?;
-        map["data"]["kubelet"].as_str().map(|text| format!("{text}# kubeadm v1.{}\n", to.minor))
-    });
-    let new =
-        run.patched("kubelet-config", "kubeletconfiguration", kept.unwrap_or_else(|| kubelet::config(to)))?;
+    let kept = run.process.world(|w| w.config_text("kubelet-config", "kubelet").map(str::to_string));
+    let new = kept.map_or_else(|| kubelet::config(to), |text| format!("{text}# kubeadm v1.{}\n", to.minor));
+    let new = run.patched("kubelet-config", "kubeletconfiguration", new)?;
     let backup =
         format!("/etc/kubernetes/tmp/kubeadm-kubelet-config{}", run.process.on(|n| n.random.below(1 << 31)));
     run.process.on(|node| {
@@ -235,7 +228,7 @@ async fn addons(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
                 container["image"] = json!(image(&name, to));
             }
         };
-        if !run.options.skips(&format!("addon/{name}")) {
+        if !run.skips(&format!("addon/{name}")) {
             run.process.world(|w| w.store.update(resource, "kube-system", &name, set_image));
             // kubeadm points kube-proxy to the endpoint of the control plane.
             let set_server = |map: &mut Value| {
