@@ -122,7 +122,7 @@ fn no_key(path: &str) -> Failure {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use std::sync::Arc;
 
     use age::secrecy::ExposeSecret;
@@ -132,13 +132,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::testing::bench::{Bench, perform};
-
-    /// Returns a snapshot as `etcdctl snapshot save` writes it.
-    pub(crate) fn snapshot() -> Vec<u8> {
-        let database = vec![7_u8; 4096];
-        let hash = Sha256::digest(&database);
-        [&database[..], &hash[..]].concat()
-    }
+    use crate::testing::snapshot;
 
     /// Returns a step for this file. `None` means that there is no file.
     fn step(content: Option<&[u8]>) -> Context {

@@ -273,8 +273,8 @@ fn bumps(version: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::read_snapshot::tests::snapshot;
     use crate::testing::bench::{Bench, perform};
+    use crate::testing::snapshot;
     use engine::inventory::Node;
     use std::sync::Arc;
 

@@ -13,6 +13,7 @@ use engine::inventory::Inventory;
 use runtime::action::{Action, Context, Progress};
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use runtime::session::Session;
+use sha2::{Digest, Sha256};
 
 pub(crate) mod bench;
 mod cluster;
@@ -22,6 +23,13 @@ pub(crate) use cluster::{Cluster, named};
 
 /// The Unix time of all tests: 2026-11-21 12:00 UTC.
 pub(crate) const NOW: u64 = 1_795_262_400;
+
+/// Returns a snapshot as `etcdctl snapshot save` writes it.
+pub(crate) fn snapshot() -> Vec<u8> {
+    let database = vec![7_u8; 4096];
+    let hash = Sha256::digest(&database);
+    [&database[..], &hash[..]].concat()
+}
 
 /// A clock that only moves when a test moves it.
 #[derive(Default)]
