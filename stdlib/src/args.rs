@@ -2,9 +2,7 @@
 //! wrong type is a bug in kup. It still only fails the step, and does not crash the run.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use dsl::value::{Minor, Version};
 use engine::local_path;
 
 use crate::verb::*;

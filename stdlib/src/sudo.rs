@@ -1,7 +1,6 @@
 //! Checks that kup can become root on the nodes where a plan needs it, before the run starts.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use dsl::value::LOCAL;
 use engine::inventory::{Inventory, Node};
@@ -9,7 +8,6 @@ use engine::plan::{Plan, Step};
 use runtime::port::{Ports, ShellError};
 
 use crate::access;
-use crate::host::failure;
 use crate::verb::*;
 
 /// The timeout of sudo. It is long because PAM may wait for a second factor.

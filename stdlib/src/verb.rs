@@ -1,19 +1,22 @@
 //! The names that the code of almost every verb needs, and functions for its answers: `use crate::verb::*`.
 
-use std::time::Duration;
-
 use indexmap::IndexMap;
 use jiff::Timestamp;
 
+pub(crate) use std::time::Duration;
+
 pub(crate) use async_trait::async_trait;
-pub(crate) use dsl::value::Value;
-pub(crate) use engine::event::Failure;
+pub(crate) use dsl::value::{Minor, Value, Version};
+pub(crate) use engine::event::{Class, Failure};
+pub(crate) use engine::inventory::PackageManager;
 pub(crate) use engine::reason::{Note, Reason};
 pub(crate) use runtime::action::{Action, Check, Context, Progress, Verb, verb};
-pub(crate) use runtime::port::Command;
+pub(crate) use runtime::port::{Command, Output};
+pub(crate) use serde::Deserialize;
+pub(crate) use serde_json::{Value as Json, json};
 
-use crate::health::Problem;
-pub(crate) use crate::host::Host;
+pub(crate) use crate::health::Problem;
+pub(crate) use crate::host::{Host, background, failure};
 pub(crate) use crate::{api, args};
 
 /// Returns the answer of a check that found no work, with the evidence.
@@ -72,6 +75,11 @@ pub(crate) fn read_texts(value: Option<&Value>) -> Vec<String> {
     items.iter().filter_map(Value::as_text).map(str::to_string).collect()
 }
 
+/// Returns a record whose fields are texts.
+pub(crate) fn text_fields(fields: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>) -> Value {
+    Value::Record(fields.into_iter().map(|(name, text)| (name.into(), Value::Text(text.into()))).collect())
+}
+
 /// Reads the fields of a record that are texts, with their names.
 pub(crate) fn read_fields(value: Option<&Value>) -> impl Iterator<Item = (String, String)> {
     let fields = if let Some(Value::Record(fields)) = value { Some(fields) } else { None };
@@ -86,6 +94,11 @@ pub(crate) fn read_text(value: Option<&Value>) -> &str {
 /// Reads a number; 0 if the value is something else.
 pub(crate) fn read_number(value: Option<&Value>) -> i64 {
     if let Some(Value::Number(number)) = value { *number } else { 0 }
+}
+
+/// Reads a number that cannot be negative; 0 if the value is something else.
+pub(crate) fn read_unsigned(value: Option<&Value>) -> u64 {
+    u64::try_from(read_number(value)).unwrap_or(0)
 }
 
 /// Returns a number. Numbers that are too large become the largest one.

@@ -10,7 +10,7 @@ use crate::binaries::component::{SERVER, others, path_of, release, state, units}
 use crate::binaries::load_balancer;
 use crate::checks::{Findings, nameless};
 use crate::finding::REMOVED_FLAG;
-use crate::host::{binary, failure, try_together};
+use crate::host::{binary, try_together};
 use crate::inventory::server_addresses;
 use crate::preflight::check_flags;
 use crate::verb::*;

@@ -1,11 +1,10 @@
 //! The components of a cluster that was built without kubeadm. Each is a binary that runs as a systemd unit and has
 //! a health endpoint. kup compares the process with the installed file to see whether the new binary is running.
 
-use dsl::value::Version;
 use runtime::port::ShellError;
 
 use crate::host::binary::{self, Binary, exec_path, exec_words, of_unit};
-use crate::host::{failure, is_away, systemd};
+use crate::host::{is_away, systemd};
 use crate::kubeadm::flags::{self, Flags};
 use crate::verb::*;
 
@@ -137,10 +136,10 @@ async fn flags_of(host: &Host, shown: &str) -> Result<Flags, ShellError> {
     if start.contains('$') {
         let process = host.shell.run(&Command::read(["cat", &format!("/proc/{pid}/cmdline")])).await?;
         if process.ok() {
-            return Ok(flags::collect(flags::pairs(process.stdout.split('\0').map(str::to_string))));
+            return Ok(flags::of_words(process.stdout.split('\0').map(str::to_string)));
         }
     }
-    Ok(flags::collect(flags::pairs(exec_words(start).map(str::to_string))))
+    Ok(flags::of_words(exec_words(start).map(str::to_string)))
 }
 
 /// Returns the version of the API server of a host. If its process does not run the installed file, only the process knows it.

@@ -1,15 +1,11 @@
 //! `install binaries`: installs the binaries of a release on a node that was set up without packages. They
 //! only run after their systemd units are restarted. `undo` restores the old binaries and restarts the units.
 
-use std::time::Duration;
-
-use dsl::value::Version;
 use indexmap::IndexMap;
 
 use crate::binaries::component::{TOOL, health_problem, named, path_of, release, state};
 use crate::binaries::load_balancer;
 use crate::host::binary::{self, Binary, version_of};
-use crate::host::{background, failure};
 use crate::verb::*;
 
 /// How often and how many times `undo` checks whether a unit is healthy.
@@ -36,7 +32,7 @@ impl Action for InstallBinaries {
             return Ok(done(format!("{} has no {TOOL}", host.name)));
         }
         if before.is_empty() {
-            return Ok(Check::Done(format!("{} at {wanted}", names.join(", ")).into()));
+            return Ok(done(format!("{} at {wanted}", names.join(", "))));
         }
         Ok(needs_with(now.join(", "), wanted.to_string(), Value::Record(before)))
     }
@@ -117,8 +113,6 @@ async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::testing::bench::{Bench, perform};
 

@@ -4,8 +4,6 @@
 //!
 //! The rule of the firewall belongs to a transient unit, which ends by itself. So it also disappears if kup crashes.
 
-use std::time::Duration;
-
 use crate::binaries::component::{SERVER, State};
 use crate::verb::*;
 

@@ -1,14 +1,10 @@
 //! `restart component`: restarts the systemd unit of a component, and waits until its process runs
 //! the installed binary and its health endpoint reports success.
 
-use std::time::Duration;
-
-use engine::event::Class;
-
 use crate::binaries::component::{health_problem, named, path_of, state};
 use crate::binaries::load_balancer;
 use crate::host::binary::version_of;
-use crate::host::{failure, systemd};
+use crate::host::systemd;
 use crate::verb::*;
 
 /// How often the component is polled.
@@ -36,7 +32,7 @@ impl Action for RestartComponent {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let name = args::text(cx, "component")?;
-        host.ask(Command::change(["systemctl", "daemon-reload"])).await?;
+        host.change(&["systemctl", "daemon-reload"]).await?;
         let running = state(&host, name).await.map_err(|error| failure::shell(&error))?;
         load_balancer::leave(cx, &host, name, &running).await?;
         // Without `--no-block`, the call would wait until the unit reports that it is ready.

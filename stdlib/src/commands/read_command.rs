@@ -2,7 +2,6 @@
 
 use crate::commands::reading_line;
 use crate::commands::run_once::last_lines;
-use crate::host::failure;
 use crate::verb::*;
 
 /// Runs the command with `sh`. The user promises that it changes nothing.

@@ -1,7 +1,6 @@
 //! `run command`: runs a command of the user.
 
 use crate::commands::run_once;
-use crate::host::background;
 use crate::verb::*;
 
 /// Runs the command with `sh`.
@@ -33,8 +32,6 @@ impl Action for RunCommand {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::testing::bench::{Bench, perform};
 

@@ -4,11 +4,11 @@
 //! file before the command runs, and it survives a reboot. If a command was started but its result is unknown, kup
 //! does not run it again, and the user decides: `kup retry` starts it again.
 
-use runtime::port::{NOT_STARTED, OnceOutput, Output, STARTED, SUCCEEDED, ShellError};
+use runtime::port::{NOT_STARTED, OnceOutput, STARTED, SUCCEEDED, ShellError};
 
 use crate::commands::reading_line;
-use crate::host::background::{self, Unit};
-use crate::host::{FOLDER, failure};
+use crate::host::FOLDER;
+use crate::host::background::Unit;
 use crate::verb::*;
 
 const WHAT: &str = "the command";

@@ -2,7 +2,6 @@
 
 use crate::commands::run_once;
 use crate::document;
-use crate::host::background;
 use crate::verb::*;
 
 /// The shells that read the `\r` of a Windows line end as a part of the line. Other interpreters, such as Python, ignore it.

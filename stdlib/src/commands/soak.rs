@@ -1,8 +1,6 @@
 //! `soak`: waits for a fixed time. The handle contains the end of this time, so another process of kup waits only for the
 //! rest.
 
-use std::time::Duration;
-
 use runtime::action::LONG_WAIT;
 
 use crate::verb::*;
@@ -31,8 +29,7 @@ impl Action for Soak {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
-        let end = u64::try_from(read_number(handle.get("until"))).unwrap_or_default();
-        let end = Duration::from_millis(end);
+        let end = Duration::from_millis(read_unsigned(handle.get("until")));
         let left = end.saturating_sub(cx.ports.clock.wall());
         if left.is_zero() {
             return Ok(Progress::Done(Value::Text(String::new())));

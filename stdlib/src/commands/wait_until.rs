@@ -1,12 +1,7 @@
 //! `wait until`: repeats a read-only command of the user until it exits with 0.
 
-use std::time::Duration;
-
-use runtime::port::Output;
-
 use crate::commands::reading_line;
 use crate::commands::run_once::last_lines;
-use crate::host::failure;
 use crate::verb::*;
 
 /// The result that the step waits for.

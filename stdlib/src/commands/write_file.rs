@@ -1,13 +1,9 @@
 //! `write file`: writes a file on a host. The new file replaces the old one in a single step, so no program reads half of
 //! it. For the undo, a copy of the old file stays next to the new one, because a journal must not contain it.
 
-use engine::inventory::PackageManager;
-use sha2::{Digest, Sha256};
-
 use crate::commands::template;
 use crate::document;
-use crate::host::background::{self, hex};
-use crate::host::failure;
+use crate::host::hash;
 use crate::verb::*;
 
 /// What `stat` prints: the mode, the user and the group by their numbers, then by their names, and the type.
@@ -31,12 +27,12 @@ impl Action for WriteFile {
         };
         let before = record([("new", Value::Bool(false))]);
         let Some(content) = content else { return Ok(needs_with("", "", before)) };
-        if file.hash().await? != hex(&Sha256::digest(&content)) {
+        if file.hash().await? != hash::of(&content) {
             return Ok(needs_with("other content", "", before));
         }
         let has_owner = owner.is_none_or(|(user, group)| old.belongs_to(user, group));
         if old.mode == mode && has_owner {
-            return Ok(Check::Done(format!("{} has this content", file.path).into()));
+            return Ok(done(format!("{} has this content", file.path)));
         }
         let wanted = args::optional_text(cx, "owner").map_or_else(|| old.owner(), str::to_string);
         Ok(needs_with(format!("{:o} {}", old.mode, old.owner()), format!("{mode:o} {wanted}"), before))
@@ -131,9 +127,7 @@ impl<'c> File<'c> {
 
     async fn hash(&self) -> Result<String, Failure> {
         let output = self.host.ask(self.reading(["sha256sum", self.path])).await?;
-        // A backslash before the hash means that the path is escaped.
-        let hash = output.split_whitespace().next().unwrap_or_default();
-        Ok(hash.trim_start_matches('\\').to_string())
+        Ok(hash::in_line(&output).to_string())
     }
 
     fn folder(&self) -> &str {

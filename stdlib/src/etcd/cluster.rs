@@ -2,14 +2,10 @@
 //! whole cluster. kup does not change a cluster that has an alarm, a learner or an unhealthy member.
 
 use engine::inventory::Node;
-use runtime::port::Output;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::etcd::member::{Member, MemberSearch, find};
 use crate::etcd::static_pods as pods;
-use crate::health::Problem;
-use crate::host::failure;
 use crate::host::rancher::embedded_etcd;
 use crate::release::numbers;
 use crate::verb::*;

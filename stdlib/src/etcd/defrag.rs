@@ -23,7 +23,7 @@ impl Action for EtcdDefrag {
         let status = Etcd::on(&host).await?.status().await?;
         let (size, free) = (Value::Size(status.db_size), Value::Share(status.free()));
         Ok(match status.free() < waste {
-            true => Check::Done(format!("{free} of {size} is free").into()),
+            true => done(format!("{free} of {size} is free")),
             false => needs(size.to_string(), Value::Size(status.db_size_in_use).to_string()),
         })
     }
@@ -49,8 +49,6 @@ impl Action for EtcdDefrag {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::testing::bench::{Bench, perform};
 

@@ -8,7 +8,7 @@ use age::x25519::{Identity, Recipient};
 use runtime::port::{EncryptingWriter, Encryption};
 use sha2::{Digest, Sha256};
 
-use crate::host::background::hex;
+use crate::host::hash;
 use crate::verb::*;
 
 /// The ending of encrypted files.
@@ -82,7 +82,7 @@ impl<W: Write + Send> EncryptingWriter for EncryptedFile<W> {
     fn finish(self: Box<Self>) -> io::Result<()> {
         let EncryptedFile { writer, digest, hash } = *self;
         writer.finish()?.flush()?;
-        *hash.lock().unwrap_or_else(PoisonError::into_inner) = Some(hex(&digest.finalize()[..]));
+        *hash.lock().unwrap_or_else(PoisonError::into_inner) = Some(hash::hex(&digest.finalize()));
         Ok(())
     }
 }
@@ -103,11 +103,6 @@ pub(crate) fn decrypt(content: &[u8], keys: &str) -> Result<Vec<u8>, String> {
     let opened = decryptor.decrypt(keys.iter().map(|key| key as &dyn age::Identity));
     opened.map_err(|error| error.to_string())?.read_to_end(&mut plain).map_err(|error| error.to_string())?;
     Ok(plain)
-}
-
-/// Returns the hash of a file in the format of `sha256sum`.
-pub(crate) fn hash(content: &[u8]) -> String {
-    hex(&Sha256::digest(content)[..])
 }
 
 #[cfg(test)]
@@ -131,7 +126,7 @@ mod tests {
         let seal = seal(&to).unwrap().unwrap();
         let plain = b"every Secret of the cluster".repeat(10_000);
         let content = encrypt(&seal, &plain).unwrap();
-        assert_eq!(seal.hash(), Some(hash(&plain)));
+        assert_eq!(seal.hash(), Some(hash::of(&plain)));
         assert!(is_encrypted(&content) && !is_encrypted(&plain));
         assert!(!content.windows(12).any(|bytes| bytes == b"every Secret"));
         for key in [&first, &second] {

@@ -2,7 +2,6 @@
 
 use runtime::action::{Verb, verb};
 
-mod backup;
 pub(crate) mod cluster;
 mod defrag;
 mod encrypt;
@@ -18,8 +17,8 @@ pub(crate) mod static_pods;
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
-        verb("etcd snapshot", snapshot::EtcdSnapshot),
-        verb("etcd backup", backup::EtcdBackup),
+        verb("etcd snapshot", snapshot::SaveEtcd::Snapshot),
+        verb("etcd backup", snapshot::SaveEtcd::Backup),
         verb("etcd defrag", defrag::EtcdDefrag),
         verb("read etcd member", read_member::ReadEtcdMember),
         verb("read etcd snapshot", read_snapshot::ReadEtcdSnapshot),

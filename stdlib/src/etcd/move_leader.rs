@@ -1,7 +1,5 @@
 //! `etcd move leader`: if the node's member is the leader, makes another healthy member the leader.
 
-use std::time::Duration;
-
 use crate::etcd::cluster::{Etcd, Status};
 use crate::verb::*;
 
@@ -20,10 +18,10 @@ impl Action for EtcdMoveLeader {
             return Err(Failure::transient("etcd has no leader"));
         }
         if !status.leads() {
-            return Ok(Check::Done(format!("the member of {} does not lead", host.name).into()));
+            return Ok(done(format!("the member of {} does not lead", host.name)));
         }
         if etcd.statuses().await?.len() < 2 {
-            return Ok(Check::Done(format!("the member of {} is the only one", host.name).into()));
+            return Ok(done(format!("the member of {} is the only one", host.name)));
         }
         Ok(needs(format!("{} leads", host.name), ""))
     }

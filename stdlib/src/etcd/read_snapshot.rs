@@ -8,7 +8,7 @@
 use sha2::{Digest, Sha256};
 
 use crate::etcd::encrypt::{self, ENDING};
-use crate::host::failure;
+use crate::host::hash;
 use crate::verb::*;
 
 /// The length of the hash at the end of a snapshot.
@@ -66,10 +66,7 @@ async fn stored(cx: &Context) -> Result<(String, Vec<u8>), Failure> {
     let content = here.shell.read(&path).await;
     let content = content.map_err(|error| failure::shell(&error).with_hint(OTHERS).for_certain())?;
     let content = content.ok_or_else(|| unusable(format!("there is no snapshot {path} on this machine")))?;
-    let has_changed = |line: String| {
-        let saved = line.split_whitespace().next().unwrap_or_default();
-        saved.trim_start_matches('\\') != encrypt::hash(&content)
-    };
+    let has_changed = |line: String| hash::in_line(&line) != hash::of(&content);
     if here.read(&format!("{path}.sha256")).await?.is_some_and(has_changed) {
         return Err(unusable(format!(
             "{path} on this machine has changed since it was saved: its hash differs from that in {path}.sha256"

@@ -119,8 +119,7 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
     let counts = |floor: &&OldestUpgraded| {
         floor.to == next && (members > 1 || floor.alone) && now < numbers(&floor.at_least)
     };
-    let floor = TABLE.floor.iter().find(counts);
-    if let Some(floor) = floor {
+    if let Some(floor) = TABLE.floor.iter().find(counts) {
         let text = format!(
             "etcd {oldest} will be upgraded to {next}, but its members should be at {} first: {}; see {}",
             floor.at_least, floor.what, floor.source

@@ -11,12 +11,11 @@
 //! kup-restored/member -> member
 //! ```
 
-use crate::etcd::encrypt;
 use crate::etcd::member::{self, EtcdFlags};
 use crate::etcd::{read_snapshot, static_pods};
-use crate::host::background::{self, Unit};
+use crate::host::background::Unit;
+use crate::host::hash;
 use crate::host::rancher::embedded_etcd;
-use crate::host::{FOLDER, failure};
 use crate::kubeadm::settings;
 use crate::release::numbers;
 use crate::verb::*;
@@ -48,7 +47,7 @@ impl Action for EtcdRestore {
         }
         let path = args::path(cx, "from")?;
         if host.read(MARK).await?.is_some_and(|run| run.trim() == &*cx.run_id) {
-            return Ok(Check::Done(format!("restored from {}", path.display()).into()));
+            return Ok(done(format!("restored from {}", path.display())));
         }
         let own = Peer::of(&host).await?;
         let then = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -65,7 +64,7 @@ impl Action for EtcdRestore {
         let own = Peer::of(&host).await?;
         bring(cx, &host, &copy(&own.data)).await?;
         // Remove the incomplete data of an earlier attempt.
-        host.ask(Command::change(["rm", "-rf", &restored(&own.data)])).await?;
+        host.change(&["rm", "-rf", &restored(&own.data)]).await?;
         let argv = own.restore(cx, &host, &peers).await?;
         background::start(cx, &host, &Command::change(argv), WHAT).await
     }
@@ -78,15 +77,14 @@ impl Action for EtcdRestore {
         };
         failure::expect(WHAT, output)?;
         let Peer { data, image, .. } = Peer::of(&host).await?;
-        if image.is_none() && exists(&host, &restored(&data)).await? {
+        if image.is_none() && host.exists(&restored(&data)).await? {
             // The service may run as another user than root.
             let owner = format!("--reference={data}");
-            host.ask(Command::change(["chown", "-R", &owner, &restored(&data)])).await?;
+            host.change(&["chown", "-R", &owner, &restored(&data)]).await?;
         }
         exchange(cx, &host, &data).await?;
-        host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
-        host.write(MARK, &format!("{}\n", cx.run_id), 0o600).await?;
-        host.ask(Command::change(["rm", "-rf", &restored(&data), &copy(&data)])).await?;
+        host.write_private(MARK, &format!("{}\n", cx.run_id)).await?;
+        host.change(&["rm", "-rf", &restored(&data), &copy(&data)]).await?;
         Ok(Progress::Done(Value::Text(format!("the old data are in {}", aside(cx, &data)))))
     }
 
@@ -99,14 +97,14 @@ impl Action for EtcdRestore {
         let Some(data) = before.as_text() else { return Ok(()) };
         static_pods::hold_stopped(&host, &["etcd"]).await?;
         let (member, aside) = (member(data), aside(cx, data));
-        if exists(&host, &aside).await? {
-            if exists(&host, &member).await? {
+        if host.exists(&aside).await? {
+            if host.exists(&member).await? {
                 // Keep the restored data, because the user may want to inspect it.
-                host.ask(Command::change(["mv", "-T", &member, &format!("{aside}-restored")])).await?;
+                host.change(&["mv", "-T", &member, &format!("{aside}-restored")]).await?;
             }
-            host.ask(Command::change(["mv", "-T", &aside, &member])).await?;
+            host.change(&["mv", "-T", &aside, &member]).await?;
         }
-        host.ask(Command::change(["rm", "-rf", MARK, &restored(data), &copy(data)])).await.map(drop)
+        host.change(&["rm", "-rf", MARK, &restored(data), &copy(data)]).await
     }
 }
 
@@ -133,28 +131,23 @@ fn copy(data: &str) -> String {
 /// Renames the old data and moves the restored data into place. After a crash, it continues where it stopped.
 async fn exchange(cx: &Context, host: &Host, data: &str) -> Result<(), Failure> {
     let (member, aside, new) = (member(data), aside(cx, data), member(&restored(data)));
-    if !exists(host, &new).await? {
+    if !host.exists(&new).await? {
         return Ok(());
     }
-    if exists(host, &member).await? {
-        let away = match exists(host, &aside).await? {
+    if host.exists(&member).await? {
+        match host.exists(&aside).await? {
             // An earlier attempt has already saved the old data, so this is data that it restored.
-            true => Command::change(["rm", "-rf", &member]),
-            false => Command::change(["mv", "-T", &member, &aside]),
-        };
-        host.ask(away).await?;
+            true => host.change(&["rm", "-rf", &member]).await?,
+            false => host.change(&["mv", "-T", &member, &aside]).await?,
+        }
     }
-    host.ask(Command::change(["mv", "-T", &new, &member])).await.map(drop)
-}
-
-async fn exists(host: &Host, path: &str) -> Result<bool, Failure> {
-    Ok(host.run(Command::read(["test", "-e", path]).as_root()).await?.ok())
+    host.change(&["mv", "-T", &new, &member]).await
 }
 
 /// Copies the snapshot to a node, unless the node already has it. Decrypts it first if necessary.
 async fn bring(cx: &Context, host: &Host, file: &str) -> Result<(), Failure> {
     let content = read_snapshot::read(cx).await?;
-    let hash = encrypt::hash(&content);
+    let hash = hash::of(&content);
     let there = host.run(Command::read(["sha256sum", file]).as_root()).await?;
     if there.ok() && there.stdout.starts_with(&hash) {
         return Ok(());
@@ -293,7 +286,7 @@ mod tests {
         Bench::default()
             .file("/etc/kubernetes/kup-stopped/etcd.yaml", MANIFEST)
             .bytes("/playbooks/s.db", &snapshot())
-            .says("sha256sum /var/lib/etcd/kup-snapshot.db", &format!("{}  x\n", encrypt::hash(&snapshot())))
+            .says("sha256sum /var/lib/etcd/kup-snapshot.db", &format!("{}  x\n", hash::of(snapshot())))
             .says("ls -A /etc/kubernetes/manifests", "")
             .says("crictl ps --name ^kube-apiserver$ --label io.kubernetes.pod.namespace=kube-system -q", "")
             .says("test -e /var/lib/etcd/kup-restored/member", "")

@@ -1,15 +1,17 @@
 //! `etcd snapshot`: saves a snapshot of etcd, verifies it, copies it from the node, and compares the hashes of the copy and
 //! the original. It fails if the cluster has an alarm, a learner or an unhealthy member, because an upgrade usually follows.
+//!
+//! `etcd backup` does the same, even if no later step of the run needs it, and even if another member is down. A backup is then
+//! more important than usual.
 
 use std::path::PathBuf;
 
 use runtime::port::Encryption;
-use serde::Deserialize;
 
-use crate::etcd::cluster::{ClusterStatus, Etcd};
+use crate::etcd::cluster::Etcd;
 use crate::etcd::encrypt::{ENDING, Recipients};
 use crate::etcd::member::Member;
-use crate::host::failure;
+use crate::host::hash;
 use crate::host::pod_volume::must_outlive_pod;
 use crate::host::rancher::embedded_etcd;
 use crate::verb::*;
@@ -17,17 +19,21 @@ use crate::verb::*;
 /// The hint for a snapshot that lacks data.
 const BAD_SNAPSHOT: &str = "do not continue without a good snapshot; look at the etcd member of this node";
 
-pub(crate) struct EtcdSnapshot;
+/// Implements `etcd snapshot` and `etcd backup`.
+pub(crate) enum SaveEtcd {
+    Snapshot,
+    Backup,
+}
 
 #[async_trait]
-impl Action for EtcdSnapshot {
+impl Action for SaveEtcd {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         embedded_etcd::refuse(&Host::of(cx)?)?;
         let into = local_path(cx, Recipients::of(cx)?.as_ref())?;
         let here = Host::here(cx);
         let path = into.display().to_string();
         if is_copied(&here, &path).await? {
-            return Ok(Check::Done(format!("{path} is verified").into()));
+            return Ok(done(format!("{path} is verified")));
         }
         must_outlive_pod(cx, &into).await?;
         Ok(needs("", path))
@@ -36,17 +42,16 @@ impl Action for EtcdSnapshot {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let etcd = Etcd::on(&host).await?;
-        let ClusterStatus { revision, version, .. } = etcd.healthy().await?;
-        save_and_clean_up(cx, &etcd, (revision, &version)).await
+        let (revision, version) = match self {
+            SaveEtcd::Snapshot => etcd.healthy().await.map(|cluster| (cluster.revision, cluster.version))?,
+            SaveEtcd::Backup => etcd.healthy_member().await.map(|own| (own.revision(), own.version))?,
+        };
+        save_and_clean_up(cx, &etcd, (revision, &version)).await.map(Progress::Done)
     }
 }
 
 /// Saves a snapshot of a member, and removes all files from its node. `before` is the revision and the version of etcd.
-pub(super) async fn save_and_clean_up(
-    cx: &Context,
-    etcd: &Etcd<'_>,
-    before: (u64, &str),
-) -> Result<Progress, Failure> {
+async fn save_and_clean_up(cx: &Context, etcd: &Etcd<'_>, before: (u64, &str)) -> Result<Value, Failure> {
     let host = etcd.host;
     // The file stays on the node until it is copied.
     let (inside, folder) = etcd.member.folder(&*host.shell).await.map_err(|error| failure::shell(&error))?;
@@ -54,11 +59,10 @@ pub(super) async fn save_and_clean_up(
     let saved = save(cx, etcd, &Paths { inside: &inside, file: &file, folder: &folder }, before).await;
     // An interrupted save leaves a file with the ending `.part`.
     let left = ["rm", "-rf", &file, &format!("{file}.part"), &scratch(&file)];
-    let removed = host.run(Command::change(left)).await;
-    if let Err(failure) = removed {
+    if let Err(failure) = host.run(Command::change(left)).await {
         tracing::warn!(host = host.name, file, failure.message, "a snapshot is left on the node");
     }
-    saved.map(Progress::Done)
+    saved
 }
 
 /// The place of a snapshot on its node.
@@ -78,7 +82,7 @@ async fn save(
     let (revision, version) = before;
     let host = etcd.host;
     if let Member::Service(_) = etcd.member {
-        host.ask(Command::change(["mkdir", "-p", "-m", "0700", paths.folder])).await?;
+        host.make_folder(paths.folder).await?;
     }
     etcd.change("etcdctl", &["snapshot", "save", paths.inside]).await?;
     let tool = etcd.snapshot_tool(version).await?;
@@ -88,7 +92,7 @@ async fn save(
         let text = format!("the snapshot has {keys} keys at revision {saved}; etcd was at {revision} before");
         return Err(Failure::last(text).with_hint(BAD_SNAPSHOT));
     }
-    let tested = cx.args.get("tested") == Some(&Value::Bool(true));
+    let tested = args::is_true(cx, "tested");
     if tested {
         test(etcd, tool, paths, &status).await?;
     }
@@ -133,10 +137,10 @@ async fn test(etcd: &Etcd<'_>, tool: &str, paths: &Paths<'_>, saved: &Status) ->
         return Err(Failure::last(text).with_hint("free some space there, or skip the test: tested=false"));
     }
     // Remove the incomplete data of an earlier attempt, because the tool requires that the folder does not exist.
-    host.ask(Command::change(["rm", "-rf", &folder])).await?;
+    host.change(&["rm", "-rf", &folder]).await?;
     etcd.change(tool, &["snapshot", "restore", paths.inside, "--data-dir", &inside]).await?;
     let restored = status(etcd, tool, &format!("{inside}/member/snap/db")).await?;
-    host.ask(Command::change(["rm", "-rf", &folder])).await?;
+    host.change(&["rm", "-rf", &folder]).await?;
     if restored.revision == saved.revision && restored.total_key > 0 {
         return Ok(());
     }
@@ -210,10 +214,8 @@ pub(crate) fn target(cx: &Context) -> Result<PathBuf, Failure> {
 
 /// Returns the SHA-256 hash of a file, computed on its host.
 async fn hash(host: &Host, path: &str) -> Result<String, Failure> {
-    let mut command = Command::read(["sha256sum", path]);
-    command.root = !host.is_local();
-    let said = host.ask(command).await?;
-    let hash = said.split_whitespace().next().unwrap_or_default().trim_start_matches('\\');
+    let said = host.ask(Command { root: !host.is_local(), ..Command::read(["sha256sum", path]) }).await?;
+    let hash = hash::in_line(&said);
     if hash.len() == 64 && hash.bytes().all(|b| b.is_ascii_hexdigit()) {
         return Ok(hash.to_string());
     }
@@ -235,8 +237,6 @@ struct Status {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::testing::bench::{Bench, perform};
 
@@ -283,7 +283,7 @@ mod tests {
     #[tokio::test]
     async fn tests_a_snapshot_with_a_restore() {
         let bench = restorable(Bench::default(), "300000000", r#"{"revision":92,"totalKey":6}"#);
-        let value = perform(&EtcdSnapshot, &bench.step(&[into(), tested()])).await.unwrap();
+        let value = perform(&SaveEtcd::Snapshot, &bench.step(&[into(), tested()])).await.unwrap();
         assert_eq!(value.get("tested"), Some(&Value::Bool(true)));
         let sent = bench.sent();
         let lines: Vec<&str> = sent.lines().skip_while(|line| !line.starts_with("df ")).take(5).collect();
@@ -307,15 +307,15 @@ mod tests {
             .says(&format!("{CTL} endpoint status -w json"), own)
             .says(&format!("sha256sum {COPY}"), &format!("{HASH}  {COPY}\n"));
         let cx = bench.step(&[into()]);
-        assert!(perform(&EtcdSnapshot, &cx).await.is_err());
-        let value = perform(&crate::etcd::backup::EtcdBackup, &cx).await.unwrap();
+        assert!(perform(&SaveEtcd::Snapshot, &cx).await.is_err());
+        let value = perform(&SaveEtcd::Backup, &cx).await.unwrap();
         assert_eq!(value.get("revision"), Some(&Value::Number(92)));
     }
 
     #[tokio::test]
     async fn rejects_a_bad_restore_and_checks_the_free_space() {
         let other = restorable(Bench::default(), "300000000", r#"{"revision":91,"totalKey":6}"#);
-        let failure = perform(&EtcdSnapshot, &other.step(&[into(), tested()])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &other.step(&[into(), tested()])).await.unwrap_err();
         assert_eq!(
             failure.message,
             "after a test restore, the snapshot has 6 keys at revision 91, not 7 at 92"
@@ -324,7 +324,7 @@ mod tests {
         assert!(sent.ends_with(&format!("rm -rf {FILE} {FILE}.part {TESTED}\n")), "{sent}");
         assert!(!sent.contains("fetch"));
         let full = restorable(Bench::default(), "200000000", r#"{"revision":92,"totalKey":6}"#);
-        let failure = perform(&EtcdSnapshot, &full.step(&[into(), tested()])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &full.step(&[into(), tested()])).await.unwrap_err();
         assert!(failure.hint.ends_with("tested=false"), "{failure:?}");
         assert!(!full.sent().contains("snapshot restore"));
     }
@@ -335,25 +335,22 @@ mod tests {
         let to = ("encrypt_to", Value::List(vec![Value::Text(key)]));
         let of_it = "16c3b6be5db7ea6a4cb1b9ee5d2df3a0e6ad2ad9a5ea0b1fe2ac5ae1c46e0f4f";
         let bench = member(
-            Bench::default().says(
-                &format!("sha256sum {FILE}"),
-                &format!("{}  x\n", crate::etcd::encrypt::hash(b"snapshot")),
-            ),
+            Bench::default().says(&format!("sha256sum {FILE}"), &format!("{}  x\n", hash::of(b"snapshot"))),
             "{}",
             false,
             true,
         )
         .says(&format!("sha256sum {COPY}.age"), &format!("{of_it}  x\n"));
         let cx = bench.step(&[into(), to.clone()]);
-        let value = perform(&EtcdSnapshot, &cx).await.unwrap();
+        let value = perform(&SaveEtcd::Snapshot, &cx).await.unwrap();
         assert_eq!(value.get("path").and_then(Value::as_text), Some(&*format!("{COPY}.age")));
         assert_eq!(value.get("sha256").and_then(Value::as_text), Some(of_it));
         assert!(bench.content(&format!("{COPY}.age.sha256")).unwrap().starts_with(of_it));
-        assert!(matches!(EtcdSnapshot.check(&cx).await, Ok(Check::Done(_))));
+        assert!(matches!(SaveEtcd::Snapshot.check(&cx).await, Ok(Check::Done(_))));
         // The hashes differ because the data was damaged during the transfer.
         let bench = member(Bench::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}.age"), &format!("{of_it}  x\n"));
-        let failure = perform(&EtcdSnapshot, &bench.step(&[into(), to])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &bench.step(&[into(), to])).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
     }
 
@@ -366,7 +363,7 @@ mod tests {
         let bench = member(Bench::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}"), &format!("{HASH}  {COPY}\n"));
         let cx = bench.step(&[into()]);
-        let value = perform(&EtcdSnapshot, &cx).await.unwrap();
+        let value = perform(&SaveEtcd::Snapshot, &cx).await.unwrap();
         assert_eq!(value.get("revision"), Some(&Value::Number(92)));
         assert_eq!(
             bench.content(&format!("{COPY}.sha256")).unwrap(),
@@ -389,11 +386,11 @@ mod tests {
             rm -rf /var/lib/etcd/kup-r1.db /var/lib/etcd/kup-r1.db.part /var/lib/etcd/kup-r1-tested
         "#]]
         .assert_eq(&sent);
-        assert!(matches!(EtcdSnapshot.check(&cx).await, Ok(Check::Done(_))));
+        assert!(matches!(SaveEtcd::Snapshot.check(&cx).await, Ok(Check::Done(_))));
     }
 
     async fn refused(bench: Bench) -> Failure {
-        let failure = perform(&EtcdSnapshot, &bench.step(&[into()])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &bench.step(&[into()])).await.unwrap_err();
         assert!(!bench.sent().contains("snapshot save"));
         failure
     }
@@ -420,7 +417,7 @@ mod tests {
         );
         // The last response to a command is repeated, so the response for the empty snapshot must come first.
         let bench = member(empty, "{}", false, true);
-        let failure = perform(&EtcdSnapshot, &bench.step(&[into()])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &bench.step(&[into()])).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert!(bench.sent().ends_with(&format!("rm -rf {FILE} {FILE}.part {TESTED}\n")));
     }
@@ -431,7 +428,7 @@ mod tests {
         let bench = member(Bench::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}"), &format!("{other}  x\n"));
         let cx = bench.step(&[into()]);
-        assert_eq!(perform(&EtcdSnapshot, &cx).await.unwrap_err().class, Class::Transient);
+        assert_eq!(perform(&SaveEtcd::Snapshot, &cx).await.unwrap_err().class, Class::Transient);
         assert_eq!(bench.content(&format!("{COPY}.sha256")), None);
     }
 
@@ -443,7 +440,7 @@ mod tests {
             .file("/etc/kubernetes/manifests/etcd.yaml", manifest)
             .says("df --output=avail -B1 /new", "Avail\n300000000\n")
             .says("sha256sum /new/kup-r1.db", &format!("{HASH}  x\n"));
-        perform(&EtcdSnapshot, &bench.step(&[into(), tested()])).await.unwrap();
+        perform(&SaveEtcd::Snapshot, &bench.step(&[into(), tested()])).await.unwrap();
         let sent = bench.sent();
         assert!(sent.contains("fetch /new/kup-r1.db ") && sent.contains("rm -rf /new/kup-r1.db "), "{sent}");
     }

@@ -3,13 +3,8 @@
 //! not use the Kubernetes API, because it may not be available. If etcd is a systemd service, kup stops and starts
 //! the service.
 
-use std::time::Duration;
-
-use engine::inventory::PackageManager;
-
 use crate::etcd::member::{self, MANIFESTS, STOPPED};
 use crate::host::containers::{self, Container, ContainerSearch};
-use crate::host::failure;
 use crate::verb::*;
 
 /// The component that may be a systemd service instead of a static pod.
@@ -47,7 +42,7 @@ impl Action for StaticPods {
         }
         let waiting: Vec<String> = pods.iter().filter(waits).cloned().collect();
         if waiting.is_empty() && self.late(&host, &pods).await?.is_none() {
-            return Ok(Check::Done(self.done(&pods).into()));
+            return Ok(done(self.done(&pods)));
         }
         Ok(needs_with(self.choose("runs", "stopped"), self.choose("stopped", "runs"), texts(&waiting)))
     }
@@ -102,15 +97,15 @@ impl StaticPods {
         let (from, to) = self.folders();
         let there = host.files("-A", from).await?;
         if self == StaticPods::Stop {
-            host.ask(Command::change(["mkdir", "-p", "-m", "0700", STOPPED])).await?;
+            host.make_folder(STOPPED).await?;
         }
         for pod in pods.iter().filter(|pod| has(&there, pod)) {
-            host.ask(Command::change(["mv", "-f", "-T", &file(from, pod), &file(to, pod)])).await?;
+            host.change(&["mv", "-f", "-T", &file(from, pod), &file(to, pod)]).await?;
         }
         if service(host, pods).await?.is_some_and(|runs| runs == (self == StaticPods::Stop)) {
             // The first etcd member only becomes ready after other members have joined it.
             let verb = self.choose("stop", "start");
-            host.ask(Command::change(["systemctl", verb, "--no-block", ETCD])).await?;
+            host.change(&["systemctl", verb, "--no-block", ETCD]).await?;
         }
         Ok(())
     }

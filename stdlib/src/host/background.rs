@@ -12,13 +12,10 @@
 //!
 //! The name of the unit consists of the run, the step's key and the attempt. Another process therefore finds the same unit after a crash.
 
-use std::time::Duration;
-
-use runtime::port::{Output, ShellError};
-use sha2::{Digest, Sha256};
+use runtime::port::ShellError;
 
 use crate::host::systemd::property;
-use crate::host::{failure, is_away};
+use crate::host::{hash, is_away};
 use crate::verb::*;
 
 /// The folder for the output of the units.
@@ -40,7 +37,7 @@ pub(crate) enum Unit {
 
 /// Returns a short name for the step that is the same in every process.
 pub(crate) fn step_hash(cx: &Context) -> String {
-    hex(&Sha256::digest(cx.key.as_bytes())[..5])
+    hash::of(&cx.key)[..10].to_string()
 }
 
 /// Returns the name of a file that belongs to the step in this run.
@@ -48,17 +45,8 @@ pub(crate) fn step_file(cx: &Context, ending: &str) -> String {
     format!("{}-{}.{ending}", cx.run_id, step_hash(cx))
 }
 
-/// Writes bytes as lowercase hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Returns the handle of this attempt's unit. It does not contain the run ID, so that two identical runs have identical journals.
-pub(crate) fn handle(cx: &Context) -> Value {
-    handle_of(cx, cx.attempt)
-}
-
-fn handle_of(cx: &Context, attempt: u32) -> Value {
+/// Returns the handle of an attempt's unit. It does not contain the run ID, so that two identical runs have identical journals.
+pub(crate) fn handle_of(cx: &Context, attempt: u32) -> Value {
     record([("unit", Value::Text(format!("{}-{attempt}", step_hash(cx))))])
 }
 
@@ -76,6 +64,11 @@ pub(crate) async fn find(cx: &Context, host: &Host) -> Result<Option<Value>, Fai
         }
     }
     Ok(None)
+}
+
+/// Does the same if the step is `long`. Other steps have no unit.
+pub(crate) async fn find_if_long(cx: &Context, host: &Host) -> Result<Option<Value>, Failure> {
+    if cx.long { find(cx, host).await } else { Ok(None) }
 }
 
 /// Finds the newest unit of this step, running or ended. This is for callers that know that the result has not been read yet.
@@ -115,7 +108,7 @@ pub(crate) async fn begin(cx: &Context, host: &Host, command: &Command) -> Resul
     {
         return Ok(handle);
     }
-    let handle = handle(cx);
+    let handle = handle_of(cx, cx.attempt);
     let unit = unit_name(cx, &handle)?;
     host.make_folder(FOLDER).await?;
     for _ in 0..2 {
@@ -298,8 +291,6 @@ fn last_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::testing::bench::Bench;
 
@@ -407,7 +398,7 @@ mod tests {
     async fn does_not_start_a_second_unit_after_a_timeout() {
         let bench = Bench::default().says(SHOW, RUNS).says(&SHOW.replace("50-1", "50-2"), GONE);
         let mut cx = bench.step(&[]);
-        let first = handle(&cx);
+        let first = handle_of(&cx, cx.attempt);
         cx.attempt = 2;
         let host = Host::of(&cx).unwrap();
         assert_eq!(begin(&cx, &host, &command()).await, Ok(first));
@@ -419,7 +410,7 @@ mod tests {
         let bench = Bench::default().misses(SHOW).says(SHOW, GONE);
         let cx = bench.step(&[]);
         let host = Host::of(&cx).unwrap();
-        let handle = handle(&cx);
+        let handle = handle_of(&cx, cx.attempt);
         assert!(matches!(poll(&cx, &host, &handle, "x").await, Ok(Unit::Away)));
         assert_eq!(poll(&cx, &host, &handle, "x").await.unwrap_err().class, Class::Unknown);
     }

@@ -7,11 +7,7 @@
 //!
 //! The file of a running binary cannot be overwritten, but another file can take its name.
 
-use dsl::value::Version;
-use engine::inventory::PackageManager;
-
-use crate::host::background::{self, Unit};
-use crate::host::failure;
+use crate::host::background::Unit;
 use crate::verb::*;
 
 const WHAT: &str = "the download";
@@ -49,14 +45,8 @@ impl Binary {
     ) -> Binary {
         let address = format!("{}/{version}/bin/linux/{}/{name}", from.trim_end_matches('/'), arch(host));
         let hasher = if hash == "sha512" { "sha512sum" } else { "sha256sum" };
-        Binary {
-            path,
-            hashes: format!("{address}.{hash}"),
-            address,
-            version,
-            asset: name.to_string(),
-            hasher,
-        }
+        let (hashes, asset) = (format!("{address}.{hash}"), name.to_string());
+        Binary { path, version, address, hashes, asset, hasher }
     }
 }
 

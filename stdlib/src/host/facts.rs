@@ -2,7 +2,6 @@
 //! costs a round trip. Many nodes are queried at the same time.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use engine::inventory::Node;
 

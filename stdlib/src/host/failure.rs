@@ -25,11 +25,6 @@ pub(crate) struct KnownFailure {
     pub(crate) class: Class,
     #[serde(default)]
     busy: bool,
-    /// The original output of a tool.
-    #[cfg(test)]
-    example: String,
-    #[cfg(test)]
-    source: String,
 }
 
 impl KnownFailure {
@@ -179,20 +174,36 @@ mod tests {
         classify("x", &Output { code: 100, stderr: stderr.to_string(), ..Output::default() }).class
     }
 
+    /// The fields of a known failure that only tests read.
+    #[derive(Deserialize)]
+    struct Evidence {
+        /// The original output of a tool.
+        example: String,
+        source: String,
+    }
+
+    /// Returns each known failure with its evidence.
+    fn entries() -> impl Iterator<Item = (&'static KnownFailure, Evidence)> {
+        let table: toml::Table = toml::from_str(include_str!("failures.toml")).unwrap();
+        let evidence: Vec<Evidence> = table["failure"].clone().try_into().unwrap();
+        assert_eq!(evidence.len(), TABLE.failure.len());
+        TABLE.failure.iter().zip(evidence)
+    }
+
     #[test]
     fn every_known_failure_has_a_hint_and_a_source() {
-        for known in &TABLE.failure {
+        for (known, Evidence { source, .. }) in entries() {
             assert!(!known.tokens.is_empty() && !known.hint.is_empty(), "{}", known.name);
-            assert!(!known.source.is_empty(), "{}", known.name);
+            assert!(!source.is_empty(), "{}", known.name);
         }
     }
 
     #[test]
     fn every_known_failure_matches_only_its_example() {
-        for entry in &TABLE.failure {
-            let found = known(&entry.example).unwrap_or_else(|| panic!("nothing knows: {}", entry.example));
-            assert!(std::ptr::eq(found, entry), "`{}` is taken for {}", entry.example, found.name);
-            assert_eq!(class_of(&entry.example), entry.class, "{}", entry.name);
+        for (entry, Evidence { example, .. }) in entries() {
+            let found = known(&example).unwrap_or_else(|| panic!("nothing knows: {example}"));
+            assert!(std::ptr::eq(found, entry), "`{example}` is taken for {}", found.name);
+            assert_eq!(class_of(&example), entry.class, "{}", entry.name);
         }
     }
 

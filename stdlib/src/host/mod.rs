@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use dsl::value::LOCAL;
-use engine::inventory::{Node, PackageManager, Program};
+use engine::inventory::{Node, Program};
 use engine::reason::Awaited;
 use futures::StreamExt;
-use runtime::port::{Output, Ports, Shell, ShellError};
+use runtime::port::{Ports, Shell, ShellError};
 
 use crate::verb::*;
 
@@ -15,6 +15,7 @@ pub(crate) mod binary;
 pub(crate) mod containers;
 pub(crate) mod facts;
 pub(crate) mod failure;
+pub(crate) mod hash;
 pub(crate) mod pod_volume;
 pub(crate) mod rancher;
 mod search_path;
@@ -164,6 +165,17 @@ impl Host {
     /// Creates a folder that only root can read.
     pub(crate) async fn make_folder(&self, folder: &str) -> Result<(), Failure> {
         self.change(&["mkdir", "-p", "-m", "0700", folder]).await
+    }
+
+    /// Writes a file in [`FOLDER`] that only root can read. Creates the folder if necessary.
+    pub(crate) async fn write_private(&self, path: &str, content: &str) -> Result<(), Failure> {
+        self.make_folder(FOLDER).await?;
+        self.write(path, content, 0o600).await
+    }
+
+    /// Returns whether a path exists.
+    pub(crate) async fn exists(&self, path: &str) -> Result<bool, Failure> {
+        Ok(self.run(Command::read(["test", "-e", path]).as_root()).await?.ok())
     }
 
     /// Adds the proxy variables of a login shell to a command that will run as a systemd unit, because units have a separate environment.

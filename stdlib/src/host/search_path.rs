@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use runtime::port::{Encryption, OnceOutput, Output, Shell, ShellError};
+use runtime::port::{Encryption, OnceOutput, Shell, ShellError};
 
 use crate::verb::*;
 

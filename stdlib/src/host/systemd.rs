@@ -1,8 +1,5 @@
 //! Reads and restarts the systemd units of a host.
 
-use engine::event::Class;
-
-use crate::host::failure;
 use crate::verb::*;
 
 /// Returns a property in the output of `systemctl show`; empty if it is not there.

@@ -1,8 +1,6 @@
 //! Hosts with Windows. kubeadm and the kubelet are files in a folder on the PATH, and the kubelet runs as a service.
 
-use dsl::value::Version;
-
-use crate::host::{binary, failure};
+use crate::host::binary;
 use crate::verb::*;
 
 /// The name of the kubelet's service.

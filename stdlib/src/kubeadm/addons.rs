@@ -21,11 +21,8 @@ pub(crate) fn lost(name: &str, target: &str, pods: &PodTemplateSpec, patches: &P
         return Vec::new();
     };
     // The templates are not complete. If a patch does not fit them, its effect is unknown.
-    let new = patches
-        .apply(target, &mut new)
-        .ok()
-        .and_then(|()| serde_json::from_value(new["spec"]["template"].take()).ok());
-    let Some(new) = new else { return Vec::new() };
+    let Ok(()) = patches.apply(target, &mut new) else { return Vec::new() };
+    let Ok(new) = serde_json::from_value(new["spec"]["template"].take()) else { return Vec::new() };
     let then = settings(name, &new);
     let is_lost = |(setting, value): &(String, String)| match then.get(setting) {
         // The templates have no volumes.

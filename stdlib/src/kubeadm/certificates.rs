@@ -1,10 +1,5 @@
 //! Reads the certificates of a control plane node from kubeadm, with the time until they expire.
 
-use std::time::Duration;
-
-use serde::Deserialize;
-
-use crate::host::failure;
 use crate::verb::*;
 
 /// One day in seconds.

@@ -4,10 +4,7 @@
 //! A file on the node marks that the renewal has started. kup deletes it when the last pod has
 //! restarted. Until then, the certificates on disk are new, but the pods may still use the old ones.
 
-use engine::event::Class;
-
 use crate::etcd::static_pods;
-use crate::host::FOLDER;
 use crate::kubeadm::certificates::Certificates;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::upgrade;
@@ -36,7 +33,7 @@ impl Action for CertsRenew {
         };
         let half_done = host.read(STARTED_MARK).await?.is_some();
         if first.lasts(left) && !half_done {
-            return Ok(Check::Done(format!("first to end: {}", first.remaining()).into()));
+            return Ok(done(format!("first to end: {}", first.remaining())));
         }
         Ok(needs(first.remaining(), "renewed"))
     }
@@ -45,9 +42,8 @@ impl Action for CertsRenew {
         let host = Host::of(cx)?;
         let left = args::duration(cx, "left")?;
         let old = Certificates::of(&host).await?;
-        host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
-        host.write(STARTED_MARK, "renewed, and perhaps not in use yet\n", 0o600).await?;
-        host.ask(Command::change(["kubeadm", "certs", "renew", "all"])).await?;
+        host.write_private(STARTED_MARK, "renewed, and perhaps not in use yet\n").await?;
+        host.change(&["kubeadm", "certs", "renew", "all"]).await?;
         let new = Certificates::of(&host).await?;
         if let (Some(old), Some(new)) = (old.first_renewable(), new.first_renewable())
             && !new.lasts(left)
@@ -69,11 +65,8 @@ impl Action for CertsRenew {
         // If the container runtime does not answer for a moment, this is not a failure.
         let now = static_pods::container(&host, component).await?;
         if now.is_none_or(|now| now.id == was) {
-            return Ok(pending(
-                handle,
-                format!("waiting for the kubelet to start {component} again"),
-                POLL_INTERVAL,
-            ));
+            let reason = format!("waiting for the kubelet to start {component} again");
+            return Ok(pending(handle, reason, POLL_INTERVAL));
         }
         if let Some(kube) = &cx.ports.kube {
             // The apiserver is one of the components that restart, so it may not answer.
@@ -108,7 +101,7 @@ async fn restart(host: &Host, from: usize) -> Result<Progress, Failure> {
         let handle = record([("at", number(at)), ("was", Value::Text(container.id))]);
         return Ok(pending(&handle, format!("{component} restarts"), POLL_INTERVAL));
     }
-    host.ask(Command::change(["rm", "-f", STARTED_MARK])).await?;
+    host.change(&["rm", "-f", STARTED_MARK]).await?;
     let found = Certificates::of(host).await?;
     let first = found.first_renewable().map(|first| first.remaining()).unwrap_or_default();
     Ok(Progress::Done(Value::Text(format!("first to end: {first}"))))

@@ -2,7 +2,6 @@
 //! apiservers, within the limits of the version skew policy. A control plane can only go back by one minor release,
 //! after all kubelets, and only with the manifests that kubeadm has backed up. etcd can never go back.
 
-use dsl::value::Version;
 use engine::inventory::Inventory;
 
 use crate::inventory;

@@ -2,8 +2,6 @@
 //! one. The run repeats this check after each pause, so it also passes while the upgrade is on its way. But it refuses to
 //! continue the upgrade of another run, because a rollback only undoes the changes of its own run.
 
-use dsl::value::{Minor, Version};
-
 use crate::finding::VERSION_SKEW;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::emulation::{self, Server, TABLE};
@@ -36,10 +34,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     let mut flags = vec![expected_pod::given("kube-apiserver", &kept.value)];
     for pod in api::static_pods(&kube).await?.iter() {
         if api::label(&pod.metadata, "component") == Some("kube-apiserver") {
-            let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-            let words =
-                containers.flat_map(|container| container.command.iter().chain(&container.args).flatten());
-            flags.push(flags::collect(flags::pairs(words.cloned())));
+            flags.push(flags::of_words(api::command_words(pod).cloned()));
         }
         if api::label(&pod.metadata, "component") == Some("etcd")
             && let Some(spec) = &pod.spec
@@ -136,10 +131,8 @@ fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<St
     // The programs are replaced first, so the upgrade is on its way if all of them are new.
     if let Some(Server { node, version, .. }) = servers.iter().find(|server| server.version.minor() != new) {
         let older = format!("the kube-apiserver of {node} is {version}");
-        return refuse(
-            format!("{older} and that of {} already behaves like {new}", settled.node),
-            NO_WAY_BACK,
-        );
+        let text = format!("{older} and that of {} already behaves like {new}", settled.node);
+        return refuse(text, NO_WAY_BACK);
     }
     if servers.iter().any(|server| server.behaves_like() < new) {
         return Ok(format!("the way back to {old} is closed, and the upgrade continues"));

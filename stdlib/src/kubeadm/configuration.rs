@@ -11,15 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use dsl::value::Version;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, Patch, PatchParams};
-use serde_json::{Value as Json, json};
-use sha2::{Digest, Sha256};
 
 use crate::document;
-use crate::host::FOLDER;
-use crate::host::background::hex;
+use crate::host::{FOLDER, hash};
 use crate::verb::*;
 
 /// Applies a merge patch to a document (RFC 7396): `null` removes a key, and a list is replaced as a whole.
@@ -141,11 +137,10 @@ impl ConfigurationKind {
 
     /// Sets or removes the mark of a node.
     pub(crate) async fn set_mark(&self, host: &Host, mark: Option<&str>) -> Result<(), Failure> {
-        let Some(mark) = mark else {
-            return host.ask(Command::change(["rm", "-f", &self.mark()])).await.map(drop);
-        };
-        host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
-        host.write(&self.mark(), mark, 0o600).await
+        match mark {
+            Some(mark) => host.write_private(&self.mark(), mark).await,
+            None => host.change(&["rm", "-f", &self.mark()]).await,
+        }
     }
 }
 
@@ -186,7 +181,7 @@ impl fmt::Display for ConfigurationHash {
 
 /// Returns a hash of a document that does not depend on the order of its keys.
 fn hash(value: &Json) -> String {
-    hex(&Sha256::digest(canonical(value))[..16])
+    hash::of(canonical(value))[..32].to_string()
 }
 
 /// Writes a document with sorted keys, and without separators. The marks on nodes depend on this form.
@@ -216,11 +211,8 @@ fn differences_below(path: &str, one: &Json, other: &Json) -> Vec<String> {
         let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
         // kubeadm treats a missing value and an empty object in the same way.
         let missing = if one[key].is_object() || other[key].is_object() { json!({}) } else { Json::Null };
-        found.extend(differences_below(
-            &inner,
-            a.get(key).unwrap_or(&missing),
-            b.get(key).unwrap_or(&missing),
-        ));
+        let (left, right) = (a.get(key).unwrap_or(&missing), b.get(key).unwrap_or(&missing));
+        found.extend(differences_below(&inner, left, right));
     }
     found
 }

@@ -1,12 +1,7 @@
 //! `download images`: pulls the images of a version to a node before the upgrade changes anything. For a control plane
 //! node, these are the images that `kubeadm upgrade` pulls in its preflight. For a worker, it is the image of kube-proxy.
 
-use dsl::value::Version;
-use runtime::port::Output;
-use serde::Deserialize;
-
-use crate::host::background::{self, Unit};
-use crate::host::failure;
+use crate::host::background::Unit;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::registry::{component, of_control_plane};
 use crate::verb::*;
@@ -36,10 +31,10 @@ impl Action for DownloadImages {
         }
         Ok(match missing(cx, &host, &version).await? {
             Missing::NoClient => {
-                Check::Done(format!("{} has no crictl: its kubelet pulls what it starts", host.name).into())
+                done(format!("{} has no crictl: its kubelet pulls what it starts", host.name))
             }
             Missing::Images(images) if images.is_empty() => {
-                Check::Done(format!("{} has the images of {version}", host.name).into())
+                done(format!("{} has the images of {version}", host.name))
             }
             Missing::Images(_) => needs("", version.to_string()),
             // The step itself fails for it, before anything is changed.
@@ -50,9 +45,7 @@ impl Action for DownloadImages {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;
-        if cx.long
-            && let Some(unit) = background::find(cx, &host).await?
-        {
+        if let Some(unit) = background::find_if_long(cx, &host).await? {
             return Ok(background::started(cx, &unit, &host, WHAT));
         }
         let images = match missing(cx, &host, &version).await? {
@@ -112,7 +105,7 @@ enum Missing {
 /// Returns the images that a node lacks.
 async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing, Failure> {
     let output = host.run(Command::read(["crictl", "images", "-o", "json"]).as_root()).await?;
-    if output.code == 127 || output.stderr.contains("command not found") {
+    if failure::is_missing(&output) {
         return Ok(Missing::NoClient);
     }
     if !output.ok() {
@@ -141,7 +134,6 @@ mod tests {
     use std::sync::Arc;
 
     use engine::inventory::Node;
-    use serde_json::{Value as Json, json};
 
     use super::*;
     use crate::kubeadm::download_packages::DownloadPackages;

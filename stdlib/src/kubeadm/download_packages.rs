@@ -1,15 +1,10 @@
 //! `download packages`: downloads the packages of a version to the cache of the node's package manager
 //! before the upgrade changes anything. It installs nothing, and does not change the node's repository.
 
-use dsl::value::Version;
-use engine::inventory::PackageManager;
-use runtime::port::Output;
-
-use crate::host::background::{self, Unit};
-use crate::host::failure;
+use crate::host::background::Unit;
 use crate::node::package_repository;
 use crate::packages::repository::Repository;
-use crate::packages::{InstallMode, KUBERNETES, Packages, kubernetes};
+use crate::packages::{InstallMode, KUBERNETES, Packages};
 use crate::verb::*;
 
 const WHAT: &str = "the download";
@@ -32,9 +27,8 @@ impl Action for DownloadPackages {
         }
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
-        let missing = missing(&host, &packages, &version).await?;
-        Ok(match missing.is_empty() {
-            true => Check::Done(format!("{} has the packages of {version}", host.name).into()),
+        Ok(match missing(&packages, &version).await?.is_empty() {
+            true => done(format!("{} has the packages of {version}", host.name)),
             false => needs("", version.to_string()),
         })
     }
@@ -42,13 +36,11 @@ impl Action for DownloadPackages {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
         let version = args::version(cx, "version")?;
         let host = Host::of(cx)?;
-        if cx.long
-            && let Some(unit) = background::find(cx, &host).await?
-        {
+        if let Some(unit) = background::find_if_long(cx, &host).await? {
             return Ok(background::started(cx, &unit, &host, WHAT));
         }
         let mut packages = Packages::of(&host).await?;
-        let names = missing(&host, &packages, &version).await?;
+        let names = missing(&packages, &version).await?;
         if names.is_empty() {
             return Ok(Progress::Done(Value::None));
         }
@@ -67,10 +59,8 @@ impl Action for DownloadPackages {
             exact = packages.resolve(&names, &version).await?;
         }
         let Some(exact) = exact else {
-            let text =
-                format!("the repository of {} does not have {} {version}", host.name, names.join(", "));
-            return Err(Failure::last(text)
-                .with_hint("check whether this version has been released, and whether your mirror has it"));
+            let hint = "check whether this version has been released, and whether your mirror has it";
+            return Err(packages.lacks(&names, &version).with_hint(hint));
         };
         let command = host.with_proxies(packages.install(&exact, InstallMode::DownloadOnly).await?).await?;
         if cx.long {
@@ -89,12 +79,10 @@ impl Action for DownloadPackages {
 }
 
 /// Returns the packages that are neither installed at the version nor in a cache.
-async fn missing(host: &Host, packages: &Packages<'_>, version: &Version) -> Result<Vec<String>, Failure> {
+async fn missing(packages: &Packages<'_>, version: &Version) -> Result<Vec<String>, Failure> {
     let names = KUBERNETES.map(str::to_string);
     let installed = packages.installed(&names).await?;
-    let is_wanted = |name: &&String| {
-        !installed.iter().any(|p| p.name == **name && kubernetes(&p.version).as_ref() == Some(version))
-    };
+    let is_wanted = |name: &&String| !installed.iter().any(|p| p.name == **name && p.is_at(version));
     let missing: Vec<String> = names.iter().filter(is_wanted).cloned().collect();
     if missing.is_empty() {
         return Ok(missing);
@@ -107,7 +95,7 @@ async fn missing(host: &Host, packages: &Packages<'_>, version: &Version) -> Res
     let pattern = format!("kube*{between}{release}-*");
     // `find` reports an error for caches that do not exist on this node, and still lists the others.
     let find = ["find"].into_iter().chain(CACHES).chain(["-name", &pattern]);
-    let found = host.run(Command::read(find)).await?;
+    let found = packages.host.run(Command::read(find)).await?;
     let files: Vec<&str> = found.stdout.lines().filter(|path| !path.contains("/partial/")).collect();
     let is_cached = |name: &String| {
         let begins = format!("/{name}{between}{release}-");

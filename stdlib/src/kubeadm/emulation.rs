@@ -5,10 +5,7 @@
 //! annotation next to it names the run that set it, because only this run knows what each node had before. The version skew
 //! policy applies to the emulated version.
 
-use dsl::value::{Minor, Version};
 use k8s_openapi::api::core::v1::Pod;
-use serde::Deserialize;
-use serde_json::{Value as Json, json};
 
 use crate::finding::VERSION_SKEW;
 use crate::kubeadm::configuration::{CLUSTER, merge, yaml};

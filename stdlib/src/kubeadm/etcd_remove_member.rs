@@ -14,10 +14,9 @@ impl Action for EtcdRemoveMember {
         let host = other(cx, node)?;
         let etcd = Etcd::on(&host).await?;
         let Some((_, left)) = leaving(&etcd, node).await? else {
-            return Ok(Check::Done(format!("etcd has no member {node}").into()));
+            return Ok(done(format!("etcd has no member {node}")));
         };
-        let (now, then) = (format!("{} members", left + 1), format!("{left} members"));
-        Ok(needs(now, then))
+        Ok(needs(format!("{} members", left + 1), format!("{left} members")))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {

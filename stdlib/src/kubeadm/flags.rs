@@ -62,7 +62,8 @@ pub(crate) fn of_script(text: &str) -> Flags {
     of_words(words.map(str::to_string))
 }
 
-fn of_words(words: impl Iterator<Item = String>) -> Flags {
+/// Returns the flags in a list of words.
+pub(crate) fn of_words(words: impl Iterator<Item = String>) -> Flags {
     collect(pairs(words))
 }
 

@@ -3,11 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use dsl::value::Version;
 use engine::inventory::Inventory;
 use jiff::civil::Date;
 use k8s_openapi::api::core::v1::ConfigMap;
-use serde::Deserialize;
 
 use crate::kubeadm::{options, settings};
 use crate::tables::{DatedTable, table};

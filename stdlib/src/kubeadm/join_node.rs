@@ -2,15 +2,10 @@
 //! and the certificate key on another control plane node. They never appear in an argument or in the journal: kubeadm
 //! reads them from a file, which kup deletes when kubeadm has ended.
 
-use std::time::Duration;
-
-use engine::event::Class;
 use engine::inventory::Node;
 use k8s_openapi::api::core::v1 as core;
-use serde_json::{Value as Json, json};
 
-use crate::host::background::{self, Unit};
-use crate::host::failure;
+use crate::host::background::Unit;
 use crate::kubeadm::configuration::{CLUSTER, refuse_other_clusters, yaml};
 use crate::kubeadm::{options, patches};
 use crate::preflight::check_kubeadm_options::RUNTIMES;
@@ -48,7 +43,7 @@ impl Action for JoinNode {
         }
         match found {
             Some(node) if has_joined(known, &node) && lost_settings(known, &node).is_none() => {
-                Ok(Check::Done(format!("{} is a node", host.name).into()))
+                Ok(done(format!("{} is a node", host.name)))
             }
             _ => Ok(needs("", known.role().replace('_', " "))),
         }
@@ -66,7 +61,7 @@ impl Action for JoinNode {
             return joined(cx, &host, node).await?.map(Progress::Done).ok_or(incomplete);
         }
         let config = joining(cx, &host, node).await?;
-        host.ask(Command::change(["mkdir", "-p", "-m", "0700", background::FOLDER])).await?;
+        host.make_folder(background::FOLDER).await?;
         host.write(CONFIG, &config, 0o600).await?;
         let command = Command::change(["kubeadm", "join", "--config", CONFIG]);
         background::start(cx, &host, &command, WHAT).await
@@ -78,7 +73,7 @@ impl Action for JoinNode {
         let Unit::Ended(output) = unit else {
             return Ok(background::pending(cx, handle, &host, WHAT, &unit));
         };
-        host.ask(Command::change(["rm", "-f", CONFIG])).await?;
+        host.change(&["rm", "-f", CONFIG]).await?;
         if !output.ok() {
             return Err(failure::classify(WHAT, &output)
                 .with_hint(format!("look at {}: `kubeadm reset` removes an incomplete join", host.name)));
@@ -184,7 +179,7 @@ async fn socket(host: &Host, old: &Node) -> Result<Option<String>, Failure> {
     let usual = RUNTIMES.iter().find(|(name, ..)| old.runtime.split("://").next() == Some(name));
     for socket in old.cri_socket.as_deref().into_iter().chain(usual.map(|(.., socket)| *socket)) {
         let path = socket.trim_start_matches("unix://");
-        if host.run(Command::read(["test", "-e", path]).as_root()).await?.ok() {
+        if host.exists(path).await? {
             return Ok(Some(format!("unix://{path}")));
         }
     }

@@ -2,8 +2,6 @@
 //! copied the first certificate into this file. The kubelet renews its certificate elsewhere, and works until its next start.
 //! <https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/troubleshooting-kubeadm/#kubelet-client-cert>
 
-use std::time::Duration;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;

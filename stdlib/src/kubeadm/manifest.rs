@@ -1,7 +1,5 @@
 //! Replaces the manifest of a static pod, and waits until the kubelet runs the pod with the new manifest.
 
-use std::time::Duration;
-
 use crate::etcd::member::MANIFESTS;
 use crate::health;
 use crate::kubeadm::upgrade::{self, Component};

@@ -1,9 +1,6 @@
 //! The options of `kubeadm upgrade` that a playbook can set: `--patches`, `--skip-phases` and `--ignore-preflight-errors`.
 //! With `emulate=true`, kup adds those that keep everything but the control plane as it is.
 
-use dsl::value::Minor;
-use serde::Deserialize;
-
 use crate::kubeadm::installer::Installer;
 use crate::release::Dated;
 use crate::tables::{DatedTable, table};
@@ -72,11 +69,9 @@ impl Options {
         };
         let mut options = Options {
             patches: patches(cx)?.map(str::to_string),
-            emulate: matches!(cx.args.get("emulate"), Some(Value::Bool(true))),
+            emulate: args::is_true(cx, "emulate"),
             skipped: list("skip_phases")?,
-            spared: Installer::of(&cx.inventory)
-                .map(|installer| installer.own_phases.clone())
-                .unwrap_or_default(),
+            spared: Installer::of(&cx.inventory).map(|tool| tool.own_phases.clone()).unwrap_or_default(),
             ignored: list("ignore_preflight_errors")?,
         };
         let is_broken =

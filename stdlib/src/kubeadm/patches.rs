@@ -2,10 +2,8 @@
 //! <https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/control-plane-flags/#patches>
 
 use runtime::merge_patch::strategic;
-use serde_json::Value as Json;
 
 use crate::document::documents;
-use crate::host::failure;
 use crate::kubeadm::configuration;
 use crate::verb::*;
 
@@ -109,20 +107,14 @@ impl Patches {
     /// Applies the patches for a target. The error names the file of a patch that cannot be applied.
     pub(crate) fn apply(&self, target: &str, to: &mut Json) -> Result<(), String> {
         for patch in self.patches.iter().filter(|patch| patch.target == target) {
-            let fits = match patch.kind {
-                Kind::Merge => {
-                    configuration::merge(to, &patch.document);
-                    true
+            let unfit = || format!("{} does not fit what kubeadm writes for {target}", patch.file);
+            match patch.kind {
+                Kind::Merge => configuration::merge(to, &patch.document),
+                Kind::Strategic => strategic(to, &patch.document),
+                Kind::Json => {
+                    let operations = json_patch::Patch::deserialize(&patch.document).map_err(|_| unfit())?;
+                    json_patch::patch(to, &operations).map_err(|_| unfit())?;
                 }
-                Kind::Strategic => {
-                    strategic(to, &patch.document);
-                    true
-                }
-                Kind::Json => serde_json::from_value::<json_patch::Patch>(patch.document.clone())
-                    .is_ok_and(|operations| json_patch::patch(to, &operations).is_ok()),
-            };
-            if !fits {
-                return Err(format!("{} does not fit what kubeadm writes for {target}", patch.file));
             }
         }
         Ok(())
@@ -151,8 +143,6 @@ fn meaning(path: &str) -> Result<Option<(&'static str, Kind)>, String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn pod() -> Json {

@@ -1,9 +1,6 @@
 //! Lists the images that kubeadm will pull, and checks whether an image registry has them. The requests are sent from a
 //! node and use the registry API. <https://github.com/opencontainers/distribution-spec/blob/main/spec.md#pull>
 
-use dsl::value::Version;
-use serde_json::Value as Json;
-
 use crate::host::try_together;
 use crate::release;
 use crate::verb::*;
@@ -118,8 +115,6 @@ async fn code(host: &Host, address: &str) -> Result<String, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn names(mut cluster: Json, main: &str) -> Vec<String> {

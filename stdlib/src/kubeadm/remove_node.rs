@@ -3,8 +3,7 @@
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, DeleteParams};
 
-use crate::host::background::{self, Unit};
-use crate::host::failure;
+use crate::host::background::Unit;
 use crate::kubeadm::join_node::KUBELET;
 use crate::node::cordon;
 use crate::verb::*;
@@ -22,7 +21,7 @@ impl Action for ResetNode {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
         if host.read(KUBELET).await?.is_none() {
-            return Ok(Check::Done(format!("{} is in no cluster", host.name).into()));
+            return Ok(done(format!("{} is in no cluster", host.name)));
         }
         is_not_the_last(cx, &host.name)?;
         Ok(needs("in the cluster", "reset"))
@@ -52,7 +51,7 @@ impl Action for DeleteNode {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let name = cordon::node_of(cx)?;
         if api::find_node(&api::client(&cx.ports)?, name).await?.is_none() {
-            return Ok(Check::Done(format!("the cluster has no node {name}").into()));
+            return Ok(done(format!("the cluster has no node {name}")));
         }
         is_not_the_last(cx, name)?;
         Ok(needs("", "deleted"))

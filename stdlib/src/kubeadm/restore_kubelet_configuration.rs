@@ -20,14 +20,14 @@ impl Action for RestoreKubeletConfiguration {
         let replaced = host.read(&aside(cx)).await?;
         let now = current(&host).await?;
         if replaced.as_ref().is_some_and(|replaced| *replaced != now) {
-            return Ok(Check::Done("it is back".into()));
+            return Ok(done("it is back"));
         }
         let node = api::live_node(&api::client(&cx.ports)?, &host.name).await?;
         if running_version(&node).is_some_and(|version| version.release() <= to) {
-            return Ok(Check::Done(format!("the kubelet is not newer than {to}").into()));
+            return Ok(done(format!("the kubelet is not newer than {to}")));
         }
         Ok(match backup(&host, &now).await? {
-            None => Check::Done("kubeadm has saved no other configuration".into()),
+            None => done("kubeadm has saved no other configuration"),
             Some(_) => needs_with("", "as before the upgrade", Value::Text(now)),
         })
     }
@@ -38,8 +38,7 @@ impl Action for RestoreKubeletConfiguration {
         let Some(old) = backup(&host, &now).await? else { return Ok(Progress::Done(Value::None)) };
         // Save the current file first. After a crash, this shows whether the backup was already
         // restored, so that kup does not restore an even older one.
-        host.ask(Command::change(["mkdir", "-p", "-m", "0700", FOLDER])).await?;
-        host.write(&aside(cx), &now, 0o600).await?;
+        host.write_private(&aside(cx), &now).await?;
         host.write(CONFIG, &old, 0o644).await?;
         Ok(Progress::Done(Value::None))
     }
@@ -50,7 +49,7 @@ impl Action for RestoreKubeletConfiguration {
         if current(&host).await? != text {
             host.write(CONFIG, text, 0o644).await?;
         }
-        host.ask(Command::change(["rm", "-f", &aside(cx)])).await.map(drop)
+        host.change(&["rm", "-f", &aside(cx)]).await
     }
 }
 

@@ -3,10 +3,6 @@
 //! of etcd stays, because an older minor release cannot read its data.
 //! https://kubernetes.io/releases/version-skew-policy/
 
-use std::time::Duration;
-
-use dsl::value::Version;
-
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::emulation::{self, Server};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL, START_TIMEOUT};
@@ -27,19 +23,17 @@ impl Action for RestoreStaticPods {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let to = args::version(cx, "to")?.release();
         let host = Host::of(cx)?;
-        let now = manifests(&host).await?;
-        let newer: Vec<&(&str, String)> =
-            now.iter().filter(|(_, text)| image(text).as_ref() != Some(&to)).collect();
+        let mut newer = manifests(&host).await?;
+        newer.retain(|(_, text)| image(text).as_ref() != Some(&to));
         let Some((_, first)) = newer.last() else {
             return Ok(match lacks(cx, &host, &to).await? {
-                None => Check::Done(format!("the control plane of {} is at {to}", host.name).into()),
+                None => done(format!("the control plane of {} is at {to}", host.name)),
                 Some(now) => needs(now, to.to_string()),
             });
         };
         let from = image(first).map(|version| version.to_string()).unwrap_or_default();
         backup(&host, &to).await?;
-        let before = newer.iter().map(|(name, text)| (name.to_string(), Value::Text(text.clone())));
-        Ok(needs_with(from, to.to_string(), Value::Record(before.collect())))
+        Ok(needs_with(from, to.to_string(), text_fields(newer)))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
@@ -47,8 +41,7 @@ impl Action for RestoreStaticPods {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
-        let since = u64::try_from(read_number(handle.get("since"))).unwrap_or_default();
-        next(cx, Duration::from_secs(since)).await
+        next(cx, Duration::from_secs(read_unsigned(handle.get("since")))).await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
@@ -61,8 +54,7 @@ impl Action for RestoreStaticPods {
 
 /// Returns the current manifests, for the undo of a step that replaces them.
 pub(crate) async fn saved(host: &Host) -> Result<Value, Failure> {
-    let all = manifests(host).await?.into_iter();
-    Ok(Value::Record(all.map(|(name, text)| (name.to_string(), Value::Text(text))).collect()))
+    manifests(host).await.map(text_fields)
 }
 
 /// Undoes an upgrade with `emulate=true`: restores the saved manifests, and waits for each pod. Fails if another run has

@@ -1,10 +1,8 @@
 //! `set kube-proxy version` and `set cluster version`: change the two versions that apply to the
 //! whole cluster. A rollback needs this, because kubeadm has no command that lowers them.
 
-use dsl::value::Version;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use kube::api::{Api, Patch, PatchParams};
-use serde_json::json;
 
 use crate::host::facts;
 use crate::kubeadm::configuration::CLUSTER;
@@ -24,11 +22,11 @@ impl Action for SetProxyVersion {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let to = args::version(cx, "to")?.release();
         let Some(image) = api::proxy_image(&api::client(&cx.ports)?).await? else {
-            return Ok(Check::Done("there is no kube-proxy: a network plugin replaces it".into()));
+            return Ok(done("there is no kube-proxy: a network plugin replaces it"));
         };
         let now = api::tag(&image).unwrap_or_default().to_string();
         if now.parse::<Version>().is_ok_and(|version| version.release() == to) {
-            return Ok(Check::Done(format!("kube-proxy is {to}").into()));
+            return Ok(done(format!("kube-proxy is {to}")));
         }
         Ok(needs_with(now, to.to_string(), Value::Text(image)))
     }
@@ -50,7 +48,7 @@ impl Action for SetClusterVersion {
         let to = args::version(cx, "to")?.release();
         let now = upgrade::configured(&api::client(&cx.ports)?).await?;
         if now == to {
-            return Ok(Check::Done(format!("the cluster's configuration names {to}").into()));
+            return Ok(done(format!("the cluster's configuration names {to}")));
         }
         Ok(needs_with(now.to_string(), to.to_string(), Value::Version(now)))
     }

@@ -4,9 +4,6 @@
 use engine::inventory::Node;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::Api;
-use serde::Deserialize;
-use serde_json::Value as Json;
 
 use crate::document;
 use crate::host::facts::{self, Facts, Look};
@@ -323,8 +320,8 @@ pub(crate) fn values<'a>(lines: &'a str, key: &'a str) -> impl Iterator<Item = &
 /// Returns the configuration of kube-proxy with its place, or `None` if the cluster has none.
 pub(crate) async fn proxy(kube: &kube::Client) -> Result<Option<(String, Json)>, Failure> {
     let ProxyMap { config_map, key } = &TABLE.proxy;
-    let maps = Api::<ConfigMap>::namespaced(kube.clone(), api::SYSTEM);
-    let map = api::find(&format!("read ConfigMap {config_map}"), maps.get(config_map)).await?;
+    let what = format!("read ConfigMap {config_map}");
+    let map = api::find_in::<ConfigMap>(&what, kube, api::SYSTEM, config_map).await?;
     let document = map.and_then(|map| document::object(map.data?.get(key)?));
     Ok(document.map(|document| (format!("the ConfigMap {}/{config_map}", api::SYSTEM), document)))
 }

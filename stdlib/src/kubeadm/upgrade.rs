@@ -1,15 +1,9 @@
 //! Shared code of the kubeadm verbs: it reads the versions of a control plane node, and runs kubeadm as a detached command.
 
-use std::time::Duration;
-
-use dsl::value::{Minor, Version};
-use engine::event::Class;
 use k8s_openapi::api::core::v1::Pod;
-use runtime::port::Output;
 
 use crate::etcd::cluster::Etcd;
-use crate::host::background::{self, Unit};
-use crate::host::failure;
+use crate::host::background::Unit;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::{emulation, installer, set_version};

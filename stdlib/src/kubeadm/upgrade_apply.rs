@@ -1,7 +1,6 @@
 //! `kubeadm upgrade apply`: upgrades the first control plane node and the ClusterConfiguration. With `emulate=true`, the
 //! undo restores the manifests and the ClusterConfiguration, because the cluster has stored nothing new.
 
-use crate::host::background;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::options::{Options, Upgrade};
 use crate::kubeadm::{restore_static_pods, upgrade};
@@ -28,7 +27,7 @@ impl Action for KubeadmApply {
         };
         let Some(now) = now else {
             let text = format!("{} and the cluster's configuration are at {target}", host.name);
-            return Ok(Check::Done(text.into()));
+            return Ok(done(text));
         };
         if !options.emulate {
             return Ok(needs_with(now, target.to_string(), Value::Version(configured)));
@@ -72,9 +71,6 @@ impl Action for KubeadmApply {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-
-    use engine::event::Class;
-    use serde_json::json;
 
     use super::*;
     use crate::testing::bench::{Bench, perform};
@@ -206,7 +202,7 @@ mod tests {
             let bench = bench.file("/run/kup/kup-r1-a2906e1d50-2.err", said);
             let mut cx = step(&bench);
             cx.attempt = 2;
-            let handle = crate::host::background::handle(&cx);
+            let handle = background::handle_of(&cx, cx.attempt);
             let failure = KubeadmApply.poll(&cx, &handle).await.unwrap_err();
             assert_eq!(failure.class, class, "{said}");
         }

@@ -2,7 +2,6 @@
 //! the static pods of a control plane node, and the kubelet configuration of every node. With `emulate=true`, the undo
 //! restores the static pods.
 
-use crate::host::background;
 use crate::host::windows;
 use crate::kubeadm::options::{Options, Upgrade};
 use crate::kubeadm::write_kubelet_configuration::CONFIG;
@@ -24,7 +23,7 @@ impl Action for KubeadmNode {
         options.words(Upgrade::Node, target.minor())?;
         if host.is_control_plane() {
             return Ok(match upgrade::lacks(&kube, &host.name, &target, &options).await? {
-                None => Check::Done(format!("the control plane of {} is at {target}", host.name).into()),
+                None => done(format!("the control plane of {} is at {target}", host.name)),
                 Some(now) if options.emulate => {
                     needs_with(now, target.to_string(), restore_static_pods::saved(&host).await?)
                 }
@@ -34,8 +33,8 @@ impl Action for KubeadmNode {
         // kubeadm leaves no trace of its version on a worker. If the kubelet already has the cluster's
         // version, kubeadm must have run before. Otherwise kup runs it again, which only takes a second.
         let running = api::live_node(&kube, &host.name).await?.kubelet_version;
-        if running.parse().is_ok_and(|version: dsl::value::Version| version == target) {
-            return Ok(Check::Done(format!("the kubelet of {} is {target}", host.name).into()));
+        if running.parse().is_ok_and(|version: Version| version == target) {
+            return Ok(done(format!("the kubelet of {} is {target}", host.name)));
         }
         let saved = host.read(config(&host)).await?.map_or(Value::None, Value::Text);
         Ok(needs_with(running, target.to_string(), saved))
@@ -87,7 +86,7 @@ impl Action for KubeadmNode {
             return windows::restart(&host).await;
         }
         // The old kubelet may have rejected the newer configuration, so restart it with the old one.
-        host.ask(Command::change(["systemctl", "restart", "kubelet"])).await.map(drop)
+        host.change(&["systemctl", "restart", "kubelet"]).await
     }
 }
 
@@ -97,9 +96,6 @@ fn config(host: &Host) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-    use serde_json::json;
-
     use super::*;
     use crate::testing::bench::{self, Bench, perform};
 

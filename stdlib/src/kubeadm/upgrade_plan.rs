@@ -2,9 +2,7 @@
 //! checks, which create a Job in the cluster. kup therefore never runs it while it makes a plan.
 
 use indexmap::IndexSet;
-use serde::Deserialize;
 
-use crate::host::failure;
 use crate::kubeadm::options::Options;
 use crate::verb::*;
 
@@ -91,8 +89,6 @@ struct ConfigVersion {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::testing::bench::{Bench, perform};
 

@@ -1,8 +1,6 @@
 //! `upload cluster configuration` and `upload kubelet configuration`: change the configuration in
 //! kubeadm's ConfigMap. This has no immediate effect on the nodes. Separate steps apply it to each node.
 
-use serde_json::Value as Json;
-
 use crate::document;
 use crate::kubeadm::configuration::{
     CLUSTER, ConfigurationKind, KUBELET, StoredConfiguration, differences, merge, yaml,
@@ -40,16 +38,14 @@ impl Action for Upload {
         let kube = api::client(&cx.ports)?;
         let kept = kind.read(&kube).await?;
         let Some(wanted) = wanted(cx, kind, &kept).await? else {
-            return Ok(Check::Done(format!("the file has no {}", kind.name).into()));
+            return Ok(done(format!("the file has no {}", kind.name)));
         };
         let paths = differences(&kept.value, &wanted);
         if paths.is_empty() {
-            return Ok(Check::Done(format!("the {} already has these values", kind.name).into()));
+            return Ok(done(format!("the {} already has these values", kind.name)));
         }
-        let mut before = record([("text", Value::Text(kept.text.clone()))]);
-        if let Some(annotation) = kept.annotation {
-            before = with_fields(&before, [("reflected", Value::Text(annotation))]);
-        }
+        let reflected = kept.annotation.map(|annotation| ("reflected", annotation));
+        let before = text_fields([("text", kept.text)].into_iter().chain(reflected));
         Ok(needs_with("", paths.join(", "), before))
     }
 
@@ -92,19 +88,13 @@ async fn wanted(
     kept: &StoredConfiguration,
 ) -> Result<Option<Json>, Failure> {
     let path = args::path(cx, "from")?.display().to_string();
-    let Some(documents) = document::of_file(cx, &path).await? else {
-        return Err(document::missing(
-            &path,
-            "name a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both",
-        ));
-    };
+    let hint = "name a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both";
+    let documents = document::of_file(cx, &path).await?.ok_or_else(|| document::missing(&path, hint))?;
     let known = [CLUSTER.name, KUBELET.name];
     if !documents.iter().any(|d| d["kind"].as_str().is_some_and(|kind| known.contains(&kind))) {
-        return Err(Failure::last(format!(
-            "{path} has neither a ClusterConfiguration nor a KubeletConfiguration"
-        ))
-        .with_hint("begin the document with `kind: ClusterConfiguration` or `kind: KubeletConfiguration`")
-        .for_certain());
+        let text = format!("{path} has neither a ClusterConfiguration nor a KubeletConfiguration");
+        let hint = "begin the document with `kind: ClusterConfiguration` or `kind: KubeletConfiguration`";
+        return Err(Failure::last(text).with_hint(hint).for_certain());
     }
     let Some(patch) = documents.into_iter().find(|d| d["kind"] == kind.name) else { return Ok(None) };
     let mut wanted = kept.value.clone();
@@ -150,8 +140,6 @@ fn refusal(kind: &ConfigurationKind, path: &str) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::document::documents;
     use crate::kubeadm::configuration::REFLECTED;

@@ -12,9 +12,8 @@ pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
 /// Reads this file. Fails if the node does not have it.
 pub(super) async fn current(host: &Host) -> Result<String, Failure> {
     let hint = "its kubelet was not set up by kubeadm; keep the node out of this step";
-    host.read(CONFIG)
-        .await?
-        .ok_or_else(|| Failure::last(format!("{} has no {CONFIG}", host.name)).with_hint(hint))
+    let missing = || Failure::last(format!("{} has no {CONFIG}", host.name)).with_hint(hint);
+    host.read(CONFIG).await?.ok_or_else(missing)
 }
 
 pub(crate) struct WriteKubeletConfiguration;
@@ -27,12 +26,10 @@ impl Action for WriteKubeletConfiguration {
         let kept = KUBELET.read(&kube).await?;
         let mark = KUBELET.marked(&host).await?;
         if kept.reflected_by(mark.as_deref()) == kept.reflection() {
-            return Ok(Check::Done("the kubelet matches the configuration".into()));
+            return Ok(done("the kubelet matches the configuration"));
         }
-        let mut before = record([("text", Value::Text(current(&host).await?))]);
-        if let Some(mark) = mark {
-            before = with_fields(&before, [("mark", Value::Text(mark))]);
-        }
+        let mark = mark.map(|mark| ("mark", mark));
+        let before = text_fields([("text", current(&host).await?)].into_iter().chain(mark));
         Ok(needs_with("", "as the configuration says", before))
     }
 
@@ -60,7 +57,7 @@ impl Action for WriteKubeletConfiguration {
         let host = Host::of(cx)?;
         if host.read(CONFIG).await?.as_deref() != Some(text) {
             host.write(CONFIG, text, 0o644).await?;
-            host.ask(Command::change(["systemctl", "restart", "kubelet"])).await?;
+            host.change(&["systemctl", "restart", "kubelet"]).await?;
         }
         KUBELET.set_mark(&host, before.get("mark").and_then(Value::as_text)).await
     }
@@ -68,8 +65,6 @@ impl Action for WriteKubeletConfiguration {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::kubeadm::configuration::REFLECTED;
     use crate::testing::bench::Bench;

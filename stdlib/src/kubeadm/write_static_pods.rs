@@ -3,7 +3,6 @@
 //!
 //! A pod runs with its new manifest when the API shows a new hash (`kubernetes.io/config.hash`) and the pod is Ready.
 
-use engine::event::Class;
 use indexmap::IndexMap;
 
 use crate::kubeadm::configuration::{CLUSTER, StoredConfiguration};
@@ -34,15 +33,13 @@ impl Action for WriteStaticPods {
         let mark = CLUSTER.marked(&host).await?;
         let named = outdated(&host, &kept, mark.as_deref());
         if named.is_empty() {
-            return Ok(Check::Done("the static pods match the configuration".into()));
+            return Ok(done("the static pods match the configuration"));
         }
         let pods = upgrade::components(&kube, &host.name).await?;
         let mut before = IndexMap::new();
         for name in &named {
             let text = manifest::read(&host, name).await?;
-            let hash = pods.iter().find(|pod| pod.name == *name).map(|pod| pod.hash.clone());
-            let old = [("text", text), ("hash", hash.unwrap_or_default())];
-            before.insert((*name).to_string(), record(old.map(|(name, text)| (name, Value::Text(text)))));
+            before.insert(name.to_string(), text_fields([("text", text), ("hash", hash_of(&pods, name))]));
         }
         if let Some(mark) = mark {
             before.insert("mark".to_string(), Value::Text(mark));
@@ -58,7 +55,7 @@ impl Action for WriteStaticPods {
         let host = Host::of(cx)?;
         let (at, was) = manifest::position(handle, COMPONENTS.len())
             .ok_or_else(|| Failure::last("the handle of `write static pods` is not one of kup's"))?;
-        let since = u64::try_from(read_number(handle.get("since"))).unwrap_or_default();
+        let since = read_unsigned(handle.get("since"));
         let (name, _) = COMPONENTS[at];
         let is_new = |pod: &Component| was.is_empty() || pod.hash != was;
         match manifest::missing(cx, &host, name, &format!("{name} again"), is_new).await {
@@ -85,8 +82,8 @@ impl Action for WriteStaticPods {
         let host = Host::of(cx)?;
         for (name, _) in COMPONENTS {
             let Some(old) = before.get(name) else { continue };
-            let text = old.get("text").and_then(Value::as_text).unwrap_or_default();
-            let hash = old.get("hash").and_then(Value::as_text).unwrap_or_default();
+            let text = read_text(old.get("text"));
+            let hash = read_text(old.get("hash"));
             if manifest::replace(&host, name, text).await? {
                 let is_old = |pod: &Component| hash.is_empty() || pod.hash == hash;
                 manifest::wait(cx, &host, name, &format!("{name} again"), is_old).await?;
@@ -94,6 +91,11 @@ impl Action for WriteStaticPods {
         }
         CLUSTER.set_mark(&host, before.get("mark").and_then(Value::as_text)).await
     }
+}
+
+/// Returns the hash of a component's pod; empty if the API does not show it.
+fn hash_of(pods: &[Component], name: &str) -> String {
+    pods.iter().find(|pod| pod.name == name).map(|pod| pod.hash.clone()).unwrap_or_default()
 }
 
 /// Returns the static pods whose manifests do not match the configuration.
@@ -116,15 +118,14 @@ async fn next(cx: &Context, from: usize) -> Result<Progress, Failure> {
     let named = outdated(&host, &kept, mark.as_deref());
     let found = COMPONENTS.iter().enumerate().skip(from).find(|(_, (name, _))| named.contains(name));
     let Some((at, &(name, [phase, part]))) = found else {
-        host.ask(Command::change(["rm", "-f", CONFIG])).await?;
+        host.change(&["rm", "-f", CONFIG]).await?;
         CLUSTER.set_mark(&host, Some(&kept.reflection().to_string())).await?;
         return Ok(Progress::Done(Value::None));
     };
-    let pods = upgrade::components(&kube, &host.name).await?;
-    let hash = pods.iter().find(|pod| pod.name == name).map(|pod| pod.hash.clone()).unwrap_or_default();
+    let hash = hash_of(&upgrade::components(&kube, &host.name).await?, name);
     let old = manifest::read(&host, name).await?;
-    host.write(CONFIG, &configuration(cx, &kube, &host, &kept).await?, 0o600).await?;
-    host.ask(Command::change(["kubeadm", "init", "phase", phase, part, "--config", CONFIG])).await?;
+    host.write(CONFIG, &configuration(cx, &host, &kept).await?, 0o600).await?;
+    host.change(&["kubeadm", "init", "phase", phase, part, "--config", CONFIG]).await?;
     // If the manifest has not changed, the pod does not restart and only has to be Ready. This also
     // applies to a second attempt after a crash.
     let was = if manifest::read(&host, name).await? == old { String::new() } else { hash };
@@ -134,12 +135,7 @@ async fn next(cx: &Context, from: usize) -> Result<Progress, Failure> {
 
 /// Returns the configuration for kubeadm: the ClusterConfiguration, and the settings of this node. Otherwise
 /// kubeadm would guess the node's address from the default route, and its name from the host name.
-async fn configuration(
-    cx: &Context,
-    kube: &kube::Client,
-    host: &Host,
-    kept: &StoredConfiguration,
-) -> Result<String, Failure> {
+async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) -> Result<String, Failure> {
     let manifest = manifest::read(host, "kube-apiserver").await?;
     let flag = |name: &str| {
         let line = manifest.lines().find_map(|line| line.trim().strip_prefix("- ")?.strip_prefix(name));
@@ -150,18 +146,18 @@ async fn configuration(
         let hint = "kubeadm did not write it; add the node's address, as kubeadm does";
         return Err(Failure::last(text).with_hint(hint));
     };
-    let node = api::node(kube, &host.name).await?;
-    let mut registration = serde_json::json!({ "name": host.name });
+    let node = api::node(&api::client(&cx.ports)?, &host.name).await?;
+    let mut registration = json!({ "name": host.name });
     if let Some(socket) = api::annotation(&node.metadata, "kubeadm.alpha.kubernetes.io/cri-socket") {
         registration["criSocket"] = socket.into();
     }
     let port: u16 = port.and_then(|port| port.parse().ok()).unwrap_or(6443);
-    let mut own = serde_json::json!({
+    let mut own = json!({
         "apiVersion": kept.value["apiVersion"], "kind": "InitConfiguration",
         "localAPIEndpoint": { "advertiseAddress": address, "bindPort": port }, "nodeRegistration": registration,
     });
     if let Some(folder) = options::patches(cx)? {
-        own["patches"] = serde_json::json!({ "directory": folder });
+        own["patches"] = json!({ "directory": folder });
     }
     Ok(format!("{}---\n{}", crate::kubeadm::configuration::yaml(&own), kept.text))
 }
@@ -172,8 +168,6 @@ fn now(cx: &Context) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::kubeadm::configuration::{ConfigurationHash, REFLECTED};
     use crate::testing::bench::{self, Bench};

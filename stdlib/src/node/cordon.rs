@@ -1,8 +1,6 @@
 //! `cordon`: makes a node unschedulable, and adds the ID of the run as an annotation in the same patch.
 //! kup only ever uncordons nodes that it has cordoned itself, also after a crash and from another host.
 
-use serde_json::json;
-
 use crate::api::LiveNode;
 use crate::node::old_workers;
 use crate::verb::*;

@@ -3,13 +3,10 @@
 //! apt removes the hold of a package when it is installed. kup therefore writes the names of the
 //! held packages to a file on the node first, and deletes the file after it has restored the holds.
 
-use dsl::value::Version;
-use runtime::port::Output;
-
 use crate::host::FOLDER;
-use crate::host::background::{self, Unit};
+use crate::host::background::Unit;
 use crate::node::restart_kubelet;
-use crate::packages::{Hold, InstallMode, Package, Packages, checked_name, kubernetes};
+use crate::packages::{InstallMode, Package, Packages, checked_name, kubernetes};
 use crate::verb::*;
 
 const WHAT: &str = "the installation";
@@ -25,7 +22,7 @@ impl Action for Install {
         let packages = Packages::of(&host).await?;
         let installed = packages.installed(&names).await?;
         let let_go = host.read(&held_file(cx)).await?;
-        let fits = |package: &Package| kubernetes(&package.version).as_ref() == Some(&version);
+        let fits = |package: &Package| package.is_at(&version);
         if installed.len() == names.len() && installed.iter().all(fits) && let_go.is_none() {
             return Ok(done(format!("{} at {version}", names.join(", "))));
         }
@@ -55,24 +52,21 @@ impl Action for Install {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         let held = read_texts(before.get("held"));
-        let exact = resolve(&host, &packages, &names, &version).await?;
+        let exact = resolve(&packages, &names, &version).await?;
         let started = |unit: Value| {
             let handle = with_fields(&unit, [("packages", to_value(&exact)), ("held", texts(&held))]);
             Ok(background::started(cx, &handle, &host, WHAT))
         };
-        if cx.long
-            && let Some(unit) = background::find(cx, &host).await?
-        {
+        if let Some(unit) = background::find_if_long(cx, &host).await? {
             return started(unit);
         }
         if !held.is_empty() {
-            host.make_folder(FOLDER).await?;
-            host.write(&held_file(cx), &(held.join("\n") + "\n"), 0o600).await?;
+            host.write_private(&held_file(cx), &(held.join("\n") + "\n")).await?;
         }
         let command = packages.install(&exact, modes(before).0).await?;
         let command = if cx.long { host.with_proxies(command).await? } else { command };
         let begun = async {
-            packages.hold(Hold::Unhold, &held).await?;
+            packages.unhold(&held).await?;
             if cx.long {
                 background::begin(cx, &host, &command).await.map(Ok)
             } else {
@@ -84,7 +78,7 @@ impl Action for Install {
             Ok(Err(output)) => ended(cx, &host, &exact, &held, &output).await,
             Err(failure) => {
                 // If this also fails, the file on the node still has the names of the packages to hold.
-                hold_again(cx, &host, &packages, &held).await.ok();
+                hold_again(cx, &packages, &held).await.ok();
                 Err(failure)
             }
         }
@@ -100,7 +94,7 @@ impl Action for Install {
             Ok(unit) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
             Err(failure) => {
                 let packages = Packages::of(&host).await?;
-                hold_again(cx, &host, &packages, &held).await.ok();
+                hold_again(cx, &packages, &held).await.ok();
                 Err(failure)
             }
         }
@@ -118,7 +112,7 @@ impl Action for Install {
         }
         let is_old = packages.installed(&names).await? == old;
         if is_old {
-            hold_again(cx, &host, &packages, &held).await?;
+            hold_again(cx, &packages, &held).await?;
         } else {
             let available = packages.available(&names).await?;
             // Each minor release has a separate repository. The node's file stays, because the next attempt needs it.
@@ -129,9 +123,9 @@ impl Action for Install {
                 packages.update().await?;
             }
             let command = packages.install(&old, modes(before).1).await?;
-            packages.hold(Hold::Unhold, &held).await?;
+            packages.unhold(&held).await?;
             let installed = host.ask(command).await;
-            hold_again(cx, &host, &packages, &held).await?;
+            hold_again(cx, &packages, &held).await?;
             installed?;
         }
         let Some(kubelet) = old.iter().find(|package| package.name == "kubelet") else { return Ok(()) };
@@ -154,7 +148,6 @@ pub(crate) fn newer(host: &Host, what: &str, version: &Version) -> Failure {
 
 /// Finds the packages of a version in the repository of a host.
 async fn resolve(
-    host: &Host,
     packages: &Packages<'_>,
     names: &[String],
     version: &Version,
@@ -164,9 +157,8 @@ async fn resolve(
     }
     // The package index may be outdated if the new version is a patch release of the same minor release.
     packages.update().await?;
-    let text = format!("the repository of {} does not have {} {version}", host.name, names.join(", "));
     let hint = format!("put `package repository minor={}` before this step", version.minor());
-    packages.resolve(names, version).await?.ok_or_else(|| Failure::last(text).with_hint(hint))
+    packages.resolve(names, version).await?.ok_or_else(|| packages.lacks(names, version).with_hint(hint))
 }
 
 /// Returns the direction of the installation, and that of its undo.
@@ -188,10 +180,10 @@ async fn ended(
     let packages = Packages::of(host).await?;
     if !output.ok() {
         let failure = packages.failed(WHAT, output).await?;
-        hold_again(cx, host, &packages, held).await.ok();
+        hold_again(cx, &packages, held).await.ok();
         return Err(failure);
     }
-    hold_again(cx, host, &packages, held).await?;
+    hold_again(cx, &packages, held).await?;
     let names: Vec<String> = exact.iter().map(|package| package.name.clone()).collect();
     let installed = packages.installed(&names).await?;
     if installed != exact {
@@ -202,17 +194,12 @@ async fn ended(
 }
 
 /// Restores the holds, and deletes the file on the node.
-async fn hold_again(
-    cx: &Context,
-    host: &Host,
-    packages: &Packages<'_>,
-    held: &[String],
-) -> Result<(), Failure> {
+async fn hold_again(cx: &Context, packages: &Packages<'_>, held: &[String]) -> Result<(), Failure> {
     if held.is_empty() {
         return Ok(());
     }
-    packages.hold(Hold::Hold, held).await?;
-    host.change(&["rm", "-f", &held_file(cx)]).await
+    packages.hold(held).await?;
+    packages.host.change(&["rm", "-f", &held_file(cx)]).await
 }
 
 /// Returns the path of the file on the node with the packages to hold. It is not in /run, so that it survives a reboot.
@@ -225,7 +212,7 @@ fn names(cx: &Context) -> Result<Vec<String>, Failure> {
 }
 
 fn to_value(packages: &[Package]) -> Value {
-    Value::Record(packages.iter().map(|p| (p.name.clone(), Value::Text(p.version.clone()))).collect())
+    text_fields(packages.iter().map(|package| (&package.name, &package.version)))
 }
 
 fn from_value(value: Option<&Value>) -> Vec<Package> {
@@ -234,8 +221,6 @@ fn from_value(value: Option<&Value>) -> Vec<Package> {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::testing::bench::{Bench, perform};
 

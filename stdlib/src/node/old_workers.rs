@@ -3,11 +3,9 @@
 
 use std::sync::Arc;
 
-use dsl::value::Version;
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Taint;
 use runtime::port::Ports;
-use serde_json::{Value as Json, json};
 
 use crate::api::LiveNode;
 use crate::node::cordon::{self, CordonOwner, cordon_owner};
@@ -59,9 +57,7 @@ async fn change(kube: &kube::Client, names: Vec<String>, patch: PatchOf) -> Resu
             Ok(_) | Err(_) => Ok(()),
         }
     });
-    let mut changes = futures::stream::iter(changes).buffer_unordered(AT_ONCE);
-    while changes.try_next().await?.is_some() {}
-    Ok(())
+    futures::stream::iter(changes).buffer_unordered(AT_ONCE).try_collect().await
 }
 
 /// Removes all marks from the nodes of a cluster.

@@ -3,11 +3,6 @@
 //! for each minor upgrade. All repositories share one signing key, which expires from time to time. kup can download
 //! the current key.
 
-use std::time::Duration;
-
-use dsl::value::Minor;
-
-use crate::host::failure;
 use crate::packages::repository::{Repository, core};
 use crate::packages::signing_key::Keyring;
 use crate::packages::{KUBERNETES, Packages, kubernetes};
@@ -35,11 +30,10 @@ impl Action for PackageRepository {
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
-        let minor = args::minor(cx, "minor")?;
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         let old = Repository::from_value(before)?;
-        let Err(failure) = switch(cx, &host, &packages, &old, minor).await else {
+        let Err(failure) = switch(cx, &packages, &old).await else {
             return Ok(Progress::Done(Value::Text(old.path)));
         };
         // Restore the old file, so that the node does not keep a repository that it cannot read.
@@ -55,13 +49,8 @@ impl Action for PackageRepository {
 }
 
 /// Writes the repository that the step wants instead of the old one, and checks that it has packages.
-async fn switch(
-    cx: &Context,
-    host: &Host,
-    packages: &Packages<'_>,
-    old: &Repository,
-    minor: Minor,
-) -> Result<(), Failure> {
+async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Result<(), Failure> {
+    let (host, minor) = (packages.host, args::minor(cx, "minor")?);
     let new = old.pointed_at(minor, base(cx)?);
     if fetches(cx) {
         new.fetch_key(cx, host).await?;
@@ -153,8 +142,6 @@ impl Repository {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::packages::signing_key::tests::{OTHER, OVER, RENEWED};
     use crate::testing::bench::{Bench, perform};

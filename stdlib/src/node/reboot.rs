@@ -4,13 +4,10 @@
 //! Before the reboot, kup writes the old boot ID to a file on the node. After a crash, another
 //! process can therefore see whether the reboot has happened, and no node is rebooted twice.
 
-use std::time::Duration;
-
-use engine::inventory::PackageManager;
 use runtime::port::ShellError;
 
 use crate::health;
-use crate::host::{FOLDER, background, failure};
+use crate::host::FOLDER;
 use crate::packages::numbers;
 use crate::verb::*;
 
@@ -48,8 +45,7 @@ impl Action for Reboot {
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let boot = before.as_text().unwrap_or_default();
-        host.make_folder(FOLDER).await?;
-        host.write(&marker(cx), &format!("{boot}\n"), 0o600).await?;
+        host.write_private(&marker(cx), &format!("{boot}\n")).await?;
         match host.shell.run(&Command::change(["systemctl", "reboot"])).await {
             Ok(output) if !output.ok() => return Err(failure::classify("systemctl reboot", &output)),
             // The reboot may close the connection. The boot ID shows later whether it has happened.

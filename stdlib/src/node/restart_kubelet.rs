@@ -5,18 +5,13 @@
 //! process ended. On a control plane node, a new minor release of the kubelet restarts all static pods. Use `wait
 //! healthy` to wait for them before changing the next node.
 
-use std::time::Duration;
-
-use dsl::value::Version;
-use engine::event::Class;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 
 use crate::api::LiveNode;
-use crate::health::Problem;
 use crate::health::node::LEASES;
 use crate::host::binary::{of_unit, version_of};
-use crate::host::{failure, systemd};
+use crate::host::systemd;
 use crate::verb::*;
 
 /// The systemd unit.
@@ -171,7 +166,7 @@ pub(crate) async fn settle<F: Future<Output = Result<Problem, Failure>>>(
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
 async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Problem, Failure> {
-    let base = u64::try_from(read_number(handle.get("restarts"))).unwrap_or(0);
+    let base = read_unsigned(handle.get("restarts"));
     let is_active = Command::read(["systemctl", "is-active", name]);
     let active = match host.answered(host.shell.run(&is_active).await)? {
         Ok(output) => output.stdout.trim() == "active",

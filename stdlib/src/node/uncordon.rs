@@ -34,7 +34,6 @@ fn left_cordoned(node: &str) -> Note {
 mod tests {
     use super::*;
     use crate::testing::{Cluster, context};
-    use serde_json::json;
 
     async fn after(spec: serde_json::Value, annotations: serde_json::Value) -> (Check, serde_json::Value) {
         let cluster = Cluster::new();

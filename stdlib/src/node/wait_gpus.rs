@@ -1,12 +1,9 @@
 //! `wait gpus`: waits until a node offers its GPUs again after a restart of the kubelet. The node is Ready after a second,
 //! but the device plugin must register again. After a reboot, the driver is also built and loaded first, which takes minutes.
 
-use std::time::Duration;
-
 use k8s_openapi::api::core::v1::{Node, Pod};
 
 use crate::api::Source;
-use crate::health::Problem;
 use crate::health::pod::not_ready;
 use crate::inventory;
 use crate::node::cordon;
@@ -96,8 +93,6 @@ pub(crate) fn is_vendors(pod: &Pod) -> bool {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-
-    use serde_json::json;
 
     use super::*;
     use crate::testing::bench::Bench;

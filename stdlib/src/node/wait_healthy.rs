@@ -4,14 +4,12 @@
 //! kup does not know what a command, a script or a file of the user does. After one on a control plane node or an etcd host,
 //! the checks are stricter and last longer.
 
-use std::time::Duration;
-
 use engine::inventory::Node;
 
 use crate::api::Source;
 use crate::etcd::cluster;
 use crate::health::cluster::Rollouts;
-use crate::health::{self, PodStarts, Problem, manifests};
+use crate::health::{self, PodStarts, manifests};
 use crate::host::rancher;
 use crate::node::cordon;
 use crate::node::restart_kubelet::Service;
@@ -42,7 +40,7 @@ enum Scope {
 
 impl Scope {
     fn of(cx: &Context) -> Result<Scope, Failure> {
-        match cx.args.get("scope").and_then(Value::as_text) {
+        match args::optional_text(cx, "scope") {
             None | Some("node") => Ok(match &cx.node {
                 Some(node) if node.outside_cluster && node.control_plane => Scope::ControlPlane,
                 Some(node) if node.outside_cluster => Scope::Etcd,
@@ -119,9 +117,8 @@ impl Action for WaitHealthy {
             Err(failure) => (0, failure.reason()),
         };
         if scope == Scope::Cluster && history.rollouts.idle >= STANDSTILL {
-            return Err(
-                Failure::last(format!("no progress for {}", duration_value(STANDSTILL))).waiting_for(&reason)
-            );
+            let text = format!("no progress for {}", duration_value(STANDSTILL));
+            return Err(Failure::last(text).waiting_for(&reason));
         }
         let pause = if passes == 0 { history.rollouts.pause() } else { Duration::ZERO };
         Ok(pending(&History { passes, ..history }.to_value(), reason, next_poll(cx, again).max(pause)))
@@ -138,12 +135,11 @@ async fn check_once(
     if let Some(problem) = check_changed(cx, scope, &mut history.starts).await? {
         return Ok(Some(problem));
     }
-    let kube = api::client(&cx.ports);
     match scope {
         Scope::Host => check_host(cx).await,
-        Scope::Node => check_node(cx, &kube?, is_last, history).await,
+        Scope::Node => check_node(cx, is_last, history).await,
         Scope::ControlPlane => {
-            let kube = kube?;
+            let kube = api::client(&cx.ports)?;
             match health::control_plane::check(cx, &kube, &mut history.starts).await? {
                 // In the lane of a node, the upgrade is not complete, and the node may be drained.
                 None if cx.node.is_none() => health::addons::check(cx, &kube).await,
@@ -152,7 +148,8 @@ async fn check_once(
         }
         Scope::Etcd => cluster::check(cx).await,
         Scope::Cluster => {
-            health::cluster::check(cx, &kube?, &mut history.starts, &mut history.rollouts).await
+            let kube = api::client(&cx.ports)?;
+            health::cluster::check(cx, &kube, &mut history.starts, &mut history.rollouts).await
         }
     }
 }
@@ -190,12 +187,8 @@ async fn check_host(cx: &Context) -> Result<Problem, Failure> {
 /// Checks a node. If kup logs in to it, the last check also reads the service of its kubelet, because the API can show the
 /// state of a process that has ended. If the service has a problem, `is_down` becomes true, and the next check begins with the
 /// service, because the API shows the problem only after 40 seconds, and without its cause.
-async fn check_node(
-    cx: &Context,
-    kube: &kube::Client,
-    is_last: bool,
-    history: &mut History,
-) -> Result<Problem, Failure> {
+async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem, Failure> {
+    let kube = api::client(&cx.ports)?;
     let (name, host) = (cordon::node_of(cx)?, Host::of_any(cx)?);
     let unit = rancher::kubelet_unit(&host);
     if history.is_down
@@ -205,7 +198,7 @@ async fn check_node(
     }
     history.is_down = false;
     let pods = if is_last { Source::Etcd } else { Source::Cache };
-    let (found, node) = health::node::check(cx, kube, name, pods, &mut history.starts).await?;
+    let (found, node) = health::node::check(cx, &kube, name, pods, &mut history.starts).await?;
     if found.is_some() || !is_last || !host.has_systemd() {
         return Ok(found);
     }
@@ -230,9 +223,7 @@ struct History {
 
 impl History {
     fn to_value(&self) -> Value {
-        let starts = self.starts.iter().map(|(pod, mark)| (pod.clone(), Value::Text(mark.clone())));
-        let mut handle =
-            record([("passes", number(self.passes)), ("starts", Value::Record(starts.collect()))]);
+        let mut handle = record([("passes", number(self.passes)), ("starts", text_fields(&self.starts))]);
         if self.rollouts != Rollouts::default() {
             // Each check counts the old pods again.
             let Rollouts { changes, updated, idle, at, old: _ } = self.rollouts;
@@ -264,8 +255,6 @@ mod tests {
 
     use super::*;
     use crate::testing::{self, Cluster, Scripted, Still, context, named};
-    use engine::event::Class;
-    use serde_json::{Value as Json, json};
 
     const POD: &str = "/api/v1/namespaces/kube-system/pods";
 

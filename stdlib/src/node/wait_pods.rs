@@ -3,13 +3,11 @@
 //! until it is Ready, and the next node must not be drained during this time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 
 use crate::api::Source;
-use crate::health::Problem;
 use crate::health::pod::{is_running, not_ready_anywhere, start_causes};
 use crate::node::cordon;
 use crate::verb::*;
@@ -137,8 +135,6 @@ async fn reason(kube: &kube::Client, all: &PodsByNamespace, owners: &BTreeSet<Ow
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::testing::bench::{Bench, perform};
 

@@ -2,7 +2,6 @@
 //! separately, because only `install` may change their version.
 
 use engine::finding::Finding;
-use engine::inventory::PackageManager;
 
 use crate::checks::nameless;
 use crate::packages::{KUBERNETES, Packages, is_rancher, numbers, words_of};
@@ -55,7 +54,8 @@ pub(crate) struct Updates {
 
 impl Updates {
     /// Lists the available updates, according to the node's package index.
-    pub(crate) async fn of(host: &Host, packages: &Packages<'_>) -> Result<Updates, Failure> {
+    pub(crate) async fn of(packages: &Packages<'_>) -> Result<Updates, Failure> {
+        let host = packages.host;
         let mut names: Vec<String> = match packages.manager {
             // The same options as in `os upgrade`: it may install new packages, such as a kernel, but never removes any.
             PackageManager::Apt => {
@@ -120,7 +120,7 @@ mod tests {
                     Conf openssl (3.0.17-1 Debian-Security:12/stable-security [amd64])\n";
         let bench = Bench::default().says("apt-get -s -q --with-new-pkgs upgrade -o APT::Color=0", said);
         let host = Host::of(&bench.step(&[])).unwrap();
-        let updates = Updates::of(&host, &Packages::of(&host).await.unwrap()).await.unwrap();
+        let updates = Updates::of(&Packages::of(&host).await.unwrap()).await.unwrap();
         assert_eq!(updates.own, ["linux-image-6.1.0-40-amd64", "openssl"]);
         assert_eq!(updates.kubernetes, ["kubelet"]);
         assert!(updates.has_kernel());
@@ -141,7 +141,7 @@ mod tests {
             let mut cx = bench.step(&[]);
             bench::node(&mut cx).packages = Some(PackageManager::Dnf);
             let host = Host::of(&cx).unwrap();
-            let updates = Updates::of(&host, &Packages::of(&host).await.unwrap()).await.unwrap();
+            let updates = Updates::of(&Packages::of(&host).await.unwrap()).await.unwrap();
             assert_eq!(
                 (updates.own.clone(), updates.has_kernel()),
                 (own.iter().map(|n| n.to_string()).collect(), kernel)

@@ -1,7 +1,7 @@
 //! `check containerd`: checks that the package manager can install the release on every node with another one. Without this check,
 //! a node would be drained before the upgrade fails. k3s and RKE2 contain their own containerd.
 
-use engine::inventory::{Node, PackageManager};
+use engine::inventory::Node;
 use indexmap::IndexMap;
 
 use crate::checks::{Findings, nameless};

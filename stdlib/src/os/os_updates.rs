@@ -16,7 +16,7 @@ impl Action for OsUpdates {
         let host = Host::of(cx)?;
         let packages = available_updates::packages(cx, &host).await?;
         packages.update_all().await?;
-        let updates = Updates::of(&host, &packages).await?;
+        let updates = Updates::of(&packages).await?;
         let reboot = reboot::is_wanted(&host).await?;
         let wanted = Value::Bool(reboot || !updates.own.is_empty());
         let more = [("reboot", Value::Bool(reboot)), ("wanted", wanted)];

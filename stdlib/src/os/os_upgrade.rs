@@ -1,11 +1,8 @@
 //! `os upgrade`: upgrades all operating system packages of a node, but no Kubernetes packages.
 
-use engine::inventory::PackageManager;
-use runtime::port::Output;
-
 use crate::checks::Findings;
 use crate::commands::run_script;
-use crate::host::background::{self, Unit};
+use crate::host::background::Unit;
 use crate::node::reboot;
 use crate::os::available_updates::{self, Updates};
 use crate::packages::{Packages, is_rancher};
@@ -19,14 +16,13 @@ pub(crate) struct OsUpgrade;
 impl Action for OsUpgrade {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         let host = Host::of(cx)?;
-        let updates = Updates::of(&host, &available_updates::packages(cx, &host).await?).await?;
+        let updates = Updates::of(&available_updates::packages(cx, &host).await?).await?;
         let locked = available_updates::newer_release(cx, &host).await?;
         if updates.own.is_empty() {
             let mut findings = Findings::default();
             findings.warnings.extend(locked);
-            return findings
-                .conclude(format!("no package of {} waits for an update", host.name), "")
-                .map(Check::Done);
+            let summary = format!("no package of {} waits for an update", host.name);
+            return findings.conclude(summary, "").map(Check::Done);
         }
         if args::optional_text(cx, "script").is_some() {
             run_script::read(cx, "script").await?;
@@ -40,15 +36,13 @@ impl Action for OsUpgrade {
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         let packages = available_updates::packages(cx, &host).await?;
-        if cx.long
-            && let Some(unit) = background::find(cx, &host).await?
-        {
+        if let Some(unit) = background::find_if_long(cx, &host).await? {
             return Ok(background::started(cx, &with(&unit, before), &host, WHAT));
         }
         let script = args::optional_text(cx, "script");
         // dnf can exclude packages for a single command. apt has no such option, and neither has a script.
         let can_except = packages.manager == PackageManager::Dnf && script.is_none();
-        let kubernetes = Updates::of(&host, &packages).await?.kubernetes;
+        let kubernetes = Updates::of(&packages).await?.kubernetes;
         let (except, loose): (Vec<String>, Vec<String>) =
             kubernetes.into_iter().partition(|name| can_except && is_rancher(name));
         if !loose.is_empty() {
@@ -62,16 +56,15 @@ impl Action for OsUpgrade {
             let unit = background::begin(cx, &host, &host.with_proxies(command).await?).await?;
             return Ok(background::started(cx, &with(&unit, before), &host, WHAT));
         }
-        let output = host.run(command).await?;
-        ended(&host, &packages, before, &output).await
+        ended(&packages, before, &host.run(command).await?).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let host = Host::of(cx)?;
         match background::poll(cx, &host, handle, WHAT).await? {
             Unit::Ended(output) => {
-                let before = handle.get("before").cloned().unwrap_or(Value::None);
-                ended(&host, &Packages::of(&host).await?, &before, &output).await
+                let before = handle.get("before").unwrap_or(&Value::None);
+                ended(&Packages::of(&host).await?, before, &output).await
             }
             unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         }
@@ -91,18 +84,13 @@ pub(super) async fn check_script(cx: &Context) -> Result<String, Failure> {
 }
 
 /// Evaluates an upgrade that has ended.
-async fn ended(
-    host: &Host,
-    packages: &Packages<'_>,
-    before: &Value,
-    output: &Output,
-) -> Result<Progress, Failure> {
+async fn ended(packages: &Packages<'_>, before: &Value, output: &Output) -> Result<Progress, Failure> {
     if !output.ok() {
         return Err(packages.failed(WHAT, output).await?);
     }
     // A new kernel needs a reboot, even if nothing on the node reports it.
     let kernel = before.get("kernel") == Some(&Value::Bool(true));
-    let reboot = kernel || reboot::is_wanted(host).await?;
+    let reboot = kernel || reboot::is_wanted(packages.host).await?;
     Ok(Progress::Done(with_fields(before, [("reboot", Value::Bool(reboot))])))
 }
 
@@ -127,8 +115,6 @@ fn with(unit: &Value, before: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
     use crate::testing::bench::{self, Bench, perform};
 

@@ -7,13 +7,9 @@
 //! install              PATH, PATH.previous     one rename replaces the program, and the old one stays for the way back
 //! ```
 
-use dsl::value::Version;
-use indexmap::IndexMap;
-
 use super::KUBERNETES;
 use super::repository::core;
 use crate::host::binary::{self, Binary, version_of};
-use crate::host::{FOLDER, background};
 use crate::node::{install, restart_kubelet};
 use crate::verb::*;
 
@@ -93,10 +89,8 @@ async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>, F
     for (name, program) in names.iter().filter_map(|name| Some((name, host.program(name)?))) {
         let now = version_of(host, &program.path).await?;
         if now != version {
-            found.push((
-                Binary::of_release(host, name, program.path.clone(), version.clone(), &from, "sha256"),
-                now,
-            ));
+            let path = program.path.clone();
+            found.push((Binary::of_release(host, name, path, version.clone(), &from, "sha256"), now));
         }
     }
     Ok(found)
@@ -165,8 +159,7 @@ impl Action for SetSource {
 
 async fn store(host: &Host, address: Option<&str>) -> Result<(), Failure> {
     let Some(address) = address else { return host.change(&["rm", "-f", SOURCE]).await };
-    host.make_folder(FOLDER).await?;
-    host.write(SOURCE, &format!("{address}\n"), 0o600).await
+    host.write_private(SOURCE, &format!("{address}\n")).await
 }
 
 /// Implements `download packages`.
@@ -222,11 +215,7 @@ impl Action for Install {
             return Err(install::newer(&host, "programs", &version));
         }
         let before = outdated.iter().map(|(binary, now)| (binary.asset.clone(), Value::Version(now.clone())));
-        Ok(needs_with(
-            newest.to_string(),
-            version.to_string(),
-            Value::Record(before.collect::<IndexMap<_, _>>()),
-        ))
+        Ok(needs_with(newest.to_string(), version.to_string(), Value::Record(before.collect())))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {

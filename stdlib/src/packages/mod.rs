@@ -1,11 +1,7 @@
 //! Uses the package manager of a node, apt or dnf: installed and available packages, holds and
 //! installations. Versions are compared as Kubernetes versions, and never by a common prefix.
 
-use dsl::value::{Minor, Version};
-use engine::inventory::PackageManager;
-use runtime::port::Output;
-
-use crate::host::{failure, words};
+use crate::host::words;
 use crate::packages::repository::Repository;
 use crate::verb::*;
 
@@ -36,6 +32,11 @@ impl Package {
         is_version(version).then(|| Package { name: name.to_string(), version: version.to_string() })
     }
 
+    /// Returns whether the package has this version of Kubernetes.
+    pub(crate) fn is_at(&self, version: &Version) -> bool {
+        kubernetes(&self.version).as_ref() == Some(version)
+    }
+
     /// Parses a line of dpkg-query or rpm, if the package is installed. Only dpkg-query prints a status.
     fn installed(line: &str) -> Option<Package> {
         let mut fields = line.split_whitespace();
@@ -46,7 +47,7 @@ impl Package {
 
 /// The package manager of a node.
 pub(crate) struct Packages<'a> {
-    host: &'a Host,
+    pub(crate) host: &'a Host,
     /// Whether it is apt or dnf.
     pub(crate) manager: PackageManager,
     /// Additional options for commands that read a repository.
@@ -94,7 +95,7 @@ impl<'a> Packages<'a> {
         }
         self.options = match self.manager {
             PackageManager::Apt => {
-                self.host.ask(Command::change(["mkdir", "-p", "-m", "0755", FOLDER])).await?;
+                self.host.change(&["mkdir", "-p", "-m", "0755", FOLDER]).await?;
                 let ending = other.path.rsplit('.').next().unwrap_or("list");
                 let path = format!("{FOLDER}/kubernetes.{ending}");
                 Repository { content: other.used().to_string(), path: path.clone() }.write(self.host).await?;
@@ -127,10 +128,8 @@ impl<'a> Packages<'a> {
         // If a package is missing, both commands exit with an error but still list the others.
         let said = self.query(command, ["no packages found matching", "is not installed"]).await?.stdout;
         let found: Vec<Package> = said.lines().filter_map(Package::installed).collect();
-        Ok(names
-            .iter()
-            .filter_map(|name| found.iter().rfind(|package| package.name == *name).cloned())
-            .collect())
+        let last_of = |name: &String| found.iter().rfind(|package| package.name == *name).cloned();
+        Ok(names.iter().filter_map(last_of).collect())
     }
 
     /// Runs a command that reads. It may fail with one of the `expected` messages.
@@ -168,11 +167,14 @@ impl<'a> Packages<'a> {
         version: &Version,
     ) -> Result<Option<Vec<Package>>, Failure> {
         let available = self.available(names).await?;
-        let of = |name: &String| {
-            let fits = |p: &&Package| p.name == *name && kubernetes(&p.version).as_ref() == Some(version);
-            available.iter().find(fits).cloned()
-        };
+        let of = |name: &String| available.iter().find(|p| p.name == *name && p.is_at(version)).cloned();
         Ok(names.iter().map(of).collect())
+    }
+
+    /// Returns the failure for packages that the repository does not have in a version.
+    pub(crate) fn lacks(&self, names: &[String], version: &Version) -> Failure {
+        let (host, names) = (&self.host.name, names.join(", "));
+        Failure::last(format!("the repository of {host} does not have {names} {version}"))
     }
 
     /// Runs a command that needs the package lock. The failure names the process that holds the
@@ -246,19 +248,15 @@ impl<'a> Packages<'a> {
         Ok(names.iter().filter(|name| held.contains(name)).cloned().collect())
     }
 
-    /// Holds or unholds packages.
-    pub(crate) async fn hold(&self, verb: Hold, names: &[String]) -> Result<(), Failure> {
-        if names.is_empty() {
-            return Ok(());
-        }
-        match (self.manager, verb) {
-            (PackageManager::Apt, Hold::Hold) => self.change("apt-mark hold", names).await,
-            (PackageManager::Apt, Hold::Unhold) => self.change("apt-mark unhold", names).await,
-            (PackageManager::Dnf, Hold::Unhold) => self.unlock(names).await,
-            (PackageManager::Dnf, Hold::Hold) => {
+    /// Holds packages.
+    pub(crate) async fn hold(&self, names: &[String]) -> Result<(), Failure> {
+        match self.manager {
+            _ if names.is_empty() => Ok(()),
+            PackageManager::Apt => self.change("apt-mark hold", names).await,
+            PackageManager::Dnf => {
                 // An existing lock is for the previous version, and dnf would not replace it. The lock needs the exact
                 // version: if a single version of a package is excluded, dnf reports a lock by name alone as already excluded.
-                self.unlock(names).await?;
+                self.unhold(names).await?;
                 let exact =
                     self.installed(names).await?.into_iter().map(|p| format!("{}-{}", p.name, p.version));
                 self.versionlock("add", exact.collect()).await
@@ -266,11 +264,18 @@ impl<'a> Packages<'a> {
         }
     }
 
-    /// Removes the locks of packages by their exact entries. A name alone would also remove exclusions.
-    async fn unlock(&self, names: &[String]) -> Result<(), Failure> {
-        let locks = self.locks().await?.into_iter().filter(|lock| names.contains(&lock.name));
-        let entries: Vec<String> = locks.map(|lock| lock.entry).collect();
-        if entries.is_empty() { Ok(()) } else { self.versionlock("delete", entries).await }
+    /// Removes the holds of packages.
+    pub(crate) async fn unhold(&self, names: &[String]) -> Result<(), Failure> {
+        match self.manager {
+            _ if names.is_empty() => Ok(()),
+            PackageManager::Apt => self.change("apt-mark unhold", names).await,
+            PackageManager::Dnf => {
+                // dnf needs the exact entries. A name alone would also remove exclusions.
+                let locks = self.locks().await?.into_iter().filter(|lock| names.contains(&lock.name));
+                let entries: Vec<String> = locks.map(|lock| lock.entry).collect();
+                if entries.is_empty() { Ok(()) } else { self.versionlock("delete", entries).await }
+            }
+        }
     }
 
     async fn versionlock(&self, verb: &str, mut entries: Vec<String>) -> Result<(), Failure> {
@@ -389,15 +394,6 @@ impl Lock {
             name.starts_with(|c: char| c.is_ascii_alphanumeric()) && !name.contains(char::is_whitespace);
         plain.then(|| Lock { name, entry: line.to_string() })
     }
-}
-
-/// The two operations for holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hold {
-    /// Adds a hold.
-    Hold,
-    /// Removes a hold.
-    Unhold,
 }
 
 /// How an installation changes versions.
@@ -525,7 +521,7 @@ mod tests {
         let packages = Packages::of(&host).await.unwrap();
         let names = ["kubelet", "kubectl"].map(str::to_string);
         assert_eq!(packages.held(&names).await.unwrap(), ["kubelet"]);
-        packages.hold(Hold::Hold, &names[..1]).await.unwrap();
+        packages.hold(&names[..1]).await.unwrap();
         assert_eq!(bench.sent(), format!("{list}\n{list}\n{delete}\n{query}\n{add}\n"));
     }
 

@@ -5,10 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use dsl::value::Minor;
-use engine::inventory::PackageManager;
-
-use crate::host::{failure, try_together, words};
+use crate::host::{try_together, words};
 use crate::verb::*;
 
 /// The file that configures the Kubernetes repository.
@@ -46,11 +43,8 @@ impl Repository {
 
     /// Returns the path and the line of some entries, for messages.
     fn places(&self, wanted: fn(&Entry) -> bool) -> Vec<String> {
-        self.entries()
-            .into_iter()
-            .filter(wanted)
-            .map(|entry| format!("{} line {}", self.path, entry.line))
-            .collect()
+        let place = |entry: Entry| format!("{} line {}", self.path, entry.line);
+        self.entries().into_iter().filter(wanted).map(place).collect()
     }
 
     /// Finds the repository. Fails if there is none.
@@ -132,7 +126,7 @@ impl Repository {
 
     /// Converts the file to a value for the journal.
     pub(crate) fn into_value(self) -> Value {
-        record([("path", Value::Text(self.path)), ("content", Value::Text(self.content))])
+        text_fields([("path", self.path), ("content", self.content)])
     }
 
     /// Reads the file from a value in the journal.

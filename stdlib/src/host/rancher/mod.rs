@@ -1,9 +1,8 @@
 //! Hosts with k3s or RKE2. On both, a single binary contains all components of a node and runs as a systemd unit.
 
-use dsl::value::Version;
 use engine::inventory::Node;
 
-use crate::host::{binary, failure};
+use crate::host::binary;
 use crate::verb::*;
 
 pub(crate) mod embedded_etcd;

@@ -8,7 +8,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
 
-use crate::health::{self, Problem};
+use crate::health;
 use crate::node::cordon::CORDONED;
 use crate::preflight::scheduling::{is_selected, is_tolerated};
 use crate::verb::*;

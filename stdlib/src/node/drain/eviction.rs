@@ -1,9 +1,6 @@
 //! Sends an eviction request and interprets the response. kup builds the request itself, because `Api::evict` of kube 5
 //! writes `delete_options` instead of `deleteOptions`. The server would then ignore the grace period and the precondition.
 
-use std::time::Duration;
-
-use engine::event::Class;
 use kube::core::Status;
 
 use crate::verb::*;
@@ -142,8 +139,6 @@ impl std::fmt::Display for Target {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value as Json, json};
-
     use super::*;
 
     fn target() -> Target {

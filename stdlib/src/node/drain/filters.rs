@@ -136,7 +136,6 @@ pub(crate) fn verdict(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value as Json, json};
 
     const BOTH: AllowedEvictions = AllowedEvictions { emptydir: true, unmanaged: true };
 

@@ -1,12 +1,10 @@
 //! Finds out whether the kubelet of a node can stop pods. If it cannot, a drain would only wait for its timeout.
 
-use std::time::Duration;
-
 use super::overdue;
 use super::pods::DrainedPod;
 use super::work::DrainState;
 use crate::api::LiveNode;
-use crate::health::{self, Problem};
+use crate::health;
 use crate::verb::*;
 
 /// How long a drain waits for the kubelet. If it only restarts, it is back by then.

@@ -6,16 +6,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use engine::event::Class;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Volume};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use runtime::pod;
 
 use crate::api::Source;
-use crate::health::Problem;
 use crate::node::cordon::{self, CordonOwner};
 use crate::preflight::scheduling::may_take;
 use crate::verb::*;

@@ -8,7 +8,6 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use kube::api::ListParams;
-use serde::Deserialize;
 
 use super::eviction::Target;
 use crate::verb::*;
@@ -139,8 +138,6 @@ impl From<Object> for DrainedPod {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

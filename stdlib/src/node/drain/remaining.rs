@@ -63,9 +63,6 @@ fn returns(pod: &Pod) -> bool {
 mod tests {
     use std::sync::Arc;
 
-    use engine::event::Class;
-    use serde_json::json;
-
     use super::*;
     use crate::testing::{Cluster, Scripted, ports};
 

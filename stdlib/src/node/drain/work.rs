@@ -2,7 +2,6 @@
 //! drain with it. An outdated handle does no harm, because each eviction contains the UID of the pod.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::eviction::Target;
 use super::pods::DrainedPod;
