@@ -702,17 +702,17 @@ pub(crate) struct RunArgs {
 
 impl RunArgs {
     /// Corrects `--sim FILE.kup`: clap reads the playbook as the shape of `--sim`.
-    pub(crate) fn corrected(mut self) -> RunArgs {
-        if self.file.is_none() && self.sim.as_ref().is_some_and(|s| s.ends_with(".kup")) {
-            self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
-        }
-        self
+    pub(crate) fn corrected(self) -> RunArgs {
+        self.with_file_from_sim(|shape| shape.ends_with(".kup"))
     }
 
     /// Corrects `kup upgrade --sim VERSION` in the same way.
-    pub(crate) fn with_version(mut self) -> RunArgs {
-        let is_version = |text: &String| text.parse::<Version>().is_ok() || text.parse::<Minor>().is_ok();
-        if self.file.is_none() && self.sim.as_ref().is_some_and(is_version) {
+    pub(crate) fn with_version(self) -> RunArgs {
+        self.with_file_from_sim(|shape| shape.parse::<Version>().is_ok() || shape.parse::<Minor>().is_ok())
+    }
+
+    fn with_file_from_sim(mut self, is_file: fn(&str) -> bool) -> RunArgs {
+        if self.file.is_none() && self.sim.as_deref().is_some_and(is_file) {
             self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
         }
         self

@@ -46,8 +46,7 @@ impl KnownCluster {
                 Error::usage("without a cluster, kup cannot choose a playbook")
                     .hint("name the playbook with `kup run`; `kup doc` lists them")
             })?;
-            let read = stdlib::inventory::cluster(&kube).await;
-            Ok((read.map_err(|failure| Error::environment(failure.message).hint(failure.hint))?, name))
+            Ok((stdlib::inventory::cluster(&kube).await.map_err(Error::of_failure)?, name))
         })?;
         let name = name.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
         let inventory = inventory.without(&args.without);
@@ -74,9 +73,8 @@ impl ClusterKind {
             [Some("+k3s")] => ClusterKind::K3s,
             [Some(_)] => ClusterKind::Rke2,
             [_, _, ..] => {
-                return Err(unknown(
-                    "the kubelets are from different distributions; see `kubectl get nodes`",
-                ));
+                let why = "the kubelets are from different distributions; see `kubectl get nodes`";
+                return Err(unknown(why));
             }
             _ if nodes().any(|node| node.apiserver.is_some()) => ClusterKind::Kubeadm,
             _ if version.vendor.starts_with("-eks") => ClusterKind::Eks,

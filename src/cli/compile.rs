@@ -88,14 +88,11 @@ pub(crate) fn open_project(playbook: &Path) -> Result<Project, Error> {
 /// Reads and checks a playbook and all modules that it uses, after [`open_project`].
 pub(crate) fn read(path: &Path, libraries: &[PathBuf]) -> Result<Checked, Error> {
     let project = open_project(path)?;
-    match shipped::find(path) {
-        Some(playbook) => {
-            let playbook = playbook?;
-            // A module can have the same name. The path ends with `.kup` to distinguish them.
-            Ok(check_in(project, Path::new(&playbook.path()), playbook.text, libraries))
-        }
-        None => Ok(check_in(project, path, &loader::read(path, loader::PLAYBOOK)?, libraries)),
+    if let Some(playbook) = shipped::find(path).transpose()? {
+        // A module can have the same name. The path ends with `.kup` to distinguish them.
+        return Ok(check_in(project, Path::new(&playbook.path()), playbook.text, libraries));
     }
+    Ok(check_in(project, path, &loader::read(path, loader::PLAYBOOK)?, libraries))
 }
 
 /// Checks a text as the content of a file. This does not verify its packages.

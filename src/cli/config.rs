@@ -11,6 +11,7 @@ use crate::cli::console::Console;
 use crate::cli::error::Error;
 
 /// The global options and the output of a command.
+#[derive(Clone)]
 pub(crate) struct Cli {
     pub(crate) global: Global,
     pub(crate) console: Console,
@@ -46,9 +47,7 @@ fn xdg(variable: &str, in_home: &str) -> Option<PathBuf> {
 
 /// Makes a path absolute, relative to the working directory.
 pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Error> {
-    std::path::absolute(path).map_err(|e| {
-        Error::environment(format!("cannot use `{}`: {}", path.display(), crate::cli::loader::reason(&e)))
-    })
+    std::path::absolute(path).map_err(|e| Error::cannot(&format!("use `{}`", path.display()), &e))
 }
 
 /// Returns the absolute path of the folder that contains a file.

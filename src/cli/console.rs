@@ -80,6 +80,13 @@ impl Console {
         });
     }
 
+    /// Prints a result for people. The JSON output does not have it.
+    pub(crate) fn result_for_people(&self, text: &str) {
+        if self.style != Style::Json {
+            self.result(text);
+        }
+    }
+
     /// Prints a text without adding a line break, for example the content of a file.
     pub(crate) fn text(&self, text: &str) {
         let mut stdout = std::io::stdout();

@@ -101,14 +101,14 @@ impl Window {
 
     fn around(sources: &Sources, span: Span) -> Window {
         let text = sources.text(span.file);
-        let start = boundary(text, span.start as usize);
-        let end = boundary(text, (span.end as usize).max(start));
+        let start = text.floor_char_boundary(span.start as usize);
+        let end = text.floor_char_boundary((span.end as usize).max(start));
         let line_start = text[..start].rfind('\n').map_or(0, |i| i + 1);
-        let from = line_start.max(boundary(text, start.saturating_sub(Window::REACH)));
+        let from = line_start.max(text.floor_char_boundary(start.saturating_sub(Window::REACH)));
         let shown: usize = text[start..end].split_inclusive('\n').take(Window::LINES).map(str::len).sum();
-        let end = boundary(text, end.min(start + shown).min(start + Window::REACH));
+        let end = text.floor_char_boundary(end.min(start + shown).min(start + Window::REACH));
         let line_end = text[end..].find('\n').map_or(text.len(), |i| end + i);
-        let to = line_end.min(boundary(text, end + Window::REACH));
+        let to = line_end.min(text.floor_char_boundary(end + Window::REACH));
         // Replace each control character with exactly one character, so that the underline stays at the right position.
         let shown = |until: usize| -> String {
             let chars =
@@ -118,9 +118,4 @@ impl Window {
         let line = sources.line_col(span.file, span.start).0;
         Window { text: shown(to), line, start: shown(start).len(), end: shown(end).len() }
     }
-}
-
-/// Returns the last character boundary at or before an offset.
-fn boundary(text: &str, at: usize) -> usize {
-    text.floor_char_boundary(at.min(text.len()))
 }

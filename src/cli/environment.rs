@@ -12,6 +12,7 @@ use runtime::port::Ports;
 use runtime::secret::Secrets;
 use stdlib::hosts::{self, Host};
 use stdlib::inventory::ChangedNode;
+use tokio::runtime::Runtime;
 
 use crate::cli::args::RunArgs;
 use crate::cli::config::{Cli, folder_of};
@@ -88,8 +89,7 @@ impl Environment {
     pub(crate) fn block_on<T>(&self, command: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let runtime = match self {
             Environment::Simulated(_) => sim::runtime(),
-            Environment::Real { .. } => tokio::runtime::Runtime::new()
-                .map_err(|e| Error::environment(format!("cannot start threads: {}", loader::reason(&e))))?,
+            Environment::Real { .. } => Runtime::new().map_err(|e| Error::cannot("start threads", &e))?,
         };
         let done = runtime.block_on(command);
         self.simulation().inspect(|simulation| simulation.unlock());
@@ -214,8 +214,7 @@ pub(crate) fn secrets(playbook_dir: &Path) -> Arc<Secrets> {
 
 fn read_hosts(path: &Path) -> Result<Vec<Host>, Error> {
     let text = loader::read(path, "hosts file")?;
-    let mut hosts = hosts::parse(&text)
-        .map_err(|e| Error::from_text(Exit::Usage, &format!("`{}`: {e}", path.display())))?;
+    let mut hosts = hosts::parse(&text).map_err(|why| Error::in_file(path, &why))?;
     // As in a values file, relative paths start at the folder of the file.
     let folder = folder_of(path)?;
     for host in &mut hosts {
@@ -249,17 +248,15 @@ pub(crate) fn check_cluster(cli: &Cli, saved: &RunRecord) -> Result<(), Error> {
 /// context may have changed. If the API server is down, the cluster cannot be identified. This is allowed,
 /// because the run may be what brings the API server back.
 async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &RunRecord) -> Result<(), Error> {
-    let run = saved.id();
-    match stdlib::inventory::cluster_id(ports).await {
-        Some(reached) if reached != saved.stored.inventory.cluster => {
-            let status = cli.global.complete(&format!("kup status {run}"));
-            let message = format!("run {run} belongs to another cluster than this kubeconfig selects");
-            Err(Error::environment(message).hint(format!(
-                "choose its cluster with `--kubeconfig` or `--context`; `{status}` shows the options it had"
-            )))
-        }
-        Some(_) | None => Ok(()),
+    let (run, reached) = (saved.id(), stdlib::inventory::cluster_id(ports).await);
+    if reached.is_none_or(|reached| reached == saved.stored.inventory.cluster) {
+        return Ok(());
     }
+    let status = cli.global.complete(&format!("kup status {run}"));
+    let message = format!("run {run} belongs to another cluster than this kubeconfig selects");
+    Err(Error::environment(message).hint(format!(
+        "choose its cluster with `--kubeconfig` or `--context`; `{status}` shows the options it had"
+    )))
 }
 
 /// Fails if the machines are not those of the run. A node may have been replaced by another one with the same
@@ -286,14 +283,11 @@ async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undoes: bool) -
         stored.inventory.nodes.get(&changed.node).is_some_and(|node| node.role() == "worker")
     };
     let names: Vec<&str> = changed.iter().map(|changed| changed.node.as_str()).collect();
-    Err(match !undoes && changed.iter().all(is_worker) && !scheduler.changes_only(&names) {
-        true => {
-            let without: String = changed.iter().map(|node| format!(" --without {}", node.node)).collect();
-            let resume = saved.options.complete(&format!("kup resume {run}{without}"));
-            error.hint(format!(
-                "if a machine was replaced, leave it out here and let a new run upgrade it: {resume}"
-            ))
-        }
-        false => error.hint("if a machine was replaced, start a new run: it checks each step again"),
-    })
+    if undoes || !changed.iter().all(is_worker) || scheduler.changes_only(&names) {
+        return Err(error.hint("if a machine was replaced, start a new run: it checks each step again"));
+    }
+    let without: String = names.iter().map(|node| format!(" --without {node}")).collect();
+    let resume = saved.options.complete(&format!("kup resume {run}{without}"));
+    let advice = "if a machine was replaced, leave it out here and let a new run upgrade it";
+    Err(error.hint(format!("{advice}: {resume}")))
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use engine::event::Failure;
 use runtime::journal::RunDir;
 
 use crate::cli::exit::Exit;
@@ -39,6 +40,21 @@ impl Error {
     /// Creates an error for a file that kup cannot `read` or `write`.
     pub(crate) fn of_file(exit: Exit, verb: &str, path: &Path, error: &io::Error) -> Error {
         Error::new(exit, format!("cannot {verb} `{}`: {}", path.display(), reason(error)))
+    }
+
+    /// Creates an error for something that the system refuses, such as `start threads`.
+    pub(crate) fn cannot(what: &str, error: &io::Error) -> Error {
+        Error::environment(format!("cannot {what}: {}", reason(error)))
+    }
+
+    /// Creates an error for a cluster that kup cannot read.
+    pub(crate) fn of_failure(failure: Failure) -> Error {
+        Error::environment(failure.message).hint(failure.hint)
+    }
+
+    /// Creates an error for a mistake in a file. `why` can have hints, as for [`Error::from_text`].
+    pub(crate) fn in_file(path: &Path, why: &str) -> Error {
+        Error::from_text(Exit::Usage, &format!("`{}`: {why}", path.display()))
     }
 
     /// Creates an error without a message, because the reason was already printed.

@@ -1,6 +1,7 @@
 //! Reads playbooks and other text files from disk. A file that cannot be a playbook is rejected with the
 //! reason.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -52,6 +53,11 @@ pub(crate) fn read(path: &Path, kind: &str) -> Result<String, Error> {
     Ok(text)
 }
 
+/// Returns whether a path means stdin.
+pub(crate) fn is_stdin(path: &Path) -> bool {
+    path == Path::new(STDIN)
+}
+
 /// Reads a playbook from stdin.
 pub(crate) fn stdin() -> Result<String, Error> {
     let bytes = runtime::file::read_all(std::io::stdin(), MAX_BYTES)
@@ -82,8 +88,7 @@ pub(crate) fn playbooks(folder: &Path) -> Result<Vec<PathBuf>, Error> {
         return Ok(vec![folder.to_path_buf()]);
     }
     let fail = |e| Error::of_file(Exit::Usage, "read", folder, &e);
-    let mut entries: Vec<_> =
-        std::fs::read_dir(folder).map_err(fail)?.collect::<Result<_, _>>().map_err(fail)?;
+    let mut entries: Vec<_> = std::fs::read_dir(folder).and_then(Iterator::collect).map_err(fail)?;
     entries.sort_by_key(std::fs::DirEntry::file_name);
     let mut found = Vec::new();
     for entry in entries {
@@ -124,22 +129,11 @@ fn near(path: &Path) -> String {
 
 /// Replaces the name of a type of this program at the end of a message about a TOML file by what to write.
 pub(crate) fn in_plain_words(message: &str) -> String {
-    const WORDS: [(&str, &str); 11] = [
-        ("a nonzero usize", "a number of at least 1, such as `2`"),
-        ("usize", "a number of at least 0, such as `2`"),
-        ("u64", "a number of at least 0, such as `2`"),
-        ("i32", "a number such as `2`"),
-        ("a string", "a text in quotes"),
-        ("path string", "a path in quotes"),
-        ("a boolean", "`true` or `false`, without quotes"),
-        ("a sequence", "a list such as `[\"a\", \"b\"]`, or tables that begin with `[[NAME]]`"),
-        ("a map", "a table such as `{ name = \"value\" }`"),
-        ("a TOML datetime", "a date without quotes, such as `2026-12-31`"),
-        ("struct Access", "a table such as `{ context = \"blue\" }`"),
-    ];
     let Some((start, expected)) = message.rsplit_once("expected ") else { return message.to_string() };
-    let known = WORDS.iter().find(|(word, _)| *word == expected);
-    known.map_or_else(|| message.to_string(), |(_, words)| format!("{start}expected {words}"))
+    // A test reads this file.
+    let words: HashMap<String, String> =
+        toml::from_str(include_str!("plain_words.toml")).expect("valid TOML");
+    words.get(expected).map_or_else(|| message.to_string(), |words| format!("{start}expected {words}"))
 }
 
 /// Formats an I/O error without its error number.
@@ -148,4 +142,15 @@ pub(crate) fn reason(e: &std::io::Error) -> String {
     let text = text.split(" (os error").next().unwrap_or_default();
     let mut chars = text.chars();
     chars.next().map_or(String::new(), |c| c.to_lowercase().chain(chars).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_names_no_type_of_this_program() {
+        assert_eq!(in_plain_words("wrong type, expected a string"), "wrong type, expected a text in quotes");
+        assert_eq!(in_plain_words("expected `]`"), "expected `]`");
+    }
 }

@@ -217,20 +217,17 @@ fn broken_workers(saved: &RunRecord) -> Vec<&str> {
     let is_of_cluster = |id: StepId| plan.step(id).node.is_none() && !plan.step(id).touches_cluster();
     let of_cluster = failures.iter().filter(|(id, _)| is_of_cluster(*id));
     let named = of_cluster.flat_map(|(_, failed)| words(&failed.failure));
+    let excluded = &scheduler.state().excluded_nodes;
+    let is_active_worker = |name: &String| nodes[name].role() == "worker" && !excluded.contains(name);
     let (mut seen, mut broken) = (HashSet::new(), Vec::new());
     for node in own.iter().copied().chain(named) {
-        let Some((name, node)) = nodes.get_key_value(node) else { continue };
-        let can_leave = node.role() == "worker" && !scheduler.state().excluded_nodes.contains(name);
-        if can_leave && seen.insert(name) && nodes.len() > broken.len() + 1 {
+        let Some((name, _)) = nodes.get_key_value(node) else { continue };
+        if is_active_worker(name) && seen.insert(name) && nodes.len() > broken.len() + 1 {
             broken.push(name.as_str());
         }
     }
-    let excluded = &scheduler.state().excluded_nodes;
-    let remains = nodes.iter().any(|(name, node)| {
-        let is_chosen = saved.stored.inventory.is_chosen(name);
-        node.role() == "worker" && is_chosen && !excluded.contains(name) && !seen.contains(name)
-    });
-    if !remains {
+    let mut others = nodes.keys().filter(|name| !seen.contains(name));
+    if !others.any(|name| is_active_worker(name) && saved.stored.inventory.is_chosen(name)) {
         // A check of the cluster that fails for all workers needs a repair: without them, it checks nothing.
         broken.retain(|name| own.contains(name));
     }

@@ -85,12 +85,8 @@ impl Shipped {
         let fits =
             |test: &&str| test.contains(&header) && test.contains("expect done") && !test.contains("sim(\"");
         let lines = TESTS.split("\n}\n").find(fits)?.lines();
-        Some(
-            lines
-                .filter(|line| line.starts_with("  on ") || line.starts_with("  set "))
-                .collect::<Vec<_>>()
-                .join("\n"),
-        )
+        let setup = lines.filter(|line| line.starts_with("  on ") || line.starts_with("  set "));
+        Some(setup.collect::<Vec<_>>().join("\n"))
     }
 }
 
