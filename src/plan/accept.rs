@@ -9,7 +9,7 @@ use stdlib::finding::{Kind, Place};
 use crate::cli::config::whoami;
 use crate::cli::console::{CYAN, Console, RESET};
 use crate::cli::error::Error;
-use crate::cli::escape::printable;
+use crate::cli::escape::{printable, shell_word};
 
 /// How many findings of a blocked run are listed with a separate command. One more command accepts all of
 /// them.
@@ -102,15 +102,12 @@ fn near<'c>(name: &str, candidates: impl Iterator<Item = &'c str> + Clone) -> Ve
 pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>, Error> {
     let (kinds, mut all) = (stdlib::finding_kinds(), Vec::new());
     for one in accepted {
-        let (finding, must_exist) = match one.finding.strip_suffix(IF_IT_EXISTS) {
-            Some(finding) => (finding, false),
-            None => (one.finding.as_str(), true),
-        };
+        let finding = one.finding.strip_suffix(IF_IT_EXISTS).unwrap_or(&one.finding);
         let (kind, node) = finding.split_once('@').unwrap_or((finding, ""));
         let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == Place::Node);
         if !is_of_node || inventory.nodes.contains_key(node) {
             all.push(Accepted { finding: finding.to_string(), ..one.clone() });
-        } else if must_exist {
+        } else if !one.finding.ends_with(IF_IT_EXISTS) {
             let error = Error::usage(format!("`{finding}`: the cluster has no node `{node}`"));
             let near = dsl::nearest(node, inventory.nodes.keys().map(String::as_str));
             let hint = near.map(|near| format!("did you mean `{kind}@{near}`?"));
@@ -131,9 +128,8 @@ pub(crate) fn open<'f>(failures: impl IntoIterator<Item = &'f Failure>) -> Vec<S
 /// Returns the commands that accept findings: one for each finding, and one for all of them.
 pub(crate) fn commands(names: &[String], command: &str) -> Vec<(String, String)> {
     let accepting = |names: &[String]| {
-        let options: Vec<String> =
-            names.iter().map(|name| format!("--accept {}", crate::cli::escape::shell_word(name))).collect();
-        format!("{command} {} --why \"...\"", options.join(" "))
+        let options: String = names.iter().map(|name| format!(" --accept {}", shell_word(name))).collect();
+        format!("{command}{options} --why \"...\"")
     };
     let one = |name: &String| (name.clone(), accepting(std::slice::from_ref(name)));
     let mut all: Vec<(String, String)> = names.iter().take(MAX_LISTED).map(one).collect();

@@ -25,9 +25,12 @@ use crate::cli::loader;
 /// The prefix of environment variables that set a parameter.
 const VARIABLE: &str = "KUP_PARAM_";
 
+/// The given values of parameters, by their names.
+type Given = IndexMap<String, GivenValue>;
+
 /// Reads the values from the command line and the values file. They are not yet matched with the parameters of
 /// a playbook.
-pub(crate) fn read(args: &RunArgs) -> Result<IndexMap<String, GivenValue>, Error> {
+pub(crate) fn read(args: &RunArgs) -> Result<Given, Error> {
     let here = absolute(Path::new("."))?;
     let mut given = args.values.as_deref().map(values_file).transpose()?.unwrap_or_default();
     for (name, file) in pairs("--set-file", "FILE", &args.set_file)? {
@@ -44,10 +47,7 @@ pub(crate) fn read(args: &RunArgs) -> Result<IndexMap<String, GivenValue>, Error
 }
 
 /// Adds the values from the environment for the parameters of a playbook.
-pub(crate) fn add_environment(
-    program: &Program,
-    given: &mut IndexMap<String, GivenValue>,
-) -> Result<(), Error> {
+pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<(), Error> {
     for param in &program.params {
         // The file contains the secret itself. Store its path instead of its content.
         if param.ty.is_secret()
@@ -80,11 +80,7 @@ pub(crate) fn add_environment(
 }
 
 /// Asks for required parameters that have no value, if there is a terminal.
-pub(crate) fn ask(
-    console: Console,
-    program: &Program,
-    given: &mut IndexMap<String, GivenValue>,
-) -> Result<(), Error> {
+pub(crate) fn ask(console: Console, program: &Program, given: &mut Given) -> Result<(), Error> {
     // If a given name matches no parameter, it may be a typo of the missing one. This is reported later.
     if given.keys().any(|name| !program.params.iter().any(|param| param.name == *name)) {
         return Ok(());
@@ -139,7 +135,7 @@ pub(crate) fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexM
 }
 
 /// Reads a values file. Relative paths in it start at its folder.
-fn values_file(path: &Path) -> Result<IndexMap<String, GivenValue>, Error> {
+fn values_file(path: &Path) -> Result<Given, Error> {
     let name = path.display().to_string();
     let text = loader::read(path, "values file")?;
     let table: toml::Table = loader::toml(path, &text).map_err(|error| {

@@ -142,20 +142,18 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     leave_out_budget_check(&mut plan, &mut probes);
     let (blockers, fails_now, risks) = failed(&plan, &probes);
     let violations = law::violations(&plan, &session.inventory);
-    let (drains, rehearsed, hash) = (PlanForecast::default(), Rehearsed::default(), OnceLock::new());
-    let (plan, cluster) = (Arc::new(plan), ClusterName::default());
     Ok(Planned {
-        plan,
+        plan: Arc::new(plan),
         blockers,
         fails_now,
         risks,
         violations,
         lost,
-        drains,
-        rehearsed,
+        drains: PlanForecast::default(),
+        rehearsed: Rehearsed::default(),
         session,
-        cluster,
-        hash,
+        cluster: ClusterName::default(),
+        hash: OnceLock::new(),
     })
 }
 

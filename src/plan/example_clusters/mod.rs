@@ -6,7 +6,7 @@ mod selection;
 use std::collections::{HashMap, HashSet};
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::program::{Effect, Program, Task, TaskBody};
+use dsl::program::{Effect, Param, ParamRole, Program, Task, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::inventory::{GROUPS, Inventory, Node, PackageManager};
@@ -174,21 +174,14 @@ fn lines_for_hosts(plan: &Plan, inventory: &Inventory, selection: &Selection) ->
         let asks = step.effect == Effect::Reads && step.node.is_some() && !step.follows.is_empty();
         asks || step.effect == Effect::ChangesCluster
     };
-    let has_kubelet = |step: &Step| {
-        step.ensures
-            .iter()
-            .any(|fact| ["kubelet(", "kubelet_installed("].iter().any(|name| fact.starts_with(name)))
-    };
-    if plan.steps.iter().any(|step| {
-        law::kept_out(step).is_some() && step.node.as_ref().is_none_or(|node| inventory.nodes[node].etcd)
-    }) {
+    let has_kubelet = |step: &Step| ensures(step, "kubelet(") || ensures(step, "kubelet_installed(");
+    let keeps_out = |step: &Step| law::kept_out(step).is_some();
+    let may_be_on_etcd = |step: &Step| step.node.as_ref().is_none_or(|node| inventory.nodes[node].etcd);
+    if plan.steps.iter().any(|step| keeps_out(step) && may_be_on_etcd(step)) {
         return Vec::new();
     }
-    let is_plain = !selection.has_roles
-        && !plan
-            .steps
-            .iter()
-            .any(|step| is_about_node(step) || has_kubelet(step) || law::kept_out(step).is_some());
+    let needs_cluster = |step: &Step| is_about_node(step) || has_kubelet(step) || keeps_out(step);
+    let is_plain = !selection.has_roles && !plan.steps.iter().any(needs_cluster);
     let is_outside =
         |step: &Step| step.node.as_ref().is_some_and(|node| inventory.nodes[node].outside_cluster);
     plan.steps.iter().filter(|step| is_plain || is_outside(step)).map(|step| step.span).collect()
@@ -203,9 +196,9 @@ fn plan_without_probes(
 ) -> Result<Plan, Vec<Diagnostic>> {
     let none = IndexMap::new();
     let mut nodes = example_nodes(inventory);
-    let mut value = |param: &dsl::program::Param| match param.role {
-        Some(dsl::program::ParamRole::Window) => "daily 00:00-24:00 UTC".to_string(),
-        Some(dsl::program::ParamRole::Failures) | None => example(&param.ty, &mut nodes, target),
+    let mut value = |param: &Param| match param.role {
+        Some(ParamRole::Window) => "daily 00:00-24:00 UTC".to_string(),
+        Some(ParamRole::Failures) | None => example(&param.ty, &mut nodes, target),
     };
     let given: IndexMap<String, GivenValue> = params::open(program, &none)
         .map(|param| (param.name.clone(), GivenValue::set(value(param))))
@@ -313,7 +306,6 @@ impl Versions {
 /// Returns whether a playbook installs the package of the kubelet, and nothing that leads to another minor version. Each minor
 /// version has its own package repository, which a step or a command would have to change.
 fn keeps_repository(plan: &Plan) -> bool {
-    let ensures = |step: &Step, name: &str| step.ensures.iter().any(|fact| fact.starts_with(name));
     let installs = |step: &Step| step.args.contains_key("packages") && ensures(step, "kubelet_installed(");
     let changes_minor = |step: &Step| {
         let is_source = |value: &Value| SOURCES.iter().any(|folder| value.to_string().contains(folder));
@@ -358,9 +350,13 @@ fn lowest<'p>(values: impl Iterator<Item = &'p Value>) -> Option<Version> {
     versions.into_iter().filter(|version| version.minor() == lowest).max()
 }
 
-/// Returns whether a step upgrades an API server.
+/// Returns whether a step ensures a claim that begins with a text.
+fn ensures(step: &Step, start: &str) -> bool {
+    step.ensures.iter().any(|fact| fact.starts_with(start))
+}
+
 fn upgrades_api_server(step: &Step) -> bool {
-    step.ensures.iter().any(|fact| fact.starts_with("apiserver("))
+    ensures(step, "apiserver(")
 }
 
 impl Shape {

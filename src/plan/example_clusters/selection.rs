@@ -61,7 +61,7 @@ impl Selection {
     fn add_named(&mut self, program: &Program, names: &[Expr]) {
         self.has_conditions = true;
         for name in names.iter().flat_map(|name| texts(program, name)).take(MOST_NODES) {
-            let control_plane = SERVER_NAMES.iter().any(|part| name.contains(part));
+            let control_plane = is_server(&name);
             self.nodes.push(Wanted { name: Some(name), labels: Vec::new(), control_plane });
         }
     }
@@ -85,10 +85,9 @@ impl Selection {
             let own = values.iter().map(|(key, texts)| (key.clone(), texts[i % texts.len()].clone()));
             let (mut names, labels): (Vec<_>, Vec<_>) = own.partition(|(key, _)| key == NAME);
             let name = names.pop().map(|(_, name)| name);
-            let is_server = |name: &String| SERVER_NAMES.iter().any(|part| name.contains(part));
             let control_plane = has_set(Set::ControlPlane)
                 || has_set(Set::Etcd)
-                || (!has_set(Set::Workers) && name.as_ref().is_some_and(is_server));
+                || (!has_set(Set::Workers) && name.as_deref().is_some_and(is_server));
             let wanted = Wanted { name, labels, control_plane };
             if self.nodes.len() < MOST_NODES && !self.nodes.contains(&wanted) {
                 self.nodes.push(wanted);
@@ -110,6 +109,10 @@ impl Selection {
             }
         }
     }
+}
+
+fn is_server(name: &str) -> bool {
+    SERVER_NAMES.iter().any(|part| name.contains(part))
 }
 
 /// Returns the expressions that can select nodes, in the playbook and in the tasks that it calls.

@@ -6,7 +6,8 @@ use dsl::window::Window;
 use engine::plan;
 use indexmap::{IndexMap, IndexSet};
 
-use super::{Timetable, Verdict, drains, interruptions, stage_rows, status, way_back};
+use super::windows::seconds;
+use super::{Reason, Timetable, Verdict, drains, interruptions, stage_rows, status, way_back};
 use crate::cli::args::RunArgs;
 use crate::cli::config::Cli;
 use crate::cli::escape::{one_line, printable};
@@ -64,10 +65,7 @@ fn facts(planned: &Planned, verdict: &Verdict, timetable: Option<&Timetable>) ->
         (certain, most) => format!("{certain} to {most}"),
     };
     let nodes: HashSet<&str> = changes.filter_map(|step| step.node.as_deref()).collect();
-    let takes = timetable.map(|times| match times.unknown.as_slice() {
-        [] => times.whole.text(),
-        verbs => format!("{}; not included: {}", times.whole.text(), verbs.join(", ")),
-    });
+    let takes = timetable.map(|times| times.whole.text() + &times.not_included());
     let has_simulated_dates = planned.cluster.simulated && timetable.is_some_and(Timetable::has_windows);
     let backup = plan.steps.iter().find(|step| step.ensures.iter().any(|fact| *fact == "snapshot(cluster)"));
     let rows = [
@@ -94,7 +92,7 @@ fn facts(planned: &Planned, verdict: &Verdict, timetable: Option<&Timetable>) ->
 
 /// Describes the maintenance windows: for which stages they are, and when they open or close.
 fn windows(planned: &Planned) -> String {
-    let now = i64::try_from(planned.session.ports.clock.wall().as_secs()).unwrap_or(i64::MAX);
+    let now = seconds(planned.session.ports.clock.wall());
     let mut parts_of: IndexMap<String, IndexSet<String>> = IndexMap::new();
     for (gate, text) in planned.plan.needed_windows() {
         let stage = planned.plan.gate_key(gate).split('/').next().unwrap_or_default();
@@ -116,7 +114,7 @@ fn windows(planned: &Planned) -> String {
 }
 
 /// Returns one text for all reasons that differ only in their step.
-fn alike(reasons: &[super::verdict::Reason]) -> impl Iterator<Item = String> {
+fn alike(reasons: &[Reason]) -> impl Iterator<Item = String> {
     let mut steps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
     for reason in reasons {
         steps_of.entry(&reason.text).or_default().insert(reason.about.clone());

@@ -24,7 +24,8 @@ pub(crate) use self::drains::{drains_for_estimate, forecast_drains};
 use self::impact::interruptions;
 pub(crate) use self::markdown::markdown;
 pub(crate) use self::timetable::Timetable;
-pub(crate) use self::verdict::{Verdict, only_checks};
+use self::verdict::step_name;
+pub(crate) use self::verdict::{Reason, Verdict, only_checks};
 use crate::cli::args::RunArgs;
 use crate::cli::config::Cli;
 use crate::cli::console::{CYAN, Console, RED, RESET, YELLOW};
@@ -201,26 +202,25 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &str, args: &RunArgs) {
     let hints = failures.map(|failure| failure.hint.as_str());
     if let Some(args) = with_suggested_values(args.clone(), &planned.plan, hints) {
         let command = args.command(verb, &cli.global) + options.trim_end_matches(" --yes");
-        console.say(&format!("{CYAN}next{RESET}: {command}"));
+        console.next(&command);
     }
 }
 
 /// Prints the accepted findings that no check reports, and the sets and texts that do not mean what one may expect.
 fn print_notes(console: Console, request: &RunRequest, planned: &Planned) {
-    let note = |text: &str| console.say(&format!("{YELLOW}note{RESET}: {text}"));
     let plan = &planned.plan;
     for Accepted { finding, .. } in plan.accepted.iter().filter(|accepted| !accepted.found) {
-        note(&format!("`{}` is accepted, but no check reports it now", one_line(finding)));
+        console.note(&format!("`{}` is accepted, but no check reports it now", one_line(finding)));
     }
     crate::plan::params::note_newer_patch(console, plan, &planned.session.inventory);
-    planned.rehearsed.notes.iter().for_each(|text| note(&one_line(text)));
+    planned.rehearsed.notes.iter().for_each(|text| console.note(&one_line(text)));
     let set = |span| one_line(request.sources.slice(span));
     for span in &plan.unmatched {
-        note(&format!("no node matches `{}`", set(*span)));
+        console.note(&format!("no node matches `{}`", set(*span)));
     }
     for (span, what) in &plan.notes {
         let set = set(*span);
-        note(&match what {
+        console.note(&match what {
             Note::OneAtATime => format!(
                 "control plane nodes are among `{set}`, so all of them go one at a time; write a separate `each` \
                  for the workers"
@@ -252,7 +252,7 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
         console.say(&format!("{YELLOW}warning{RESET}: {node}: {why}"));
     }
     for warning in planned.session.inventory.warnings.iter().chain(&planned.rehearsed.warnings) {
-        console.say(&format!("{YELLOW}warning{RESET}: {}", one_line(warning)));
+        console.warn(warning);
     }
     for (message, why) in unsendable {
         let (message, why) = (one_line(message), one_line(why));
@@ -288,7 +288,7 @@ fn print_failures(console: Console, planned: &Planned, mark: &str, failures: &[(
 /// Prints the state of each maintenance window, and whether the changes fit.
 fn print_windows(console: Console, request: &RunRequest, planned: &Planned, verdict: &Verdict) {
     for note in windows::notes(planned, request.environment.is_real()) {
-        console.say(&format!("{YELLOW}note{RESET}: {}", one_line(&note)));
+        console.note(&one_line(&note));
     }
     if let Some(windows::Overrun { window, text, .. }) = &verdict.overrun {
         console.alarm(&format!("{RED}does not fit{RESET}: window {}: {text}", one_line(window)));
@@ -296,9 +296,7 @@ fn print_windows(console: Console, request: &RunRequest, planned: &Planned, verd
 }
 
 fn sentence(planned: &Planned, id: StepId, what: &str) -> String {
-    let step = planned.plan.step(id);
-    let node = step.node.as_deref().map_or(String::new(), |n| format!("{n} "));
-    format!("{}: {}", one_line(&format!("{node}{}", step.text)), printable(what))
+    format!("{}: {}", one_line(&step_name(&planned.plan, id)), printable(what))
 }
 
 /// Prints the output and the hint of a failure. The hint is omitted if it is the same as the previous one.

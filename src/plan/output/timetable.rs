@@ -109,12 +109,16 @@ impl Timetable {
 
     /// Returns the duration of the run on real machines, for users of simulated ones.
     pub(crate) fn on_real_machines(&self) -> String {
-        let without = match self.unknown.as_slice() {
+        let (whole, source, without) = (self.whole.text(), &self.source, self.not_included());
+        format!("time on real machines, without faults: {whole} (from {source}{without})")
+    }
+
+    /// Names the verbs with an unknown duration, for the end of a sentence.
+    pub(super) fn not_included(&self) -> String {
+        match self.unknown.as_slice() {
             [] => String::new(),
             verbs => format!("; not included: {}", verbs.join(", ")),
-        };
-        let (whole, source) = (self.whole.text(), &self.source);
-        format!("time on real machines, without faults: {whole} (from {source}{without})")
+        }
     }
 
     /// Explains the times in sentences.

@@ -28,6 +28,13 @@ pub(crate) struct Reason {
     pub(crate) text: String,
 }
 
+impl Reason {
+    /// Returns what it is about, and its text.
+    pub(crate) fn line(&self) -> String {
+        format!("{}: {}", self.about, self.text)
+    }
+}
+
 /// The findings of the checks before a run.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Verdict {
@@ -45,10 +52,10 @@ impl Verdict {
     /// Returns the verdict about a plan. `unsendable` contains the messages that cannot be sent, with the reasons.
     pub(crate) fn of_plan(planned: &Planned, unsendable: &[(String, String)]) -> Verdict {
         let Planned { plan, blockers, fails_now, risks, violations, lost, rehearsed, .. } = planned;
-        let failed = |(id, failure): &(StepId, Failure)| reason(name(plan, *id), &failure.message);
+        let failed = |(id, failure): &(StepId, Failure)| reason(step_name(plan, *id), &failure.message);
         let runs_again = |(id, failure): &(StepId, Failure)| {
             let text = format!("fails now, and runs again during the run: {}", failure.message);
-            reason(name(plan, *id), &text)
+            reason(step_name(plan, *id), &text)
         };
         let broken = |violation: &Violation| reason(format!("law {}", violation.law.name()), &violation.text);
         let (forbidding, other): (Vec<&Violation>, Vec<&Violation>) =
@@ -88,12 +95,9 @@ impl Verdict {
     /// Returns the verdict of a run that only checks.
     pub(crate) fn of_run(plan: &Plan, run: &RunSummary) -> Verdict {
         let failures = run.failures().into_iter();
+        let blockers = failures.map(|(id, failed)| reason(step_name(plan, id), &failed.failure.message));
         let outcomes = run.steps.iter().map(|(id, step)| (*id, step.outcome.warnings()));
-        Verdict {
-            blockers: failures.map(|(id, failed)| reason(name(plan, id), &failed.failure.message)).collect(),
-            warnings: warnings(plan, outcomes),
-            ..Verdict::default()
-        }
+        Verdict { blockers: blockers.collect(), warnings: warnings(plan, outcomes), ..Verdict::default() }
     }
 
     /// Returns whether the plan cannot run.
@@ -154,12 +158,13 @@ fn reason(about: String, text: &str) -> Reason {
 /// Returns the warnings of passed checks.
 fn warnings<'m>(plan: &Plan, passed: impl Iterator<Item = (StepId, &'m [String])>) -> Vec<Reason> {
     let of = |(id, warnings): (StepId, &'m [String])| {
-        warnings.iter().map(move |warning| reason(name(plan, id), warning))
+        warnings.iter().map(move |warning| reason(step_name(plan, id), warning))
     };
     passed.flat_map(of).collect()
 }
 
-fn name(plan: &Plan, id: StepId) -> String {
+/// Returns the text of a step, after its node if it has one. The result is not escaped.
+pub(super) fn step_name(plan: &Plan, id: StepId) -> String {
     let step = plan.step(id);
     step.node.as_ref().map_or_else(|| step.text.clone(), |node| format!("{node} {}", step.text))
 }

@@ -37,7 +37,8 @@ fn window_of<'w>(plan: &Plan, windows: &'w BTreeMap<Gate, String>, id: StepId) -
     [Gate::Step(id)].into_iter().chain(scopes).find_map(|gate| windows.get(&gate))
 }
 
-fn seconds(time: Duration) -> i64 {
+/// Converts a time since the Unix epoch for a [`Window`].
+pub(super) fn seconds(time: Duration) -> i64 {
     i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
