@@ -9,10 +9,10 @@ use crate::cli::console::{Console, RESET, YELLOW};
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
-use crate::commands::control::reason;
+use crate::commands::control::{hand_over, reason};
 use crate::record::run_record::RunRecord;
 use crate::run::approval::{Codes, answer};
-use crate::run::control_socket::{Request, send};
+use crate::run::control_socket::Request;
 use crate::run::execute::{self, Claim};
 
 /// Gives the approvals that a run waits for, and continues it. A code gives only its own approval.
@@ -60,9 +60,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit, Error> {
     if saved.has_other_process() {
         let gates = approvals.iter().map(|gate| saved.plan().gate_key(*gate).to_string());
         let request = |gate| Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() };
-        send(&saved, &gates.map(request).collect::<Vec<_>>())?;
-        console.say("approved");
-        return Ok(Exit::Done);
+        return hand_over(cli, &saved, &gates.map(request).collect::<Vec<_>>(), "approved");
     }
     let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });

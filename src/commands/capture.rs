@@ -39,10 +39,8 @@ pub(super) fn copy_cluster(cli: &Cli, sim: Option<&str>) -> Result<Result<(Strin
                     cluster.reach().await.map_err(unusable)?;
                     let context = cluster.for_tools().map_err(unusable)?.map(|access| access.context);
                     let name = context.as_deref().unwrap_or("the cluster of this pod");
-                    (
-                        format!("{name} ({})", cluster.server),
-                        live::ports(Some(cluster), SshOptions::default()),
-                    )
+                    let name = format!("{name} ({})", cluster.server);
+                    (name, live::ports(Some(cluster), SshOptions::default()))
                 }
             },
         };
@@ -50,9 +48,7 @@ pub(super) fn copy_cluster(cli: &Cli, sim: Option<&str>) -> Result<Result<(Strin
             return Err(Error::usage("these hosts have no cluster")
                 .hint("a simulation of hosts needs only their names: `--sim hosts:db1,db2`"));
         };
-        let copied =
-            copy(&kube).await.map_err(|failure| Error::environment(failure.message).hint(failure.hint))?;
-        Ok(Ok((name, copied)))
+        Ok(Ok((name, copy(&kube).await.map_err(Error::of_failure)?)))
     })
 }
 

@@ -14,7 +14,7 @@ use crate::cli::error::Error;
 use crate::cli::escape::{one_line, printable};
 use crate::cli::exit::Exit;
 use crate::cli::fix::{Change, fix};
-use crate::cli::loader::{self, PLAYBOOK, STDIN, stdin};
+use crate::cli::loader::{self, PLAYBOOK, is_stdin, stdin};
 use crate::plan::example_clusters;
 use crate::report::{annotations, count, diagnostics_line};
 
@@ -70,10 +70,6 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit, Error> {
         console.say(&explanation(code));
     }
     Ok(if is_wrong { Exit::Usage } else { Exit::Done })
-}
-
-fn is_stdin(file: &Path) -> bool {
-    file == Path::new(STDIN)
 }
 
 /// Reads and checks a file. With `--fix`, fixes it first.

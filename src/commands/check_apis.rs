@@ -10,11 +10,11 @@ use stdlib::check_apis::{self, Manifest, RENDER};
 
 use crate::cli::compile;
 use crate::cli::console::{Console, GREEN, RESET, Style};
-use crate::cli::diagnostics::{Place, place};
+use crate::cli::diagnostics::place;
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
-use crate::cli::loader::STDIN;
+use crate::cli::loader::is_stdin;
 use crate::report::{count, diagnostics_line};
 
 /// Checks files and folders for the release `to`, or for all releases that kup knows.
@@ -23,7 +23,7 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
     let to = to.map_or(Ok(check_apis::newest()), release)?;
     let (mut objects, mut removed, mut unknown) = (0, 0, 0);
     for path in paths {
-        let path = if path == Path::new(STDIN) { Path::new("/dev/stdin") } else { path };
+        let path = if is_stdin(path) { Path::new("/dev/stdin") } else { path };
         let files = check_apis::files(path).map_err(|e| Error::of_file(Exit::Usage, "read", path, &e))?;
         let before = objects + unknown;
         for file in files {
@@ -75,18 +75,15 @@ fn check_file(console: Console, path: &Path, to: Minor) -> Manifest {
     let mut diagnostics = Vec::new();
     for (code, (at, message)) in all {
         let span = Span { file, start: *at as u32, end: *at as u32 };
-        if console.style != Style::Json {
-            let Place { line, .. } = place(&sources, span);
-            console.result(&one_line(&format!("{name}:{line}: {message}")));
-        }
-        let (message, span, label, hints) = (message.clone(), Some(span), String::new(), Vec::new());
+        let line = place(&sources, span).line;
+        console.result_for_people(&one_line(&format!("{name}:{line}: {message}")));
         diagnostics.push(Diagnostic {
             code,
             severity: Severity::Error,
-            message,
-            span,
-            label,
-            hints,
+            message: message.clone(),
+            span: Some(span),
+            label: String::new(),
+            hints: Vec::new(),
             patch: None,
         });
     }

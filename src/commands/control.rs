@@ -29,9 +29,8 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
     if saved.state().mode == Mode::Stopping {
         return Err(saved.refusal("is already stopping: running steps will finish"));
     }
-    send(&saved, &[Request::Pause { by: whoami(), why }])?;
-    cli.console.say("asked to pause: running steps will finish, and no new ones will start");
-    Ok(Exit::Done)
+    let text = "asked to pause: running steps will finish, and no new ones will start";
+    hand_over(cli, &saved, &[Request::Pause { by: whoami(), why }], text)
 }
 
 /// Ends a run permanently.
@@ -47,9 +46,8 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     let question = format!("End {} for good? Nothing is undone.", saved.in_question());
     console.confirm(yes, &question)?;
     if saved.has_other_process() {
-        send(&saved, &[Request::Abort { by, why }])?;
-        console.say("asked to end: running steps will finish, and no new ones will start");
-        return Ok(Exit::Done);
+        let text = "asked to end: running steps will finish, and no new ones will start";
+        return hand_over(cli, &saved, &[Request::Abort { by, why }], text);
     }
     saved.append(Input::Abort { by, why }, too_late)?;
     console.say(&format!("run {name} is over for good: it cannot be resumed"));
@@ -108,19 +106,25 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
         }
     }
     let how = if is_new { "is not skipped any more" } else { "is tried again" };
+    let text = format!("`{}` {how}", one_line(&key));
     if is_new && !saved.has_other_process() {
         saved.append(Input::Retry { step: id, by, why }, "the step has already ended")?;
-        cli.console.say(&format!("`{}` {how}", one_line(&key)));
+        cli.console.say(&text);
         cli.console.next(&saved.command("resume"));
         return Ok(Exit::Done);
     }
     next_command::report_changed_playbook(cli, &saved);
     if saved.has_other_process() {
-        send(&saved, &[Request::Retry { step: key.clone(), by, why }])?;
-        cli.console.say(&format!("`{}` {how}", one_line(&key)));
-        return Ok(Exit::Done);
+        return hand_over(cli, &saved, &[Request::Retry { step: key, by, why }], &text);
     }
     execute::resume(cli, saved.with_repaired_files(), vec![Input::Retry { step: id, by, why }], Claim::Own)
+}
+
+/// Sends requests to the process that works on a run, and then prints a text.
+pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[Request], text: &str) -> Result<Exit, Error> {
+    send(run, requests)?;
+    cli.console.say(text);
+    Ok(Exit::Done)
 }
 
 /// Returns whether no process executes steps of a run.
@@ -168,10 +172,8 @@ fn must_be_open(saved: &RunRecord, id: StepId) -> Result<(), Error> {
     }
     let (name, key) = (saved.id(), &saved.plan().step(id).key);
     if let StepState::Running { .. } = step_state(scheduler, id, false) {
-        return Err(Error::usage(format!(
-            "`{key}` was running when the run ended, and its outcome is unknown"
-        ))
-        .hint(format!("`kup resume {name}` asks its node first")));
+        let message = format!("`{key}` was running when the run ended, and its outcome is unknown");
+        return Err(Error::usage(message).hint(format!("`kup resume {name}` asks its node first")));
     }
     let message = format!("it is too late for `{key}`: it has ended, or the run is being rolled back");
     Err(Error::usage(message).see_status(name))

@@ -200,11 +200,8 @@ fn all(cli: &Cli, reference: &Reference) {
     }
     if let Some(kind) = kind {
         let names: Vec<&str> = others.iter().map(|playbook| playbook.name.as_str()).collect();
-        console.result(&format!(
-            "\n{DIM}Not for this cluster ({}): {}{RESET}",
-            kind.name(),
-            names.join(", ")
-        ));
+        let (kind, names) = (kind.name(), names.join(", "));
+        console.result(&format!("\n{DIM}Not for this cluster ({kind}): {names}{RESET}"));
     }
     title("Verbs, the steps of a playbook");
     verbs(console, reference.verbs());
@@ -215,11 +212,9 @@ fn all(cli: &Cli, reference: &Reference) {
 fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
     const TIMEOUT: Duration = Duration::from_secs(2);
     let (sender, answer) = mpsc::channel();
-    let cli = Cli { global: cli.global.clone(), console: cli.console };
-    thread::spawn(move || {
-        sender.send(KnownCluster::read(&cli, &RunArgs::default()).ok().map(|one| one.kind))
-    });
-    answer.recv_timeout(TIMEOUT).ok()?
+    let cli = cli.clone();
+    thread::spawn(move || sender.send(KnownCluster::read(&cli, &RunArgs::default()).map(|one| one.kind)));
+    answer.recv_timeout(TIMEOUT).ok()?.ok()
 }
 
 fn verbs<'v>(console: Console, verbs: impl IntoIterator<Item = &'v Verb>) {

@@ -11,16 +11,15 @@ use crate::report::count;
 
 /// Performs an action on a fleet.
 pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit, Error> {
+    let read = |file: &Path| Fleet::read(file)?.without_passwords();
     match action {
         FleetAction::Plan { file } => {
-            let fleet = Fleet::read(file)?.without_passwords()?;
+            let fleet = read(file)?;
             check_options(cli)?;
             fleet::plan(cli, &fleet::with_goals(cli, fleet)?)
         }
-        FleetAction::Run { file, again, yes } => {
-            run(cli, Fleet::read(file)?.without_passwords()?, again, *yes)
-        }
-        FleetAction::Apply { file, again, .. } => apply(cli, Fleet::read(file)?.without_passwords()?, again),
+        FleetAction::Run { file, again, yes } => run(cli, read(file)?, again, *yes),
+        FleetAction::Apply { file, again, .. } => apply(cli, read(file)?, again),
         FleetAction::Status { file, metrics } => {
             let fleet = read_with_goals(cli, file)?;
             let progress = Progress::read(cli, &fleet)?;
@@ -33,7 +32,7 @@ pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit, Error> {
         FleetAction::Open { wave, file } => open_wave(cli, &read_with_goals(cli, file)?, wave),
         FleetAction::Manifests { file } => {
             check_options_of_jobs(cli)?;
-            cli.console.result(&fleet::manifests(cli, &Fleet::read(file)?.without_passwords()?)?);
+            cli.console.result(&fleet::manifests(cli, &read(file)?)?);
             Ok(Exit::Done)
         }
     }

@@ -14,7 +14,7 @@ use crate::cli::diff::diff;
 use crate::cli::error::Error;
 use crate::cli::escape::printable;
 use crate::cli::exit::Exit;
-use crate::cli::loader::{PLAYBOOK, STDIN, playbooks, read, stdin};
+use crate::cli::loader::{PLAYBOOK, is_stdin, playbooks, read, stdin};
 use crate::package::Project;
 use crate::report::{count, diagnostics_line, formatted_line};
 
@@ -36,7 +36,7 @@ pub(crate) fn fmt(console: Console, paths: &[PathBuf], check: bool) -> Result<Ex
 /// Formats one file. Returns false if the file has syntax errors, or if `check` is set and the file is not
 /// formatted.
 fn one(console: Console, path: &Path, check: bool) -> Result<bool, Error> {
-    let from_stdin = path == Path::new(STDIN);
+    let from_stdin = is_stdin(path);
     let name = if from_stdin { "stdin".to_string() } else { path.display().to_string() };
     let name = printable(&name);
     let text = if from_stdin { stdin()? } else { read(path, PLAYBOOK)? };

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use crate::cli::config::Cli;
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
-use crate::cli::loader::reason;
 use crate::mcp;
 use crate::mcp::tools::{Tools, global_options, option};
 
@@ -22,13 +21,11 @@ pub(crate) fn mcp(
         return Err(Error::usage("`kup mcp` is started by an agent, and not in a terminal")
             .hint("`kup doc run-in-a-job` shows how to set up an agent"));
     }
-    let kup = std::env::current_exe();
-    let kup = kup.map_err(|e| Error::environment(format!("cannot find the program kup: {}", reason(&e))))?;
+    let kup = std::env::current_exe().map_err(|e| Error::cannot("find the program kup", &e))?;
     let mut plan: Vec<OsString> = hosts.map(|file| option("--hosts", file)).into_iter().collect();
     plan.extend(no_cluster.then(|| OsString::from("--no-cluster")));
     let libraries = libraries.iter().map(|folder| option("--path", folder)).collect();
     let tools = Tools { kup, global: global_options(&cli.global), libraries, plan };
-    let served = mcp::serve(cli.console, &tools);
-    served.map_err(|e| Error::environment(format!("cannot read stdin: {}", reason(&e))))?;
+    mcp::serve(cli.console, &tools).map_err(|e| Error::cannot("read stdin", &e))?;
     Ok(Exit::Done)
 }

@@ -25,7 +25,6 @@ mod run;
 mod runs;
 mod show;
 mod status;
-mod takeover;
 mod test;
 pub(crate) mod update;
 mod upgrade;
@@ -62,7 +61,7 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {
         Command::Abort { run, why, yes } => control::abort(cli, run.as_deref(), &why, yes),
         Command::Skip { step, run, why } => control::skip(cli, &step, run.as_deref(), &why),
         Command::Retry { step, run, why } => control::retry(cli, &step, run.as_deref(), why.as_deref()),
-        Command::Takeover { run, force, yes } => takeover::takeover(cli, run.as_deref(), force, yes),
+        Command::Takeover { run, force, yes } => resume::takeover(cli, run.as_deref(), force, yes),
         Command::Approve(args) => approve::approve(cli, &args),
         Command::Status { run } => status::status(cli, run.as_deref()),
         Command::Why { words } => why::why(cli, &words),

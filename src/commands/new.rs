@@ -176,8 +176,7 @@ pub(super) fn list_nodes(cli: &Cli, is_needed: bool) -> Result<Option<ClusterLis
     let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
     environment.block_on(async {
         let Some(kube) = environment.connect(cli).await?.kube else { return Ok(None) };
-        let failed = |failure: engine::event::Failure| Error::environment(failure.message).hint(failure.hint);
-        list(&kube).await.map(Some).map_err(failed)
+        list(&kube).await.map(Some).map_err(Error::of_failure)
     })
 }
 

@@ -40,37 +40,28 @@ fn manifests(file: &str, access: &Access, user: &str) -> String {
     }
     let mut text = format!("# The minimal permissions for `kup run {}` in the cluster.\n", shell_word(file));
     for (namespace, rights) in by_namespace {
-        let (kind, within) = match namespace {
+        let (kind, scope) = match namespace {
             Some(namespace) => ("Role", format!("\n  namespace: {namespace}")),
             None => ("ClusterRole", String::new()),
         };
-        text.push_str(&format!(
-            "apiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\nmetadata:\n  name: kup{within}\nrules:\n"
-        ));
-        let mut rules: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
-        for right in rights {
-            rules.entry((&right.group, &right.resource)).or_default().push(&right.verb);
-        }
-        for ((group, resource), verbs) in rules {
-            text.push_str(&format!(
-                "- apiGroups: [\"{group}\"]\n  resources: [\"{resource}\"]\n  verbs: [{}]\n",
-                verbs.join(", ")
-            ));
-        }
-        text.push_str(&format!(
-            "---\napiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}Binding\nmetadata:\n  name: kup{within}\n\
-             roleRef:\n  apiGroup: rbac.authorization.k8s.io\n  kind: {kind}\n  name: kup\nsubjects:\n\
-             - apiGroup: rbac.authorization.k8s.io\n  kind: User\n  name: \"{user}\"\n---\n"
-        ));
+        let rules = rules(&rights);
+        text +=
+            &format!(include_str!("rbac/role.txt"), kind = kind, scope = scope, rules = rules, user = user);
     }
     let programs: Vec<&str> = access.root.iter().map(String::as_str).collect();
-    text.push_str(&format!(
-        "# If kup does not log in to the nodes as root, add this line to /etc/sudoers.d/kup on each node:\n\
-         #   {user} ALL=(root) NOPASSWD: ALL\n\
-         # To use a password instead, see `kup doc access`.\n\
-         # kup runs these programs as root: {}.\n\
-         # A shorter list than ALL gives no protection, because `sh` can run any program.",
-        programs.join(", ")
-    ));
+    text + format!(include_str!("rbac/sudo.txt"), user = user, programs = programs.join(", ")).trim_end()
+}
+
+/// Formats the rules of a role. Each of them begins with a line break.
+fn rules(rights: &[&Right]) -> String {
+    let mut verbs_of: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    for right in rights {
+        verbs_of.entry((&right.group, &right.resource)).or_default().push(&right.verb);
+    }
+    let mut text = String::new();
+    for ((group, resource), verbs) in verbs_of {
+        let verbs = verbs.join(", ");
+        text += &format!("\n- apiGroups: [\"{group}\"]\n  resources: [\"{resource}\"]\n  verbs: [{verbs}]");
+    }
     text
 }

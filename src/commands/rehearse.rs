@@ -15,7 +15,7 @@ use crate::cli::console::{CYAN, Console, RESET, Style};
 use crate::cli::error::Error;
 use crate::cli::escape::{one_line, printable};
 use crate::cli::exit::Exit;
-use crate::plan::output::{Timetable, Verdict, drains_for_estimate, print_findings};
+use crate::plan::output::{Reason, Timetable, Verdict, drains_for_estimate, print_findings};
 use crate::rehearsal::{Build, Rehearsals, Summary, choose, details, obstacle, side_by_side};
 use crate::report::{EstimateLine, count, typed_line};
 use crate::run::request::RunRequest;
@@ -43,10 +43,9 @@ pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit, Error> {
 fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String), Error> {
     let chosen = |sim: &str, name: String| {
         let line = format!("cluster: {}", one_line(&name));
-        if cli.console.style == Style::Json {
-            cli.console.say(&line)
-        } else {
-            cli.console.result(&line)
+        match cli.console.style {
+            Style::Json => cli.console.say(&line),
+            Style::Human | Style::Plain => cli.console.result(&line),
         }
         (sim.to_string(), name)
     };
@@ -129,7 +128,7 @@ impl Job<'_> {
     /// Repeats the rehearsal with one seed. Returns its summary and the next command.
     fn one(&self, rehearsals: &Rehearsals<'_>, seed: u64, times: Option<&Timetable>) -> (Summary, String) {
         let one = rehearsals.rehearse(seed, choose(rehearsals.simulation.shape(), seed, self.args.faults));
-        self.print(&details(&one));
+        self.cli.console.result_for_people(&details(&one));
         (Summary::new(&[one], times.map(EstimateLine::from)), self.run_command(rehearsals, seed))
     }
 
@@ -141,19 +140,20 @@ impl Job<'_> {
         verdict: &Verdict,
     ) -> (Summary, String) {
         let (cli, RehearseArgs { seeds, faults, .. }) = (&self.cli, self.args);
+        let print = |text: &str| cli.console.result_for_people(text);
         let file = one_line(&self.run.file.clone().unwrap_or_default().to_string_lossy());
         cli.console.say(&format!("{CYAN}rehearsing{RESET} {file} with {}", count(*seeds as usize, "seed")));
         let rehearse =
             |seed: u64| rehearsals.rehearse(seed, choose(rehearsals.simulation.shape(), seed, *faults));
         let mut summary = Summary::new(&side_by_side(&(0..=*seeds), rehearse), times.map(EstimateLine::from));
         if *seeds > 0 && !matches!(faults, Some(FaultCount::Zero)) {
-            self.print("one run has no faults; in the others, kup must finish or stop before it does harm:");
+            print("one run has no faults; in the others, kup must finish or stop before it does harm:");
         }
-        self.print(&summary.text());
+        print(&summary.text());
         if times.is_some_and(Timetable::has_windows) {
-            self.print("these times include the wait for the maintenance window");
+            print("these times include the wait for the maintenance window");
         }
-        times.iter().for_each(|times| self.print(&printable(&times.on_real_machines())));
+        times.iter().for_each(|times| print(&printable(&times.on_real_machines())));
         summary.prepare.extend(findings(verdict));
         let practice = summary.usual_pause().map(|seed| self.run_command(rehearsals, seed));
         let drill = "`kup doc rehearse` has a drill with a repair";
@@ -161,9 +161,8 @@ impl Job<'_> {
         let plan = RunArgs { sim: None, answer: Vec::new(), ..self.run.clone() }.command("plan", &cli.global);
         let has_cluster = rehearsals.simulation.shape().has_cluster();
         let hosts = if has_cluster { "" } else { " --hosts FILE --no-cluster" };
-        summary
-            .prepare
-            .push(format!("check the real machines, which a rehearsal does not see: `{plan}{hosts}`"));
+        let check = format!("check the real machines, which a rehearsal does not see: `{plan}{hosts}`");
+        summary.prepare.push(check);
         self.print_preparations(&summary.prepare);
         let faults = faults.and_then(|faults| faults.to_possible_value());
         let faults = faults.map_or(String::new(), |faults| format!(" --faults {}", faults.get_name()));
@@ -182,23 +181,11 @@ impl Job<'_> {
 
     fn print_preparations(&self, all: &[String]) {
         let lines: String = all.iter().map(|text| format!("\n  - {}", one_line(text))).collect();
-        self.print(&format!("to prepare:{lines}"));
-    }
-
-    /// Prints a part of the report for people.
-    fn print(&self, text: &str) {
-        if self.cli.console.style != Style::Json {
-            self.cli.console.result(text);
-        }
+        self.cli.console.result_for_people(&format!("to prepare:{lines}"));
     }
 }
 
 /// Returns what the checks and the forecast of the drains have found without faults.
 fn findings(verdict: &Verdict) -> Vec<String> {
-    verdict
-        .blockers
-        .iter()
-        .chain(&verdict.warnings)
-        .map(|found| format!("{}: {}", found.about, found.text))
-        .collect()
+    verdict.blockers.iter().chain(&verdict.warnings).map(Reason::line).collect()
 }

@@ -1,4 +1,4 @@
-//! `kup resume [RUN]` and `kup rollback [RUN]`: continue a run from its journal, or roll it back.
+//! `kup resume [RUN]`, `takeover` and `rollback`: continue a run from its journal, or roll it back.
 
 use engine::event::Outcome;
 use engine::finding::{Accepted, named};
@@ -12,7 +12,7 @@ use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::commands::approve::print_approvals;
-use crate::commands::control::reason;
+use crate::commands::control::{hand_over, reason};
 use crate::plan::accept;
 use crate::record::run_record::RunRecord;
 use crate::run::control_socket::{Request, send};
@@ -61,8 +61,40 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit, Error> {
     execute::resume(cli, saved.with_repaired_files(), inputs, Claim::Own)
 }
 
+/// Continues a run whose lock is held by another process. It waits until the lease has expired, or takes the lock
+/// immediately if a reason is given.
+pub(crate) fn takeover(
+    cli: &Cli,
+    run: Option<&str>,
+    force: Option<String>,
+    yes: bool,
+) -> Result<Exit, Error> {
+    if force.as_ref().is_some_and(|why| why.trim().is_empty()) {
+        return Err(Error::usage("`--force` is empty").hint("write the reason for the readers of the report"));
+    }
+    let options = [("--force", force.as_deref().unwrap_or_default())];
+    let saved = RunRecord::open_unfinished(cli, run, "takeover", &options)?;
+    must_be_idle(&saved)?;
+    saved.must_be_here("takeover")?;
+    if let Some(exit) = exit_if_over(cli.console, &saved)? {
+        return Ok(exit);
+    }
+    cli.console.must_be_able_to_ask(yes, "kup status")?;
+    print_approvals(cli.console, &saved);
+    let run = saved.in_question();
+    let question = match force {
+        Some(_) => {
+            format!("Take the lock of {run} now? The kup that holds it must not be running any more.")
+        }
+        None => format!("Wait until the lock expires, and continue {run}?"),
+    };
+    cli.console.confirm(yes, &question)?;
+    let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
+    execute::resume(cli, saved, inputs, Claim::TakeOver { force })
+}
+
 /// Fails if another process is executing the run.
-pub(crate) fn must_be_idle(saved: &RunRecord) -> Result<(), Error> {
+fn must_be_idle(saved: &RunRecord) -> Result<(), Error> {
     if saved.is_alive() {
         let message = format!("another kup works on run {}", saved.id());
         return Err(Error::new(Exit::Locked, message).hint("wait for it, or look at it with `kup status`"));
@@ -103,7 +135,7 @@ fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<(), Error> {
 }
 
 /// Returns the exit code for a run that is over and cannot be continued. Returns `None` for any other run.
-pub(crate) fn exit_if_over(console: Console, saved: &RunRecord) -> Result<Option<Exit>, Error> {
+fn exit_if_over(console: Console, saved: &RunRecord) -> Result<Option<Exit>, Error> {
     let (exit, how) = match saved.outcome() {
         Some(Outcome::Done) => (Exit::Done, "is done: there is nothing left to do"),
         Some(Outcome::Compensated) => (Exit::Compensated, "was rolled back: it cannot be resumed"),
@@ -147,11 +179,9 @@ pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: boo
         console.say(&format!("rolling back run {name}: {}", one_line(&saved.plan().title)));
     }
     if saved.has_other_process() {
-        send(&saved, &[Request::Rollback { by: whoami(), why }])?;
-        console.say(
-            "asked to roll back: running steps will finish, no new ones will start, and then all are undone",
-        );
-        return Ok(Exit::Done);
+        let text =
+            "asked to roll back: running steps will finish, no new ones will start, and then all are undone";
+        return hand_over(cli, &saved, &[Request::Rollback { by: whoami(), why }], text);
     }
     execute::resume(cli, saved.with_repaired_files(), vec![Input::Rollback { by: whoami(), why }], Claim::Own)
 }

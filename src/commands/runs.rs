@@ -76,7 +76,7 @@ fn state(saved: &RunRecord) -> &'static str {
 /// Removes the oldest runs that are over. The latest `keep` of them are kept.
 fn prune(cli: &Cli, keep: usize) -> Result<Exit, Error> {
     let (console, store) = (cli.console, cli.store()?);
-    let (mut over, mut titles, mut unused) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut over, mut unused) = (Vec::new(), Vec::new());
     for run in store.list()? {
         // This run never started. Remove it, unless it was created just now and may still start.
         if !store.has_begun(&run) {
@@ -92,17 +92,15 @@ fn prune(cli: &Cli, keep: usize) -> Result<Exit, Error> {
             continue;
         };
         if saved.is_over() && !saved.is_alive() {
-            over.push(saved.folder);
-            titles.push(one_line(&saved.stored.plan.title));
+            over.push((saved.folder, one_line(&saved.stored.plan.title)));
         }
     }
     over.truncate(over.len().saturating_sub(keep));
     // kup needs all runs on a simulated cluster to rebuild it.
-    let old: HashSet<String> = over.iter().map(|folder| folder.run().to_string()).collect();
+    let old: HashSet<String> = over.iter().map(|(folder, _)| folder.run().to_string()).collect();
     let stays = |run: &String| !old.contains(run) && store.get(run).is_some();
-    let removed =
-        over.into_iter().zip(titles).filter(|(folder, _)| !runs_on_cluster(folder).iter().any(stays));
-    let (over, titles): (Vec<_>, Vec<_>) = removed.unzip();
+    over.retain(|(folder, _)| !runs_on_cluster(folder).iter().any(stays));
+    let (over, titles): (Vec<_>, Vec<_>) = over.into_iter().unzip();
     store.remove_all(&unused)?;
     store.remove_all(&over)?;
     for (folder, title) in over.iter().zip(titles) {

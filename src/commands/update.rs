@@ -39,15 +39,18 @@ pub(crate) struct UpdateArgs {
     yes: bool,
 }
 
+/// The names of packages, each with the ref that the user has named.
+type Chosen = BTreeMap<String, Option<String>>;
+
 /// Updates, accepts or restores packages.
 pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit, Error> {
     let mut change = Change::of(Project::here()?)?;
     let chosen = choose(&change.old, args)?;
     if args.accept {
-        return accept(console, change, chosen.keys());
+        return accept(console, change, &chosen);
     }
     if args.restore {
-        return restore(console, change, chosen.keys(), args.yes);
+        return restore(console, change, &chosen, args.yes);
     }
     change.old.verify()?;
     for (name, reference) in chosen {
@@ -69,8 +72,8 @@ pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit, Error>
     Ok(Exit::Done)
 }
 
-/// Returns the packages of the command, each with the ref that the user has named.
-fn choose(project: &Project, args: &UpdateArgs) -> Result<BTreeMap<String, Option<String>>, Error> {
+/// Returns the packages of the command.
+fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen, Error> {
     if project.packages.is_empty() {
         return Err(Error::usage("there is no package in this folder or above it")
             .hint("add one with `kup add URL@TAG`; to upgrade a cluster, see `kup doc`"));
@@ -117,13 +120,9 @@ fn fetch(console: Console, change: &mut Change, name: &str, named: Option<String
 }
 
 /// Writes the hashes of the files in `lib/` into the lock file.
-fn accept<'n>(
-    console: Console,
-    mut change: Change,
-    names: impl Iterator<Item = &'n String>,
-) -> Result<Exit, Error> {
+fn accept(console: Console, mut change: Change, chosen: &Chosen) -> Result<Exit, Error> {
     let mut lines = Vec::new();
-    for name in names {
+    for name in chosen.keys() {
         let mut package = change.old.package(name)?.clone();
         let now = files::hashes(&change.old.folder(name))?;
         for (file, difference) in files::compare(&package.files, &now) {
@@ -137,23 +136,17 @@ fn accept<'n>(
         change.new.packages.insert(name.clone(), Package { files: now, ..package });
     }
     change.apply()?;
-    console.say(&if lines.is_empty() {
-        "no file differs from kup.lock".to_string()
-    } else {
-        lines.join("\n")
-    });
+    if lines.is_empty() {
+        lines.push("no file differs from kup.lock".to_string());
+    }
+    console.say(&lines.join("\n"));
     Ok(Exit::Done)
 }
 
 /// Replaces the files in `lib/` with those of the locked commit.
-fn restore<'n>(
-    console: Console,
-    mut change: Change,
-    names: impl Iterator<Item = &'n String>,
-    yes: bool,
-) -> Result<Exit, Error> {
+fn restore(console: Console, mut change: Change, chosen: &Chosen, yes: bool) -> Result<Exit, Error> {
     let mut has_accepted = false;
-    for name in names {
+    for name in chosen.keys() {
         let old = change.old.package(name)?.clone();
         if change.old.differences(name)?.is_empty() && old.accepted.is_empty() {
             console.say(&format!("{name}: no file differs from kup.lock"));
@@ -198,10 +191,8 @@ pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -
     });
     for name in change.names() {
         for file in &change.old.package(name)?.accepted {
-            console.warn_always(&format!(
-                "this discards your accepted change of `{}/{file}`",
-                change.shown(name)
-            ));
+            let folder = change.shown(name);
+            console.warn_always(&format!("this discards your accepted change of `{folder}/{file}`"));
         }
     }
     Ok(())

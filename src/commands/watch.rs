@@ -9,7 +9,6 @@ use tokio::net::TcpListener;
 use crate::cli::config::Cli;
 use crate::cli::error::Error;
 use crate::cli::exit::Exit;
-use crate::cli::loader::reason;
 use crate::cli::next_command;
 use crate::plan::estimate::Durations;
 use crate::record::run_record::RunRecord;
@@ -50,21 +49,20 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
 pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Result<Exit, Error> {
     let (console, saved, key) = (cli.console, RunRecord::open(cli, run)?, random_code(KEY_LENGTH)?);
     saved.must_be_here("watch")?;
-    let cannot = |what: &str, e: &std::io::Error| Error::environment(format!("cannot {what}: {}", reason(e)));
     // One thread is enough for a few readers, and leaves the others to the run.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|e| cannot("start the server", &e))?;
+    let runtime = runtime.map_err(|e| Error::cannot("start the server", &e))?;
     runtime.block_on(async {
         let listener = TcpListener::bind(("127.0.0.1", port.unwrap_or(0))).await;
         let listener = listener.map_err(|e| {
             let port = port.map_or("a free port".to_string(), |port| format!("port {port}"));
-            cannot(&format!("use {port}"), &e).hint("without `--port`, kup looks for a free port")
+            Error::cannot(&format!("use {port}"), &e).hint("without `--port`, kup looks for a free port")
         })?;
-        let address = listener.local_addr().map_err(|e| cannot("start the server", &e))?;
+        let address = listener.local_addr().map_err(|e| Error::cannot("start the server", &e))?;
         console.result(&format!("http://{address}/{key}/"));
         console.say(&saved.cluster_line());
         console.say("open this page in a browser on this machine; Ctrl-C closes it, and the run continues");
-        let cli = Cli { global: cli.global.clone(), console };
+        let cli = cli.clone();
         // An earlier run can be large, so read it only once.
         let durations = Durations::before(&cli, &saved.folder);
         let served = Mutex::new(ServedRun { cli, saved, durations, length: 0 });

@@ -21,7 +21,6 @@ use crate::cli::console::Console;
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
-use crate::cli::loader::reason;
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 use crate::run::control_socket::{Request, without_effect};
@@ -58,8 +57,7 @@ impl SecretStore {
 
     fn new(cli: &Cli, namespace: &str) -> Result<SecretStore, Error> {
         let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let threads =
-            threads.map_err(|e| Error::environment(format!("cannot start threads: {}", reason(&e))))?;
+        let threads = threads.map_err(|e| Error::cannot("start threads", &e))?;
         let runtime = threads.handle().clone();
         // The threads are needed until the process ends.
         std::mem::forget(threads);
@@ -138,13 +136,13 @@ impl Owner {
         self.store.runtime.spawn(async move {
             let (secrets, mut is_reported) = (writer.secrets(), false);
             let accepts_inputs = || !inputs.is_closed() && !has_stopped.load(Ordering::Relaxed);
+            let read = |answer: &str| inputs_of(answer, &plan, is_paused, console);
             // After another process has taken over the run, the answers are for that one.
             while accepts_inputs() && writer.lost().await.is_none() {
                 match secrets.take_answer().await {
                     Ok(None) => {}
                     Ok(Some(answer)) => {
-                        if !accepts_inputs() || !carry_out(&answer, &plan, &inputs, is_paused, console).await
-                        {
+                        if !accepts_inputs() || !send_all(&inputs, read(&answer)).await {
                             // The run has just ended or paused. Its next process takes the answer.
                             let left = secrets.leave_answer(&answer).await;
                             return left.unwrap_or_else(|error| ignored(console, &error.to_string()));
@@ -188,16 +186,10 @@ impl Drop for Owner {
     }
 }
 
-/// Passes an answer to the run. Returns false if the run no longer accepts inputs.
-async fn carry_out(
-    answer: &str,
-    plan: &Plan,
-    inputs: &Sender<Input>,
-    is_paused: bool,
-    console: Console,
-) -> bool {
-    for input in inputs_of(answer, plan, is_paused, console) {
-        if inputs.send(input).await.is_err() {
+/// Passes inputs to the run. Returns false if the run no longer accepts them.
+async fn send_all(run: &Sender<Input>, inputs: Vec<Input>) -> bool {
+    for input in inputs {
+        if run.send(input).await.is_err() {
             return false;
         }
     }

@@ -108,10 +108,8 @@ impl RunKey {
             TryLockError::Error(e) => failed(e),
         })?;
         let namespace = cli.global.journal.as_deref();
-        if namespace.is_some()
-            && std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
-            && pod::uid().is_none()
-        {
+        let is_in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
+        if namespace.is_some() && is_in_pod && pod::uid().is_none() {
             let message = format!("${} is not set, but kup runs in a pod", pod::UID);
             return Err(Error::environment(message).hint("set it to `fieldPath: metadata.uid` of the pod"));
         }

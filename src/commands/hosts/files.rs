@@ -25,8 +25,8 @@ const ASK_ANSIBLE: &str =
 pub(super) fn read(path: &Path) -> Result<Inventory, Error> {
     let mut inventory = Inventory::default();
     inventory.group(ALL);
-    if path == Path::new(loader::STDIN) {
-        inventory.parse(&loader::stdin()?).map_err(|why| mistake(Path::new("stdin"), &why))?;
+    if loader::is_stdin(path) {
+        inventory.parse(&loader::stdin()?).map_err(|why| Error::in_file(Path::new("stdin"), &why))?;
         return Ok(inventory);
     }
     let is_inventory = |file: &PathBuf| {
@@ -38,7 +38,7 @@ pub(super) fn read(path: &Path) -> Result<Inventory, Error> {
         false => (vec![path.to_path_buf()], path.parent().unwrap_or(path)),
     };
     for file in files {
-        inventory.parse(&loader::read(&file, "inventory")?).map_err(|why| mistake(&file, &why))?;
+        inventory.parse(&loader::read(&file, "inventory")?).map_err(|why| Error::in_file(&file, &why))?;
     }
     // Kubespray creates this group during its run, and keeps most variables for it.
     if !inventory.groups.contains_key("k8s_cluster") {
@@ -69,10 +69,6 @@ pub(super) fn read(path: &Path) -> Result<Inventory, Error> {
         }
     }
     Ok(inventory)
-}
-
-fn mistake(file: &Path, why: &str) -> Error {
-    Error::from_text(Exit::Usage, &format!("`{}`: {why}", file.display()))
 }
 
 /// Returns whether a file has an ending of variable files, one of `more`, or none.
@@ -113,7 +109,7 @@ fn variable_files(folder: &Path, name: &str, notes: &mut impl Extend<String>) ->
         match text.starts_with(VAULT) {
             true => notes
                 .extend([format!("`{}` is encrypted, so kup does not use its variables", file.display())]),
-            false => variables.extend(yaml(&text).map_err(|why| mistake(&file, &why))?),
+            false => variables.extend(yaml(&text).map_err(|why| Error::in_file(&file, &why))?),
         }
     }
     Ok(variables)
@@ -159,10 +155,8 @@ impl Inventory {
     fn parse(&mut self, text: &str) -> Result<(), String> {
         let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
         let first = lines.find_map(|line| line.split_whitespace().next()).unwrap_or_default();
-        if text.starts_with("#!")
-            || text.starts_with(VAULT)
-            || text.lines().any(|line| line.starts_with("plugin:"))
-        {
+        let has_plugin = text.lines().any(|line| line.starts_with("plugin:"));
+        if text.starts_with("#!") || text.starts_with(VAULT) || has_plugin {
             return Err(format!("this inventory is dynamic or encrypted\n{ASK_ANSIBLE}"));
         }
         if !(first == "---" || first.starts_with(['{', '%']) || first.ends_with(':')) {
@@ -203,6 +197,7 @@ impl Inventory {
 
     /// Adds sections such as `[group]`, `[group:children]` and `[group:vars]`.
     fn parse_ini(&mut self, text: &str) -> Result<(), String> {
+        const SECTIONS: &str = "a section is `[NAME]`, `[NAME:children]` or `[NAME:vars]`";
         let (mut group, mut kind) = ("ungrouped", "hosts");
         let (mut defined, mut used) = (Vec::from_iter(self.groups.keys().cloned()), Vec::new());
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
@@ -214,11 +209,7 @@ impl Inventory {
                 match kind {
                     "hosts" | "children" => defined.push(group.to_string()),
                     "vars" => used.push((number, group)),
-                    _ => {
-                        return Err(format!(
-                            "line {number}: a section is `[NAME]`, `[NAME:children]` or `[NAME:vars]`"
-                        ));
-                    }
+                    _ => return Err(format!("line {number}: {SECTIONS}")),
                 }
                 self.group(group);
             } else if kind == "children" {

@@ -48,24 +48,19 @@ enum Meaning {
 pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit, Error> {
     let (console, inventory) = (cli.console, files::read(&args.inventory)?);
     let set = pairs("--set", "VALUE", &args.set)?.into_iter().map(|(name, value)| (name, value.into()));
-    let mistake =
-        |why: String| Error::from_text(Exit::Usage, &format!("`{}`: {why}", args.inventory.display()));
+    let mistake = |why: String| Error::in_file(&args.inventory, &why);
     let mut notes = inventory.notes.clone();
     let (mut hosts, bastions) = select(&inventory, &set.collect(), args.all, &mut notes).map_err(mistake)?;
     if args.match_nodes {
         match_nodes(cli, &mut hosts, &mut notes)?;
     } else if hosts.iter().any(|host| host.name.parse::<IpAddr>().is_ok()) {
-        notes.insert(
-            "some hosts have an address as their name; if their nodes have other names, add `--match-nodes`"
-                .into(),
-        );
+        let advice = "if their nodes have other names, add `--match-nodes`";
+        notes.insert(format!("some hosts have an address as their name; {advice}"));
     }
     let config = ssh::config(hosts.iter().map(|host| &host.login).chain(&bastions)).map_err(mistake)?;
     let mut text = String::from("# From an Ansible inventory. `kup doc hosts` explains this file.\n");
     if !config.is_empty() {
-        text.push_str(
-            "# These hosts need this configuration of ssh, for example with `--ssh-config FILE`:\n",
-        );
+        text += "# These hosts need this configuration of ssh, for example with `--ssh-config FILE`:\n";
         text.extend(config.lines().map(|line| format!("#   {line}\n")));
     }
     text.extend(hosts.iter().map(Host::entry));
@@ -75,17 +70,14 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit, Error> {
         write_config(file, &config)?;
         next += &format!(" --ssh-config {}", shell_word(&file.to_string_lossy()));
     } else if !config.is_empty() {
-        notes.insert(
-            "ssh needs the bastion or the key of the inventory: add `--write-ssh-config ssh_config`".into(),
-        );
+        let note = "ssh needs the bastion or the key of the inventory: add `--write-ssh-config ssh_config`";
+        notes.insert(note.into());
     }
     console.text(&text);
     notes.iter().for_each(|note| console.warn(note));
     if hosts.iter().any(|host| !host.roles.is_empty()) {
-        console.say(&format!(
-            "if you have saved this as hosts.toml, continue with: {}",
-            cli.global.complete(&next)
-        ));
+        let next = cli.global.complete(&next);
+        console.say(&format!("if you have saved this as hosts.toml, continue with: {next}"));
     }
     Ok(Exit::Done)
 }
@@ -127,18 +119,16 @@ fn select(
             outside.join(", ")
         ));
     }
-    if let [bastion, others @ ..] = &bastions[..] {
+    if let Some(bastion) = bastions.first() {
         hosts.iter_mut().for_each(|host| host.login.through(bastion));
-        notes.extend(
-            others.first().map(|_| format!("there are several bastions, and kup uses {}", bastion.address)),
-        );
     }
-    match hosts.is_empty() {
-        true => {
-            Err("it has no host that ssh reaches\nhint: lines that begin with `#` are comments".to_string())
-        }
-        false => Ok((hosts, bastions)),
+    if bastions.len() > 1 {
+        notes.insert(format!("there are several bastions, and kup uses {}", bastions[0].address));
     }
+    if hosts.is_empty() {
+        return Err("it has no host that ssh reaches\nhint: lines that begin with `#` are comments".into());
+    }
+    Ok((hosts, bastions))
 }
 
 /// Returns the meaning of the usual names of groups, such as `kube_control_plane`, `k3s-masters` or `agent`.
@@ -217,12 +207,9 @@ fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> R
             [] => drop(notes.insert(format!("no node has the name or the address of {}", host.name))),
             [node] => host.name = node.to_string(),
             ref several => {
-                return Err(Error::usage(format!(
-                    "host `{}` fits several nodes: {}",
-                    host.name,
-                    several.join(", ")
-                ))
-                .hint("compare the inventory with `kubectl get nodes -o wide`, and check `--context`"));
+                let message = format!("host `{}` fits several nodes: {}", host.name, several.join(", "));
+                let hint = "compare the inventory with `kubectl get nodes -o wide`, and check `--context`";
+                return Err(Error::usage(message).hint(hint));
             }
         }
     }

@@ -5,7 +5,7 @@ use runtime::port::Ports;
 use serde::Serialize;
 
 use super::target::{Target, Wanted};
-use super::{Options, dry_run_line, with_target};
+use super::{Options, dry_run_line, read_cluster, with_target};
 use crate::cli::args::RunArgs;
 use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
 use crate::cli::config::Cli;
@@ -14,7 +14,7 @@ use crate::cli::environment::Environment;
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
 use crate::cli::exit::Exit;
-use crate::plan::output::{Verdict, forecast_drains};
+use crate::plan::output::{Reason, Verdict, forecast_drains};
 use crate::report::{count, typed_line};
 use crate::run::request::RunRequest;
 
@@ -37,18 +37,12 @@ struct Row {
 }
 
 /// Prints the versions that a cluster can reach. If kup cannot make plans, for example without ssh, it still prints them all.
-pub(super) fn list(
-    cli: &Cli,
-    cluster: &KnownCluster,
-    args: &RunArgs,
-    options: &Options,
-) -> Result<Exit, Error> {
+pub(super) fn list(cli: &Cli, args: &RunArgs, options: &Options) -> Result<Exit, Error> {
+    let cluster = &read_cluster(cli, args)?;
     let (console, environment) = (cli.console, Environment::new(cli, args)?);
     let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
-    if console.style != Style::Json {
-        console.result(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
-        console.result(&format!("version: {} ({})", cluster.version, cluster.kind.name()));
-    }
+    console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
+    console.result_for_people(&format!("version: {} ({})", cluster.version, cluster.kind.name()));
     if rows.is_empty() {
         console.say("kup knows no newer version; if there is one, name it after `kup upgrade`");
         return Ok(Exit::Done);
@@ -119,7 +113,7 @@ impl Row {
         forecast_drains(&mut planned).await;
         let verdict = Verdict::of_plan(&planned, &[]).with_windows(cli, args, &request.program, &planned);
         let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
-        self.reasons = reasons.iter().map(|reason| format!("{}: {}", reason.about, reason.text)).collect();
+        self.reasons = reasons.iter().map(Reason::line).collect();
         self.verdict = verdict.word();
         Ok(())
     }

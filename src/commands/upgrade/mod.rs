@@ -37,7 +37,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit, Error> {
         if command.yes || markdown || command.key.is_some() || command.plan.is_some() {
             return Err(Error::usage("no version was given").hint("`kup upgrade` lists the versions"));
         }
-        return list::list(cli, &read_cluster(cli, &command.args)?, &command.args, &options);
+        return list::list(cli, &command.args, &options);
     };
     let wanted = target::parse(&version.to_string_lossy())?;
     let target = match Target::of_key(cli, command.key.as_deref(), &wanted)? {
@@ -63,11 +63,8 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit, Error> {
 fn read_cluster(cli: &Cli, args: &RunArgs) -> Result<KnownCluster, Error> {
     let cluster = KnownCluster::read(cli, args)?;
     let has_control_plane = cluster.inventory.nodes.values().any(|node| node.control_plane);
-    if cluster.kind == ClusterKind::Binaries
-        && !has_control_plane
-        && args.hosts.is_none()
-        && args.sim.is_none()
-    {
+    let knows_all_hosts = has_control_plane || args.hosts.is_some() || args.sim.is_some();
+    if cluster.kind == ClusterKind::Binaries && !knows_all_hosts {
         return Err(Error::environment("no node runs an API server, and this is not a cluster of EKS, GKE or AKS")
             .hint("if you have built it yourself, name its control plane hosts with `--hosts FILE`; see `kup doc hosts`")
             .hint("if another provider manages it, upgrade it with the tools of that provider"));
@@ -81,14 +78,10 @@ fn with_target(args: &RunArgs, target: &Target, options: &Options) -> Result<Run
     let mut set = vec![format!("target={version}")];
     for (param, value) in options {
         if !playbook.has_param(param) {
-            let option = param.replace('_', "-");
-            return Err(Error::usage(format!(
-                "`--{option}` does not work with std/{name}, the playbook for {version}"
-            ))
-            .hint(format!(
-                "leave it out; `kup doc {}` shows the parameters and the way back",
-                playbook.path()
-            )));
+            let (option, path) = (param.replace('_', "-"), playbook.path());
+            let message = format!("`--{option}` does not work with std/{name}, the playbook for {version}");
+            let hint = format!("leave it out; `kup doc {path}` shows the parameters and the way back");
+            return Err(Error::usage(message).hint(hint));
         }
         set.push(format!("{param}={value}"));
     }
