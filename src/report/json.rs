@@ -7,16 +7,15 @@ use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::Value;
 use engine::event::Failure;
-use engine::law;
-use engine::plan::{Step, StepId, Undo, Work};
+use engine::law::{self, Violation};
+use engine::plan::{Plan, Step, StepId, Undo, Work};
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use stdlib::drain_forecast::{BetterOrder, DrainForecast};
 
 use super::annotation::level;
 use super::finding::{AcceptedLine, FindingLine};
-use super::law::{AllowedLine, UnjudgedLine, ViolationLine};
-use crate::cli::diagnostics::{errors, place};
+use crate::cli::diagnostics::{Place, errors, place};
 use crate::cli::fix::Change;
 use crate::plan::laws;
 use crate::plan::output::{Timetable, Verdict};
@@ -137,6 +136,37 @@ pub(crate) struct Blocker {
     findings: Vec<FindingLine>,
 }
 
+/// A law that a schedule of the plan breaks.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct ViolationLine {
+    code: String,
+    law: String,
+    /// Whether the law forbids the run.
+    forbids_run: bool,
+    step: String,
+    message: String,
+    /// The schedule, with one step in each text.
+    schedule: Vec<String>,
+    hint: String,
+    #[serde(flatten)]
+    place: Place,
+}
+
+/// A law that the playbook lifts with `allow`.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct AllowedLine {
+    law: String,
+    why: String,
+}
+
+/// A step that kup cannot judge.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct UnjudgedLine {
+    step: String,
+    file: String,
+    line: usize,
+}
+
 /// A step of a plan.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct StepLine {
@@ -165,7 +195,6 @@ pub(crate) fn plan_line(
     times: Option<&Timetable>,
 ) -> String {
     let Planned { plan, blockers, fails_now, violations, session, .. } = planned;
-    let steps = plan.steps.iter().map(step_line).collect();
     let failed = |(id, failure): &(StepId, Failure)| Blocker {
         step: plan.step(*id).key.clone(),
         text: plan.step(*id).text.clone(),
@@ -173,7 +202,7 @@ pub(crate) fn plan_line(
         hint: failure.hint.clone(),
         findings: failure.findings.iter().map(FindingLine::from).collect(),
     };
-    let unjudged = law::unjudged(plan).into_iter().map(|id| UnjudgedLine::new(plan, sources, id));
+    let allowed = |(law, why): (&str, &str)| AllowedLine { law: law.to_string(), why: why.to_string() };
     let questions = plan.needed_approvals().into_iter();
     let questions =
         questions.map(|(gate, question)| Question { gate: plan.gate_key(gate).to_string(), question });
@@ -190,9 +219,9 @@ pub(crate) fn plan_line(
         blockers: blockers.iter().map(failed).collect(),
         fails_now: fails_now.iter().map(failed).collect(),
         accepted: plan.accepted.iter().map(AcceptedLine::from).collect(),
-        violations: violations.iter().map(|broken| ViolationLine::new(plan, sources, broken)).collect(),
-        allowed: laws::allowed(plan).into_iter().map(AllowedLine::from).collect(),
-        unjudged: unjudged.collect(),
+        violations: violations.iter().map(|broken| violation_line(plan, sources, broken)).collect(),
+        allowed: laws::allowed(plan).into_iter().map(allowed).collect(),
+        unjudged: law::unjudged(plan).iter().map(|id| unjudged_line(sources, plan.step(*id))).collect(),
         tables: stdlib::tables::Tables::in_use().newer.values().map(Into::into).collect(),
         left_out: session.inventory.excluded.clone(),
         only: session.inventory.only.clone(),
@@ -202,7 +231,7 @@ pub(crate) fn plan_line(
         estimate: times.map(EstimateLine::from),
         drains: planned.drains.drains.clone(),
         better_order: planned.drains.order.clone(),
-        steps,
+        steps: plan.steps.iter().map(step_line).collect(),
     };
     typed_line("plan", &fields)
 }
@@ -218,6 +247,25 @@ impl From<&Timetable> for EstimateLine {
     }
 }
 
+fn violation_line(plan: &Plan, sources: &Sources, violation: &Violation) -> ViolationLine {
+    let Violation { law, step, text, schedule, fix } = violation;
+    ViolationLine {
+        code: law.code().to_string(),
+        law: law.name().to_string(),
+        forbids_run: laws::forbids_run(*law),
+        step: plan.step(*step).key.clone(),
+        message: text.clone(),
+        schedule: schedule.clone(),
+        hint: fix.clone(),
+        place: place(sources, plan.step(*step).span),
+    }
+}
+
+fn unjudged_line(sources: &Sources, step: &Step) -> UnjudgedLine {
+    let Place { file, line, .. } = place(sources, step.span);
+    UnjudgedLine { step: step.key.clone(), file, line }
+}
+
 fn step_line(step: &Step) -> StepLine {
     let (work, now, then) = match &step.work {
         Work::Runs => ("runs", "", ""),
@@ -225,8 +273,6 @@ fn step_line(step: &Step) -> StepLine {
         Work::Done(why) => ("done", &**why, ""),
         Work::NotNeeded(why) => ("not_needed", why.as_str(), ""),
     };
-    // For compatibility, `now` still contains the whole text.
-    let warnings = step.work.warnings().to_vec();
     let undo = match &step.undo {
         Undo::Nothing => "nothing",
         Undo::Itself | Undo::Steps(_) => "reversible",
@@ -242,7 +288,8 @@ fn step_line(step: &Step) -> StepLine {
         maybe: step.maybe,
         now: now.to_string(),
         then: then.to_string(),
-        warnings,
+        // For compatibility, `now` still contains the whole text.
+        warnings: step.work.warnings().to_vec(),
         undo: undo.to_string(),
         timeout_ms: step.timeout,
         retries: step.retry.times,

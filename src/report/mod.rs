@@ -5,7 +5,6 @@ mod annotation;
 mod finding;
 mod json;
 mod json_events;
-mod law;
 mod node_lines;
 mod page;
 mod snapshot;

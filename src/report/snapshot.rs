@@ -39,18 +39,11 @@ impl Snapshot<'_> {
     /// Estimates how long the run still takes, in milliseconds. For a paused run, this is the time after it is resumed.
     /// `durations` returns what was known about its steps when it started.
     pub(crate) fn time_left(&self, durations: impl FnOnce() -> Durations) -> Option<u64> {
-        let saved = self.saved;
+        let (saved, inventory) = (self.saved, &self.saved.stored.inventory);
         if saved.state().mode != Mode::Going && !saved.is_paused() {
             return None;
         }
         let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| !saved.is_simulated());
-        time_left(
-            saved.scheduler(),
-            saved.summary(),
-            &saved.stored.inventory,
-            durations(),
-            self.now,
-            time_of_day,
-        )
+        time_left(saved.scheduler(), saved.summary(), inventory, durations(), self.now, time_of_day)
     }
 }

@@ -108,6 +108,7 @@ impl StepCounts {
 /// Returns the line of `kup status`.
 pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<String>) -> String {
     let (saved, header, (steps, stages)) = (run.saved, &run.saved.recorded.header, progress(run));
+    let accepted = saved.plan().accepted.iter().chain(&saved.state().accepted);
     let fields = StatusLine {
         run: header.run.clone(),
         title: saved.plan().title.clone(),
@@ -121,13 +122,7 @@ pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<Strin
         paused: saved.pause().unwrap_or_default().to_string(),
         steps,
         stages,
-        accepted: saved
-            .plan()
-            .accepted
-            .iter()
-            .chain(&saved.state().accepted)
-            .map(AcceptedLine::from)
-            .collect(),
+        accepted: accepted.map(AcceptedLine::from).collect(),
         joined: saved.summary().joined.clone(),
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
         causes: run.explain().causes,
@@ -146,18 +141,8 @@ pub(crate) fn why_line(
     let causes =
         if node.is_some() { roots } else { roots.into_iter().flat_map(|root| root.causes).collect() };
     let (run, state) = (of.saved.recorded.header.run.clone(), mode_word(of.saved.state().mode).to_string());
-    typed_line(
-        "why",
-        &WhyLine {
-            run,
-            cluster: of.saved.cluster(),
-            state,
-            alive: of.alive,
-            node: node.map(str::to_string),
-            causes,
-            next,
-        },
-    )
+    let (cluster, node) = (of.saved.cluster(), node.map(str::to_string));
+    typed_line("why", &WhyLine { run, cluster, state, alive: of.alive, node, causes, next })
 }
 
 /// Counts the steps of the run, and of each of its stages.

@@ -392,8 +392,12 @@ impl FailedAttempt {
 impl StepSummary {
     /// Returns the total time that the step spent on an activity. `end` is the end of the run.
     pub(crate) fn time(&self, activity: Activity, end: u64) -> u64 {
-        let periods = self.periods.iter().filter(|period| period.activity == activity);
-        periods.map(|period| period.to.unwrap_or(end).saturating_sub(period.from)).sum()
+        self.periods_of(activity).map(|period| period.to.unwrap_or(end).saturating_sub(period.from)).sum()
+    }
+
+    /// Returns the periods that the step spent on an activity.
+    pub(super) fn periods_of(&self, activity: Activity) -> impl Iterator<Item = &Period> {
+        self.periods.iter().filter(move |period| period.activity == activity)
     }
 
     /// Returns since when the current attempt has been waiting, even if the reason has changed.

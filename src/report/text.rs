@@ -4,7 +4,7 @@
 use dsl::program::{Effect, Kind};
 use engine::event::{Event, Failure, Fired, HookEnd};
 use engine::finding::Accepted;
-use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
+use engine::plan::{Gate, Plan, StepId};
 use engine::scheduler::Mode;
 
 use super::summary::{RunSummary, change};
@@ -65,11 +65,8 @@ impl Text {
             let repeats =
                 matches!(word, "waits" | "slow" | "retries") || (is_log && matches!(word, "done" | "ok"));
             let is_long = matches!(step.kind, Kind::Command | Kind::Query) && step.text.chars().count() > 120;
-            let name = one_line(&if repeats && is_long {
-                format!("{:.60}...", step.text)
-            } else {
-                step.text.clone()
-            });
+            let shown = if repeats && is_long { &format!("{:.60}...", step.text) } else { &step.text };
+            let name = one_line(shown);
             let (row, text) = (joined(&name, "  ", row), joined(&name, ": ", text));
             entry(step.node.as_deref().unwrap_or("-"), mark, &row, word, &text)
         };
@@ -107,7 +104,8 @@ impl Text {
             Event::WhenDecided { scope, reason, .. } => {
                 let reason = one_line(reason);
                 let row = painted(DIM, &format!("when: {reason}"));
-                entry(node_of_scope(plan, *scope).unwrap_or("-"), (DIM, "?"), &row, "when", &reason)
+                let node = plan.around(*scope).find_map(|lane| plan.node_of(lane));
+                entry(node.unwrap_or("-"), (DIM, "?"), &row, "when", &reason)
             }
             Event::AttemptStarted { step, attempt } if is_log => {
                 let attempt = if *attempt > 1 { format!("attempt {attempt}") } else { String::new() };
@@ -294,17 +292,8 @@ fn reason(failure: &Failure) -> String {
 
 /// Returns the node that a hook is about.
 pub(super) fn node_of_hook<'p>(plan: &'p Plan, fired: &Fired) -> Option<&'p str> {
-    match (fired.step, &plan.scope(fired.scope).kind) {
-        (Some(step), _) => plan.step(step).node.as_deref(),
-        (None, ScopeKind::Lane { of, is_node: true }) => Some(of),
-        (None, _) => None,
+    match fired.step {
+        Some(step) => plan.step(step).node.as_deref(),
+        None => plan.node_of(fired.scope),
     }
-}
-
-/// Returns the node of the lane that contains a scope, if any.
-fn node_of_scope(plan: &Plan, scope: ScopeId) -> Option<&str> {
-    plan.around(scope).find_map(|id| match &plan.scope(id).kind {
-        ScopeKind::Lane { of, is_node: true } => Some(of.as_str()),
-        _ => None,
-    })
 }

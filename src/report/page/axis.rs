@@ -87,6 +87,12 @@ impl Axis {
         piece.left + piece.width * part as f64 / (piece.to - piece.from) as f64
     }
 
+    /// Returns the CSS that places a period, with this number of decimals.
+    pub(super) fn style(&self, from: u64, to: u64, decimals: usize) -> String {
+        let left = self.position(from);
+        format!("left:{left:.decimals$}%;width:{:.decimals$}%", self.position(to) - left)
+    }
+
     /// Returns the start and the end of each shortened period.
     pub(super) fn short(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.pieces.iter().filter(|piece| piece.is_short).map(|piece| (piece.from, piece.to))

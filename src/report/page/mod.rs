@@ -200,10 +200,12 @@ fn causes(out: &mut String, all: &[Cause]) {
 /// Draws one row for each node. It shows when steps were running, waiting, retried or undone.
 fn timeline(out: &mut String, plan: &Plan, history: &History) {
     let run = &history.summary;
-    let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary)>> = IndexMap::new();
-    for (id, step) in run.steps.iter().filter(|(_, step)| !step.periods.is_empty()) {
+    let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary, &Period)>> = IndexMap::new();
+    for (id, step) in &run.steps {
         let node = plan.step(*id).node.as_deref().unwrap_or("-");
-        rows.entry(node).or_default().push((*id, step));
+        for period in &step.periods {
+            rows.entry(node).or_default().push((*id, step, period));
+        }
     }
     if rows.is_empty() {
         return;
@@ -229,29 +231,21 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
         let _ = write!(out, "<span style=\"left:{:.2}%\">{}</span>", axis.position(at), history.clock(at));
     }
     out.push_str("</div></div>\n");
-    for (node, steps) in rows.iter().take(MAX_ROWS) {
+    for (node, bars) in rows.iter_mut().take(MAX_ROWS) {
         let _ = write!(out, "<div class=\"row\"><b>{}</b><div>", line(node));
         for (from, to) in axis.short() {
-            let (left, told) = (axis.position(from), took(to - from));
-            let width = axis.position(to) - left;
-            let _ = write!(
-                out,
-                "<i class=\"quiet\" style=\"left:{left:.2}%;width:{width:.2}%\" title=\"{told} without a change\"></i>"
-            );
+            let (place, time) = (axis.style(from, to, 2), took(to - from));
+            let _ =
+                write!(out, "<i class=\"quiet\" style=\"{place}\" title=\"{time} without a change\"></i>");
         }
         for Pause { from, to, .. } in &history.pauses {
-            let left = axis.position(*from);
-            let width = axis.position(to.unwrap_or(run.end)) - left;
-            let _ = write!(out, "<i class=\"paused\" style=\"left:{left:.2}%;width:{width:.2}%\"></i>");
+            let place = axis.style(*from, to.unwrap_or(run.end), 2);
+            let _ = write!(out, "<i class=\"paused\" style=\"{place}\"></i>");
         }
         // Draw waits last, so that they are on top of the running steps.
-        let mut bars: Vec<_> = steps
-            .iter()
-            .flat_map(|(id, step)| step.periods.iter().map(move |one| (*id, *step, one)))
-            .collect();
         bars.sort_by_key(|(_, _, period)| period.activity != Activity::Running);
         for (id, step, period) in bars {
-            bar(out, &plan.step(id).text, step, period, history, &axis);
+            bar(out, &plan.step(*id).text, step, period, history, &axis);
         }
         out.push_str("</div></div>\n");
     }
@@ -271,13 +265,8 @@ fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, histor
         Activity::BackingOff => ("backs-off", format!(" failed: {}", period.reason)),
         Activity::Undoing => ("takes-back", " is being undone".to_string()),
     };
-    let left = axis.position(from);
-    let _ = write!(
-        out,
-        "<i class=\"{class}\" style=\"left:{left:.3}%;width:{:.3}%\" title=\"{}\"></i>",
-        axis.position(to) - left,
-        line(&format!("{name}{what} ({} from {})", took(history.work(period)), history.clock(from)))
-    );
+    let title = line(&format!("{name}{what} ({} from {})", took(history.work(period)), history.clock(from)));
+    let _ = write!(out, "<i class=\"{class}\" style=\"{}\" title=\"{title}\"></i>", axis.style(from, to, 3));
 }
 
 /// Returns the class and the word for the result of a step.
@@ -294,7 +283,7 @@ fn result(step: &StepSummary) -> (&'static str, &'static str) {
     }
 }
 
-fn table(out: &mut String, title: &str, heads: &[&str], rows: &[Vec<String>]) {
+fn table(out: &mut String, title: &str, heads: &[&str], rows: Vec<Vec<String>>) {
     if rows.is_empty() {
         return;
     }
@@ -316,16 +305,9 @@ fn node(plan: &Plan, id: StepId) -> String {
 }
 
 fn steps(out: &mut String, plan: &Plan, history: &History, has_started: impl Fn(StepId) -> bool) {
-    let run = &history.summary;
     let row = |(id, step): (&StepId, &StepSummary)| {
         let (class, word) = result(step);
-        let time = |activity: Activity| -> u64 {
-            step.periods
-                .iter()
-                .filter(|period| period.activity == activity)
-                .map(|period| history.work(period))
-                .sum()
-        };
+        let time = |activity| -> u64 { step.periods_of(activity).map(|period| history.work(period)).sum() };
         let waited = time(Activity::Waiting);
         vec![
             step.periods.first().map_or(String::new(), |first| history.clock(first.from)),
@@ -338,43 +320,28 @@ fn steps(out: &mut String, plan: &Plan, history: &History, has_started: impl Fn(
             if step.attempts > 1 { step.attempts.to_string() } else { String::new() },
         ]
     };
-    let rows: Vec<Vec<String>> = run.steps.iter().filter(|(id, _)| has_started(**id)).map(row).collect();
-    let heads = ["at", "node", "step", "result", "what", "took", "waited", "attempts"];
-    table(out, "Steps", &heads, &rows);
+    let rows = history.summary.steps.iter().filter(|(id, _)| has_started(**id)).map(row).collect();
+    table(out, "Steps", &["at", "node", "step", "result", "what", "took", "waited", "attempts"], rows);
 }
 
 fn waits(out: &mut String, plan: &Plan, history: &History) {
-    let (run, mut rows) = (&history.summary, Vec::new());
-    for (id, step) in &run.steps {
-        for wait in step.periods.iter().filter(|period| period.activity == Activity::Waiting) {
-            let time = history.work(wait);
-            if time >= MIN_WAIT_MS {
-                let name = line(&plan.step(*id).text);
-                rows.push(vec![
-                    history.clock(wait.from),
-                    took(time),
-                    node(plan, *id),
-                    name,
-                    line(&wait.reason),
-                ]);
-            }
+    let mut rows = Vec::new();
+    for (id, step) in &history.summary.steps {
+        for wait in step.periods_of(Activity::Waiting).filter(|wait| history.work(wait) >= MIN_WAIT_MS) {
+            let (length, name) = (took(history.work(wait)), line(&plan.step(*id).text));
+            rows.push(vec![history.clock(wait.from), length, node(plan, *id), name, line(&wait.reason)]);
         }
     }
-    table(out, "Waits", &["at", "for", "node", "step", "reason"], &rows);
+    table(out, "Waits", &["at", "for", "node", "step", "reason"], rows);
 }
 
 fn pauses(out: &mut String, history: &History) {
     let row = |pause: &Pause| {
         let until = pause.to.map_or("open end".to_string(), |to| history.clock(to));
-        vec![
-            history.clock(pause.from),
-            until,
-            history.length(pause).map(took).unwrap_or_default(),
-            line(&pause.why),
-        ]
+        let length = history.length(pause).map(took).unwrap_or_default();
+        vec![history.clock(pause.from), until, length, line(&pause.why)]
     };
-    let rows: Vec<Vec<String>> = history.pauses.iter().map(row).collect();
-    table(out, "Pauses", &["from", "until", "for", "why"], &rows);
+    table(out, "Pauses", &["from", "until", "for", "why"], history.pauses.iter().map(row).collect());
 }
 
 fn failures(out: &mut String, plan: &Plan, history: &History) {
@@ -388,8 +355,8 @@ fn failures(out: &mut String, plan: &Plan, history: &History) {
         let (name, message) = (line(&plan.step(id).text), line(&failed.failure.message));
         vec![history.clock(failed.at), node(plan, id), name, which, message]
     };
-    let rows: Vec<Vec<String>> = history.summary.failed_attempts().into_iter().map(row).collect();
-    table(out, "Failures", &["at", "node", "step", "which", "why"], &rows);
+    let rows = history.summary.failed_attempts().into_iter().map(row).collect();
+    table(out, "Failures", &["at", "node", "step", "which", "why"], rows);
 }
 
 /// Lists the decisions of users.
@@ -399,8 +366,7 @@ fn decisions(out: &mut String, history: &History) {
         vec![history.clock(*at), what.to_string(), line(about), line(by), line(why)]
     };
     let decisions = history.summary.decisions.iter().filter(|decision| decision.what != "paused");
-    let rows: Vec<Vec<String>> = decisions.map(row).collect();
-    table(out, "Decisions", &["at", "what", "about", "by", "why"], &rows);
+    table(out, "Decisions", &["at", "what", "about", "by", "why"], decisions.map(row).collect());
 }
 
 /// Returns the log of the run, escaped for HTML.

@@ -15,12 +15,11 @@ const SHOWN: usize = 5;
 impl Snapshot<'_> {
     /// Explains why a waiting step has not started.
     pub(super) fn blocked_by(&self, id: StepId) -> Vec<Cause> {
-        let around: Vec<ScopeId> = self.plan().around(self.plan().step(id).scope).collect();
+        let around: Vec<ScopeId> = self.around(id).collect();
         if !self.alive || self.saved.state().mode != Mode::Going {
             return vec![self.explain()];
         }
-        let mut causes = self.questions(|gate| self.is_before(*gate, id));
-        causes.extend(self.windows(|gate| self.is_before(*gate, id)));
+        let mut causes = self.gates(|gate| self.is_before(*gate, id));
         causes.extend(self.hooks(|open| around.contains(&open.fired.scope)));
         if causes.is_empty() {
             causes = self.before(id, &around);
@@ -33,10 +32,13 @@ impl Snapshot<'_> {
         match gate {
             Gate::Step(step) => step == id,
             // The approval of an `each` applies to the lanes after its canary lanes, which have not started.
-            Gate::Scope(scope) => {
-                self.plan().around(self.plan().step(id).scope).any(|around| around == scope)
-            }
+            Gate::Scope(scope) => self.around(id).any(|around| around == scope),
         }
+    }
+
+    /// Returns the scopes that contain a step.
+    fn around(&self, id: StepId) -> impl Iterator<Item = ScopeId> {
+        self.plan().around(self.plan().step(id).scope)
     }
 
     /// Finds the active and failed steps that must complete before a step.
@@ -92,11 +94,8 @@ impl Snapshot<'_> {
             let batch = record.batch_size(lanes);
             format!("{batch} at once, and before it is the turn of {names}")
         };
-        let ids = self.plan().ids();
-        let inside =
-            |id: &StepId| self.plan().around(self.plan().step(*id).scope).any(|scope| front.contains(&scope));
-        let causes: Vec<Cause> =
-            ids.filter(inside).flat_map(|id| self.active_or_failed(id)).take(SHOWN).collect();
+        let inside = self.plan().ids().filter(|id| self.around(*id).any(|scope| front.contains(&scope)));
+        let causes = inside.flat_map(|id| self.active_or_failed(id)).take(SHOWN).collect();
         Cause::new(Kind::Turn, text, causes)
     }
 

@@ -77,8 +77,7 @@ impl Snapshot<'_> {
 
     /// Explains the state of the run.
     pub(crate) fn explain(&self) -> Cause {
-        let mut causes = self.questions(|_| true);
-        causes.extend(self.windows(|_| true));
+        let mut causes = self.gates(|_| true);
         causes.extend(self.hooks(|_| true));
         causes.extend(self.failures(|_| true));
         let makes_progress = |id: StepId| {
@@ -122,17 +121,11 @@ impl Snapshot<'_> {
         if steps.is_empty() {
             return None;
         }
-        let is_its = |gate: &Gate| steps.iter().any(|id| self.is_before(*gate, *id));
-        let mut causes = self.questions(is_its);
-        causes.extend(self.windows(is_its));
+        let mut causes = self.gates(|gate| steps.iter().any(|id| self.is_before(*gate, *id)));
         // A step on another node may have failed because of this node.
-        let failures = self.saved.summary().failures();
-        let blamed: Vec<StepId> = failures
-            .into_iter()
-            .filter(|(_, f)| words(&f.failure).any(|word| word == node))
-            .map(|(step, _)| step)
-            .collect();
-        causes.extend(self.failures(|id| steps.contains(&id) || blamed.contains(&id)));
+        let mut blamed = self.saved.summary().failures();
+        blamed.retain(|(_, failed)| words(&failed.failure).any(|word| word == node));
+        causes.extend(self.failures(|id| steps.contains(&id) || blamed.iter().any(|(step, _)| *step == id)));
         causes.extend(steps.iter().filter_map(|id| self.step(*id)));
         if !causes.is_empty() {
             return Some(causes);
@@ -217,26 +210,22 @@ impl Snapshot<'_> {
         failures.map(cause).collect()
     }
 
-    fn questions(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
-        let asked = self.saved.state().open_approvals.iter().filter(|gate| wanted(gate));
-        let cause = |gate: &Gate| {
-            let question = self.plan().approvals.get(gate).map_or("", String::as_str);
-            let text = format!("{} waits for an answer", self.plan().gate_key(*gate));
-            let causes = Cause::chain(&question.into(), Vec::new());
-            Cause { hint: self.saved.command("approve"), ..Cause::new(Kind::Question, text, causes) }
-        };
-        asked.map(cause).collect()
-    }
-
-    fn windows(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
-        let held = self.saved.state().awaited_windows.iter().filter(|(gate, _)| wanted(gate));
-        let cause = |(gate, opens): (&Gate, &String)| {
-            let window = self.plan().windows.get(gate).map_or("", String::as_str);
-            let text = format!("{} waits for its window", self.plan().gate_key(*gate));
+    /// Describes the approvals that the run waits for, and then the maintenance windows.
+    fn gates(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
+        let (plan, state, mut all) = (self.plan(), self.saved.state(), Vec::new());
+        for gate in state.open_approvals.iter().filter(|gate| wanted(gate)) {
+            let question = plan.approvals.get(gate).map_or("", String::as_str);
+            let text = format!("{} waits for an answer", plan.gate_key(*gate));
+            let cause = Cause::new(Kind::Question, text, Cause::chain(&question.into(), Vec::new()));
+            all.push(Cause { hint: self.saved.command("approve"), ..cause });
+        }
+        for (gate, opens) in state.awaited_windows.iter().filter(|(gate, _)| wanted(gate)) {
+            let window = plan.windows.get(gate).map_or("", String::as_str);
+            let text = format!("{} waits for its window", plan.gate_key(*gate));
             let opens = Cause::new(Kind::Reason, format!("{window} opens {opens}"), Vec::new());
-            Cause::new(Kind::Window, text, vec![opens])
-        };
-        held.map(cause).collect()
+            all.push(Cause::new(Kind::Window, text, vec![opens]));
+        }
+        all
     }
 
     fn hooks(&self, wanted: impl Fn(&OpenHook) -> bool) -> Vec<Cause> {
@@ -265,10 +254,8 @@ impl Snapshot<'_> {
         let holder = lock::holder(root, &self.saved.stored.inventory.cluster)?;
         let text = format!("run {} has the lock of the cluster since {}", holder.run, holder.since);
         let status = self.saved.options.complete(&format!("kup status {}", holder.run));
-        Some(Cause {
-            hint: format!("wait for its end: {status}"),
-            ..Cause::new(Kind::Lock, text, Vec::new())
-        })
+        let hint = format!("wait for its end: {status}");
+        Some(Cause { hint, ..Cause::new(Kind::Lock, text, Vec::new()) })
     }
 
     /// Describes a step. If it has a node, the node comes first.
