@@ -29,31 +29,34 @@ pub(crate) enum Asker {
     /// There is no terminal, so the run pauses.
     NoTerminal,
     /// The run is simulated, and its clock stops while a question is open.
-    Simulated(Console, mpsc::Sender<Input>, Interrupts),
+    Simulated(Terminal),
     /// Questions are asked one after another while the run continues.
     Concurrent(Sender<(Gate, String)>),
 }
 
+/// The terminal on which a person answers, and the run that gets the answers.
+#[derive(Clone)]
+pub(crate) struct Terminal {
+    pub(crate) console: Console,
+    pub(crate) inputs: mpsc::Sender<Input>,
+    pub(crate) interrupts: Interrupts,
+}
+
 impl Asker {
     /// Creates the asker for a run.
-    pub(crate) fn new(
-        console: Console,
-        environment: &Environment,
-        inputs: mpsc::Sender<Input>,
-        interrupts: Interrupts,
-    ) -> Asker {
-        if !console.can_ask() {
+    pub(crate) fn new(terminal: Terminal, environment: &Environment) -> Asker {
+        if !terminal.console.can_ask() {
             return Asker::NoTerminal;
         }
         if !environment.is_real() {
-            return Asker::Simulated(console, inputs, interrupts);
+            return Asker::Simulated(terminal);
         }
         let (questions, asked) = channel::<(Gate, String)>();
         // This is not a task of the runtime, because the runtime would wait for the answer before the process
         // could exit.
         std::thread::spawn(move || {
             for (gate, question) in asked {
-                if !ask_and_send(console, gate, &question, &inputs, &interrupts) {
+                if !terminal.ask(gate, &question) {
                     return;
                 }
             }
@@ -72,12 +75,10 @@ impl Asker {
         let (gate, question) = (*gate, format!("approval for {cluster}:\n{question}"));
         match self {
             Asker::NoTerminal => {}
-            Asker::Simulated(console, inputs, interrupts) => {
-                let (console, inputs, interrupts) = (*console, inputs.clone(), interrupts.clone());
+            Asker::Simulated(terminal) => {
+                let terminal = terminal.clone();
                 // While a blocking task runs, tokio does not advance its paused clock.
-                tokio::task::spawn_blocking(move || {
-                    ask_and_send(console, gate, &question, &inputs, &interrupts)
-                });
+                tokio::task::spawn_blocking(move || terminal.ask(gate, &question));
             }
             Asker::Concurrent(questions) => {
                 // Sending fails only if the thread has ended, and then the run is over.
@@ -87,24 +88,18 @@ impl Asker {
     }
 }
 
-/// Asks a question and sends the answer to the run. If the terminal is closed, there is no answer. Returns
-/// whether the run still accepts inputs.
-fn ask_and_send(
-    console: Console,
-    gate: Gate,
-    question: &str,
-    inputs: &mpsc::Sender<Input>,
-    interrupts: &Interrupts,
-) -> bool {
-    /// Prevents two questions from using the terminal at the same time.
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    match console.ask(question) {
-        Some(yes) => inputs.blocking_send(answer(gate, yes, String::new())).is_ok(),
-        None => {
-            interrupts.hung_up();
-            !inputs.is_closed()
-        }
+impl Terminal {
+    /// Asks a question and sends the answer to the run. If the terminal is closed, there is no answer. Returns
+    /// whether the run still accepts inputs.
+    fn ask(&self, gate: Gate, question: &str) -> bool {
+        /// Prevents two questions from using the terminal at the same time.
+        static TURN: Mutex<()> = Mutex::new(());
+        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(yes) = self.console.ask(question) else {
+            self.interrupts.hung_up();
+            return !self.inputs.is_closed();
+        };
+        self.inputs.blocking_send(answer(gate, yes, String::new())).is_ok()
     }
 }
 

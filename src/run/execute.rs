@@ -32,7 +32,7 @@ use crate::record::key::RunKey;
 use crate::record::place::Place;
 use crate::record::run_record::{RunRecord, millis, system_time};
 use crate::rehearsal::Witness;
-use crate::run::approval::{Asker, Codes};
+use crate::run::approval::{Asker, Codes, Terminal};
 use crate::run::control_socket::{self, Control};
 use crate::run::followers::Followers;
 use crate::run::notify::Notify;
@@ -256,7 +256,8 @@ impl Execution<'_> {
         if self.claim == (Claim::Key { stays: true }) {
             scheduler.set_staying();
         }
-        let asker = Asker::new(console, self.environment, inputs.clone(), interrupts.clone());
+        let terminal = Terminal { console, inputs: inputs.clone(), interrupts: interrupts.clone() };
+        let asker = Asker::new(terminal, self.environment);
         if asker.can_ask() {
             scheduler.set_attended();
         }

@@ -37,14 +37,8 @@ impl RunOutput {
             console.view.open(saved, inventory, || Durations::before(cli, &saved.folder));
         }
         let has_changed = saved.plan().ids().any(|id| saved.state().step(id).changed);
-        RunOutput {
-            console,
-            reporter: reporter(console, saved, false),
-            start,
-            changes: 0,
-            has_changed,
-            has_begun: false,
-        }
+        let reporter = reporter(console, saved, false);
+        RunOutput { console, reporter, start, changes: 0, has_changed, has_begun: false }
     }
 
     /// Prints an event. With `--quiet`, only problems and questions are printed.

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use engine::scheduler::Input;
 use futures::future::OptionFuture;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use rustix::process::Signal;
+use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::mpsc::error::TrySendError;
 
@@ -42,31 +43,37 @@ pub(crate) fn is_signal(by: &str) -> bool {
 /// Waits for a signal that asks kup to end, while no run is active.
 pub(crate) async fn wait() -> std::io::Result<()> {
     HANDLER.fetch_add(1, Ordering::Relaxed);
-    Signals::new()?.next().await;
+    Signals::new()?.with_hang_up().next().await;
     Ok(())
 }
 
 /// The signals that ask kup to end.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hang_up: Option<Signal>,
+pub(crate) struct Signals {
+    interrupt: unix::Signal,
+    terminate: unix::Signal,
+    hang_up: Option<unix::Signal>,
 }
 
 impl Signals {
-    fn new() -> std::io::Result<Signals> {
+    /// Starts to receive Ctrl-C and SIGTERM.
+    pub(crate) fn new() -> std::io::Result<Signals> {
         let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-        // With `nohup`, the run must continue after the terminal is closed. A handler would prevent that.
-        let hang_up = if ignores_hang_up() { None } else { signal(SignalKind::hangup()).ok() };
-        Ok(Signals { interrupt, terminate, hang_up })
+        Ok(Signals { interrupt, terminate, hang_up: None })
     }
 
-    /// Waits for a signal, and returns its name.
-    async fn next(&mut self) -> &'static str {
+    /// Also receives SIGHUP.
+    fn with_hang_up(self) -> Signals {
+        // With `nohup`, the run must continue after the terminal is closed. A handler would prevent that.
+        let hang_up = if ignores_hang_up() { None } else { signal(SignalKind::hangup()).ok() };
+        Signals { hang_up, ..self }
+    }
+
+    /// Waits for a signal.
+    pub(crate) async fn next(&mut self) -> Signal {
         tokio::select! {
-            _ = self.interrupt.recv() => CTRL_C,
-            _ = self.terminate.recv() => SIGTERM,
-            Some(_) = OptionFuture::from(self.hang_up.as_mut().map(Signal::recv)) => HANG_UP,
+            _ = self.interrupt.recv() => Signal::INT,
+            _ = self.terminate.recv() => Signal::TERM,
+            Some(_) = OptionFuture::from(self.hang_up.as_mut().map(unix::Signal::recv)) => Signal::HUP,
         }
     }
 }
@@ -103,7 +110,7 @@ impl Interrupts {
             let Ok(runtime) = runtime else { return };
             runtime.block_on(async {
                 // Without the handlers, a signal ends kup immediately. The journal is also safe in this case.
-                let Ok(signals) = Signals::new() else { return };
+                let Ok(signals) = Signals::new().map(Signals::with_hang_up) else { return };
                 let _ = ready.send(());
                 this.take(handler, signals).await;
             });
@@ -116,20 +123,20 @@ impl Interrupts {
     async fn take(&self, handler: u32, mut signals: Signals) {
         let mut terminated = false;
         loop {
-            let by = tokio::select! {
-                by = signals.next() => by,
-                () = tokio::time::sleep(SIGTERM_INTERVAL), if terminated => SIGTERM,
+            let signal = tokio::select! {
+                signal = signals.next() => signal,
+                () = tokio::time::sleep(SIGTERM_INTERVAL), if terminated => Signal::TERM,
             };
             if HANDLER.load(Ordering::Relaxed) != handler {
                 return;
             }
-            if by == HANG_UP {
+            if signal == Signal::HUP {
                 self.hung_up();
                 continue;
             }
-            terminated |= by == SIGTERM;
+            terminated |= signal == Signal::TERM;
             let before = self.count.fetch_add(1, Ordering::Relaxed);
-            self.send(by);
+            self.send(if signal == Signal::TERM { SIGTERM } else { CTRL_C });
             if before >= 2 {
                 let code = self.exit.clone();
                 std::thread::spawn(move || {

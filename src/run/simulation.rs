@@ -226,10 +226,8 @@ impl Simulation {
         for (name, role) in servers.map(|name| (name, Some(Role::ControlPlane))).chain(etcd).chain(plain) {
             roles.entry(name).or_default().extend(role);
         }
-        roles
-            .into_iter()
-            .map(|(name, roles)| Host { ssh: name.clone(), name, roles, ..Host::default() })
-            .collect()
+        let host = |(name, roles): (String, _)| Host { ssh: name.clone(), name, roles, ..Host::default() };
+        roles.into_iter().map(host).collect()
     }
 
     /// Stores the parameters in the folder of a new run.

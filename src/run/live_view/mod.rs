@@ -19,7 +19,7 @@ use ratatui::{Terminal, TerminalOptions, Viewport};
 
 use self::progress::Progress;
 use crate::plan::estimate::Durations;
-use crate::record::run_record::RunRecord;
+use crate::record::run_record::{RunRecord, millis};
 
 /// The minimum size of the terminal.
 const MIN_SIZE: Size = Size { width: 30, height: 8 };
@@ -146,8 +146,8 @@ impl Screen {
             return;
         }
         self.drawn = Some(Instant::now());
-        let elapsed = if self.is_real { self.heard.elapsed().as_millis() } else { 0 };
-        let now = self.at.saturating_add(u64::try_from(elapsed).unwrap_or(u64::MAX));
+        let elapsed = if self.is_real { millis(self.heard.elapsed()) } else { 0 };
+        let now = self.at.saturating_add(elapsed);
         self.estimate(now);
         let (view, end) = (&self.view, self.end);
         // Errors are ignored, because the next frame follows soon.

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use engine::event::Event;
 use engine::inventory::Inventory;
-use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
+use engine::plan::{Gate, ScopeId, StepId};
 use engine::scheduler::{Mode, Scheduler, StepState};
+use indexmap::IndexMap;
 use ratatui::style::{Color, Stylize};
 use ratatui::text::{Line, Span};
 
@@ -114,15 +115,16 @@ impl Progress {
     /// Returns the active stages. Each one lists the waiting steps first, and then the running ones.
     fn body(&self, now: u64) -> Vec<Line<'static>> {
         let (plan, state) = (self.scheduler.plan(), self.scheduler.state());
-        let mut stages: Vec<Open> = Vec::new();
+        // `None` has everything outside of stages.
+        let mut stages: IndexMap<Option<ScopeId>, Rows> = IndexMap::new();
         let scope_of = |gate: &Gate| match *gate {
             Gate::Step(step) => plan.step(step).scope,
             Gate::Scope(scope) => scope,
         };
         let mut wait = |scope, mark, text: &str, why, since: Option<&u64>| {
-            let row =
-                Row { mark, text: text.to_string(), why, nodes: Vec::new(), since: *since.unwrap_or(&now) };
-            Open::of(&mut stages, plan, scope).waiting.push(row);
+            let (text, since) = (text.to_string(), *since.unwrap_or(&now));
+            let row = Row { mark, text, why, nodes: Vec::new(), since, pattern: None };
+            stages.entry(plan.stage_of(scope)).or_default().waiting.push(row);
         };
         for (gate, opens) in &state.awaited_windows {
             let (why, since) =
@@ -148,30 +150,24 @@ impl Progress {
                 _ => why,
             };
             let node = step.node.clone().unwrap_or_default();
-            let folded = (without_node(&step.text, &node), without_node(&why, &node));
-            let open = Open::of(&mut stages, plan, step.scope);
-            let rows = if why.is_empty() { &mut open.running } else { &mut open.waiting };
-            let text = step.text.clone();
-            let same = |row: &&mut Row| {
-                let first = row.nodes.first().filter(|first| !first.is_empty());
-                row.mark == mark
-                    && !node.is_empty()
-                    && first.is_some_and(|first| {
-                        (without_node(&row.text, first), without_node(&row.why, first)) == folded
-                    })
-            };
-            match rows.iter_mut().find(same) {
+            let pattern = (mark, without_node(&step.text, &node), without_node(&why, &node));
+            let pattern = (!node.is_empty()).then_some(pattern);
+            let stage = stages.entry(plan.stage_of(step.scope)).or_default();
+            let rows = if why.is_empty() { &mut stage.running } else { &mut stage.waiting };
+            match rows.iter_mut().find(|row| pattern.is_some() && row.pattern == pattern) {
                 Some(row) => {
                     row.nodes.push(node);
                     row.since = row.since.min(since);
                 }
-                None => rows.push(Row { mark, text, why, nodes: vec![node], since }),
+                None => {
+                    rows.push(Row { mark, text: step.text.clone(), why, nodes: vec![node], since, pattern })
+                }
             }
         }
         let mut lines = Vec::new();
-        for open in stages {
-            lines.extend(open.stage.map(|id| self.stage(id)));
-            lines.extend(open.waiting.iter().chain(&open.running).map(|row| row.line(now)));
+        for (stage, rows) in stages {
+            lines.extend(stage.map(|id| self.stage(id)));
+            lines.extend(rows.waiting.iter().chain(&rows.running).map(|row| row.line(now)));
         }
         lines
     }
@@ -179,14 +175,9 @@ impl Progress {
     /// Returns the heading of a stage, with the number of completed nodes.
     fn stage(&self, stage: ScopeId) -> Line<'static> {
         let (plan, state) = (self.scheduler.plan(), self.scheduler.state());
-        let (mut all, mut done) = (0, 0);
-        for id in plan.scope_ids() {
-            let is_lane = matches!(plan.scope(id).kind, ScopeKind::Lane { is_node: true, .. });
-            if is_lane && stage_of(plan, id) == Some(stage) {
-                all += 1;
-                done += usize::from(state.scope(id).closed);
-            }
-        }
+        let is_its_lane = |id: &ScopeId| plan.node_of(*id).is_some() && plan.stage_of(*id) == Some(stage);
+        let lanes: Vec<ScopeId> = plan.scope_ids().filter(is_its_lane).collect();
+        let (all, done) = (lanes.len(), lanes.iter().filter(|id| state.scope(**id).closed).count());
         let name = report::stage(plan, stage).map(one_line).unwrap_or_default();
         let count = if all > 1 { format!("  {done} of {all} nodes done") } else { String::new() };
         Line::from(vec![name.bold(), count.dim()])
@@ -200,6 +191,8 @@ struct Row {
     why: String,
     nodes: Vec<String>,
     since: u64,
+    /// The mark, the text and the reason without the node. `None` if there is no node, so that the row is not shared.
+    pattern: Option<(char, String, String)>,
 }
 
 impl Row {
@@ -229,27 +222,11 @@ impl Row {
     }
 }
 
-/// A stage with active steps. `None` contains everything outside of stages.
-struct Open {
-    stage: Option<ScopeId>,
+/// The rows of a stage with active steps.
+#[derive(Default)]
+struct Rows {
     waiting: Vec<Row>,
     running: Vec<Row>,
-}
-
-impl Open {
-    /// Returns the rows of the stage that contains a scope.
-    fn of<'s>(stages: &'s mut Vec<Open>, plan: &Plan, scope: ScopeId) -> &'s mut Open {
-        let stage = stage_of(plan, scope);
-        let at = stages.iter().position(|open| open.stage == stage).unwrap_or_else(|| {
-            stages.push(Open { stage, waiting: Vec::new(), running: Vec::new() });
-            stages.len() - 1
-        });
-        &mut stages[at]
-    }
-}
-
-fn stage_of(plan: &Plan, scope: ScopeId) -> Option<ScopeId> {
-    plan.around(scope).find(|id| report::stage(plan, *id).is_some())
 }
 
 /// Returns the character before an active step, or `None` for any other step.

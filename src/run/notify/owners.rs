@@ -26,17 +26,14 @@ const NOTIFIED: &str = "notified.json";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The owners of namespaces.
+#[derive(Clone)]
 pub(crate) struct Owners {
     /// The addresses of webhooks, by the name that the annotation of a namespace has.
     addresses: BTreeMap<String, String>,
-    messages: Arc<Messages>,
-}
-
-/// The messages of a run.
-struct Messages {
     console: Console,
     folder: RunDir,
-    namespaces: Mutex<Namespaces>,
+    /// The copies that send the messages share this.
+    namespaces: Arc<Mutex<Namespaces>>,
 }
 
 struct Namespaces {
@@ -50,8 +47,8 @@ impl Owners {
     /// Creates the owners for a run.
     pub(crate) fn new(addresses: BTreeMap<String, String>, folder: &RunDir, console: Console) -> Owners {
         let notified: BTreeSet<String> = folder.read_json(NOTIFIED).unwrap_or_default();
-        let namespaces = Mutex::new(Namespaces { settled: notified.clone(), notified });
-        Owners { addresses, messages: Arc::new(Messages { console, folder: folder.clone(), namespaces }) }
+        let namespaces = Arc::new(Mutex::new(Namespaces { settled: notified.clone(), notified }));
+        Owners { addresses, console, folder: folder.clone(), namespaces }
     }
 
     /// Returns the address for a namespace, if its owners want a message.
@@ -60,27 +57,17 @@ impl Owners {
         let address = self.addresses.get(name);
         if address.is_none() {
             let text = format!("`{OWNERS}` of namespace {} is `{name}`", namespace.name);
-            self.messages
-                .console
-                .warn_always(&format!("{text}, but the file of `--notify` has no such owner"));
+            self.console.warn_always(&format!("{text}, but the file of `--notify` has no such owner"));
         }
         address
     }
-}
 
-impl Messages {
     fn namespaces(&self) -> MutexGuard<'_, Namespaces> {
         self.namespaces.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends a message, and remembers that it has arrived.
-    async fn send(
-        self: Arc<Self>,
-        http: Arc<dyn HttpClient>,
-        address: String,
-        namespace: String,
-        text: String,
-    ) {
+    async fn send(self, http: Arc<dyn HttpClient>, address: String, namespace: String, text: String) {
         let headers = [("content-type".to_string(), "application/json".to_string())];
         let answer = http.send("POST", &address, &headers, &json!({"text": text}).to_string()).await;
         let why = match answer.status {
@@ -108,17 +95,17 @@ impl Messages {
 impl Announcer for Owners {
     async fn announce(&self, ports: &Ports, plan: &Plan, step: StepId) {
         let (Some(http), Some(node)) = (&ports.http, drained_node(plan, step)) else { return };
-        let settled = self.messages.namespaces().settled.clone();
+        let settled = self.namespaces().settled.clone();
         let moved = timeout(TIMEOUT, moved_namespaces(ports, &node, &settled)).await;
         let mut moved = match moved.unwrap_or_else(|_| Err(Failure::transient("the API is too slow"))) {
             Ok(moved) => moved,
             Err(failure) => {
                 let text = format!("the owners of the pods on {node} were not notified: {}", failure.message);
-                return self.messages.console.warn_always(&text);
+                return self.console.warn_always(&text);
             }
         };
         // Several nodes can be drained at the same time.
-        moved.retain(|namespace| self.messages.namespaces().settled.insert(namespace.name.clone()));
+        moved.retain(|namespace| self.namespaces().settled.insert(namespace.name.clone()));
         let wanted: Vec<_> = moved.iter().filter_map(|one| Some((one, self.address(one)?))).collect();
         if wanted.is_empty() {
             return;
@@ -130,10 +117,10 @@ impl Announcer for Owners {
                 "kup drains node {node} now, which moves {} of namespace {name} to other nodes.{time} Later, the run can \
                  drain other nodes with pods of this namespace. Run {}: {}",
                 count(*pods, "pod"),
-                self.messages.folder.run(),
+                self.folder.run(),
                 plan.title
             );
-            self.messages.clone().send(http.clone(), address.clone(), name.clone(), text)
+            self.clone().send(http.clone(), address.clone(), name.clone(), text)
         });
         // The requests continue if a server is too slow.
         let _ = timeout(TIMEOUT, tokio::spawn(join_all(sent))).await;

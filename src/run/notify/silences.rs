@@ -19,7 +19,8 @@ use tokio::task::JoinHandle;
 
 use super::Alertmanager;
 use crate::cli::console::Console;
-use crate::record::run_record::RunRecord;
+use crate::record::run_record::{RunRecord, millis};
+use crate::report::utc_time;
 
 /// How long a silence lasts if kup does not renew it.
 const LIFETIME: Duration = Duration::from_secs(5 * 60);
@@ -121,8 +122,8 @@ impl Server {
             json!({"name": self.alertmanager.label, "value": node, "isRegex": false, "isEqual": true});
         let mut silence = json!({
             "matchers": [matcher],
-            "startsAt": timestamp(now),
-            "endsAt": timestamp(now + LIFETIME),
+            "startsAt": utc_time(millis(now), 0),
+            "endsAt": utc_time(millis(now + LIFETIME), 0),
             "createdBy": "kup",
             "comment": self.comment(node),
         });
@@ -178,12 +179,6 @@ impl Server {
             }
         }
     }
-}
-
-/// Formats a time since the Unix epoch as RFC 3339.
-fn timestamp(time: Duration) -> String {
-    let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-    jiff::Timestamp::from_second(seconds).unwrap_or_default().to_string()
 }
 
 #[cfg(test)]

@@ -163,11 +163,9 @@ fn must_be_stopped(saved: &RunRecord) -> Result<(), Error> {
         return Ok(());
     }
     let run = saved.id();
-    Err(Error::new(
-        Exit::Locked,
-        format!("run {run} was interrupted, and holds the lock of this simulated cluster"),
-    )
-    .hint(format!("continue it with `kup resume {run}`, or end it with `kup abort {run} --why TEXT`")))
+    let message = format!("run {run} was interrupted, and holds the lock of this simulated cluster");
+    Err(Error::new(Exit::Locked, message)
+        .hint(format!("continue it with `kup resume {run}`, or end it with `kup abort {run} --why TEXT`")))
 }
 
 /// Lets the time between two runs pass. A new run adds its faults and answers.

@@ -39,6 +39,8 @@ pub(super) struct Source {
     pub(super) trace: String,
     /// The start of the run, in milliseconds since the Unix epoch.
     pub(super) begin: u64,
+    /// The current values, which the run updates.
+    pub(super) metrics: Arc<Mutex<Metrics>>,
 }
 
 /// The thread that sends spans and metrics.
@@ -66,11 +68,7 @@ struct Sent {
 
 impl Exporter {
     /// Starts the thread. Fails if there are no more threads.
-    pub(super) fn start(
-        settings: Settings,
-        source: Source,
-        metrics: Arc<Mutex<Metrics>>,
-    ) -> std::io::Result<Exporter> {
+    pub(super) fn start(settings: Settings, source: Source) -> std::io::Result<Exporter> {
         let (spans, receiver) = sync_channel(MAX_QUEUE);
         let (alive, end) = channel();
         let (sent, has_metrics) = (Arc::new(Mutex::new(Sent::default())), settings.metrics.is_some());
@@ -78,14 +76,16 @@ impl Exporter {
         let mut servers: Vec<&str> = endpoints.map(Endpoint::server).collect();
         servers.dedup();
         let servers = servers.join(" and ");
-        let not_before = Cell::new(Instant::now());
-        let worker =
-            Worker { settings, source, metrics, sent: sent.clone(), http: http_client(), not_before };
+        let exporter = Exporter { spans, servers, count: 0, has_metrics, sent: sent.clone(), end };
+        let (http, not_before) = (http_client(), Cell::new(Instant::now()));
         thread::Builder::new().name("telemetry".to_string()).spawn(move || {
-            worker.work(&receiver);
+            match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => Worker { settings, source, sent, runtime, http, not_before }.work(&receiver),
+                Err(e) => lock(&sent).why = e.to_string(),
+            }
             drop(alive);
         })?;
-        Ok(Exporter { spans, servers, count: 0, has_metrics, sent, end })
+        Ok(exporter)
     }
 
     /// Adds a span to the queue. If the queue is full, the span is dropped.
@@ -115,8 +115,8 @@ impl Exporter {
 struct Worker {
     settings: Settings,
     source: Source,
-    metrics: Arc<Mutex<Metrics>>,
     sent: Arc<Mutex<Sent>>,
+    runtime: Runtime,
     http: Arc<dyn HttpClient>,
     /// The time before which the server wants no request.
     not_before: Cell<Instant>,
@@ -125,13 +125,6 @@ struct Worker {
 impl Worker {
     /// Sends batches of spans, and the metrics at regular times, until the queue is closed.
     fn work(&self, spans: &Receiver<Span>) {
-        let runtime = match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime,
-            Err(e) => {
-                lock(&self.sent).why = e.to_string();
-                return;
-            }
-        };
         let (mut batch, mut next_batch) = (Vec::new(), Instant::now() + BATCH_DELAY);
         let mut next_metrics = Instant::now() + METRICS_INTERVAL;
         loop {
@@ -141,11 +134,11 @@ impl Worker {
             batch.extend(received);
             let pauses = if is_closed { &PAUSES[..2] } else { &PAUSES[..] };
             if is_closed || batch.len() >= MAX_BATCH || Instant::now() >= next_batch {
-                self.send_spans(&runtime, pauses, &std::mem::take(&mut batch));
+                self.send_spans(pauses, &std::mem::take(&mut batch));
                 next_batch = Instant::now() + BATCH_DELAY;
             }
             if is_closed || Instant::now() >= next_metrics {
-                self.send_metrics(&runtime, pauses);
+                self.send_metrics(pauses);
                 next_metrics = Instant::now() + METRICS_INTERVAL;
             }
             if is_closed {
@@ -154,38 +147,32 @@ impl Worker {
         }
     }
 
-    fn send_spans(&self, runtime: &Runtime, pauses: &[Duration], spans: &[Span]) {
+    fn send_spans(&self, pauses: &[Duration], spans: &[Span]) {
         let Some(endpoint) = self.settings.traces.as_ref().filter(|_| !spans.is_empty()) else { return };
-        let Source { resource, trace, begin } = &self.source;
+        let Source { resource, trace, begin, .. } = &self.source;
         let list: Vec<Json> = spans.iter().map(|span| span.json(trace, *begin)).collect();
         let spans = json!([{"scope": scope(), "spans": list}]);
         let body = json!({"resourceSpans": [{"resource": resource, "scopeSpans": spans}]});
-        let refused = self.send(runtime, pauses, endpoint, &body, "rejectedSpans");
+        let refused = self.send(pauses, endpoint, &body, "rejectedSpans");
         lock(&self.sent).spans += refused.map_or(0, |refused| list.len().saturating_sub(refused));
     }
 
-    fn send_metrics(&self, runtime: &Runtime, pauses: &[Duration]) {
+    fn send_metrics(&self, pauses: &[Duration]) {
         let Some(endpoint) = &self.settings.metrics else { return };
-        let metrics = json!([{"scope": scope(), "metrics": lock(&self.metrics).json()}]);
+        let metrics = json!([{"scope": scope(), "metrics": lock(&self.source.metrics).json()}]);
         let body = json!({"resourceMetrics": [{"resource": self.source.resource, "scopeMetrics": metrics}]});
-        let refused = self.send(runtime, pauses, endpoint, &body, "rejectedDataPoints");
+        let refused = self.send(pauses, endpoint, &body, "rejectedDataPoints");
         lock(&self.sent).lacks_metrics = refused != Some(0);
     }
 
     /// Sends a request, and repeats it after a temporary error. Returns how many items the server has refused, which its answer
     /// has in the field `counter`, or `None` if the request has failed. Source: <https://opentelemetry.io/docs/specs/otlp/#failures>
-    fn send(
-        &self,
-        runtime: &Runtime,
-        pauses: &[Duration],
-        endpoint: &Endpoint,
-        body: &Json,
-        counter: &str,
-    ) -> Option<usize> {
+    fn send(&self, pauses: &[Duration], endpoint: &Endpoint, body: &Json, counter: &str) -> Option<usize> {
         let body = body.to_string();
         for pause in pauses {
             thread::sleep(self.not_before.get().saturating_duration_since(Instant::now()).max(*pause));
-            let answer = runtime.block_on(self.http.send("POST", &endpoint.url, &endpoint.headers, &body));
+            let answer =
+                self.runtime.block_on(self.http.send("POST", &endpoint.url, &endpoint.headers, &body));
             let why = &mut lock(&self.sent).why;
             match answer.status {
                 200..=299 => {

@@ -72,8 +72,9 @@ impl Telemetry {
         let spans = settings.traces.is_some().then(new_spans);
         let started = started(folder.run()).unwrap_or(begin);
         let metrics = Arc::new(Mutex::new(Metrics::new(plan, earlier, started, run.is_simulated())));
-        let source = Source { resource: resource(&settings.resource), trace, begin };
-        let exporter = Exporter::start(settings, source, metrics.clone()).map_err(|e| e.to_string())?;
+        let source =
+            Source { resource: resource(&settings.resource), trace, begin, metrics: metrics.clone() };
+        let exporter = Exporter::start(settings, source).map_err(|e| e.to_string())?;
         Ok(Some(Telemetry { spans, metrics, exporter, last: start }))
     }
 

@@ -220,9 +220,8 @@ impl Spans {
             _ => return parent,
         };
         let span = self.span(parent, name, at);
-        let span = self.on_node(span, node);
         let new = span.id.clone();
-        self.scopes.insert(id, span);
+        self.scopes.insert(id, self.on_node(span, node));
         new
     }
 
