@@ -164,11 +164,8 @@ impl WaveGoal<'_> {
             // A person may have gone back on purpose, so kup does not repeat the upgrade.
             let why = format!("it had {}, and now a node has {version}", self.version);
             let next = vec![command(self.cli, self.fleet, &format!("apply --again {}", cluster.name))];
-            return done.map(|_| ClusterLine {
-                next,
-                needs_new_run: true,
-                ..line(ClusterState::Failed, why)
-            });
+            let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterState::Failed, why) };
+            return done.is_some().then_some(failed);
         }
         if self.is_canary && !not_ready.is_empty() {
             return Some(line(ClusterState::Failed, format!("nodes are not ready: {}", first_of(not_ready))));
@@ -263,9 +260,7 @@ impl Seen {
         }
         let oldest = nodes().flat_map(|node| &node.kubelet).chain(&inventory.version).min();
         let version = oldest.cloned().ok_or_else(|| Error::environment("it reports no version"))?;
-        Ok(Seen {
-            version,
-            not_ready: nodes().filter(|node| !node.ready).map(|node| node.name.clone()).collect(),
-        })
+        let not_ready = nodes().filter(|node| !node.ready).map(|node| node.name.clone()).collect();
+        Ok(Seen { version, not_ready })
     }
 }

@@ -10,7 +10,6 @@ use super::jobs;
 use super::waves::ATTRIBUTES;
 use crate::cli::args::RunArgs;
 use crate::cli::config::Cli;
-use crate::cli::console::{RESET, YELLOW};
 use crate::cli::environment::Api;
 use crate::cli::error::Error;
 use crate::cli::escape::shell_word;
@@ -35,10 +34,10 @@ pub(crate) fn manifests(cli: &Cli, fleet: &Fleet) -> Result<String, Error> {
     };
     let found = jobs::list(cli, fleet, jobs, Api::IfConfigured)?;
     if found.is_none() {
-        cli.console.say(&format!(
-            "{YELLOW}note{RESET}: there is no kubeconfig, so use these manifests only for new Jobs: applied again, they \
-             would close open waves"
-        ));
+        cli.console.note(
+            "there is no kubeconfig, so use these manifests only for new Jobs: applied again, they would close \
+             open waves",
+        );
     }
     let found = found.unwrap_or_default();
     print_notes(cli, fleet, jobs)?;
@@ -56,7 +55,6 @@ pub(crate) fn manifests(cli: &Cli, fleet: &Fleet) -> Result<String, Error> {
 
 /// Prints what the pods of real clusters would lack.
 fn print_notes(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<(), Error> {
-    let note = |text: &str| cli.console.say(&format!("{YELLOW}note{RESET}: {text}"));
     let real = fleet.clusters().filter(|cluster| cluster.access.sim.is_none());
     let real: Vec<&str> = real.map(|cluster| cluster.name.as_str()).collect();
     if real.is_empty() {
@@ -65,7 +63,7 @@ fn print_notes(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<(), Error> {
     let sources = RunRequest::read(cli, &fleet.shared_args(&fleet.folder))?.sources;
     let has_snapshots = sources.files().any(|file| sources.text(file).contains("\"./snapshots\""));
     if has_snapshots && jobs.snapshots.is_none() && !fleet.request().contains("snapshots=") {
-        note(
+        cli.console.note(
             "the playbook makes snapshots, and `jobs.snapshots` names no volume for them, so a check will block each \
              cluster; see `kup doc fleets`",
         );
@@ -73,7 +71,7 @@ fn print_notes(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<(), Error> {
     let Some(secrets) = jobs::secrets(cli, jobs) else { return Ok(()) };
     let missing: Vec<&str> = real.into_iter().filter(|name| !secrets.contains(*name)).collect();
     if !missing.is_empty() {
-        note(&format!("namespace `{}` has no Secret for {}", jobs.namespace, missing.join(", ")));
+        cli.console.note(&format!("namespace `{}` has no Secret for {}", jobs.namespace, missing.join(", ")));
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use jiff::tz::TimeZone;
 
-use super::progress::{ClusterLine, Progress, word};
+use super::progress::{ClusterLine, Progress, WaveLine, word};
 
 /// Returns the metrics. Names and versions have no characters that a label must escape.
 pub(crate) fn metrics(fleet: &str, progress: &Progress) -> String {
@@ -20,11 +20,8 @@ pub(crate) fn metrics(fleet: &str, progress: &Progress) -> String {
         };
         progress.clusters().filter_map(named).collect()
     };
-    let waves = progress
-        .waves
-        .iter()
-        .map(|(wave, _)| (format!("wave=\"{}\",state=\"{}\"", wave.wave, word(wave.state)), 1));
-    gauge("wave_state", "The state of a wave.", waves.collect());
+    let of_wave = |wave: &WaveLine| (format!("wave=\"{}\",state=\"{}\"", wave.wave, word(wave.state)), 1);
+    gauge("wave_state", "The state of a wave.", progress.waves.iter().map(of_wave).collect());
     gauge("cluster_state", "The state of a cluster.", of_clusters(state));
     gauge("cluster_info", "The oldest version in a cluster, and its target.", of_clusters(info));
     gauge("cluster_behind", "1 if a cluster is older than its target.", of_clusters(behind));

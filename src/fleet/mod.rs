@@ -81,7 +81,7 @@ fn table<const N: usize>(rows: &[[String; N]]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::line;
+    use crate::report::typed_line;
 
     #[test]
     fn results_have_the_order_of_their_items() {
@@ -97,9 +97,13 @@ mod tests {
             let json: serde_json::Value = serde_json::from_str(example).unwrap();
             let kind = json["type"].as_str().unwrap().to_string();
             let written = match kind.as_str() {
-                "fleet_plan" => line(&serde_json::from_str::<plan::PlanLine>(example).unwrap()),
-                "fleet_wave" => line(&serde_json::from_str::<progress::WaveLine>(example).unwrap()),
-                "fleet_cluster" => line(&serde_json::from_str::<progress::ClusterLine>(example).unwrap()),
+                "fleet_plan" => typed_line(&kind, &serde_json::from_str::<plan::PlanLine>(example).unwrap()),
+                "fleet_wave" => {
+                    typed_line(&kind, &serde_json::from_str::<progress::WaveLine>(example).unwrap())
+                }
+                "fleet_cluster" => {
+                    typed_line(&kind, &serde_json::from_str::<progress::ClusterLine>(example).unwrap())
+                }
                 _ => continue,
             };
             assert_eq!(written, example);

@@ -14,7 +14,7 @@ use super::progress::{ClusterState, command};
 use super::record::Record;
 use super::{side_by_side, table};
 use crate::cli::config::Cli;
-use crate::cli::console::{CYAN, RED, RESET, Style, YELLOW};
+use crate::cli::console::{RED, RESET, Style, YELLOW};
 use crate::cli::environment::Environment;
 use crate::cli::error::Error;
 use crate::cli::escape::one_line;
@@ -24,7 +24,7 @@ use crate::plan::output::{Timetable, Verdict, forecast_drains};
 use crate::plan::planning::{self, PlanRequest};
 use crate::plan::{accept, params};
 use crate::rehearsal::of_refusal;
-use crate::report::{VERSION, first_of, line};
+use crate::report::{first_of, typed_line};
 use crate::run::request::RunRequest;
 
 /// The verdict about a run that cannot start.
@@ -33,9 +33,6 @@ const NOT_READY: &str = "not_ready";
 /// The plan of a cluster, as `kup fleet plan --json` prints it.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct PlanLine {
-    v: u32,
-    #[serde(rename = "type")]
-    kind: String,
     wave: String,
     cluster: String,
     /// The versions of its API servers and kubelets, the oldest first.
@@ -54,16 +51,12 @@ pub(crate) struct PlanLine {
     /// Why its wave has its version.
     #[serde(skip_serializing_if = "Option::is_none")]
     target_reason: Option<String>,
-}
-
-/// The plan of a cluster.
-#[derive(Default)]
-struct Row {
-    line: PlanLine,
     /// The estimated duration for people.
+    #[serde(skip)]
     time: String,
     /// The version after the run, if the playbook has the parameter `target`.
-    target: Option<String>,
+    #[serde(skip)]
+    version_after: Option<String>,
 }
 
 /// The data that all plans share.
@@ -88,11 +81,11 @@ pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit, Error> {
     // Do not wait for connections that are still closing.
     planner.runtime.shutdown_background();
     match cli.console.style {
-        Style::Json => rows.iter().for_each(|row| cli.console.result(&line(&row.line))),
+        Style::Json => rows.iter().for_each(|row| cli.console.result(&typed_line("fleet_plan", row))),
         Style::Human | Style::Plain => cli.console.result(&text(fleet, &rows)),
     }
     print_reasons(cli, fleet, &rows);
-    let blocked = clusters.iter().zip(&rows).find(|(_, row)| row.line.verdict == NOT_READY);
+    let blocked = clusters.iter().zip(&rows).find(|(_, row)| row.verdict == NOT_READY);
     let next = match (blocked, &fleet.jobs) {
         (Some((cluster, _)), _) if cluster.settled().is_some() => command(cli, fleet, "status"),
         // The plan of one cluster has all details.
@@ -104,15 +97,15 @@ pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit, Error> {
             command(cli, fleet, fleet.action())
         }
     };
-    cli.console.say(&format!("{CYAN}next{RESET}: {next}"));
+    cli.console.next(&next);
     Ok(if blocked.is_some() { Exit::Blocked } else { Exit::Done })
 }
 
 /// Prints why clusters are not ready, and their warnings, each text once. Also prints the findings that are no longer
 /// accepted.
-fn print_reasons(cli: &Cli, fleet: &Fleet, rows: &[Row]) {
+fn print_reasons(cli: &Cli, fleet: &Fleet, rows: &[PlanLine]) {
     let mut reasons: IndexMap<(bool, &str), Vec<String>> = IndexMap::new();
-    for PlanLine { verdict, reasons: own, cluster, .. } in rows.iter().map(|row| &row.line) {
+    for PlanLine { verdict, reasons: own, cluster, .. } in rows {
         for why in own {
             reasons.entry((verdict == NOT_READY, why)).or_default().push(cluster.clone());
         }
@@ -127,26 +120,24 @@ fn print_reasons(cli: &Cli, fleet: &Fleet, rows: &[Row]) {
         }
     }
     for text in fleet.ended_acceptances() {
-        cli.console.say(&format!("{YELLOW}note{RESET}: {}", one_line(&text)));
+        cli.console.note(&one_line(&text));
     }
 }
 
 impl Planner<'_> {
     /// Plans a cluster. If this is not possible, the row has the reason.
-    fn row(&self, cluster: &Cluster) -> Row {
+    fn row(&self, cluster: &Cluster) -> PlanLine {
         let mut row = settled(cluster).map_or_else(|| self.plan(cluster), Ok).unwrap_or_else(|error| {
             let (verdict, reasons) = (NOT_READY.to_string(), vec![with_context(cluster, error)]);
-            Row { line: PlanLine { verdict, reasons, ..PlanLine::default() }, ..Row::default() }
+            PlanLine { verdict, reasons, ..PlanLine::default() }
         });
         let wave = self.fleet.waves.iter().find(|wave| wave.name == cluster.wave);
-        row.line.target_reason = wave.and_then(|wave| Some(wave.chosen.as_ref()?.reason.clone()));
-        row.line.target = cluster.goal.as_ref().map(|goal| goal.version.clone());
-        let (kind, wave, cluster) = ("fleet_plan".to_string(), cluster.wave.clone(), cluster.name.clone());
-        row.line = PlanLine { v: VERSION, kind, wave, cluster, ..row.line };
-        row
+        row.target_reason = wave.and_then(|wave| Some(wave.chosen.as_ref()?.reason.clone()));
+        row.target = cluster.goal.as_ref().map(|goal| goal.version.clone());
+        PlanLine { wave: cluster.wave.clone(), cluster: cluster.name.clone(), ..row }
     }
 
-    fn plan(&self, cluster: &Cluster) -> Result<Row, Error> {
+    fn plan(&self, cluster: &Cluster) -> Result<PlanLine, Error> {
         let args = self.fleet.run_args(cluster);
         let cli = Cli { global: self.fleet.global(cluster, &self.cli.global), console: self.cli.console };
         let (environment, accepted) =
@@ -178,27 +169,23 @@ impl Planner<'_> {
             let versions = nodes.flat_map(|node| [&node.apiserver, &node.kubelet]).flatten();
             let versions: BTreeSet<&Version> = versions.collect();
             let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
-            let line = PlanLine {
+            Ok(PlanLine {
                 versions: versions.into_iter().map(Version::to_string).collect(),
                 steps: planned.plan.changes(),
                 ms: takes.map(|takes| takes.time),
                 verdict: verdict.word().to_string(),
                 reasons: reasons.iter().map(|why| format!("{}: {}", why.about, why.text)).collect(),
+                time: takes.map_or(String::new(), |takes| takes.text()),
+                version_after: planned.plan.params.get("target").map(Value::to_string),
                 ..PlanLine::default()
-            };
-            let time = takes.map_or(String::new(), |takes| takes.text());
-            let target = planned.plan.params.get("target").map(Value::to_string);
-            Ok::<Row, Error>(Row { line, time, target })
+            })
         };
-        match &environment {
-            Environment::Simulated(_) => sim::runtime().block_on(row),
-            Environment::Real { .. } => self.runtime.block_on(row),
-        }
+        if environment.is_real() { self.runtime.block_on(row) } else { sim::runtime().block_on(row) }
     }
 }
 
 /// Returns the row of a cluster that gets no run. A cluster that does not answer is planned, to get the whole error.
-fn settled(cluster: &Cluster) -> Option<Row> {
+fn settled(cluster: &Cluster) -> Option<PlanLine> {
     let found = cluster.settled().filter(|found| found.state != ClusterState::Unreachable)?;
     let verdict = match (found.state == ClusterState::Done, found.why.is_empty()) {
         (true, true) => "ready",
@@ -207,8 +194,7 @@ fn settled(cluster: &Cluster) -> Option<Row> {
     };
     let versions = cluster.drift.iter().flat_map(|drift| &drift.version).map(Version::to_string).collect();
     let reasons = Some(found.why.clone()).filter(|why| !why.is_empty()).into_iter().collect();
-    let line = PlanLine { versions, verdict: verdict.to_string(), reasons, ..PlanLine::default() };
-    Some(Row { line, ..Row::default() })
+    Some(PlanLine { versions, verdict: verdict.to_string(), reasons, ..PlanLine::default() })
 }
 
 /// Returns the message of an error. If the kubeconfig has no context for a cluster, says what to write into the file.
@@ -223,15 +209,15 @@ fn with_context(cluster: &Cluster, error: Error) -> String {
 }
 
 /// Returns the table for people, and why kup has chosen its versions.
-fn text(fleet: &Fleet, rows: &[Row]) -> String {
+fn text(fleet: &Fleet, rows: &[PlanLine]) -> String {
     let mut cells = vec![["cluster", "wave", "versions", "steps", "estimate", "verdict"].map(str::to_string)];
-    cells.extend(rows.iter().map(|Row { line, time, target }| {
+    cells.extend(rows.iter().map(|line| {
         let (steps, verdict) = (line.steps.to_string(), line.verdict.replace('_', " "));
         let mut versions = line.versions.join(" ");
-        if let Some(target) = target.as_ref().filter(|target| **target != versions) {
+        if let Some(target) = line.version_after.as_ref().filter(|target| **target != versions) {
             versions.push_str(&format!(" -> {}", one_line(target)));
         }
-        [line.cluster.clone(), line.wave.clone(), versions, steps, time.clone(), verdict]
+        [line.cluster.clone(), line.wave.clone(), versions, steps, line.time.clone(), verdict]
     }));
     let mut reasons: Vec<&str> =
         fleet.waves.iter().flat_map(|wave| &wave.chosen).map(|chosen| chosen.reason.as_str()).collect();

@@ -22,7 +22,7 @@ use crate::cli::exit::Exit;
 use crate::cli::next_command;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
-use crate::report::{VERSION, line};
+use crate::report::typed_line;
 use crate::run::stay;
 
 /// How far a cluster is.
@@ -85,9 +85,6 @@ pub(crate) enum WaveState {
 /// A cluster, as kup prints it for programs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ClusterLine {
-    pub(super) v: u32,
-    #[serde(rename = "type")]
-    pub(super) kind: String,
     pub(super) wave: String,
     pub(super) cluster: String,
     pub(super) state: ClusterState,
@@ -117,14 +114,14 @@ pub(crate) struct ClusterLine {
 /// A wave, as kup prints it for programs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct WaveLine {
-    v: u32,
-    #[serde(rename = "type")]
-    kind: String,
     pub(super) wave: String,
     pub(super) state: WaveState,
     /// The end of its soak.
     until: Option<Timestamp>,
     next: Vec<String>,
+    /// Its clusters, which kup prints on their own lines.
+    #[serde(skip)]
+    clusters: Vec<ClusterLine>,
 }
 
 /// The facts about a wave that its runs or its Job know.
@@ -138,7 +135,7 @@ pub(super) struct Found {
 
 /// How far a fleet is.
 pub(crate) struct Progress {
-    pub(super) waves: Vec<(WaveLine, Vec<ClusterLine>)>,
+    pub(super) waves: Vec<WaveLine>,
     /// How to start another upgrade, if the fleet has no `target`.
     other_upgrade: Option<String>,
 }
@@ -158,8 +155,8 @@ impl ClusterState {
 impl ClusterLine {
     /// Creates a line without a reason and without commands.
     pub(super) fn new(cluster: &Cluster, state: ClusterState) -> ClusterLine {
-        let (kind, wave, cluster) = ("fleet_cluster".to_string(), cluster.wave.clone(), cluster.name.clone());
-        ClusterLine { v: VERSION, kind, wave, cluster, state, ..ClusterLine::default() }
+        let (wave, cluster) = (cluster.wave.clone(), cluster.name.clone());
+        ClusterLine { wave, cluster, state, ..ClusterLine::default() }
     }
 
     /// Adds the reason why the cluster is paused or has failed, and the commands that continue it.
@@ -185,15 +182,9 @@ impl ClusterLine {
                 (ClusterState::Paused, Some("its kup process has ended".to_string()))
             }
         };
-        let needs_new_run = match scheduler.state().mode {
-            Mode::Finished(Outcome::Compensated) => true,
-            Mode::Finished(Outcome::Failed) => !scheduler.state().can_go_forward(),
-            Mode::Finished(Outcome::Done | Outcome::Paused)
-            | Mode::Paused
-            | Mode::Going
-            | Mode::Stopping
-            | Mode::RollingBack => false,
-        };
+        let is_rolled_back = scheduler.state().mode == Mode::Finished(Outcome::Compensated);
+        let has_failed_for_good = state == ClusterState::Failed && !scheduler.state().can_go_forward();
+        let needs_new_run = is_rolled_back || has_failed_for_good;
         // Without a person who decides, the next process continues the run.
         let mut next = match state == ClusterState::Paused && !stay::waits_for_a_person(saved) {
             true => Vec::new(),
@@ -241,6 +232,11 @@ impl ClusterLine {
     /// Returns whether the cluster gets a line of its own below the tables.
     fn needs_a_look(&self) -> bool {
         ![ClusterState::Waiting, ClusterState::Done].contains(&self.state) && self.reason.is_none()
+    }
+
+    /// Returns the line for programs.
+    pub(super) fn json(&self) -> String {
+        typed_line("fleet_cluster", self)
     }
 
     /// Returns the line for people.
@@ -399,12 +395,11 @@ impl Progress {
 
     fn new(cli: &Cli, fleet: &Fleet, found: Vec<Found>, is_alive: bool, now: Timestamp) -> Progress {
         let (has_soaks, last) = (!fleet.is_simulated(), fleet.waves.len() - 1);
-        let mut waves: Vec<(WaveLine, Vec<ClusterLine>)> = Vec::with_capacity(found.len());
+        let mut waves: Vec<WaveLine> = Vec::with_capacity(found.len());
         for (i, (wave, found)) in fleet.waves.iter().zip(found).enumerate() {
             let until =
                 found.done.map(|done| done + wave.soak).filter(|until| has_soaks && i < last && *until > now);
-            let first =
-                waves.iter().map(|(earlier, _)| earlier).find(|earlier| earlier.state != WaveState::Done);
+            let first = waves.iter().find(|earlier| earlier.state != WaveState::Done);
             let state = found.state(wave, first.is_none(), until);
             let can_continue = found.clusters.iter().any(ClusterLine::can_continue);
             let next = match (state, &fleet.jobs) {
@@ -413,36 +408,24 @@ impl Progress {
                 (WaveState::Failed, Some(jobs)) => jobs::again(cli, fleet, jobs, wave),
                 // The same command would only report the same again.
                 (WaveState::Failed, None) if !can_continue => Vec::new(),
+                _ if is_alive => Vec::new(),
                 (WaveState::Open | WaveState::Paused | WaveState::Soaking | WaveState::Failed, _) => {
-                    if is_alive {
-                        Vec::new()
-                    } else {
-                        vec![command(cli, fleet, fleet.action())]
-                    }
+                    vec![command(cli, fleet, fleet.action())]
                 }
             };
             let until = until.filter(|_| state == WaveState::Soaking);
-            let line = WaveLine {
-                v: VERSION,
-                kind: "fleet_wave".to_string(),
-                wave: wave.name.clone(),
-                state,
-                until,
-                next,
-            };
+            let line = WaveLine { wave: wave.name.clone(), state, until, next, clusters: Vec::new() };
             let wait = first.unwrap_or(&line).wait(first.is_some());
             let clusters = found.clusters.into_iter().zip(&wave.clusters);
-            waves.push((
-                line,
-                clusters.map(|(found, cluster)| found.with_drift(cluster, wait.clone())).collect(),
-            ));
+            let clusters = clusters.map(|(found, cluster)| found.with_drift(cluster, wait.clone())).collect();
+            waves.push(WaveLine { clusters, ..line });
         }
         Progress { waves, other_upgrade: fleet.target.is_none().then(|| fleet.other_upgrade()) }
     }
 
     /// Returns the clusters of all waves.
     pub(super) fn clusters(&self) -> impl Iterator<Item = &ClusterLine> {
-        self.waves.iter().flat_map(|(_, clusters)| clusters)
+        self.waves.iter().flat_map(|wave| &wave.clusters)
     }
 
     /// Returns the exit code of `kup fleet apply`. To wait for a window, a soak or a gate is not an error.
@@ -458,17 +441,16 @@ impl Progress {
 
     /// Returns the position of the wave whose turn it is, if its gate is closed.
     pub(crate) fn closed_wave(&self) -> Option<usize> {
-        self.waves.iter().position(|(wave, _)| wave.state == WaveState::Closed)
+        self.waves.iter().position(|wave| wave.state == WaveState::Closed)
     }
 
     /// Returns whether a person can open a wave, or false if it is open already. Fails if an earlier wave comes first.
     pub(crate) fn can_open(&self, wave: usize) -> Result<bool, Error> {
-        let (WaveLine { wave: name, state, .. }, _) = &self.waves[wave];
+        let WaveLine { wave: name, state, .. } = &self.waves[wave];
         if *state != WaveState::Waiting {
             return Ok(*state == WaveState::Closed);
         }
-        let mut earlier = self.waves[..wave].iter().map(|(earlier, _)| earlier);
-        let first = earlier.find(|earlier| earlier.state != WaveState::Done);
+        let first = self.waves[..wave].iter().find(|earlier| earlier.state != WaveState::Done);
         let why =
             first.map_or(String::new(), |first| format!(": wave `{}` {}", first.wave, first.predicate()));
         Err(Error::new(Exit::Blocked, format!("wave `{name}` cannot start yet{why}")))
@@ -478,15 +460,15 @@ impl Progress {
     pub(crate) fn print(&self, cli: &Cli) {
         let say = |text: &str| cli.console.result(text);
         if cli.console.style == Style::Json {
-            for (wave, clusters) in &self.waves {
-                say(&line(wave));
-                clusters.iter().for_each(|cluster| say(&line(cluster)));
+            for wave in &self.waves {
+                say(&typed_line("fleet_wave", wave));
+                wave.clusters.iter().for_each(|cluster| say(&cluster.json()));
             }
             return;
         }
         let mut rows = vec![["wave", "state", "clusters"].map(str::to_string)];
-        for (wave, clusters) in &self.waves {
-            rows.push([wave.wave.clone(), wave.text(), counts(clusters)]);
+        for wave in &self.waves {
+            rows.push([wave.wave.clone(), wave.text(), counts(&wave.clusters)]);
         }
         say(&table(&rows));
         let mut rows = vec![["cluster", "version", "target", "too old since", "why"].map(str::to_string)];
@@ -509,7 +491,7 @@ impl Progress {
             }
         }
         // One command can continue several waves.
-        let commands: IndexSet<&String> = self.waves.iter().flat_map(|(wave, _)| &wave.next).collect();
+        let commands: IndexSet<&String> = self.waves.iter().flat_map(|wave| &wave.next).collect();
         commands.into_iter().for_each(|command| say(&format!("next: {command}")));
     }
 }
@@ -551,11 +533,8 @@ impl WaveLine {
 fn drift_row(line: &ClusterLine) -> Option<[String; 5]> {
     let Drift { version, target, behind, since } = line.drift.as_ref()?;
     let unknown = || "unknown".to_string();
-    let since = if *behind == Some(false) {
-        "-".to_string()
-    } else {
-        since.map_or_else(unknown, |day| day.to_string())
-    };
+    let day = since.map_or_else(unknown, |day| day.to_string());
+    let since = if *behind == Some(false) { "-".to_string() } else { day };
     // A long cause follows below the table.
     let why = if line.needs_a_look() { word(line.state) } else { one_line(&line.why) };
     let version = version.as_ref().map_or_else(unknown, ToString::to_string);

@@ -39,12 +39,8 @@ pub(super) enum Line {
 impl Line {
     /// Describes a gate that opens now.
     pub(super) fn opened(wave: &Wave) -> Line {
-        Line::Opened {
-            wave: wave.name.clone(),
-            at: Timestamp::now(),
-            by: whoami(),
-            version: wave.version().cloned(),
-        }
+        let version = wave.version().cloned();
+        Line::Opened { wave: wave.name.clone(), at: Timestamp::now(), by: whoami(), version }
     }
 }
 

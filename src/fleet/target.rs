@@ -134,10 +134,8 @@ impl Target {
             Wanted::Minor(minor) => {
                 let choice = patches.newest_good(*minor, self.age, today())?;
                 choice.warning.iter().for_each(|warning| cli.console.warn_always(warning));
-                Ok(Chosen {
-                    reason: format!("{} is {}", choice.version, choice.reason),
-                    version: choice.version,
-                })
+                let reason = format!("{} is {}", choice.version, choice.reason);
+                Ok(Chosen { version: choice.version, reason })
             }
         }
     }

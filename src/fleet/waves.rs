@@ -14,7 +14,6 @@ use jiff::Timestamp;
 use runtime::action::LONG_WAIT;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
-use tokio::signal::unix::{self, SignalKind};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -30,7 +29,8 @@ use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
-use crate::report::{count, line};
+use crate::report::count;
+use crate::run::signal::Signals;
 
 /// How long kup waits if another process works on a cluster, before it tries again. The time doubles after each attempt.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ pub(crate) fn run(cli: &Cli, fleet: &mut Fleet, again: &[String], caller: Caller
         .try_for_each(|line| record.add(line))?;
     let failed = |error: &io::Error| Error::environment(format!("cannot start processes: {}", reason(error)));
     let (exit, has_started) = super::runtime()?.block_on(async {
-        let signals = Signals::listen().map_err(|error| failed(&error))?;
+        let signals = Signals::new().map_err(|error| failed(&error))?;
         let kup = std::env::current_exe().map_err(|error| failed(&error))?;
         let mut waves =
             Waves { cli, fleet, kup, caller, record, signals, is_stopping: false, has_started: false };
@@ -231,15 +231,8 @@ impl Waves<'_> {
             self.record.add(Line::opened(wave))?;
         }
         if clusters > 0 {
-            let reason = wave
-                .chosen
-                .as_ref()
-                .map_or(String::new(), |chosen| format!("; {}", one_line(&chosen.reason)));
-            self.cli.console.say(&format!(
-                "{CYAN}wave{RESET} {}: {}{reason}",
-                wave.name,
-                count(clusters, "cluster")
-            ));
+            let reason = wave.chosen.as_ref().map(|chosen| format!("; {}", one_line(&chosen.reason)));
+            self.say(&format!("{}: {}{}", wave.name, count(clusters, "cluster"), reason.unwrap_or_default()));
         }
         Ok(())
     }
@@ -326,19 +319,21 @@ impl Waves<'_> {
 
     fn print(&self, cluster: &ClusterLine) {
         self.cli.console.result(&match self.cli.console.style {
-            Style::Json => line(cluster),
+            Style::Json => cluster.json(),
             Style::Human | Style::Plain => cluster.text(),
         });
+    }
+
+    /// Prints a message that begins with the name of a wave.
+    fn say(&self, text: &str) {
+        self.cli.console.say(&format!("{CYAN}wave{RESET} {text}"));
     }
 
     /// Waits until the soak of a wave is over. Returns false if another process has to wait for the rest.
     async fn soak(&mut self, wave: &Wave) -> bool {
         if self.fleet.is_simulated() {
             if self.has_started && !wave.soak.is_zero() {
-                self.cli.console.say(&format!(
-                    "{CYAN}wave{RESET} {} is done; a simulated fleet skips the soak",
-                    wave.name
-                ));
+                self.say(&format!("{} is done; a simulated fleet skips the soak", wave.name));
             }
             return true;
         }
@@ -355,8 +350,7 @@ impl Waves<'_> {
                 return false;
             }
             if !is_reported {
-                let text = format!("{} is done; the next one waits until {}", wave.name, time(end));
-                self.cli.console.say(&format!("{CYAN}wave{RESET} {text}"));
+                self.say(&format!("{} is done; the next one waits until {}", wave.name, time(end)));
                 is_reported = true;
             }
             // During a long soak, kup need not run. A part of the first minute may have passed.
@@ -387,26 +381,6 @@ fn number_of(states: &[ClusterState], wanted: ClusterState) -> usize {
     states.iter().filter(|state| **state == wanted).count()
 }
 
-/// The signals that stop a fleet.
-struct Signals {
-    interrupt: unix::Signal,
-    terminate: unix::Signal,
-}
-
-impl Signals {
-    fn listen() -> io::Result<Signals> {
-        let (interrupt, terminate) = (SignalKind::interrupt(), SignalKind::terminate());
-        Ok(Signals { interrupt: unix::signal(interrupt)?, terminate: unix::signal(terminate)? })
-    }
-
-    async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
-        }
-    }
-}
-
 /// The command `kup run --key` of a cluster.
 struct ClusterCommand {
     cluster: String,
@@ -426,7 +400,7 @@ impl ClusterCommand {
     /// Runs the process until it ends, and passes signals on to it. Returns its exit code and its first error. While
     /// another process works on the cluster, tries again.
     async fn run(self) -> io::Result<(u8, String)> {
-        let (mut signals, mut delay, mut is_stopping) = (Signals::listen()?, FIRST_DELAY, false);
+        let (mut signals, mut delay, mut is_stopping) = (Signals::new()?, FIRST_DELAY, false);
         loop {
             let start = fs::metadata(&self.log).map_or(0, |log| log.len() as usize);
             let mut child = self.spawn()?;

@@ -19,21 +19,15 @@ impl File {
         };
         if self.jobs.is_some() {
             let hint = "remove `jobs`, and let a CronJob call `kup fleet apply`: see `kup doc fleets`";
-            return mistake(
-                wanted.span().start,
-                "a fleet with a `target` cannot have `jobs`".to_string(),
-                hint,
-            );
+            let message = "a fleet with a `target` cannot have `jobs`".to_string();
+            return mistake(wanted.span().start, message, hint);
         }
         if let Some(name) =
             self.set.keys().find(|name| ["target", "window"].contains(&name.get_ref().as_str()))
         {
             let hint = format!("remove it, and write `{name}` without `set.` above the waves");
-            return mistake(
-                name.span().start,
-                format!("a fleet with a `target` cannot have `set.{name}`"),
-                hint,
-            );
+            let message = format!("a fleet with a `target` cannot have `set.{name}`");
+            return mistake(name.span().start, message, hint);
         }
         let mut clusters = self.wave.iter().flat_map(|wave| &wave.clusters);
         if let Some(name) = clusters.find(|name| fleet.len() + name.get_ref().len() > MAX_NAMES_WITH_TARGET) {
@@ -57,15 +51,13 @@ impl File {
         let waves = || self.wave.iter();
         let versions =
             waves().flat_map(|wave| &wave.open).find(|open| matches!(open.get_ref(), Open::UpTo(_)));
+        let with_window = self.cluster.iter().find(|(_, access)| access.window.is_some());
         let fields = [
             at("`age`", self.age.as_ref()),
             at("`bad`", self.bad.as_ref()),
             at("`releases`", self.releases.as_ref()),
             at("`window`", self.window.iter().chain(waves().flat_map(|wave| &wave.window)).next()),
-            at(
-                "`window`",
-                self.cluster.iter().find(|(_, access)| access.window.is_some()).map(|(name, _)| name),
-            ),
+            at("`window`", with_window.map(|(name, _)| name)),
             at("`open` with a version", versions),
         ];
         fields.into_iter().flatten()
