@@ -16,7 +16,7 @@ use sim::{Cluster, Shape};
 
 use super::model::Model;
 use super::witness::{Witness, is_own};
-use super::{Build, End, obstacle};
+use super::{Build, End, Reason, obstacle, shortened};
 use crate::plan::planning::Planned;
 
 /// kup does not rehearse more steps, so that a plan stays fast.
@@ -84,7 +84,8 @@ fn restarts_at_once(plan: &Plan) -> Vec<String> {
             )
         })
     };
-    shortened(plan.steps.iter().filter(restarts).filter(|step| lines.insert(step.span)).filter_map(warning))
+    let steps = plan.steps.iter().filter(restarts).filter(|step| lines.insert(step.span));
+    shortened(steps.filter_map(warning), SHOWN)
 }
 
 fn rehearse(
@@ -117,14 +118,14 @@ fn rehearse(
             let mut witness = Witness::start(&cluster, &plan, &[]);
             witness.unknown_laws.extend(model.unknown_laws());
             let build = Build { actions: actions.clone(), rolls_back, ..Build::default() };
-            let (end, reason, _) = build.run(&plan, session, 0, approvals, &mut witness).await;
+            let (end, Reason { text, node, .. }, _) = build.run(&mut witness, session, 0, approvals).await;
             violations = in_real_plan(witness.violations(), &plan, &planned.plan);
             if rolls_back {
                 return Ok(());
             }
             let unknown = lock(&cluster.world).unknown_commands.clone();
             if has_commands && !unknown.is_empty() {
-                let names = shortened(unknown).join(", ");
+                let names = shortened(unknown, SHOWN).join(", ");
                 let note = format!("the rehearsal does not know what these commands change: {names}");
                 rehearsed.notes.push(note);
             }
@@ -132,16 +133,12 @@ fn rehearse(
                 _ if !violations.is_empty() => {}
                 End::Finished => {
                     let leftovers = stopped_nodes(&cluster).into_iter().chain(witness.leftovers());
-                    rehearsed.warnings =
-                        shortened(leftovers.map(|text| format!("at the end of the rehearsal: {text}")));
+                    let warnings = leftovers.map(|text| format!("at the end of the rehearsal: {text}"));
+                    rehearsed.warnings = shortened(warnings, SHOWN);
                 }
                 _ if has_commands => {
-                    let place =
-                        if reason.node.is_empty() { String::new() } else { format!(" on {}", reason.node) };
-                    let note = format!(
-                        "the rehearsal stopped{place}, so it has not judged the rest: {}",
-                        reason.text
-                    );
+                    let place = if node.is_empty() { String::new() } else { format!(" on {node}") };
+                    let note = format!("the rehearsal stopped{place}, so it has not judged the rest: {text}");
                     rehearsed.notes.push(note);
                 }
                 _ => {}
@@ -161,14 +158,6 @@ fn stopped_nodes(cluster: &Cluster) -> Vec<String> {
     let nodes = world.nodes.values().filter(|node| world.store.get("nodes", "", &node.name).is_some());
     let stopped = nodes.filter(|node| !node.kubelet_active);
     stopped.map(|node| format!("the kubelet of {} does not run", node.name)).collect()
-}
-
-/// Returns the first texts of a list, and then how many others it has.
-fn shortened(texts: impl IntoIterator<Item = String>) -> Vec<String> {
-    let mut texts = texts.into_iter();
-    let first: Vec<String> = texts.by_ref().take(SHOWN).collect();
-    let more = Some(texts.count()).filter(|more| *more > 0);
-    first.into_iter().chain(more.map(|more| format!("{more} more"))).collect()
 }
 
 /// Lets the run wait before each step without an undo, because no rollback is possible after it.

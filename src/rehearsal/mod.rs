@@ -75,6 +75,9 @@ pub(crate) struct Start {
 /// The events of a run, each with its time in milliseconds.
 type Records = Vec<(u64, Event)>;
 
+/// How and why a run ended, and its duration in milliseconds.
+type Ended = (End, Reason, u64);
+
 /// The build of kup that is rehearsed. Tests rehearse broken ones.
 pub(crate) struct Build {
     /// The verbs.
@@ -150,11 +153,8 @@ impl Reason {
         let timeout = Failure::last(first).waiting_for(&second.into()).message;
         let short =
             format!("{}: {}", step.action, if reason.starts_with(&timeout) { &timeout } else { first });
-        Reason {
-            text: format!("{}: {reason}", step.action),
-            short,
-            node: step.node.clone().unwrap_or_default(),
-        }
+        let node = step.node.clone().unwrap_or_default();
+        Reason { text: format!("{}: {reason}", step.action), short, node }
     }
 }
 
@@ -215,7 +215,7 @@ impl Rehearsals<'_> {
                 Ok(Planned { plan, session, .. }) => {
                     let mut witness = Witness::start(&cluster, &plan, &[]);
                     let approvals = plan.approvals.keys().copied().collect();
-                    let ended = self.build.run(&plan, session, seed, approvals, &mut witness).await;
+                    let ended = self.build.run(&mut witness, session, seed, approvals).await;
                     broken.extend(witness.breaches().iter().map(Breach::to_string));
                     if matches!(ended.0, End::Finished | End::RolledBack) {
                         broken.extend(witness.leftovers());
@@ -230,25 +230,16 @@ impl Rehearsals<'_> {
 }
 
 impl Build {
-    /// Runs a plan on the cluster of a witness. Returns how and why it ended, and its duration in milliseconds.
-    async fn run(
-        &self,
-        plan: &Arc<Plan>,
-        session: Session,
-        seed: u64,
-        approvals: Vec<Gate>,
-        witness: &mut Witness,
-    ) -> (End, Reason, u64) {
-        let (session, cluster) =
-            (Session { run_id: SIMULATED.to_string(), ..session }, witness.cluster.clone());
+    /// Runs the plan of a witness on its cluster, and waits for the effects.
+    async fn run(&self, witness: &mut Witness, session: Session, seed: u64, approvals: Vec<Gate>) -> Ended {
+        let plan = witness.plan.clone();
         let (mut time, mut reason, mut is_stopping) = (0, Reason::default(), false);
         let mut read = |at: u64, event: &Event| {
             time = at;
-            witness.event(event);
             match event {
                 // The last failure before the run stops is the one that stops it.
                 Event::StepFailed { step, failure, .. } if !is_stopping => {
-                    reason = Reason::of_step(plan, *step, failure);
+                    reason = Reason::of_step(&plan, *step, failure);
                 }
                 Event::Stopping { .. } => is_stopping = true,
                 Event::RunPaused { reason: why } if reason.text.is_empty() => {
@@ -257,7 +248,7 @@ impl Build {
                 _ => {}
             }
         };
-        let driven = self.drive(plan, &session, seed, approvals, &cluster, &mut read);
+        let driven = self.drive(witness, &session, seed, approvals, &mut read);
         let ended = tokio::time::timeout(STUCK_AFTER, driven).await;
         witness.settle().await;
         let end = match ended {
@@ -271,17 +262,17 @@ impl Build {
         (end, reason, time)
     }
 
-    /// Drives a run to its end. A person gives these approvals. If the machine with kup crashes, the person later continues
-    /// the run from its journal.
+    /// Drives the run of a witness to its end. A person gives these approvals. If the machine with kup crashes, the person
+    /// later continues the run from its journal. `read` gets each event after the witness.
     pub(crate) async fn drive(
         &self,
-        plan: &Arc<Plan>,
+        witness: &mut Witness,
         session: &Session,
         seed: u64,
         approvals: Vec<Gate>,
-        cluster: &Cluster,
         read: &mut (dyn FnMut(u64, &Event) + Send),
     ) -> Result<Outcome, RunError> {
+        let (plan, cluster) = (witness.plan.clone(), &witness.cluster);
         let crash = Arc::new(Notify::new());
         let can_crash = lock(&cluster.world).faults.iter().any(|fault| fault.kind == FaultKind::Crash);
         if can_crash {
@@ -293,8 +284,8 @@ impl Build {
             (0, Event::ApprovalGiven { gate, by, when, why })
         });
         let mut records: Records = approvals.collect();
-        let mut journal = Journal::forgotten(Keys::new(plan));
-        let mut is_rollback = false;
+        let mut journal = Journal::forgotten(Keys::new(&plan));
+        let (may_continue, mut is_rollback) = (can_crash || self.rolls_back, false);
         loop {
             let (people, inputs) = mpsc::channel(1);
             let (by, why) = (SIMULATED.to_string(), String::new());
@@ -307,15 +298,18 @@ impl Build {
                 scheduler: &mut Scheduler::replay(plan.clone(), seed, records.clone()),
                 journal: &mut journal,
                 actions: self.actions.clone(),
-                session: session.clone(),
+                session: Session { run_id: SIMULATED.to_string(), ..session.clone() },
             };
-            if !can_crash && !self.rolls_back {
-                return driver::drive(run, inputs, read).await;
-            }
             let mut sink = |at: u64, event: &Event| {
-                records.push((at, event.clone()));
+                if may_continue {
+                    records.push((at, event.clone()));
+                }
+                witness.event(event);
                 read(at, event);
             };
+            if !may_continue {
+                return driver::drive(run, inputs, &mut sink).await;
+            }
             tokio::select! {
                 biased;
                 ended = driver::drive(run, inputs, &mut sink) => match ended {
@@ -324,7 +318,7 @@ impl Build {
                 },
                 () = crash.notified() => {}
             }
-            records = (self.journal)(plan, records);
+            records = (self.journal)(&plan, records);
             tokio::time::sleep(CRASH_NOTICED_AFTER).await;
         }
     }
@@ -339,6 +333,14 @@ fn messages(refusal: Refusal) -> Vec<String> {
         Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
         Refusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
     }
+}
+
+/// Returns the first texts of a list, and then how many others it has.
+fn shortened(texts: impl IntoIterator<Item = String>, shown: usize) -> Vec<String> {
+    let mut texts = texts.into_iter();
+    let first: Vec<String> = texts.by_ref().take(shown).collect();
+    let more = Some(texts.count()).filter(|more| *more > 0);
+    first.into_iter().chain(more.map(|more| format!("{more} more"))).collect()
 }
 
 /// Returns why there is no plan.

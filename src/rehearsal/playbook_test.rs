@@ -21,8 +21,7 @@ use crate::cli::diff::diff;
 use crate::cli::error::Error;
 use crate::plan::laws;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
-use crate::record::run_record::SIMULATED;
-use crate::rehearsal::{Build, Witness, judge, messages};
+use crate::rehearsal::{Build, Witness, judge, messages, shortened};
 use crate::report::count;
 use crate::run::simulation::{Simulation, with_path};
 
@@ -200,14 +199,9 @@ impl TestRun {
         }
         let approvals = plan.approvals.iter().filter(|(_, asked)| is_approved(asked, &test.approved));
         let approvals = approvals.map(|(gate, _)| *gate).collect();
-        let session = Session { run_id: SIMULATED.to_string(), ..session };
-        let events = &mut self.events;
         let mut witness = Witness::start(cluster, plan, &[]);
-        let mut read = |_: u64, event: &Event| {
-            witness.event(event);
-            events.push(event.clone());
-        };
-        let ended = Build::default().drive(plan, &session, test.seed, approvals, cluster, &mut read).await;
+        let mut read = |_: u64, event: &Event| self.events.push(event.clone());
+        let ended = Build::default().drive(&mut witness, &session, test.seed, approvals, &mut read).await;
         self.missed_faults = cluster.missed_faults();
         if test.is_playbook {
             self.broken = witness.verdict(!matches!(ended, Ok(Outcome::Paused))).await;
@@ -258,13 +252,11 @@ impl TestRun {
                 (changes as u64 != *wanted)
                     .then(|| format!("{}; {}", count(changes, "change"), self.summary()))
             }
-            Condition::Failure(text) => {
-                let none = match self.failures.as_slice() {
-                    [] => format!("nothing failed; {}", self.summary()),
-                    failures => failures.join("\n"),
-                };
-                (!self.failures.iter().any(|f| f.contains(text))).then_some(none)
+            Condition::Failure(text) if self.failures.iter().any(|failure| failure.contains(text)) => None,
+            Condition::Failure(_) if self.failures.is_empty() => {
+                Some(format!("nothing failed; {}", self.summary()))
             }
+            Condition::Failure(_) => Some(self.failures.join("\n")),
             Condition::RunOutcome(end, said) => {
                 let is_said = match said {
                     ExpectedMessage::Anything => true,
@@ -294,8 +286,7 @@ impl TestRun {
             }
             Condition::StepOutcome(steps, outcome) => match self.require(steps) {
                 Err(none) => Some(none),
-                Ok(found) => {
-                    let (plan, _) = self.plan.as_ref()?;
+                Ok((plan, found)) => {
                     let other = found.iter().find(|id| !self.has_outcome(**id, *outcome))?;
                     let (name, outcome) = (step_name(plan, *other), self.outcome_of(*other));
                     Some(format!("{name} {outcome}; {}", self.summary()))
@@ -325,12 +316,12 @@ impl TestRun {
         plan.ids().filter(|id| is_selected(plan, *id, steps)).collect()
     }
 
-    /// Returns the matching steps, or an error if there are none.
-    fn require(&self, steps: &StepSelector) -> Result<Vec<StepId>, String> {
+    /// Returns the plan and its matching steps, or an error if there are none.
+    fn require(&self, steps: &StepSelector) -> Result<(&Plan, Vec<StepId>), String> {
         let Some((plan, _)) = &self.plan else { return Err(self.summary()) };
         let found = self.matching(steps);
         if !found.is_empty() {
-            return Ok(found);
+            return Ok((plan, found));
         }
         Err(self.mistake(steps).unwrap_or_else(|| match self.with_verb(&steps.verb).as_slice() {
             [] => format!("the plan has no step `{}`", steps.verb),
@@ -402,11 +393,10 @@ impl TestRun {
     /// Describes the first violation of the expected order, or why the order cannot be checked. Returns
     /// `None` if the order is correct.
     fn order_violation(&self, first: &StepSelector, second: &StepSelector) -> Option<String> {
-        let (first, second) = match (self.require(first), self.require(second)) {
-            (Ok(first), Ok(second)) => (first, second),
+        let (plan, first, second) = match (self.require(first), self.require(second)) {
+            (Ok((plan, first)), Ok((_, second))) => (plan, first, second),
             (Err(none), _) | (_, Err(none)) => return Some(none),
         };
-        let (plan, _) = self.plan.as_ref()?;
         let position = |is: &dyn Fn(&Event) -> bool| self.events.iter().position(is);
         let begin = |id| position(&|event| *event == Event::AttemptStarted { step: id, attempt: 1 });
         let done = |id| position(&|event| matches!(event, Event::StepDone { step, .. } if *step == id));
@@ -467,9 +457,5 @@ fn has_argument(step: &Step, wanted: &SelectedArgument) -> bool {
 
 fn list(plan: &Plan, ids: &[StepId]) -> String {
     const SHOWN: usize = 5;
-    let mut names: Vec<String> = ids.iter().take(SHOWN).map(|id| step_name(plan, *id)).collect();
-    if ids.len() > SHOWN {
-        names.push(format!("{} more", ids.len() - SHOWN));
-    }
-    names.join(", ")
+    shortened(ids.iter().map(|id| step_name(plan, *id)), SHOWN).join(", ")
 }

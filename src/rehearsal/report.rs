@@ -10,6 +10,7 @@ use sim::Shortage;
 use super::{End, Reason, Rehearsal};
 use crate::cli::console::{GREEN, RED, RESET};
 use crate::cli::escape::{one_line, printable};
+use crate::record::run_record::millis;
 use crate::report::{EstimateLine, took, without_node};
 
 /// How many reasons the text has. The JSON output has all of them.
@@ -105,17 +106,14 @@ impl Rehearsal {
             return Vec::new();
         }
         let outage = self.worst.as_ref().filter(|worst| worst.ready == 0).map(|worst| {
-            let time = took(WorstMoment::new(self.seed, worst).ms);
+            let time = took(millis(worst.lasted));
             format!(
                 "{} has no ready replica for {time}: give it more replicas and a disruption budget, or tell its owners",
                 worst.workload
             )
         });
-        self.mistakes()
-            .into_iter()
-            .map(|mistake| format!("fix this first: {mistake}"))
-            .chain(outage)
-            .collect()
+        let fixes = self.mistakes().into_iter().map(|mistake| format!("fix this first: {mistake}"));
+        fixes.chain(outage).collect()
     }
 
     fn fault_names(&self) -> Vec<String> {
@@ -221,7 +219,7 @@ impl WorstMoment {
             workload: shortage.workload.clone(),
             ready: shortage.ready,
             wanted: shortage.wanted,
-            ms: u64::try_from(shortage.lasted.as_millis()).unwrap_or(u64::MAX),
+            ms: millis(shortage.lasted),
             cordoned: shortage.cordoned.clone(),
         }
     }

@@ -29,7 +29,7 @@ pub(crate) struct Witness {
     pub(super) cluster: Cluster,
     observer: Observer,
     baseline: Baseline,
-    plan: Arc<Plan>,
+    pub(super) plan: Arc<Plan>,
     actions: Actions,
     /// The tasks that run a command of the user, each with whether the simulator cannot know its effect in any case. This is so
     /// for a script in Rhai, and for a step that waits for a program of the user.

@@ -17,6 +17,7 @@ pub(crate) use self::anonymous::hide_names;
 pub(crate) use self::nodes::shape;
 pub(crate) use self::text::text;
 use self::workloads::Pods;
+use super::shortened;
 
 /// How many names a note contains.
 const MAX_NAMES: usize = 5;
@@ -43,11 +44,7 @@ impl Differences {
     /// Returns one sentence for each difference.
     pub(crate) fn sentences(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|(difference, names)| {
-            let mut named: Vec<String> = names.iter().take(MAX_NAMES).cloned().collect();
-            if names.len() > MAX_NAMES {
-                named.push(format!("{} more", names.len() - MAX_NAMES));
-            }
-            format!("{difference}: {}", named.join(", "))
+            format!("{difference}: {}", shortened(names.iter().cloned(), MAX_NAMES).join(", "))
         })
     }
 }
