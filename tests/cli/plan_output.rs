@@ -6,6 +6,15 @@ use crate::support::Kup;
 const MINOR: &str = "std/kubeadm-minor --set target=v1.34.2 --sim";
 
 #[test]
+fn an_order_cannot_depend_on_the_result_of_an_earlier_step() {
+    let text = "playbook \"p\"\n\nstage one {\n  let out = read command \"echo a\" on=local\n  \
+        each node in workers order by wanted(out) last { run command \"true\" }\n}\n\n\
+        task wanted (key: string) { gives key == \"a\" }\n";
+    let plan = Kup::new().with("p.kup", text).run("plan p.kup --sim 1+2@v1.33.4").exits(4);
+    plan.says("K0606").says("`wanted` needs the result of another step");
+}
+
+#[test]
 fn a_plan_says_how_long_it_takes_what_users_notice_and_how_to_go_back() {
     let plan = Kup::new().run(&format!("plan {MINOR}")).exits(0);
     plan.prints("marks: `+` changes something; ")

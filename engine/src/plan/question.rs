@@ -3,7 +3,7 @@
 
 use dsl::diagnostic::Diagnostic;
 use dsl::eval::{Env, Facts, eval};
-use dsl::program::{Expr, ExprKind, Set, Step as Call, Stmt, TaskBody};
+use dsl::program::{Expr, ExprKind, Set, Step as Call, Stmt, Task, TaskBody};
 use dsl::value::{Type, Value, Version};
 use serde::{Deserialize, Serialize};
 
@@ -80,8 +80,7 @@ impl Draft<'_> {
         let TaskBody::Steps { body, gives, slots, .. } = &task.body else {
             let step = self.single_step(call, args, frame);
             if !step.later.is_empty() {
-                let text = format!("`{}` needs the result of another step", task.name);
-                return Err(too_complex(call, text));
+                return Err(needs_result(call, task));
             }
             let kind = ExprKind::Result(into.len() as u32, task.name.clone());
             into.push(step);
@@ -90,6 +89,10 @@ impl Draft<'_> {
         };
         if depth >= DEEPEST {
             return Err(too_deep(task, call.span));
+        }
+        // The answer would take a step of the plan for the step of the question with the same number.
+        if depth == 0 && !args.later.is_empty() {
+            return Err(needs_result(call, task));
         }
         let mut inner = Frame::of(args, *slots, frame.here.clone());
         for stmt in &body.0 {
@@ -104,6 +107,10 @@ impl Draft<'_> {
         let nothing = Expr { kind: ExprKind::Literal(Value::None), ty: Type::Text, span: call.span };
         gives.as_ref().map_or(Ok(nothing), |gives| self.simplify(gives, &inner))
     }
+}
+
+fn needs_result(call: &Call, task: &Task) -> Diagnostic {
+    too_complex(call, format!("`{}` needs the result of another step", task.name))
 }
 
 fn too_complex(call: &Call, text: String) -> Diagnostic {
