@@ -278,7 +278,7 @@ impl<'p> Draft<'p> {
     pub(super) fn decide(&mut self, expr: &Expr, frame: &Frame, stage: ScopeId) -> Option<Value> {
         self.cluster.read.borrow_mut().clear();
         let value = self.eval(expr, frame);
-        let facts: Vec<(String, String)> = self.cluster.read.borrow_mut().drain().collect();
+        let facts: Vec<(String, String)> = self.cluster.read.take().into_iter().collect();
         if !facts.is_empty() {
             self.facts_read.push(FactsRead { steps: self.plan.steps.len(), stage, facts, span: expr.span });
         }
@@ -365,7 +365,7 @@ pub(super) struct Cluster<'p> {
     /// The facts that a verb of the program can change.
     changing: HashSet<&'p str>,
     /// The facts among these that were read since this set was last cleared.
-    read: RefCell<HashSet<(String, String)>>,
+    read: RefCell<BTreeSet<(String, String)>>,
 }
 
 impl<'p> Cluster<'p> {
