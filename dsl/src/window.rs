@@ -169,13 +169,13 @@ fn zone_of(name: &str) -> Option<TimeZone> {
 }
 
 /// Parses `Sat`, `Sat,Sun`, `Mon-Fri` or `daily`. The error is the part that is not a day.
-fn read_days(text: &str) -> Result<Vec<usize>, &str> {
+fn read_days<'t>(text: &'t str) -> Result<Vec<usize>, &'t str> {
     if text == "daily" {
         return Ok((0..DAYS.len()).collect());
     }
-    fn day_index(name: &str) -> Result<usize, &str> {
-        DAYS.iter().position(|known| *known == name).ok_or(if name.is_empty() { "," } else { name })
-    }
+    let day_index = |name: &'t str| {
+        DAYS.iter().position(|known| *known == name).ok_or(if name.is_empty() { text } else { name })
+    };
     let mut days = Vec::new();
     for part in text.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -278,6 +278,7 @@ mod tests {
         assert_eq!(wrong("Sat 02:00-05:00"), error("Sat 02:00-05:00", "this window has no time zone"));
         assert_eq!(wrong("weekends"), error("weekends", "this is not a maintenance window"));
         assert_eq!(wrong("Mon,Smt 02:00-05:00 UTC"), error("Smt", "`Smt` is not a day"));
+        assert_eq!(wrong("Sat,,Sun 02:00-05:00 UTC"), error("Sat,,Sun", "`Sat,,Sun` is not a day"));
         assert_eq!(wrong("Sat 2-5 UTC"), error("2-5", "`2-5` is not a range of hours"));
         assert_eq!(
             wrong("Sat 02:00-25:00 UTC"),
