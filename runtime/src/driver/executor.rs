@@ -11,11 +11,9 @@ use engine::check::Returned;
 use engine::reason::{Awaited, Reason};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use indexmap::IndexMap;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress};
-use crate::script::Placeholders;
 use crate::session::Session;
 use engine::event::{Failure, HookEnd};
 use engine::inventory::{Inventory, Node};
@@ -90,7 +88,7 @@ impl Executor {
     }
 
     /// Sends a result to the scheduler, with masked secrets. If the run is over, the result is dropped.
-    fn send(&self, input: Input) {
+    pub(super) fn send(&self, input: Input) {
         let secrets = &self.session.secrets;
         let masked = match input {
             Input::Probed(step, attempt, check) => Input::Probed(step, attempt, secrets.mask_check(check)),
@@ -220,15 +218,14 @@ impl Executor {
             }),
             Operation::ReadCluster => Box::pin(async move {
                 // After a panic, the state of the cluster is unknown.
-                let cluster = guarded(async { Ok(self.live_cluster().await) }).await;
+                let cluster = guarded(self.live_cluster().map(Ok)).await;
                 self.send(Input::ClusterRead(cluster.ok().flatten()));
             }),
             Operation::AskAboutLane(lane) => {
                 Box::pin(async move { self.send(Input::LaneAnswered(lane, self.ask_about(lane).await)) })
             }
             Operation::Hook { fired, reason, output } => Box::pin(async move {
-                let waiting = |why: String| self.send(Input::HookWaiting(fired, why));
-                self.send(Input::HookEnded(fired, self.hook(fired, &reason, &output, waiting).await));
+                self.send(Input::HookEnded(fired, self.hook(fired, &reason, &output).await));
             }),
             Operation::Clean { step, attempt, undo } => match calls {
                 Ok(calls) => Box::pin(async move { self.clean(step, attempt, undo, calls).await }),
@@ -374,12 +371,8 @@ impl Executor {
     /// Announces the work of a step before it starts.
     async fn announce(&self, step: StepId) {
         if let Some(announcer) = &self.actions.announcer {
-            let announced = async {
-                announcer.announce(&self.session.ports, &self.plan, step).await;
-                Ok(())
-            };
             // The step starts even after a panic.
-            drop(guarded(announced).await);
+            drop(guarded(announcer.announce(&self.session.ports, &self.plan, step).map(Ok)).await);
         }
     }
 
@@ -413,11 +406,8 @@ impl Executor {
             Undo::Steps(steps) => {
                 for (undo, call) in steps.iter().zip(calls) {
                     continues();
-                    let context = ScriptContext {
-                        step: Some(step),
-                        node: undo.node.as_deref(),
-                        ..ScriptContext::default()
-                    };
+                    let node = undo.node.as_deref();
+                    let context = ScriptContext { step: Some(step), node, ..ScriptContext::default() };
                     let waiting = |reason, _| self.send(Input::Waiting(step, attempt, reason));
                     self.run_to_end(&self.single(undo, call, attempt, context)?, &waiting).await?;
                 }
@@ -439,7 +429,7 @@ impl Executor {
     ) -> Result<(), Failure> {
         let what = self.plan.step(drain);
         let node = what.node.as_deref().unwrap_or_default();
-        let action = self.action(&what.action, &call.args, ScriptContext::default())?;
+        let action = self.action(&what.action, &call, ScriptContext::default())?;
         let job = Job { action, cx: self.context(call, attempt, what.node.as_deref(), false) };
         let drained = match job.check().await {
             Ok(Check::Done(_)) => return Ok(()),
@@ -488,7 +478,7 @@ impl Executor {
         let step = self.plan.step(id);
         let call = calls.into_iter().next().unwrap_or_default();
         let context = ScriptContext { step: Some(id), attempt, ..ScriptContext::default() };
-        let action = self.action(&step.action, &call.args, context)?;
+        let action = self.action(&step.action, &call, context)?;
         let cx = self.context(call, attempt, step.node.as_deref(), step.long);
         let timeout = Duration::from_millis(step.timeout);
         Ok(Job { action, cx: Context { gives: step.gives.is_some(), timeout, ..cx } })
@@ -502,44 +492,18 @@ impl Executor {
         attempt: u32,
         context: ScriptContext<'_>,
     ) -> Result<Job, Failure> {
-        let action = self.action(&step.action, &call.args, context)?;
+        let action = self.action(&step.action, &call, context)?;
         Ok(Job { action, cx: self.context(call, attempt, step.node.as_deref(), step.long) })
     }
 
     /// Returns an action by its name: a script with its input, or a native verb.
-    fn action(
-        &self,
-        name: &str,
-        args: &IndexMap<String, Value>,
-        context: ScriptContext<'_>,
-    ) -> Result<Arc<dyn Action>, Failure> {
-        if let Some(script) = self.script(name, args, context) {
+    fn action(&self, name: &str, call: &Call, context: ScriptContext) -> Result<Arc<dyn Action>, Failure> {
+        if let Some(script) = Script::of(self, name, call, context) {
             return Ok(Arc::new(script));
         }
         self.actions.get(name).cloned().ok_or_else(|| {
             Failure::last(format!("this version of kup has no verb `{name}`"))
                 .with_hint("continue with the version of kup that started the run")
-        })
-    }
-
-    pub(super) fn script(
-        &self,
-        name: &str,
-        args: &IndexMap<String, Value>,
-        context: ScriptContext<'_>,
-    ) -> Option<Script> {
-        let text = self.plan.scripts.get(name)?;
-        let session = &self.session;
-        let context =
-            ScriptContext { run_id: &session.run_id, simulated: session.ports.http.is_none(), ..context };
-        let mut placeholders = Placeholders::default();
-        let variables = context.values(&self.plan, &session.inventory, args);
-        Some(Script {
-            text: text.as_str().into(),
-            variables: variables.into_iter().map(|(name, value)| (name, placeholders.put(value))).collect(),
-            hosts: self.plan.hosts.as_slice().into(),
-            placeholders,
-            secrets: session.secrets.clone(),
         })
     }
 

@@ -8,22 +8,17 @@ use dsl::program::HookSubject;
 use dsl::value::Value;
 
 use super::executor::Executor;
+use super::script_action::Script;
 use super::script_context::{ScriptContext, stage};
 use super::within;
 use crate::script::{Verdict, is_gate};
 use engine::event::{Fired, HookEnd};
 use engine::plan::{UndoStep, fill, fill_line};
-use engine::scheduler::Call;
+use engine::scheduler::{Call, Input};
 
 impl Executor {
-    /// Runs a hook to its end. `waiting` receives each new reason for waiting.
-    pub(super) async fn hook(
-        &self,
-        fired: Fired,
-        reason: &str,
-        output: &str,
-        waiting: impl Fn(String) + Sync,
-    ) -> HookEnd {
+    /// Runs a hook to its end.
+    pub(super) async fn hook(&self, fired: Fired, reason: &str, output: &str) -> HookEnd {
         let hook = &self.plan.hooks[fired.hook as usize];
         let step = fired.step.map(|id| self.plan.step(id));
         let of_lane = self.plan.node_of(fired.scope).filter(|_| hook.on == HookSubject::Node);
@@ -36,7 +31,6 @@ impl Executor {
             event: &hook.text,
             reason,
             output,
-            ..ScriptContext::default()
         };
         let known = [
             ("node", node.unwrap_or("-")),
@@ -53,20 +47,21 @@ impl Executor {
                 };
                 filled.map(|value| (name.clone(), value))
             });
-            let step = match args.collect() {
-                Ok(args) => UndoStep { args: Arc::new(args), ..step.clone() },
+            let args = match args.collect() {
+                Ok(args) => Arc::new(args),
                 Err(why) => {
                     let text = format!("cannot build the arguments of `{}`: {why}", step.text);
                     return HookEnd::Failed(text);
                 }
             };
-            let key = format!("hook/{}/{}", fired.number, i + 1);
+            let call = Call { key: format!("hook/{}/{}", fired.number, i + 1), args, ..Call::default() };
             let mut last = String::new();
-            let mut waits = |why: String| {
-                last.clone_from(&why);
-                waiting(why);
+            let end = async {
+                match Script::of(self, &step.action, &call, context) {
+                    Some(script) => self.hook_script(fired, &script, &mut last).await,
+                    None => self.hook_verb(step, call, context).await,
+                }
             };
-            let end = self.hook_step(&step, key, context.clone(), &mut waits);
             let end = within(&*self.session.ports.clock, step.timeout, end).await.unwrap_or_else(|| {
                 let text = format!("timed out after {}", Value::Duration(step.timeout));
                 let text = if last.is_empty() { text } else { format!("{text}, waiting for {last}") };
@@ -89,30 +84,22 @@ impl Executor {
         }
     }
 
-    /// Runs one verb of a hook.
-    async fn hook_step(
-        &self,
-        step: &UndoStep,
-        key: String,
-        context: ScriptContext<'_>,
-        waiting: &mut (dyn FnMut(String) + Send),
-    ) -> HookEnd {
-        let Some(script) = self.script(&step.action, &step.args, context.clone()) else {
-            // A native verb only reads. If it fails, the hook answers "stop".
-            let call = Call { key, args: step.args.clone(), ..Call::default() };
-            let ended =
-                async { self.run_to_end(&self.single(step, call, 1, context)?, &|_, _| ()).await }.await;
-            return ended.err().map_or(HookEnd::Passed(String::new()), |why| HookEnd::Stopped(why.message));
-        };
-        let mut last = String::new();
+    /// Runs a native verb of a hook. It only reads. If it fails, the hook answers "stop".
+    async fn hook_verb(&self, step: &UndoStep, call: Call, context: ScriptContext<'_>) -> HookEnd {
+        let ended = async { self.run_to_end(&self.single(step, call, 1, context)?, &|_, _| ()).await }.await;
+        ended.err().map_or(HookEnd::Passed(String::new()), |why| HookEnd::Stopped(why.message))
+    }
+
+    /// Runs a script of a hook until it no longer waits. `last` keeps the last reason for waiting.
+    async fn hook_script(&self, fired: Fired, script: &Script, last: &mut String) -> HookEnd {
         loop {
             match script.decide(&self.session.ports).await {
                 Ok(Verdict::Go(text)) => return HookEnd::Passed(text),
                 Ok(Verdict::Stop(why)) => return HookEnd::Stopped(why),
                 Ok(Verdict::Wait { reason, again }) => {
-                    if reason != last {
-                        waiting(reason.clone());
-                        last = reason;
+                    if reason != *last {
+                        self.send(Input::HookWaiting(fired, reason.clone()));
+                        *last = reason;
                     }
                     self.session.ports.clock.sleep(Duration::from_millis(again)).await;
                 }

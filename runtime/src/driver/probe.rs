@@ -14,7 +14,6 @@ use super::executor::{Executor, no_answer};
 use super::within;
 use crate::action::{Actions, Check};
 use crate::local_files;
-use crate::port::Clock;
 use crate::session::Session;
 use engine::event::Failure;
 use engine::plan::{self, Plan, ProbeResult, Step, StepId};
@@ -54,7 +53,7 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
             None => None,
         };
         let _place = overall.acquire().await.ok();
-        let answer = within(clock, step.timeout, available(&executor, clock, id)).await;
+        let answer = within(clock, step.timeout, probe_with_retries(&executor, id)).await;
         let answer =
             answer.unwrap_or_else(|| Err(no_answer(step.timeout))).map(|check| secrets.mask_check(check));
         (id, answer.map_err(|failure| secrets.mask_failure(failure)))
@@ -79,7 +78,8 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
 }
 
 /// Probes a step, and repeats this for a short time while a shared resource is not available.
-async fn available(executor: &Executor, clock: &dyn Clock, id: StepId) -> Result<Check, Failure> {
+async fn probe_with_retries(executor: &Executor, id: StepId) -> Result<Check, Failure> {
+    let clock = &executor.session.ports.clock;
     let start = clock.now();
     loop {
         match executor.probe(id).await {

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::action::{Actions, Progress};
+use crate::port::Clock;
 use crate::session::Session;
 use engine::event::{Event, Failure};
 use engine::plan::StepId;
@@ -34,8 +35,7 @@ pub async fn rebuild(
     // The states in the journal need them. A missing one is reported by the step that uses it.
     let _ = session.secrets.reveal_all(scheduler.plan()).await;
     let results = mpsc::unbounded_channel().0;
-    let executor = Executor::new(scheduler.plan().clone(), actions, session, results);
-    let mut executor = Arc::new(executor);
+    let mut executor = Arc::new(Executor::new(scheduler.plan().clone(), actions, session, results));
     let at_once = failed_at_once(events);
     let (start, mut under_way, mut failed) = (clock.now(), UnderWay::default(), Vec::new());
     for (at, event) in events {
@@ -45,7 +45,7 @@ pub async fn rebuild(
         }
         match event {
             Event::StepDone { step, .. } | Event::UndoDone { step } => {
-                let ended = under_way.finish(*step, &executor).await;
+                let ended = under_way.end(*step, &*clock, executor.plan.step(*step).timeout).await;
                 // A check succeeds if a user has accepted all its findings.
                 let judged = ended.map(|failure| failure.without(|finding| scheduler.acceptance(finding)));
                 // If the node has left the cluster, there was nothing to undo in the original run either.
@@ -55,12 +55,13 @@ pub async fn rebuild(
                     failed.push((*step, executor.session.secrets.mask_failure(failure)));
                 }
             }
+            // The step failed in the original run, or was only probed.
             Event::WorkFound { step, .. }
             | Event::AttemptFailed { step, .. }
             | Event::StepFailed { step, .. }
             | Event::StepSkipped { step, .. }
             | Event::UndoRetried { step, .. }
-            | Event::UndoFailed { step, .. } => under_way.stop(*step, &executor).await,
+            | Event::UndoFailed { step, .. } => drop(under_way.end(*step, &*clock, MOMENT).await),
             Event::RunStarted
             | Event::RunResumed { .. }
             | Event::ScopeOpened { .. }
@@ -147,19 +148,12 @@ impl UnderWay {
         }
     }
 
-    /// Waits for the end of a step that succeeded in the original run.
-    async fn finish(&mut self, step: StepId, executor: &Executor) -> Option<Failure> {
+    /// Ends a step after at most `limit` milliseconds. Returns its failure.
+    async fn end(&mut self, step: StepId, clock: &dyn Clock, limit: u64) -> Option<Failure> {
         let mut task = self.0.remove(&step)?;
-        let ended = within(&*executor.session.ports.clock, executor.plan.step(step).timeout, &mut task).await;
+        let ended = within(clock, limit, &mut task).await;
         task.abort();
         ended.map_or(Some(Failure::last("it does not finish")), |ended| ended.ok()?.err())
-    }
-
-    /// Ends a step that failed in the original run, or that was only probed.
-    async fn stop(&mut self, step: StepId, executor: &Executor) {
-        let Some(mut task) = self.0.remove(&step) else { return };
-        within(&*executor.session.ports.clock, MOMENT, &mut task).await;
-        task.abort();
     }
 }
 

@@ -8,29 +8,49 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::{Secret, Value};
 use http::Uri;
-use indexmap::IndexMap;
 
+use super::executor::Executor;
+use super::script_context::{ScriptContext, Variables};
 use crate::action::{Action, Check, Context, Progress};
 use crate::port::{HttpClient, Ports};
 use crate::script::{self, Answer, Placeholders, Request, ScriptResult, Verdict, masked};
 use crate::secret::Secrets;
 use engine::event::Failure;
 use engine::plan::Plan;
+use engine::scheduler::Call;
 
 /// The maximum number of redirects to follow.
 const REDIRECTS: usize = 5;
 
+/// The names and values of the headers of a request.
+type Headers = Vec<(String, String)>;
+
 /// A script with all its input.
 pub(super) struct Script {
     pub(super) text: Arc<str>,
-    pub(super) variables: IndexMap<String, Value>,
-    pub(super) hosts: Arc<[String]>,
+    variables: Variables,
+    hosts: Arc<[String]>,
     /// The placeholders for secrets in `variables`.
-    pub(super) placeholders: Placeholders,
-    pub(super) secrets: Arc<Secrets>,
+    placeholders: Placeholders,
+    secrets: Arc<Secrets>,
 }
 
 impl Script {
+    /// Returns the script of an action with its input, or `None` if the action is a native verb.
+    pub(super) fn of(executor: &Executor, name: &str, call: &Call, context: ScriptContext) -> Option<Script> {
+        let Executor { plan, session, .. } = executor;
+        let text = plan.scripts.get(name)?;
+        let mut placeholders = Placeholders::default();
+        let variables = context.values(plan, session, &call.args);
+        Some(Script {
+            text: text.as_str().into(),
+            variables: variables.into_iter().map(|(name, value)| (name, placeholders.put(value))).collect(),
+            hosts: plan.hosts.as_slice().into(),
+            placeholders,
+            secrets: session.secrets.clone(),
+        })
+    }
+
     /// Runs the script until it has a verdict. The text of the verdict begins with the messages that the script
     /// printed. An error is the reason why the script failed. Placeholders for secrets are masked.
     pub(super) async fn decide(&self, ports: &Ports) -> Result<Verdict, String> {
@@ -61,8 +81,8 @@ impl Script {
                     Some(http) => answers.push(self.send(http.as_ref(), post, &url, &headers, &body).await?),
                     None => {
                         // A simulation does not read secrets, so it does not know the host of a secret address.
-                        if self.placeholders.of(authority(&url)).is_empty() {
-                            self.allowed(&url, &url)?;
+                        if !self.has_secret(authority(&url)) {
+                            allowed(&url, &self.hosts, self.has_secret(&url))?;
                         }
                         // The simulator could only invent an answer, so the script ends here.
                         let method = if post { "POST" } else { "GET" };
@@ -83,29 +103,24 @@ impl Script {
         headers: &[(String, String)],
         body: &str,
     ) -> Result<Answer, String> {
-        let known = self.reveal(headers.iter().map(|(_, value)| value.as_str()).chain([url, body])).await?;
+        let texts = headers.iter().map(|(_, value)| value.as_str()).chain([url, body]);
+        let known = self.reveal(texts.collect()).await?;
         let fill = |text: &str| self.placeholders.fill(text, |secret| known[secret].clone());
         let address = fill(url);
-        self.allowed(url, &address)?;
-        let headers: Vec<_> = headers.iter().map(|(name, value)| (name.clone(), fill(value))).collect();
-        let method = if post { "POST" } else { "GET" };
-        let mut answer = http.send(method, &address, &headers, &fill(body)).await;
-        if !post {
-            answer = self.follow(http, address, headers, answer).await;
-        }
+        allowed(&address, &self.hosts, self.has_secret(url))?;
+        let headers: Headers = headers.iter().map(|(name, value)| (name.clone(), fill(value))).collect();
+        let answer = match post {
+            true => http.send("POST", &address, &headers, &fill(body)).await,
+            false => self.get(http, address, headers).await,
+        };
         // The server may repeat a secret in its answer, so secrets are masked.
         let (body, error) = (self.secrets.mask(answer.body), self.secrets.mask(answer.error));
         Ok(Answer { body, error, ..answer })
     }
 
-    /// Follows the redirects of a GET request, as long as they lead to hosts that the playbook lists.
-    async fn follow(
-        &self,
-        http: &dyn HttpClient,
-        mut address: String,
-        mut headers: Vec<(String, String)>,
-        mut answer: Answer,
-    ) -> Answer {
+    /// Sends a GET request, and follows its redirects as long as they lead to hosts that the playbook lists.
+    async fn get(&self, http: &dyn HttpClient, mut address: String, mut headers: Headers) -> Answer {
+        let mut answer = http.send("GET", &address, &headers, "").await;
         for _ in 0..REDIRECTS {
             if !matches!(answer.status, 301 | 302 | 303 | 307 | 308) || answer.location.is_empty() {
                 return answer;
@@ -126,12 +141,9 @@ impl Script {
     }
 
     /// Reads the secrets whose placeholders occur in the given texts.
-    async fn reveal<'t>(
-        &self,
-        texts: impl Iterator<Item = &'t str>,
-    ) -> Result<HashMap<Secret, String>, String> {
+    async fn reveal(&self, texts: Vec<&str>) -> Result<HashMap<Secret, String>, String> {
         let mut known = HashMap::new();
-        for secret in texts.flat_map(|text| self.placeholders.of(text)) {
+        for secret in texts.into_iter().flat_map(|text| self.placeholders.of(text)) {
             if !known.contains_key(secret) {
                 let content = self.secrets.reveal(secret).await.map_err(|failure| failure.message)?;
                 known.insert(secret.clone(), content);
@@ -140,13 +152,9 @@ impl Script {
         Ok(known)
     }
 
-    /// Checks that the playbook lists the host of an address. If the address is secret, the error does not
-    /// name its host.
-    fn allowed(&self, written: &str, address: &str) -> Result<(), String> {
-        match listed(address, &self.hosts) {
-            Err(_) if !self.placeholders.of(written).is_empty() => Err(UNLISTED.to_string()),
-            listed => listed,
-        }
+    /// Returns whether a text contains the placeholder of a secret.
+    fn has_secret(&self, text: &str) -> bool {
+        !self.placeholders.of(text).is_empty()
     }
 }
 
@@ -173,14 +181,11 @@ pub async fn unsendable(plan: &Plan, secrets: &Secrets) -> Vec<(String, String)>
                 Value::Text(text) => Ok(text.clone()),
                 _ => continue,
             };
-            let is_address = |text: &String| text.starts_with("http://") || text.starts_with("https://");
-            let why = match (address, value) {
-                (Err(why), _) => Some(why),
-                (Ok(address), _) if !is_address(&address) => None,
-                (Ok(address), Value::Secret(_)) => {
-                    listed(&address, &plan.hosts).err().map(|_| UNLISTED.to_string())
-                }
-                (Ok(address), _) => listed(&address, &plan.hosts).err(),
+            let is_address = |text: &str| text.starts_with("http://") || text.starts_with("https://");
+            let why = match address {
+                Err(why) => Some(why),
+                Ok(address) if !is_address(&address) => None,
+                Ok(address) => allowed(&address, &plan.hosts, matches!(value, Value::Secret(_))).err(),
             };
             let message = why.map(|why| (text.clone(), why));
             found.extend(message.filter(|message| !found.contains(message)));
@@ -215,6 +220,11 @@ fn redirected(from: &str, location: &str) -> String {
     let path = from.split(['?', '#']).next().unwrap_or_default();
     let folder = path[authority(from).len()..].rsplit_once('/').map_or("", |(folder, _)| folder);
     format!("{}{folder}/{location}", authority(from))
+}
+
+/// Does the same as [`listed`], but the error for a secret address does not name its host.
+fn allowed(url: &str, hosts: &[String], is_secret: bool) -> Result<(), String> {
+    listed(url, hosts).map_err(|why| if is_secret { UNLISTED.to_string() } else { why })
 }
 
 /// Checks that the playbook lists the host of an address.

@@ -5,14 +5,16 @@ use dsl::eval::{Facts, fact_names};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
+use crate::session::Session;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
 
+/// Values by their names.
+pub(super) type Variables = IndexMap<String, Value>;
+
 /// The context in which a script runs.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ScriptContext<'a> {
-    pub(super) run_id: &'a str,
-    pub(super) simulated: bool,
     pub(super) scope: Option<ScopeId>,
     pub(super) step: Option<StepId>,
     pub(super) node: Option<&'a str>,
@@ -24,22 +26,15 @@ pub(super) struct ScriptContext<'a> {
 
 impl ScriptContext<'_> {
     /// Returns the variables of a script. The arguments come last, so they override variables with the same name.
-    pub(super) fn values(
-        &self,
-        plan: &Plan,
-        inventory: &Inventory,
-        args: &IndexMap<String, Value>,
-    ) -> IndexMap<String, Value> {
+    pub(super) fn values(&self, plan: &Plan, session: &Session, args: &Variables) -> Variables {
         let text = |text: &str| Value::Text(text.to_string());
-        let node = |name: &str| facts(inventory, name);
+        let node = |name: &str| facts(&session.inventory, name);
         let step = self.step.map(|id| plan.step(id));
         let scope = step.map(|step| step.scope).or(self.scope);
         let about = self.node.or(step.and_then(|step| step.node.as_deref()));
-        let run = record([
-            ("id", text(self.run_id)),
-            ("title", text(&plan.title)),
-            ("simulated", Value::Bool(self.simulated)),
-        ]);
+        let simulated = Value::Bool(session.ports.http.is_none());
+        let run =
+            record([("id", text(&session.run_id)), ("title", text(&plan.title)), ("simulated", simulated)]);
         let of_step = step.map(|step| {
             record([("key", text(&step.key)), ("text", text(&step.text)), ("verb", text(&step.action))])
         });
