@@ -68,23 +68,20 @@ impl Header {
 
     /// Reads the first line.
     pub(super) fn read(line: &str) -> Result<Header, JournalError> {
-        let not_ours = || JournalError::Damaged {
-            offset: 0,
-            reason: "the first line is not the header of a journal".to_string(),
-        };
+        let damaged = |reason: &str| JournalError::Damaged { offset: 0, reason: reason.to_string() };
+        let not_ours = || damaged("the first line is not the header of a journal");
         // Check the version first, because a later version may have other fields.
         let any: serde_json::Value = serde_json::from_str(line).map_err(|_| not_ours())?;
-        if any.get("kup").and_then(|k| k.as_str()) != Some("journal") {
+        if any["kup"] != "journal" {
             return Err(not_ours());
         }
-        let version = any.get("v").and_then(serde_json::Value::as_u64).ok_or_else(not_ours)?;
+        let version = any["v"].as_u64().ok_or_else(not_ours)?;
         if version != u64::from(VERSION) {
             return Err(JournalError::Version(version));
         }
         let (body, check) = unseal(line, "check").ok_or_else(not_ours)?;
         if digest("", &body) != check {
-            let reason = "the header does not match its checksum".to_string();
-            return Err(JournalError::Damaged { offset: 0, reason });
+            return Err(damaged("the header does not match its checksum"));
         }
         serde_json::from_str(&body).map_err(|_| not_ours())
     }

@@ -21,7 +21,7 @@ mod store;
 mod stored_plan;
 mod write;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
@@ -138,22 +138,19 @@ impl JournalError {
         JournalError::Content(error.to_string())
     }
 
-    fn write(path: &std::path::Path) -> impl FnOnce(std::io::Error) -> JournalError {
-        let path = path.to_path_buf();
+    fn write(path: &Path) -> impl FnOnce(std::io::Error) -> JournalError {
         move |source| match source.downcast() {
             Ok(error) => JournalError::Secrets(error),
-            Err(source) => JournalError::Write { path, source },
+            Err(source) => JournalError::Write { path: path.to_path_buf(), source },
         }
     }
 
-    fn not_started(path: &std::path::Path) -> impl FnOnce(std::io::Error) -> JournalError {
-        let path = path.to_path_buf();
-        move |source| JournalError::NotStarted { path, source }
+    fn not_started(path: &Path) -> impl FnOnce(std::io::Error) -> JournalError {
+        move |source| JournalError::NotStarted { path: path.to_path_buf(), source }
     }
 
-    fn read(path: &std::path::Path) -> impl FnOnce(std::io::Error) -> JournalError {
-        let path = path.to_path_buf();
-        move |source| JournalError::Read { path, source }
+    fn read(path: &Path) -> impl FnOnce(std::io::Error) -> JournalError {
+        move |source| JournalError::Read { path: path.to_path_buf(), source }
     }
 }
 

@@ -6,7 +6,7 @@
 //! ```
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::JournalError;
 use super::format::digest;
-use super::store::{RunDir, Store, private, sync};
+use super::store::{RunDir, Store, sync, write_private};
 
 /// The files of a run. Every run has the first two, and the others only if it needs them.
 const FILES: [&str; 7] = [
@@ -118,9 +118,7 @@ impl Store {
         let _ = fs::remove_dir_all(&part);
         let written = DirBuilder::new().recursive(true).mode(0o700).create(&part).and_then(|()| {
             for (name, bytes) in &files {
-                let mut file = private(&part.join(name))?;
-                file.write_all(bytes)?;
-                file.sync_all()?;
+                write_private(&part.join(name), bytes)?.sync_all()?;
             }
             sync(&part)?;
             fs::rename(&part, runs.join(&head.run))?;

@@ -70,11 +70,8 @@ impl Records {
         while offset < bytes.len() {
             let rest = &bytes[offset..];
             let length = rest.iter().position(|b| *b == b'\n');
-            let verified = match length {
-                Some(n) => verify(&rest[..n], &chain),
-                None => Err("the line is incomplete".to_string()),
-            };
-            let (body, hash) = match verified {
+            let line = length.map(|n| &rest[..n]).ok_or("the line is incomplete");
+            let (body, hash) = match line.and_then(|line| verify(line, &chain)) {
                 Ok(good) => good,
                 // A crash can only damage the last write. If another record follows, the data was changed
                 // after it had been safely on disk.
@@ -104,11 +101,11 @@ impl Records {
 }
 
 /// Verifies the chain hash of a line. Returns the line without it, and the hash.
-fn verify(line: &[u8], previous: &str) -> Result<(String, String), String> {
-    let line = std::str::from_utf8(line).map_err(|_| "the line is not text".to_string())?;
+fn verify(line: &[u8], previous: &str) -> Result<(String, String), &'static str> {
+    let line = std::str::from_utf8(line).map_err(|_| "the line is not text")?;
     let (body, chain) = unseal(line, "chain").ok_or("the line has no chain")?;
     if digest(previous, &body) != chain {
-        return Err("the line does not match its chain".to_string());
+        return Err("the line does not match its chain");
     }
     Ok((body, chain.to_string()))
 }

@@ -198,9 +198,7 @@ impl RunDir {
         let path = self.path.join(PLAN);
         let part = self.path.join(format!("{PLAN}.part"));
         let text = stored.to_json()?;
-        let written = private(&part)
-            .and_then(|mut file| file.write_all(text.as_bytes()))
-            .and_then(|()| fs::rename(&part, &path));
+        let written = write_private(&part, text.as_bytes()).map(drop).and_then(|()| fs::rename(&part, &path));
         written.map_err(JournalError::not_started(&path))
     }
 
@@ -238,10 +236,7 @@ impl RunDir {
         }
         thread::scope(|scope| {
             let syncs: Vec<_> = paths.iter().map(|path| scope.spawn(move || sync(path))).collect();
-            let ended = |sync: thread::ScopedJoinHandle<'_, io::Result<()>>| {
-                sync.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()))
-            };
-            syncs.into_iter().try_for_each(ended)
+            syncs.into_iter().try_for_each(|sync| sync.join().map_err(|_| io::ErrorKind::Other)?)
         })
     }
 
@@ -272,7 +267,7 @@ impl RunDir {
     /// Replaces the journal by the content of another copy.
     pub(super) fn replace_journal(&self, content: &[u8]) -> Result<(), JournalError> {
         let path = self.journal();
-        private(&path).and_then(|mut file| file.write_all(content)).map_err(JournalError::write(&path))
+        write_private(&path, content).map(drop).map_err(JournalError::write(&path))
     }
 
     fn lock(&self, file: &File) -> Result<(), JournalError> {
@@ -312,9 +307,10 @@ pub fn lock_alone(file: &File) -> Result<(), TryLockError> {
     file.try_lock()
 }
 
-/// Opens a file for writing. If it is new, only its owner can access it.
-pub(super) fn private(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
+/// Writes a file without a sync, and returns it. If it is new, only its owner can access it.
+pub(super) fn write_private(path: &Path, content: &[u8]) -> io::Result<File> {
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    file.write_all(content).map(|()| file)
 }
 
 /// Syncs a file or a directory to disk, so that it survives a power failure.

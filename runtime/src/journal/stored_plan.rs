@@ -39,22 +39,22 @@ impl StoredPlan {
     /// Reads the content of `plan.json`.
     pub fn from_json(text: &str) -> Result<StoredPlan, JournalError> {
         let any: serde_json::Value = serde_json::from_str(text).map_err(JournalError::content)?;
-        if any.get("kup").and_then(|k| k.as_str()) != Some("plan") {
-            return Err(JournalError::Content("it is not a plan of kup".to_string()));
+        if any["kup"] != "plan" {
+            return Err(JournalError::content("it is not a plan of kup"));
         }
-        let version = any.get("v").and_then(serde_json::Value::as_u64).unwrap_or_default();
+        let version = any["v"].as_u64().unwrap_or_default();
         if version != u64::from(VERSION) {
             return Err(JournalError::Version(version));
         }
         let sealed = unseal(text.trim_end(), "check").filter(|(body, check)| digest("", body) == *check);
         if sealed.is_none() {
             let reason = "it does not match its checksum; restore it from a copy, or start a new run";
-            return Err(JournalError::Content(reason.to_string()));
+            return Err(JournalError::content(reason));
         }
         let stored: StoredPlan = serde_json::from_value(any).map_err(JournalError::content)?;
         if !stored.plan.is_consistent() {
             let reason = "it refers to a step, a scope or a vertex that it does not have";
-            return Err(JournalError::Content(reason.to_string()));
+            return Err(JournalError::content(reason));
         }
         Ok(stored)
     }

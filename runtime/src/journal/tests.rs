@@ -447,7 +447,7 @@ fn a_journal_without_a_file_counts_its_records() {
     let mut journal = Journal::forgotten(Keys::new(&plan()));
     journal.append(&[(1, Event::RunStarted), (7, Event::RunStarted)]).unwrap();
     journal.append(&[]).unwrap();
-    assert_eq!((journal.records(), journal.last_at()), (2, 7));
+    assert_eq!((journal.seq, journal.last_at()), (2, 7));
 }
 
 #[test]

@@ -73,7 +73,8 @@ pub struct Journal {
     storage: Option<Box<dyn Storage>>,
     path: PathBuf,
     keys: Keys,
-    seq: u64,
+    /// The number of records.
+    pub(super) seq: u64,
     at: u64,
     chain: String,
     /// The clock time from which `at` counts; `None` if the journal has no clock times.
@@ -156,11 +157,6 @@ impl Journal {
     /// Returns the time of the last record, in milliseconds since the start of the run.
     pub fn last_at(&self) -> u64 {
         self.at
-    }
-
-    /// Returns the number of records.
-    pub fn records(&self) -> u64 {
-        self.seq
     }
 
     /// Appends events. After success they are on disk. After an error, this process must not start any other effect.

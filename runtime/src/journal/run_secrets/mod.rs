@@ -320,26 +320,24 @@ impl RunSecrets {
     /// Leaves an answer for the kup that works on the run. Fails if it has not taken the last one.
     pub async fn leave_answer(&self, answer: &str) -> Result<(), SecretsError> {
         let secret = self.secret("answer", [("answer", answer.as_bytes().to_vec())]);
-        let left = ask(self.api.create(&PostParams::default(), &secret)).await;
-        left.map(drop).map_err(|refusal| match refusal.code {
-            409 => {
-                SecretsError::Unanswered { namespace: self.namespace.clone(), name: self.name_of("answer") }
-            }
-            _ => self.unavailable("answer", refusal.reason),
-        })
+        let (namespace, name) = (self.namespace.clone(), self.name_of("answer"));
+        match ask(self.api.create(&PostParams::default(), &secret)).await {
+            Ok(_) => Ok(()),
+            Err(Refusal { code: 409, .. }) => Err(SecretsError::Unanswered { namespace, name }),
+            Err(refusal) => Err(self.unavailable("answer", refusal.reason)),
+        }
     }
 
     /// Returns whether no process has taken the last answer.
     pub async fn has_answer(&self) -> Result<bool, SecretsError> {
-        let found = ask(self.api.get_opt(&self.name_of("answer"))).await;
-        found.map(|found| found.is_some()).map_err(|refusal| self.unavailable("answer", refusal.reason))
+        Ok(self.get("answer").await?.is_some())
     }
 
     /// Takes the answer of a person, if there is one. It is deleted first, so that it is carried out at most once.
     pub async fn take_answer(&self) -> Result<Option<String>, SecretsError> {
         let name = self.name_of("answer");
         // If the API does not answer, a later call takes the answer.
-        let Ok(Some(secret)) = ask(self.api.get_opt(&name)).await else { return Ok(None) };
+        let Ok(Some(secret)) = self.get("answer").await else { return Ok(None) };
         let preconditions = Preconditions { uid: secret.metadata.uid.clone(), ..Preconditions::default() };
         let only_this = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
         let mut retries = Retries::new(START_TIMEOUT, None);
@@ -356,10 +354,14 @@ impl RunSecrets {
         Ok(answer.and_then(|answer| String::from_utf8(answer.0).ok()))
     }
 
+    /// Reads a Secret of the run, if it exists.
+    async fn get(&self, name: &str) -> Result<Option<Secret>, SecretsError> {
+        let found = ask(self.api.get_opt(&self.name_of(name))).await;
+        found.map_err(|refusal| self.unavailable(name, refusal.reason))
+    }
+
     async fn read_head(&self) -> Result<Option<Found>, SecretsError> {
-        let found = ask(self.api.get_opt(&self.name_of(""))).await;
-        let found = found.map_err(|refusal| self.unavailable("", refusal.reason))?;
-        let Some(secret) = found else { return Ok(None) };
+        let Some(secret) = self.get("").await? else { return Ok(None) };
         let value =
             |name: &str| secret.data.as_ref().and_then(|data| data.get(name)).map(|value| &value.0[..]);
         let head = value("head").ok_or_else(|| self.damaged("", "it has no head"))?;
