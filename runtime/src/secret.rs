@@ -37,7 +37,6 @@ pub struct Secrets {
     known: Mutex<Known>,
 }
 
-#[derive(Default)]
 struct Known {
     /// The texts to mask. Each has its mark for states.
     marks: Replacements,
@@ -68,7 +67,8 @@ const MIN_LENGTH: usize = 4;
 impl Secrets {
     /// Creates the secrets of a run.
     pub fn new(source: Arc<dyn SecretSource>) -> Secrets {
-        Secrets { source, known: Mutex::default() }
+        let known = Known { marks: Replacements::new(), texts: Replacements::new() };
+        Secrets { source, known: Mutex::new(known) }
     }
 
     /// Creates secrets that cannot be read, for planning and for runs without secrets.
@@ -82,11 +82,7 @@ impl Secrets {
             Failure::last(format!("cannot read a secret: {why}"))
                 .with_hint("store it where the playbook expects it, then run `kup resume`")
         })?;
-        let place = match secret {
-            Secret::Env(name) => format!("${name}"),
-            Secret::File(path) => format!("`{path}`"),
-            Secret::Command(line) => format!("the output of `{line}`"),
-        };
+        let place = place(secret);
         let lines = content.lines().map(str::trim).filter(|line| line.len() >= MIN_LENGTH);
         let parts = std::iter::once(content.as_str()).chain(lines).filter(|part| !part.is_empty());
         let forms = parts.flat_map(printed).chain(encoded(&content));
@@ -226,6 +222,15 @@ impl Secrets {
     }
 }
 
+/// Names the source of a secret. The name is part of the marks in journals, so it must not change.
+pub(crate) fn place(secret: &Secret) -> String {
+    match secret {
+        Secret::Env(name) => format!("${name}"),
+        Secret::File(path) => format!("`{path}`"),
+        Secret::Command(line) => format!("the output of `{line}`"),
+    }
+}
+
 /// Returns the forms in which tools print a text. The first one is the text itself.
 fn printed(text: &str) -> [String; 5] {
     let json = serde_json::Value::from(text).to_string();
@@ -282,12 +287,6 @@ struct Replacements {
     all: BTreeMap<String, String>,
     /// Whether a text begins with this byte.
     first: [bool; 256],
-}
-
-impl Default for Replacements {
-    fn default() -> Replacements {
-        Replacements::new()
-    }
 }
 
 impl Replacements {

@@ -64,11 +64,8 @@ pub fn toml_mistake(text: &str, span: Option<Range<usize>>, message: &str) -> St
         None if text.trim_start().starts_with('{') => (before.len(), "this is JSON, not TOML".to_string()),
         None => (before.len(), without_value(message)),
     };
-    format!(
-        "line {}, column {}: {why}",
-        before.matches('\n').count() + 1,
-        text[start..at].chars().count() + 1
-    )
+    let (line, column) = (before.matches('\n').count() + 1, text[start..at].chars().count() + 1);
+    format!("line {line}, column {column}: {why}")
 }
 
 /// Finds a character that word processors and web pages insert. It is no mistake in a string or a comment.

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use dsl::value::Secret;
 
 use crate::file;
-use crate::secret::SecretSource;
+use crate::secret::{SecretSource, place};
 use engine::local_path;
 
 /// The timeout of a command that prints a secret. The user may have to touch a security key.
@@ -24,24 +24,21 @@ pub struct LocalSecrets {
 #[async_trait]
 impl SecretSource for LocalSecrets {
     async fn read(&self, secret: &Secret) -> Result<String, String> {
-        let (content, of) = match secret {
-            Secret::Env(name) => {
-                let content = std::env::var(name).map_err(|e| match e {
-                    std::env::VarError::NotPresent => format!("${name} is not set"),
-                    std::env::VarError::NotUnicode(_) => format!("${name} is not text"),
-                })?;
-                (content, format!("${name}"))
-            }
+        let place = place(secret);
+        let content = match secret {
+            Secret::Env(name) => std::env::var(name).map_err(|e| match e {
+                std::env::VarError::NotPresent => format!("{place} is not set"),
+                std::env::VarError::NotUnicode(_) => format!("{place} is not text"),
+            })?,
             Secret::File(path) => {
                 let whole = local_path(&self.playbook_dir, path)?;
                 let content = tokio::task::spawn_blocking(move || file::read_text(&whole)).await;
-                let content = content.map_err(std::io::Error::other).flatten();
-                (content.map_err(|e| format!("`{path}`: {e}"))?, format!("`{path}`"))
+                content.map_err(std::io::Error::other).flatten().map_err(|e| format!("{place}: {e}"))?
             }
-            Secret::Command(line) => (self.printed(line).await?, format!("the output of `{line}`")),
+            Secret::Command(line) => self.printed(line).await?,
         };
         let content = content.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
-        if content.is_empty() { Err(format!("{of} is empty")) } else { Ok(content.to_string()) }
+        if content.is_empty() { Err(format!("{place} is empty")) } else { Ok(content.to_string()) }
     }
 }
 

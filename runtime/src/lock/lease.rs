@@ -318,14 +318,10 @@ impl Keeper {
         self.number.load(Ordering::Relaxed)
     }
 
-    pub(super) async fn taken(&self) -> String {
-        let mut taken = self.taken.clone();
-        let found = taken.wait_for(Option::is_some).await.ok().and_then(|who| who.clone());
-        match found {
-            Some(who) => who,
-            // The task that renews the lease has ended, so it cannot report anything any more.
-            None => std::future::pending().await,
-        }
+    /// Waits until another run takes the lease, and returns its holder. Returns `None` if the task that renews the lease
+    /// has ended, because it cannot report anything any more.
+    pub(super) async fn taken(&self) -> Option<String> {
+        self.taken.clone().wait_for(Option::is_some).await.ok()?.clone()
     }
 
     pub(super) async fn release(self) {

@@ -148,10 +148,12 @@ impl Lock {
 
     /// Waits until another run takes the lease, and returns the new holder. Normally this never happens.
     pub async fn taken(&self) -> String {
-        match &self.lease {
-            Some(keeper) => keeper.taken().await,
-            None => std::future::pending().await,
+        if let Some(keeper) = &self.lease
+            && let Some(who) = keeper.taken().await
+        {
+            return who;
         }
+        std::future::pending().await
     }
 
     /// Releases the lock. If the API is unavailable, the lease expires without help.

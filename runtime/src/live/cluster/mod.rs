@@ -32,6 +32,7 @@ use self::renewal::RenewingClient;
 use super::http_client::connector::Connector;
 use super::http_client::proxy;
 use super::with_causes;
+use crate::port::api_message;
 
 /// The command line options that select the cluster.
 #[derive(Clone, Debug, Default)]
@@ -114,7 +115,7 @@ pub async fn connect_inside() -> Result<Cluster, ConnectError> {
 
 async fn connect_to(mut source: Source) -> Result<Cluster, ConnectError> {
     let target = source.read()?;
-    let server = target.server.to_string().trim_end_matches('/').to_string();
+    let server = target.config.cluster_url.to_string().trim_end_matches('/').to_string();
     // The context stays the same for the whole run, even if the current context in the file changes.
     source.context = Some(target.selected.context.clone()).filter(|context| !context.is_empty());
     let origin = Arc::new((source.clone(), target.clone()));
@@ -131,15 +132,13 @@ impl Cluster {
     /// Requests the version of the API server.
     pub async fn reach(&self) -> Result<String, ConnectError> {
         let asked = tokio::time::timeout(Duration::from_secs(15), self.client.apiserver_version()).await;
-        let unreachable = |reason: String| ConnectError::Unreachable { server: self.server.clone(), reason };
-        match asked {
-            Ok(Ok(version)) => Ok(version.git_version),
-            Ok(Err(kube::Error::Api(status))) => {
-                Err(unreachable(format!("it says {}: {}", status.code, crate::port::api_message(&status))))
-            }
-            Ok(Err(e)) => Err(unreachable(causes(&e))),
-            Err(_) => Err(unreachable("no answer within 15 s".to_string())),
-        }
+        let reason = match asked {
+            Ok(Ok(version)) => return Ok(version.git_version),
+            Ok(Err(kube::Error::Api(status))) => format!("it says {}: {}", status.code, api_message(&status)),
+            Ok(Err(e)) => causes(&e),
+            Err(_) => "no answer within 15 s".to_string(),
+        };
+        Err(ConnectError::Unreachable { server: self.server.clone(), reason })
     }
 
     /// Returns how other tools reach this cluster. For the cluster in which kup runs as a pod, this is `None`. Fails if the
@@ -173,11 +172,9 @@ pub(super) struct Source {
 pub(super) struct Target {
     /// The selected context with its entries.
     selected: SelectedContext,
-    /// The address of the API.
-    server: Uri,
     /// The proxy that leads to the API, if there is one.
     proxy: Option<Intercept>,
-    /// The connection settings and the trusted certificates, without a credential.
+    /// The address of the API, the connection settings and the trusted certificates, without a credential.
     config: kube::Config,
 }
 
@@ -251,7 +248,7 @@ impl Target {
             impersonate_user_extra: serde_json::from_value(user["as-user-extra"].clone()).unwrap_or_default(),
             ..AuthInfo::default()
         };
-        Ok(Target { selected, server, proxy, config })
+        Ok(Target { selected, proxy, config })
     }
 
     /// Returns the cluster in which kup runs, with the service account of its pod.
@@ -259,17 +256,17 @@ impl Target {
         let file = std::mem::take(&mut config.auth_info).token_file;
         let (namespace, user) = (config.default_namespace.clone(), json!({ "tokenFile": file }));
         let selected = SelectedContext { namespace, user, ..SelectedContext::default() };
-        Target { selected, server: config.cluster_url.clone(), proxy: None, config }
+        Target { selected, proxy: None, config }
     }
 
     /// Returns whether both refer to the same cluster. The users may differ.
     pub(super) fn is_same(&self, other: &Target) -> bool {
-        self.server == other.server && self.config.root_cert == other.config.root_cert
+        self.config.cluster_url == other.config.cluster_url && self.config.root_cert == other.config.root_cert
     }
 
     /// Gets the credential of the user. An API without TLS gets none, because it could be read on the network.
     async fn credential(&self, asks: bool) -> Result<Credential, ConnectError> {
-        if self.server.scheme_str() == Some("http") {
+        if self.config.cluster_url.scheme_str() == Some("http") {
             return Ok(Credential::default());
         }
         let credential = Credential::of(&self.selected, asks).await;
@@ -289,7 +286,7 @@ impl Target {
         let name = name.map_err(|e| unusable(format!("its `tls-server-name`: {e}")))?;
         let connector = Connector { tls: Arc::new(tls), name, proxy: self.proxy.clone() };
         let headers = self.config.extra_headers_layer().map_err(|e| unusable(causes(&e)))?;
-        let login = connector.proxy_authorization(&self.server);
+        let login = connector.proxy_authorization(&self.config.cluster_url);
         let with_login = move |mut request: Request<Body>| {
             if let Some(login) = &login {
                 request.headers_mut().insert(PROXY_AUTHORIZATION, login.clone());

@@ -31,19 +31,14 @@ pub(super) struct SystemHttpClient;
 #[async_trait]
 impl HttpClient for SystemHttpClient {
     async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> Answer {
-        let sent = tokio::time::timeout(TIMEOUT, request(method, url, headers, body)).await;
+        let request = Request::builder().method(method).uri(url).body(body.to_string());
+        let sent = tokio::time::timeout(TIMEOUT, ask(request, headers)).await;
         let late = || Err(format!("no answer within {} s", TIMEOUT.as_secs()));
         sent.unwrap_or_else(|_| late()).unwrap_or_else(|error| Answer { error, ..Answer::default() })
     }
 }
 
-async fn request(
-    method: &str,
-    url: &str,
-    headers: &[(String, String)],
-    body: &str,
-) -> Result<Answer, String> {
-    let request = Request::builder().method(method).uri(url).body(body.to_string());
+async fn ask(request: http::Result<Request<String>>, headers: &[(String, String)]) -> Result<Answer, String> {
     let mut request = request.map_err(|e| e.to_string())?;
     for (name, value) in headers {
         let wrong = || format!("`{name}` is not a valid header, or its value is not valid");

@@ -118,19 +118,14 @@ impl Bastions {
 }
 
 impl Bastion {
-    /// Waits for the turn of a login. Returns the turn, and the proxy command for it.
-    pub(super) async fn enter(
-        &self,
-        config: Option<&Path>,
-        folder: &Path,
-    ) -> (Option<SemaphorePermit<'_>>, Option<&str>) {
-        let turn = tokio::time::timeout(TURN_TIMEOUT, self.logins.acquire()).await;
-        (turn.ok().and_then(Result::ok), self.shared_command(config, folder).await)
+    /// Waits for the turn of a login, but only for a limited time.
+    pub(super) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        tokio::time::timeout(TURN_TIMEOUT, self.logins.acquire()).await.ok()?.ok()
     }
 
     /// Returns a proxy command that replaces `ProxyJump`. The first one connects to the bastion, and the others use
     /// its control socket in `folder`. Returns `None` if the user has an own command or an own control socket.
-    async fn shared_command(&self, config: Option<&Path>, folder: &Path) -> Option<&str> {
+    pub(super) async fn shared_command(&self, config: Option<&Path>, folder: &Path) -> Option<&str> {
         let make = async || {
             let bastion = jump_arguments(self.jump.as_deref()?);
             if setting(&settings(&bastion, config).await?, "controlpath").is_some() {
@@ -174,10 +169,8 @@ async fn settings(host: &[String], config: Option<&Path>) -> Option<String> {
 }
 
 fn setting<'s>(settings: &'s str, name: &str) -> Option<&'s str> {
-    settings
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
-        .filter(|value| *value != "none")
+    let value = settings.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.filter(|value| *value != "none")
 }
 
 /// Returns whether a configuration could contain a bastion. Only in this case kup asks ssh itself, because

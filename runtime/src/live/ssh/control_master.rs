@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::num::NonZeroUsize;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,6 +18,7 @@ use tokio::process::{Child, Command};
 use super::connection::message;
 use super::persistent_shell::{Greeting, PersistentShell};
 use super::quote::Invocation;
+use super::socket_folder::TemporaryDir;
 use crate::port::join_lines;
 
 /// How long an unused connection stays open. ssh closes it without help, even after kup was killed. So kup
@@ -52,13 +53,11 @@ pub(super) struct ControlMaster {
     /// A client of the control socket that sends nothing. ssh counts it as a channel, and ends when it has no
     /// channels (channel_still_open in OpenSSH's channels.c).
     _held: UnixStream,
-    _dir: SocketDir,
+    /// The directory with the control socket and the log.
+    _dir: TemporaryDir,
     /// The ssh process, if kup has started it itself.
     ssh: Option<Child>,
 }
-
-/// The directory with the control socket and the log of a connection. It is deleted when this value is dropped.
-struct SocketDir(PathBuf);
 
 impl SshTarget<'_> {
     /// Connects, and starts a POSIX shell in the first session of the connection. The greeting and the
@@ -70,7 +69,7 @@ impl SshTarget<'_> {
     ) -> Result<Option<(ControlMaster, Greeting)>, String> {
         static MADE: AtomicUsize = AtomicUsize::new(0);
         let failed = |e: io::Error| format!("cannot start ssh: {e}");
-        let dir = SocketDir(self.folder.join(MADE.fetch_add(1, Ordering::Relaxed).to_string()));
+        let dir = TemporaryDir(self.folder.join(MADE.fetch_add(1, Ordering::Relaxed).to_string()));
         fs::create_dir(&dir.0).map_err(|e| format!("cannot create a control socket: {e}"))?;
         let (socket, log) = (dir.0.join("master"), dir.0.join("log"));
         let mut ssh = Command::new("ssh");
@@ -126,7 +125,7 @@ impl SshTarget<'_> {
         }
         let session = builder.connect_mux(self.host).await.map_err(|e| message(&e))?;
         let (socket, log) = session.detach();
-        let dir = SocketDir(socket.parent().map(Path::to_path_buf).unwrap_or_default());
+        let dir = TemporaryDir(socket.parent().map(Path::to_path_buf).unwrap_or_default());
         ControlMaster::new(Session::resume_mux(socket, log), dir, None)
     }
 }
@@ -138,7 +137,7 @@ fn reason(log: &Path) -> String {
 }
 
 impl ControlMaster {
-    fn new(session: Session, dir: SocketDir, ssh: Option<Child>) -> Result<ControlMaster, String> {
+    fn new(session: Session, dir: TemporaryDir, ssh: Option<Child>) -> Result<ControlMaster, String> {
         let held = UnixStream::connect(session.control_socket());
         let held = held.map_err(|e| format!("no control socket: {e}"))?;
         Ok(ControlMaster { session: Arc::new(session), _held: held, _dir: dir, ssh })
@@ -155,11 +154,5 @@ impl ControlMaster {
         if let Some(ssh) = ssh {
             let _ = setpriority_process(Some(ssh), LOWEST_PRIORITY);
         }
-    }
-}
-
-impl Drop for SocketDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }

@@ -226,7 +226,7 @@ impl SshShell {
         let folder = self.shared.sockets().await;
         let folder = folder.map_err(|e| self.unreachable(format!("cannot create a control socket: {e}")))?;
         let (_turn, proxy) = match &bastion {
-            Some(bastion) => bastion.enter(config, folder).await,
+            Some(bastion) => (bastion.turn().await, bastion.shared_command(config, folder).await),
             None => (None, None),
         };
         let _permit = self.shared.connecting.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;

@@ -11,9 +11,12 @@ use rustix::process::{Pid, geteuid, test_kill_process};
 /// the path of a socket may have 104.
 const MAX_SOCKET_DIR: usize = 56;
 
-/// A folder `kup-PID-N`. It is deleted when this value is dropped.
+/// A folder that is deleted when this value is dropped.
+pub(super) struct TemporaryDir(pub(super) PathBuf);
+
+/// A folder `kup-PID-N`. It is deleted before its lock is released.
 pub(super) struct SocketFolder {
-    path: PathBuf,
+    dir: TemporaryDir,
     /// The lock shows that the folder is in use, also to a process in another container, which does not see this one.
     _lock: Option<File>,
 }
@@ -34,20 +37,20 @@ impl SocketFolder {
             match DirBuilder::new().mode(0o700).create(&path) {
                 // Never use an existing directory for control sockets, because it may belong to another user.
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists && n < 1000 => n += 1,
-                made => return made.map(|()| SocketFolder { _lock: lock(&path), path }),
+                made => return made.map(|()| SocketFolder { _lock: lock(&path), dir: TemporaryDir(path) }),
             }
         }
     }
 
     pub(super) fn path(&self) -> &Path {
-        &self.path
+        &self.dir.0
     }
 }
 
-impl Drop for SocketFolder {
+impl Drop for TemporaryDir {
     fn drop(&mut self) {
         // An ssh process that was cancelled while connecting may have left files.
-        let _ = fs::remove_dir_all(&self.path);
+        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
