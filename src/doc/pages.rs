@@ -1,5 +1,8 @@
 //! The pages of the documentation. They are part of the binary. `docs/README.md` sorts them by task.
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
 use super::links::resolved;
 
 /// A page.
@@ -41,27 +44,9 @@ static PAGES: &[Page] = docs![
 static LANGUAGE: Page =
     Page { name: "language", path: "dsl/reference.md", text: include_str!("language.md") };
 
-/// Other names of pages, each with the name of its page: the old names of pages that were renamed or merged, such as
-/// `("guides/old", "guides/new")`, and words that people try. `kup doc` and the site lead from the first to the second.
-const OTHER_NAMES: &[(&str, &str)] = &[
-    ("concepts", "tutorial"),
-    ("guides/approvals-and-windows", "guides/write-a-playbook"),
-    ("guides/etcd-backup", "guides/maintain"),
-    ("guides/follow-a-run", "guides/monitoring"),
-    ("guides/patch-nodes", "guides/maintain"),
-    ("guides/replace-a-node", "guides/maintain"),
-    ("guides/test-in-ci", "guides/write-a-playbook"),
-    ("guides/way-back", "guides/roll-back"),
-    ("hosts", "access"),
-    ("maintenance-window", "guides/upgrade-kubeadm"),
-    ("packages", "guides/write-a-playbook"),
-    ("promises", "compatibility"),
-    ("rollback", "guides/roll-back"),
-    ("shapes", "guides/rehearse"),
-    ("sources", "compatibility"),
-    ("upgrade", "guides/upgrade-kubeadm"),
-    ("windows", "guides/upgrade-kubeadm"),
-];
+/// Other names of pages, each with the name of its page.
+static OTHER_NAMES: LazyLock<BTreeMap<String, String>> =
+    LazyLock::new(|| toml::from_str(include_str!("other_names.toml")).expect("a test reads it"));
 
 /// The path and the text of the table of pages.
 const TABLE: (&str, &str) = ("docs/README.md", include_str!("../../docs/README.md"));
@@ -98,7 +83,7 @@ pub(crate) fn find(topic: &str) -> Option<&'static Page> {
 
 /// Returns the other names of pages, each with its page.
 pub(crate) fn other_names() -> impl Iterator<Item = (&'static str, &'static Page)> {
-    OTHER_NAMES.iter().filter_map(|(other, name)| Some((*other, find(name)?)))
+    OTHER_NAMES.iter().filter_map(|(other, name)| Some((other.as_str(), find(name)?)))
 }
 
 /// Finds a page by one of its other names, in the same forms as [`find`].
@@ -187,9 +172,9 @@ mod tests {
 
     #[test]
     fn every_other_name_is_free_and_leads_to_a_page() {
-        for (other, name) in OTHER_NAMES {
+        for (other, name) in OTHER_NAMES.iter() {
             assert!(all().all(|page| page.name != *other), "`{other}` is still a page");
-            assert_eq!(find_by_other_name(other).map(|page| page.name), Some(*name), "{other}");
+            assert_eq!(find_by_other_name(other).map(|page| page.name), Some(name.as_str()), "{other}");
         }
         for topic in ["guides/old-name", "old-name", "old name", "old-name.md", "docs/guides/old-name.md"] {
             assert!(is_named("guides/old-name", topic), "{topic}");
