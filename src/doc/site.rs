@@ -38,9 +38,8 @@ pub(crate) fn files(reference: &Reference) -> Vec<(String, String)> {
     let page = |file: String, title: &str, body: String| HtmlPage { file, title: escaped(title), body };
     let mut all = Vec::new();
     all.extend(pages::all().map(|one| page(file_of(one.name), one.title(), markdown(one.text, one.path))));
-    for ((file, title, _), body) in
-        LISTS.iter().zip([playbooks(reference), verbs(reference), words(), codes()])
-    {
+    let lists = [playbooks(reference), verbs(reference), words(), codes()];
+    for ((file, title, _), body) in LISTS.iter().zip(lists) {
         all.push(page(file.to_string(), title, heading(1, title, title) + &body));
     }
     for one in &reference.playbooks {
@@ -272,9 +271,8 @@ fn params(params: &[Param], with_doc: bool) -> String {
 }
 
 fn playbook(playbook: &Playbook) -> String {
-    let mut out = heading(1, &playbook.name, &playbook.name);
-    out +=
-        &format!("<p class=lead>{}</p>\n{}", escaped(&playbook.title), markdown(&about(&playbook.doc), ""));
+    let lead = format!("<p class=lead>{}</p>\n", escaped(&playbook.title));
+    let out = heading(1, &playbook.name, &playbook.name) + &lead + &markdown(&about(&playbook.doc), "");
     out + &params(&playbook.params, true) + "<h2>The text</h2>\n" + &code(playbook.text.trim_end())
 }
 

@@ -63,11 +63,8 @@ impl Workspace {
         let others = self.files(&path);
         let check = |text: &str| {
             let unsaved = |of: &str| if of == path { Some(text.to_string()) } else { others.load(of).ok() };
-            dsl::check_any(
-                &path,
-                &Files { unsaved, libraries: &[], project: Default::default() },
-                stdlib::PRELUDE,
-            )
+            let files = Files { unsaved, libraries: &[], project: Default::default() };
+            dsl::check_any(&path, &files, stdlib::PRELUDE)
         };
         fix(document.text().to_string(), check).text
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::ide::{Analysis, Completion, CompletionKind, OutlineItem, OutlineKind, RenameError};
-use dsl::span::Span;
+use dsl::span::{FileId, Span};
 use ls_types::{
     CompletionItem, CompletionItemKind, DocumentSymbol, DocumentSymbolParams, Documentation, Hover,
     HoverContents, Location, MarkupContent, MarkupKind, Range, ReferenceParams, RenameParams, SemanticToken,
@@ -14,6 +14,9 @@ use ls_types::{
 use super::code_actions::edits;
 use super::document::Document;
 use super::workspace::Workspace;
+
+/// The answer to a request about renaming. It is `None` if the document is not open.
+type RenameResult<T> = Result<Option<T>, RenameError>;
 
 impl Workspace {
     /// Returns an open document with its analysis, and the byte offset of a position in it.
@@ -76,20 +79,16 @@ impl Workspace {
     }
 
     /// Returns the range of the name at a position, if it can be renamed.
-    pub(crate) fn prepare_rename(
-        &self,
-        at: TextDocumentPositionParams,
-    ) -> Result<Option<Range>, RenameError> {
+    pub(crate) fn prepare_rename(&self, at: TextDocumentPositionParams) -> RenameResult<Range> {
         let Some((analysis, document, byte)) = self.position(&at) else { return Ok(None) };
         Ok(Some(document.range_of(analysis.renamable(byte)?)))
     }
 
     /// Returns the edits that rename a declaration.
-    pub(crate) fn rename(&self, params: RenameParams) -> Result<Option<WorkspaceEdit>, RenameError> {
+    pub(crate) fn rename(&self, params: RenameParams) -> RenameResult<WorkspaceEdit> {
         let RenameParams { text_document_position: at, new_name, .. } = params;
         let Some((analysis, document, byte)) = self.position(&at) else { return Ok(None) };
-        let spans =
-            analysis.rename(byte, &new_name, &self.files(analysis.sources().path(dsl::span::FileId(0))))?;
+        let spans = analysis.rename(byte, &new_name, &self.files(analysis.sources().path(FileId(0))))?;
         let edit = |span| TextEdit::new(document.range_of(span), new_name.clone());
         Ok(Some(edits(document, spans.into_iter().map(edit).collect())))
     }

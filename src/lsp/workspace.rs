@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::ide::Analysis;
-use dsl::source::Loader;
+use dsl::source::{Loader, Sources};
 use dsl::span::FileId;
 use ls_types::{
     Diagnostic, DidChangeTextDocumentParams, DidCloseTextDocumentParams, DidOpenTextDocumentParams,
@@ -88,10 +88,8 @@ impl Workspace {
         let path = self.path(&changed.text_document.uri);
         let Some(document) = self.open.get_mut(&path) else { return };
         document.change(changed.text_document.version, changed.content_changes);
-        let uses = |analysis: &Analysis| {
-            analysis.sources().files().any(|file| analysis.sources().path(file) == path)
-        };
-        let users = self.analyses.iter().filter(|(_, analysis)| uses(analysis));
+        let uses = |sources: &Sources| sources.files().any(|file| sources.path(file) == path);
+        let users = self.analyses.iter().filter(|(_, analysis)| uses(analysis.sources()));
         self.stale.extend(users.map(|(root, _)| root.clone()));
         self.stale.insert(path);
     }

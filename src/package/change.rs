@@ -81,13 +81,10 @@ impl Change {
         if is_safe {
             drop(fs::remove_dir_all(&work));
         }
+        let kept = format!("the old files are in `{}`", work.display());
+        let hint = if is_safe { "nothing was changed" } else { &kept };
         done.map_err(|e| {
-            let kept = format!("the old files are in `{}`", work.display());
-            Error::of_file(Exit::Environment, "write the packages of", &self.new.root, &e).hint(if is_safe {
-                "nothing was changed"
-            } else {
-                &kept
-            })
+            Error::of_file(Exit::Environment, "write the packages of", &self.new.root, &e).hint(hint)
         })
     }
 
@@ -133,11 +130,8 @@ fn must_stay_inside(package: &Path, module: &str) -> Result<(), Error> {
     let text = runtime::file::read_text(&file).unwrap_or_default();
     let lists = text.lines().filter_map(|line| line.split('#').next()?.trim().strip_prefix("use "));
     let mut used = lists.flat_map(|list| list.split(',')).map(str::trim);
-    match used.find(|used| !normalized(&file.with_file_name(used)).starts_with(&package)) {
-        None => Ok(()),
-        Some(used) => {
-            Err(Error::usage(one_line(&format!("`{module}` uses `{used}`, which is outside of the package")))
-                .hint("add a folder that has both files"))
-        }
-    }
+    let is_outside = |used: &&str| !normalized(&file.with_file_name(used)).starts_with(&package);
+    let Some(used) = used.find(is_outside) else { return Ok(()) };
+    let message = one_line(&format!("`{module}` uses `{used}`, which is outside of the package"));
+    Err(Error::usage(message).hint("add a folder that has both files"))
 }

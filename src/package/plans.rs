@@ -37,13 +37,13 @@ pub(crate) fn compare(change: &Change, libraries: &[PathBuf]) -> Result<Vec<Stri
         if is_removed || root_of(&file) != change.old.root {
             continue;
         }
-        let text =
-            match (Side::read(&change.old, &file, libraries), Side::read(&change.new, &file, libraries)) {
-                (Ok(old), Ok(new)) => describe(&old, &new),
-                (Err(error), _) | (_, Err(error)) => {
-                    Some(format!("cannot be compared: {}", one_line(&error.message)))
-                }
-            };
+        let read = |project| Side::read(project, &file, libraries);
+        let text = match (read(&change.old), read(&change.new)) {
+            (Ok(old), Ok(new)) => describe(&old, &new),
+            (Err(error), _) | (_, Err(error)) => {
+                Some(format!("cannot be compared: {}", one_line(&error.message)))
+            }
+        };
         texts.extend(text.map(|text| format!("{}: {}", one_line(&file.to_string_lossy()), text.trim_end())));
     }
     Ok(texts)
@@ -146,10 +146,8 @@ impl<'p> Side<'p> {
             let Some((name, inner)) = self.project.package_of(&file) else { continue };
             let files = self.project.packages.get(name).into_iter().flat_map(|package| &package.files);
             // A chart is a folder.
-            let hashes: String = files
-                .filter(|(file, _)| Path::new(file).starts_with(&inner))
-                .map(|(_, hash)| hash.as_str())
-                .collect();
+            let inside = files.filter(|(file, _)| Path::new(file).starts_with(&inner));
+            let hashes: String = inside.map(|(_, hash)| hash.as_str()).collect();
             facts.push((format!("the content of {path}"), format!("{:.12}", compile::digest(&hashes))));
         }
         facts

@@ -21,10 +21,9 @@ pub(crate) fn parse(project: &Project, text: &str) -> Result<Package, Error> {
         && (scheme.starts_with("http") || user.contains(':'))
     {
         let plain = shell_word(&format!("{scheme}://{host}{}", &text[start..]));
-        return Err(Error::usage(
-            "the address has a user or a password, and kup would write it into kup.lock",
-        )
-        .hint(format!("let a credential helper of git provide them, and name only {plain}")));
+        let message = "the address has a user or a password, and kup would write it into kup.lock";
+        return Err(Error::usage(message)
+            .hint(format!("let a credential helper of git provide them, and name only {plain}")));
     }
     let at = text[start..].rfind('@').filter(|_| !Path::new(text).is_dir()).map(|at| start + at);
     let (source, reference) = at.map_or((text, None), |at| (&text[..at], Some(&text[at + 1..])));
@@ -61,11 +60,8 @@ fn split(source: &str) -> (&str, &str) {
 
 /// Returns the name for a package: the last part of its address.
 pub(crate) fn name(source: &str) -> String {
-    let last = source
-        .trim_end_matches('/')
-        .trim_end_matches(".git")
-        .rsplit(['/', ':'])
-        .find(|part| !part.is_empty());
+    let address = source.trim_end_matches('/').trim_end_matches(".git");
+    let last = address.rsplit(['/', ':']).find(|part| !part.is_empty());
     last.unwrap_or_default().to_lowercase().replace(['.', ' '], "-")
 }
 
@@ -166,16 +162,14 @@ impl Repository {
                 .hint(format!("write `@tags/{shown}` or `@heads/{shown}`")));
         }
         let found = self.git(&["rev-parse", "--verify", "--end-of-options", &format!("{name}^{{commit}}")]);
-        found.map(|commit| String::from_utf8_lossy(&commit).trim().to_string()).map_err(|_| {
-            let names: Vec<&str> =
-                self.refs.iter().filter_map(|name| name.splitn(3, '/').nth(2)).take(8).collect();
-            let hint = if names.is_empty() {
-                "it is empty".to_string()
-            } else {
-                format!("it has {}", names.join(", "))
-            };
-            Error::usage(format!("`{address}` has no tag, branch or commit `{shown}`")).hint(hint)
-        })
+        if let Ok(commit) = found {
+            return Ok(String::from_utf8_lossy(&commit).trim().to_string());
+        }
+        let names: Vec<&str> =
+            self.refs.iter().filter_map(|name| name.splitn(3, '/').nth(2)).take(8).collect();
+        let hint =
+            if names.is_empty() { "it is empty".into() } else { format!("it has {}", names.join(", ")) };
+        Err(Error::usage(format!("`{address}` has no tag, branch or commit `{shown}`")).hint(hint))
     }
 
     /// Writes the files of a commit into a folder.

@@ -34,11 +34,8 @@ impl From<&TableFile> for TableLine {
 /// Returns the folder with the tables of a package, if it has any.
 pub(super) fn folder(project: &Project, name: &str) -> Option<PathBuf> {
     let files = || project.packages.get(name).into_iter().flat_map(|package| package.files.keys());
-    let has_tables = |folder: &&str| {
-        files()
-            .filter_map(|file| file.strip_prefix(*folder))
-            .any(|file| file.ends_with(".toml") && !file.contains('/'))
-    };
+    let is_table = |file: &str| file.ends_with(".toml") && !file.contains('/');
+    let has_tables = |folder: &&str| files().filter_map(|file| file.strip_prefix(*folder)).any(is_table);
     let inner = ["tables/"].into_iter().chain((name == TABLES).then_some("")).find(has_tables)?;
     Some(project.folder(name).join(inner).components().collect())
 }
