@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use percent_encoding::percent_decode_str;
+
 /// The settings of a process.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Settings {
@@ -94,19 +96,8 @@ fn endpoint(
 /// Parses `name=value,name=value`, where the values are percent-encoded.
 fn pairs(text: &str) -> Vec<(String, String)> {
     let pairs = text.split(',').filter_map(|pair| pair.split_once('='));
+    let decoded = |value| percent_decode_str(value).decode_utf8_lossy().into_owned();
     pairs.map(|(name, value)| (name.trim().to_string(), decoded(value.trim()))).collect()
-}
-
-/// Decodes `%20` and the like.
-fn decoded(text: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
-    while let Some((first, more)) = rest.split_first() {
-        let code = more.get(..2).filter(|_| *first == b'%').and_then(|code| std::str::from_utf8(code).ok());
-        let byte = code.and_then(|code| u8::from_str_radix(code, 16).ok());
-        bytes.push(byte.unwrap_or(*first));
-        rest = if byte.is_some() { &more[2..] } else { more };
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// The span of another program in which the run happens, as `$TRACEPARENT` has it:
