@@ -22,10 +22,7 @@ use runtime::secret::without_secrets;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::args::{Args, Command, FleetAction};
-use crate::cli::config::Cli;
-use crate::cli::console::Console;
-use crate::cli::exit::Exit;
-use crate::cli::{console, escape, usage};
+use crate::cli::{Cli, Console, Exit, console, escape, usage};
 
 /// Runs the command of this process.
 pub fn start() -> ExitCode {

@@ -10,9 +10,7 @@ use dsl::value::{Minor, Version};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::cli::escape::shell_word;
-use crate::cli::exit::Exit;
-use crate::cli::usage;
+use crate::cli::{Exit, shell_word, usage};
 use crate::run::simulation::with_path;
 
 /// The cluster that `--sim` simulates when it is given without a shape.

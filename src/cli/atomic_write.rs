@@ -5,8 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result};
 
 /// Writes a file that must not exist yet. After an error, no part of it stays.
 pub(crate) fn create(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
@@ -16,7 +15,7 @@ pub(crate) fn create(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 
 /// Replaces the content of a file. A file with Windows line ends keeps them. If the path is a symbolic link, the link is kept and its target is
 /// replaced.
-pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Error> {
+pub(crate) fn replace(path: &Path, text: &str) -> Result<()> {
     exchange(path, text).map_err(|e| Error::of_file(Exit::Environment, "write", path, &e))
 }
 

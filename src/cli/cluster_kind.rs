@@ -5,10 +5,8 @@ use std::collections::BTreeSet;
 use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
 
-use crate::cli::args::{Global, RunArgs};
-use crate::cli::config::Cli;
 use crate::cli::environment::Environment;
-use crate::cli::error::Error;
+use crate::cli::{Cli, Error, Global, Result, RunArgs};
 use crate::record::cluster_name::ClusterName;
 
 /// How a cluster was set up.
@@ -36,7 +34,7 @@ pub(crate) struct KnownCluster {
 
 impl KnownCluster {
     /// Reads the cluster of a run. The hosts file and the sudo password are left for the plan, so that kup asks only once.
-    pub(crate) fn read(cli: &Cli, args: &RunArgs) -> Result<KnownCluster, Error> {
+    pub(crate) fn read(cli: &Cli, args: &RunArgs) -> Result<KnownCluster> {
         let global = Global { ask_sudo_password: false, sudo_password: None, ..cli.global.clone() };
         let cli = Cli { global, console: cli.console };
         let environment = Environment::new(&cli, &RunArgs { hosts: None, ..args.clone() })?;
@@ -62,7 +60,7 @@ impl KnownCluster {
 }
 
 impl ClusterKind {
-    fn of(inventory: &Inventory, version: &Version) -> Result<ClusterKind, Error> {
+    fn of(inventory: &Inventory, version: &Version) -> Result<ClusterKind> {
         let nodes = || inventory.nodes.values();
         let kubelets = nodes().filter_map(|node| node.kubelet.as_ref());
         // RKE2 also has static pods, and only its kubelets show the name.

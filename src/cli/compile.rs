@@ -8,9 +8,7 @@ use engine::hash::Sha256;
 use runtime::script;
 
 use crate::cli::config::{folder_of, normalized, relative, short};
-use crate::cli::error::Error;
-use crate::cli::loader;
-use crate::cli::shipped;
+use crate::cli::{Result, loader, shipped};
 use crate::package::{Project, tables};
 
 /// Loads unsaved texts first, then shipped modules and playbooks from the binary, and then files from disk.
@@ -78,7 +76,7 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
 }
 
 /// Verifies the packages of a playbook, and lets this process use their tables.
-pub(crate) fn open_project(playbook: &Path) -> Result<Project, Error> {
+pub(crate) fn open_project(playbook: &Path) -> Result<Project> {
     let project = Project::of(playbook)?;
     project.verify()?;
     tables::read(&project)?.activate();
@@ -86,7 +84,7 @@ pub(crate) fn open_project(playbook: &Path) -> Result<Project, Error> {
 }
 
 /// Reads and checks a playbook and all modules that it uses, after [`open_project`].
-pub(crate) fn read(path: &Path, libraries: &[PathBuf]) -> Result<Checked, Error> {
+pub(crate) fn read(path: &Path, libraries: &[PathBuf]) -> Result<Checked> {
     let project = open_project(path)?;
     if let Some(playbook) = shipped::find(path).transpose()? {
         // A module can have the same name. The path ends with `.kup` to distinguish them.

@@ -6,9 +6,7 @@ use runtime::journal::Store;
 use runtime::lock::LockOwner;
 use runtime::pod;
 
-use crate::cli::args::Global;
-use crate::cli::console::Console;
-use crate::cli::error::Error;
+use crate::cli::{Console, Error, Global, Result};
 
 /// The global options and the output of a command.
 #[derive(Clone)]
@@ -19,7 +17,7 @@ pub(crate) struct Cli {
 
 impl Cli {
     /// Returns the store with all runs. Its folder may not exist yet.
-    pub(crate) fn store(&self) -> Result<Store, Error> {
+    pub(crate) fn store(&self) -> Result<Store> {
         let from_environment = std::env::var_os("KUP_STATE_DIR").filter(|dir| !dir.is_empty());
         let dir = match (&self.global.state_dir, from_environment) {
             (Some(dir), _) => absolute(dir)?,
@@ -46,12 +44,12 @@ fn xdg(variable: &str, in_home: &str) -> Option<PathBuf> {
 }
 
 /// Makes a path absolute, relative to the working directory.
-pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Error> {
+pub(crate) fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).map_err(|e| Error::cannot(&format!("use `{}`", path.display()), &e))
 }
 
 /// Returns the absolute path of the folder that contains a file.
-pub(crate) fn folder_of(file: &Path) -> Result<PathBuf, Error> {
+pub(crate) fn folder_of(file: &Path) -> Result<PathBuf> {
     let mut path = absolute(file)?;
     path.pop();
     Ok(path)

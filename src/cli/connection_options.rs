@@ -12,10 +12,8 @@ use engine::event::{Event, Failure};
 use runtime::journal::RunDir;
 use runtime::live::Connect;
 
-use crate::cli::args::{Global, RunArgs};
 use crate::cli::config::{absolute, short};
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::next_command;
+use crate::cli::{Global, RunArgs, next_command, one_line, shell_word};
 use crate::record::run_record::save_for_proposals;
 use crate::run::simulation::{Simulation, on_same_cluster};
 

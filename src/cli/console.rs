@@ -7,11 +7,9 @@ use std::sync::{LazyLock, OnceLock};
 use anstream::{AutoStream, ColorChoice};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
-use crate::cli::args::{Color, Global};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
-use crate::cli::exit::Exit;
+use crate::cli::args::Color;
 use crate::cli::loader::reason;
+use crate::cli::{Error, Exit, Global, Result, one_line, printable};
 use crate::run::live_view::LiveView;
 
 /// The first error of stdout. After it, kup writes nothing more, so that the output has no gaps.
@@ -147,7 +145,7 @@ impl Console {
 
     /// Fails if kup will have to ask, because there is no `--yes`, and cannot. `look` is the command that shows what
     /// `--yes` would agree to.
-    pub(crate) fn must_be_able_to_ask(&self, yes: bool, look: &str) -> Result<(), Error> {
+    pub(crate) fn must_be_able_to_ask(&self, yes: bool, look: &str) -> Result<()> {
         if yes || self.can_ask() {
             return Ok(());
         }
@@ -156,7 +154,7 @@ impl Console {
     }
 
     /// Asks for confirmation, unless there is a `--yes`. Fails if the user does not agree.
-    pub(crate) fn confirm(&self, yes: bool, question: &str) -> Result<(), Error> {
+    pub(crate) fn confirm(&self, yes: bool, question: &str) -> Result<()> {
         if yes || self.ask(question) == Some(true) {
             return Ok(());
         }

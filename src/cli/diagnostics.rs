@@ -7,8 +7,9 @@ use dsl::source::Sources;
 use dsl::span::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::console::{CYAN, Console, RESET};
-use crate::cli::escape::{is_unsafe, printable};
+use crate::cli::console::{CYAN, RESET};
+use crate::cli::escape::is_unsafe;
+use crate::cli::{Console, printable};
 
 /// The start of a span. Lines and columns start at 1, and columns count characters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,13 +14,10 @@ use stdlib::hosts::{self, Host};
 use stdlib::inventory::ChangedNode;
 use tokio::runtime::Runtime;
 
-use crate::cli::args::RunArgs;
-use crate::cli::config::{Cli, folder_of};
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
-use crate::cli::loader;
+use crate::cli::config::folder_of;
 use crate::cli::sudo::{self, NodePassword};
 use crate::cli::tool_env::with_cluster;
+use crate::cli::{Cli, Error, Exit, Result, RunArgs, loader};
 use crate::record::cluster_name::ClusterName;
 use crate::record::run_record::{RunRecord, SIMULATED};
 use crate::run::simulation::{Simulation, runs_on_cluster};
@@ -56,7 +53,7 @@ pub(crate) enum Api {
 
 impl Environment {
     /// Reads the environment of a new run from the command line.
-    pub(crate) fn new(cli: &Cli, args: &RunArgs) -> Result<Environment, Error> {
+    pub(crate) fn new(cli: &Cli, args: &RunArgs) -> Result<Environment> {
         if let Some(sim) = &args.sim {
             return Ok(Environment::Simulated(Box::new(Simulation::read(cli, sim, args)?)));
         }
@@ -72,7 +69,7 @@ impl Environment {
     }
 
     /// Returns the environment of a saved run.
-    pub(crate) fn of(saved: &RunRecord) -> Result<Environment, Error> {
+    pub(crate) fn of(saved: &RunRecord) -> Result<Environment> {
         if saved.is_simulated() {
             return Ok(Environment::Simulated(Box::new(Simulation::load(&saved.folder)?)));
         }
@@ -86,7 +83,7 @@ impl Environment {
 
     /// Runs a future to completion. Real machines need a runtime with several threads. A simulation has a single
     /// thread and a virtual clock.
-    pub(crate) fn block_on<T>(&self, command: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    pub(crate) fn block_on<T>(&self, command: impl Future<Output = Result<T>>) -> Result<T> {
         let runtime = match self {
             Environment::Simulated(_) => sim::runtime(),
             Environment::Real { .. } => Runtime::new().map_err(|e| Error::cannot("start threads", &e))?,
@@ -120,7 +117,7 @@ impl Environment {
     }
 
     /// Notes that a saved run starts or continues now. Returns its name on the nodes.
-    pub(crate) fn enter(&self, saved: &RunRecord) -> Result<String, Error> {
+    pub(crate) fn enter(&self, saved: &RunRecord) -> Result<String> {
         self.simulation().map_or_else(|| Ok(saved.id().to_string()), |simulation| simulation.enter(saved))
     }
 
@@ -131,7 +128,7 @@ impl Environment {
     }
 
     /// Stores in the folder of a new run what another kup process needs to continue it.
-    pub(crate) fn save(&self, cli: &Cli, folder: &RunDir) -> Result<(), Error> {
+    pub(crate) fn save(&self, cli: &Cli, folder: &RunDir) -> Result<()> {
         match self {
             Environment::Real { .. } => cli.global.save(folder),
             Environment::Simulated(simulation) => simulation.save(folder)?,
@@ -140,12 +137,12 @@ impl Environment {
     }
 
     /// Connects to the cluster and the nodes. This must be called inside [`Environment::block_on`].
-    pub(crate) async fn connect(&self, cli: &Cli) -> Result<Ports, Error> {
+    pub(crate) async fn connect(&self, cli: &Cli) -> Result<Ports> {
         Ok(self.connect_named(cli).await?.0)
     }
 
     /// Connects, and also returns the name of the cluster if it comes from a kubeconfig or a pod.
-    pub(crate) async fn connect_named(&self, cli: &Cli) -> Result<(Ports, Option<ClusterName>), Error> {
+    pub(crate) async fn connect_named(&self, cli: &Cli) -> Result<(Ports, Option<ClusterName>)> {
         let (api, passwords) = match self {
             Environment::Simulated(simulation) => return Ok((simulation.connect(cli, None).await?, None)),
             Environment::Real { api, passwords, .. } => (*api, passwords),
@@ -178,12 +175,7 @@ impl Environment {
 
     /// Connects to the cluster and the nodes of a saved run. Fails if they are not those on which it began, or if
     /// kup cannot become root there.
-    pub(crate) async fn reconnect(
-        &self,
-        cli: &Cli,
-        saved: &RunRecord,
-        inputs: &[Input],
-    ) -> Result<Ports, Error> {
+    pub(crate) async fn reconnect(&self, cli: &Cli, saved: &RunRecord, inputs: &[Input]) -> Result<Ports> {
         let undoes = inputs.iter().any(|input| matches!(input, Input::Rollback { .. }));
         if let Environment::Simulated(simulation) = self {
             let ports = simulation.connect(cli, Some(saved)).await?;
@@ -212,7 +204,7 @@ pub(crate) fn secrets(playbook_dir: &Path) -> Arc<Secrets> {
     Arc::new(Secrets::new(Arc::new(live::LocalSecrets { playbook_dir: playbook_dir.to_path_buf() })))
 }
 
-fn read_hosts(path: &Path) -> Result<Vec<Host>, Error> {
+fn read_hosts(path: &Path) -> Result<Vec<Host>> {
     let text = loader::read(path, "hosts file")?;
     let mut hosts = hosts::parse(&text).map_err(|why| Error::in_file(path, &why))?;
     // As in a values file, relative paths start at the folder of the file.
@@ -234,7 +226,7 @@ fn unusable(e: ConnectError) -> Error {
 }
 
 /// Fails if the current kubeconfig selects another cluster than the one of a run that does not continue.
-pub(crate) fn check_cluster(cli: &Cli, saved: &RunRecord) -> Result<(), Error> {
+pub(crate) fn check_cluster(cli: &Cli, saved: &RunRecord) -> Result<()> {
     if saved.is_simulated() || saved.stored.inventory.cluster.is_empty() {
         return Ok(());
     }
@@ -247,7 +239,7 @@ pub(crate) fn check_cluster(cli: &Cli, saved: &RunRecord) -> Result<(), Error> {
 /// Fails if the current kubeconfig selects another cluster than the one of the run, because the current
 /// context may have changed. If the API server is down, the cluster cannot be identified. This is allowed,
 /// because the run may be what brings the API server back.
-async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &RunRecord) -> Result<(), Error> {
+async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &RunRecord) -> Result<()> {
     let (run, reached) = (saved.id(), stdlib::inventory::cluster_id(ports).await);
     if reached.is_none_or(|reached| reached == saved.stored.inventory.cluster) {
         return Ok(());
@@ -261,7 +253,7 @@ async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &RunRecord) -> Re
 
 /// Fails if the machines are not those of the run. A node may have been replaced by another one with the same
 /// name, or ssh may lead elsewhere than before.
-async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undoes: bool) -> Result<(), Error> {
+async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undoes: bool) -> Result<()> {
     let (run, stored, scheduler) = (saved.id(), &saved.stored, saved.scheduler());
     let undoes = undoes || scheduler.state().rollback_started;
     let mut changed =

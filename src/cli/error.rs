@@ -6,8 +6,11 @@ use std::path::Path;
 use engine::event::Failure;
 use runtime::journal::RunDir;
 
-use crate::cli::exit::Exit;
+use crate::cli::Exit;
 use crate::cli::loader::reason;
+
+/// The result of a command or of a part of it.
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// An error that ends a command.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result};
 
 /// The maximum size of a playbook. A larger file was probably given by mistake.
 const MAX_BYTES: u64 = dsl::source::LIMIT as u64;
@@ -21,7 +20,7 @@ pub(crate) const PLAYBOOK: &str = "playbook";
 pub(crate) const STDIN: &str = "-";
 
 /// Reads a text file. `kind` describes the expected content in error messages, for example `playbook`.
-pub(crate) fn read(path: &Path, kind: &str) -> Result<String, Error> {
+pub(crate) fn read(path: &Path, kind: &str) -> Result<String> {
     let name = path.display();
     let failed = |e: std::io::Error| Error::of_file(Exit::Usage, "read", path, &e);
     let file = File::open(path).map_err(|e| match e.kind() {
@@ -59,13 +58,13 @@ pub(crate) fn is_stdin(path: &Path) -> bool {
 }
 
 /// Reads a playbook from stdin.
-pub(crate) fn stdin() -> Result<String, Error> {
+pub(crate) fn stdin() -> Result<String> {
     let bytes = runtime::file::read_all(std::io::stdin(), MAX_BYTES)
         .map_err(|e| Error::usage(format!("cannot read stdin: {}", reason(&e))))?;
     text("stdin", bytes, PLAYBOOK)
 }
 
-fn text(name: &str, bytes: Vec<u8>, kind: &str) -> Result<String, Error> {
+fn text(name: &str, bytes: Vec<u8>, kind: &str) -> Result<String> {
     const MARK: &str = "\u{feff}";
     // Keep the byte-order mark of a playbook, because the formatter preserves it.
     let keeps_mark = kind == PLAYBOOK && bytes.starts_with(MARK.as_bytes());
@@ -75,7 +74,7 @@ fn text(name: &str, bytes: Vec<u8>, kind: &str) -> Result<String, Error> {
 }
 
 /// Parses a TOML file. The message for a mistake quotes nothing, because the file can contain a password.
-pub(crate) fn toml<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, Error> {
+pub(crate) fn toml<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T> {
     toml::from_str(text).map_err(|e| {
         let mistake = runtime::syntax::toml_mistake(text, e.span(), e.message());
         Error::usage(format!("`{}`: {}", path.display(), in_plain_words(&mistake)))
@@ -83,7 +82,7 @@ pub(crate) fn toml<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, Er
 }
 
 /// Returns a file itself, or the `.kup` files in a folder and its subfolders, sorted by name.
-pub(crate) fn playbooks(folder: &Path) -> Result<Vec<PathBuf>, Error> {
+pub(crate) fn playbooks(folder: &Path) -> Result<Vec<PathBuf>> {
     if !folder.is_dir() {
         return Ok(vec![folder.to_path_buf()]);
     }

@@ -20,3 +20,11 @@ pub(crate) mod shipped;
 pub(crate) mod sudo;
 pub(crate) mod tool_env;
 pub(crate) mod usage;
+
+// Almost every command needs these names.
+pub(crate) use args::{Global, RunArgs};
+pub(crate) use config::Cli;
+pub(crate) use console::Console;
+pub(crate) use error::{Error, Result};
+pub(crate) use escape::{one_line, printable, shell_word};
+pub(crate) use exit::Exit;

@@ -10,11 +10,10 @@ use engine::plan::{Plan, StepId};
 use engine::scheduler::Mode;
 use runtime::journal::RunDir;
 
-use crate::cli::args::RunArgs;
 use crate::cli::compile::{self, own_digest};
-use crate::cli::config::{Cli, absolute, short};
+use crate::cli::config::{absolute, short};
 use crate::cli::console::{CYAN, RESET, YELLOW};
-use crate::cli::escape::{one_line, shell_word};
+use crate::cli::{Cli, RunArgs, one_line, shell_word};
 use crate::record::run_record::{RunRecord, save_for_proposals};
 use crate::report::why::words;
 use crate::report::{RunSummary, node_lines};

@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cli::error::Error;
-use crate::cli::loader;
+use crate::cli::{Error, Result, loader};
 
 /// The prefix of shipped playbooks. Modules have the same prefix.
 const STD: &str = "std/";
@@ -108,7 +107,7 @@ pub(crate) fn is_named(path: &Path) -> bool {
 }
 
 /// Returns the shipped playbook for a path of the form `std/NAME`. For any other path, returns `None`.
-pub(crate) fn find(path: &Path) -> Option<Result<Shipped, Error>> {
+pub(crate) fn find(path: &Path) -> Option<Result<Shipped>> {
     let wanted = path.to_str().filter(|_| is_named(path))?.strip_prefix(STD)?;
     let known = all().find(|playbook| playbook.name == wanted);
     Some(known.ok_or_else(|| {

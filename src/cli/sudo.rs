@@ -9,11 +9,8 @@ use runtime::live::{LocalSecrets, Passwords};
 use runtime::secret::SecretSource;
 use stdlib::sudo::NodeWithoutRoot;
 
-use crate::cli::config::{Cli, absolute};
-use crate::cli::console::Console;
-use crate::cli::error::Error;
-use crate::cli::escape::shell_word;
-use crate::cli::exit::Exit;
+use crate::cli::config::absolute;
+use crate::cli::{Cli, Console, Error, Exit, Result, shell_word};
 
 /// How many wrong passwords a user may type, as in sudo. More of them can lock the account.
 const MAX_TRIES: usize = 3;
@@ -25,7 +22,7 @@ static TYPED: Mutex<Vec<Passwords>> = Mutex::new(Vec::new());
 pub(crate) type NodePassword = (String, Secret);
 
 /// Reads the common password from the options, and the separate passwords from the hosts file.
-pub(crate) async fn passwords(cli: &Cli, of_nodes: &[NodePassword]) -> Result<Passwords, Error> {
+pub(crate) async fn passwords(cli: &Cli, of_nodes: &[NodePassword]) -> Result<Passwords> {
     let here = LocalSecrets { playbook_dir: absolute(std::path::Path::new("."))? };
     let read = async |secret: &Secret, of: &str| {
         let read = here.read(secret).await.and_then(|text| match text.contains(['\n', '\r']) {
@@ -64,7 +61,7 @@ pub(crate) fn asks_again(console: Console) -> bool {
     again
 }
 
-fn ask(console: Console) -> Result<String, Error> {
+fn ask(console: Console) -> Result<String> {
     if !console.can_ask() {
         return Err(Error::usage("there is no terminal to ask for the password of sudo")
             .hint("say where it is: `--sudo-password 'env(NAME)'` or `--sudo-password 'file(PATH)'`"));

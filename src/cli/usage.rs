@@ -5,8 +5,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::cli::args::Command;
 use crate::cli::console::{BOLD, RESET};
-use crate::cli::escape::shell_word;
-use crate::cli::shipped;
+use crate::cli::{shell_word, shipped};
 
 /// The groups of `kup --help`, each with its commands. Add a new command here.
 const GROUPS: [(&str, &str); 7] = [

@@ -6,18 +6,15 @@ use std::path::Path;
 use stdlib::tables::Tables;
 
 use super::update::{confirm, finish, review};
-use crate::cli::atomic_write;
-use crate::cli::console::{Console, Style};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::exit::Exit;
+use crate::cli::console::Style;
+use crate::cli::{Console, Error, Exit, Result, atomic_write, one_line, shell_word};
 use crate::package::change::Change;
 use crate::package::tables::{self, TABLES, TableLine};
 use crate::package::{Package, Project, is_name, source};
 use crate::report::typed_line;
 
 /// Adds a package. Without `name`, it gets the last part of its address.
-pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result<Exit> {
     let project = Project::here()?;
     let wanted = source::parse(&project, address)?;
     let name = &name.map_or_else(|| source::name(&wanted.source), str::to_string);
@@ -49,7 +46,7 @@ pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result
 }
 
 /// Returns whether the project has this package. Fails if something else has its name.
-fn is_added(project: &Project, name: &str, wanted: &Package, other_name: &str) -> Result<bool, Error> {
+fn is_added(project: &Project, name: &str, wanted: &Package, other_name: &str) -> Result<bool> {
     match project.packages.get(name) {
         Some(old) if old.source != wanted.source => {
             let message = format!("there is already a package `{name}`, from `{}`", old.source);
@@ -69,7 +66,7 @@ fn is_added(project: &Project, name: &str, wanted: &Package, other_name: &str) -
 }
 
 /// Takes the tables of a folder or a repository as the package `tables`.
-pub(crate) fn add_tables(console: Console, address: &str, yes: bool) -> Result<Exit, Error> {
+pub(crate) fn add_tables(console: Console, address: &str, yes: bool) -> Result<Exit> {
     let project = Project::here()?;
     if !project.packages.contains_key(TABLES) {
         return add(console, address, Some(TABLES));
@@ -84,7 +81,7 @@ pub(crate) fn add_tables(console: Console, address: &str, yes: bool) -> Result<E
 }
 
 /// Lists the tables that a plan in this folder uses.
-pub(crate) fn list_tables(console: Console) -> Result<Exit, Error> {
+pub(crate) fn list_tables(console: Console) -> Result<Exit> {
     let project = Project::here()?;
     project.verify()?;
     let tables = tables::read(&project)?;
@@ -101,7 +98,7 @@ pub(crate) fn list_tables(console: Console) -> Result<Exit, Error> {
 }
 
 /// Writes the built-in tables into a folder, as a start for newer ones. It never replaces a file.
-pub(crate) fn write_tables(console: Console, folder: &Path) -> Result<Exit, Error> {
+pub(crate) fn write_tables(console: Console, folder: &Path) -> Result<Exit> {
     for table in Tables::default().all() {
         let file = folder.join(&table.name);
         let written = fs::create_dir_all(folder)

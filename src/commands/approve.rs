@@ -4,11 +4,9 @@
 use engine::scheduler::Input;
 
 use crate::cli::args::ApproveArgs;
-use crate::cli::config::{Cli, timestamp, whoami};
-use crate::cli::console::{Console, RESET, YELLOW};
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::config::{timestamp, whoami};
+use crate::cli::console::{RESET, YELLOW};
+use crate::cli::{Cli, Console, Error, Exit, Result, one_line};
 use crate::commands::control::{hand_over, reason};
 use crate::record::run_record::RunRecord;
 use crate::run::approval::{Codes, answer};
@@ -16,7 +14,7 @@ use crate::run::control_socket::Request;
 use crate::run::execute::{self, Claim};
 
 /// Gives the approvals that a run waits for, and continues it. A code gives only its own approval.
-pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit, Error> {
+pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     let (run, code) = (args.run.as_deref(), args.code.as_deref());
     let (console, why) = (cli.console, reason(args.why.as_deref())?);
     let options = [("--code", code.unwrap_or_default()), ("--why", why.as_str())];

@@ -4,17 +4,13 @@ use runtime::live::{self, ConnectError, SshOptions};
 use runtime::readonly::read_only;
 use sim::Shape;
 
-use crate::cli::args::RunArgs;
-use crate::cli::config::Cli;
 use crate::cli::environment::Environment;
-use crate::cli::error::Error;
-use crate::cli::escape::printable;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Result, RunArgs, printable};
 use crate::rehearsal::capture::{Copied, copy, hide_names, text};
 
 /// Prints the shape file of a cluster to stdout, and its differences from the cluster to stderr.
 /// `sim` selects a simulated cluster.
-pub(crate) fn capture(cli: &Cli, sim: Option<&str>, anonymous: bool) -> Result<Exit, Error> {
+pub(crate) fn capture(cli: &Cli, sim: Option<&str>, anonymous: bool) -> Result<Exit> {
     let (_, mut copied) = copy_cluster(cli, sim)?.map_err(|missing| no_kubeconfig(&missing))?;
     if anonymous {
         hide_names(&mut copied.shape);
@@ -25,7 +21,7 @@ pub(crate) fn capture(cli: &Cli, sim: Option<&str>, anonymous: bool) -> Result<E
 }
 
 /// Copies the cluster of the kubeconfig, or a simulated one. Returns its name and the copy, or why there is no kubeconfig.
-pub(super) fn copy_cluster(cli: &Cli, sim: Option<&str>) -> Result<Result<(String, Copied), String>, Error> {
+pub(super) fn copy_cluster(cli: &Cli, sim: Option<&str>) -> Result<Result<(String, Copied), String>> {
     let args = RunArgs { sim: sim.map(str::to_string), ..RunArgs::default() };
     let environment = Environment::new(cli, &args)?;
     let unusable = |e: ConnectError| Error::from_text(Exit::Environment, &e.to_string());
@@ -58,7 +54,7 @@ pub(super) fn no_kubeconfig(why: &str) -> Error {
 }
 
 /// Returns the text of the shape file. Fails if the simulator would refuse it.
-pub(super) fn shape_file(copied: &Copied) -> Result<String, Error> {
+pub(super) fn shape_file(copied: &Copied) -> Result<String> {
     let text = text(&copied.shape);
     Shape::from_toml(&text)
         .map_err(|why| Error::environment(format!("kup cannot simulate this cluster: {why}")))?;

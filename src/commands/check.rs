@@ -6,20 +6,16 @@ use std::path::Path;
 use dsl::Checked;
 
 use crate::cli::args::CheckArgs;
-use crate::cli::atomic_write;
-use crate::cli::compile;
-use crate::cli::console::{Console, GREEN, RESET, Style};
+use crate::cli::console::{GREEN, RESET, Style};
 use crate::cli::diagnostics::{draw, errors, explanation, first_code};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
-use crate::cli::exit::Exit;
 use crate::cli::fix::{Change, fix};
 use crate::cli::loader::{self, PLAYBOOK, is_stdin, stdin};
+use crate::cli::{Console, Error, Exit, Result, atomic_write, compile, one_line, printable};
 use crate::plan::example_clusters;
 use crate::report::{annotations, count, diagnostics_line};
 
 /// Checks playbooks and modules.
-pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit, Error> {
+pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
     let (mut is_wrong, mut first) = (false, None);
     for file in &args.files {
         let name = if is_stdin(file) { "stdin".to_string() } else { file.display().to_string() };
@@ -73,7 +69,7 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit, Error> {
 }
 
 /// Reads and checks a file. With `--fix`, fixes it first.
-fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>), Error> {
+fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>)> {
     if is_stdin(file) || args.fix {
         compile::open_project(file)?;
     }

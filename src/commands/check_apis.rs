@@ -8,17 +8,14 @@ use dsl::span::Span;
 use dsl::value::{Minor, Version};
 use stdlib::check_apis::{self, Manifest, RENDER};
 
-use crate::cli::compile;
-use crate::cli::console::{Console, GREEN, RESET, Style};
+use crate::cli::console::{GREEN, RESET, Style};
 use crate::cli::diagnostics::place;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
 use crate::cli::loader::is_stdin;
+use crate::cli::{Console, Error, Exit, Result, compile, one_line};
 use crate::report::{count, diagnostics_line};
 
 /// Checks files and folders for the release `to`, or for all releases that kup knows.
-pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) -> Result<Exit> {
     compile::open_project(Path::new("."))?;
     let to = to.map_or(Ok(check_apis::newest()), release)?;
     let (mut objects, mut removed, mut unknown) = (0, 0, 0);
@@ -53,7 +50,7 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
 }
 
 /// Reads a minor release, or a version of it.
-fn release(text: &str) -> Result<Minor, Error> {
+fn release(text: &str) -> Result<Minor> {
     let with_v = format!("v{}", text.trim_start_matches('v'));
     let minor = with_v.parse().ok().or_else(|| Some(with_v.parse::<Version>().ok()?.minor()));
     minor.ok_or_else(|| Error::usage(format!("`{text}` is not a release")).hint("write it like `--to v1.36`"))

@@ -4,12 +4,10 @@ use clap::CommandFactory;
 use clap_complete::Shell;
 
 use crate::cli::args::Args;
-use crate::cli::console::Console;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Console, Exit, Result};
 
 /// Prints the script for a shell.
-pub(crate) fn completion(console: Console, shell: Shell) -> Result<Exit, Error> {
+pub(crate) fn completion(console: Console, shell: Shell) -> Result<Exit> {
     console.text(&script(shell));
     Ok(Exit::Done)
 }

@@ -6,12 +6,8 @@ use engine::law;
 use engine::plan::StepId;
 use engine::scheduler::{Input, Mode, StepState};
 
-use crate::cli::config::{Cli, whoami};
-use crate::cli::console::Console;
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::config::whoami;
+use crate::cli::{Cli, Console, Error, Exit, Result, next_command, one_line, shell_word};
 use crate::plan::accept::check_reason;
 use crate::record::run_record::RunRecord;
 use crate::report::step_state;
@@ -19,7 +15,7 @@ use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
 
 /// Pauses an active run: no new steps start, as after the first Ctrl-C.
-pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<Exit> {
     let why = reason(why)?;
     let saved = RunRecord::open_unfinished(cli, run, "pause", &[("--why", why.as_str())])?;
     if !saved.has_other_process() {
@@ -34,7 +30,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
 }
 
 /// Ends a run permanently.
-pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Result<Exit, Error> {
+pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Result<Exit> {
     let (console, by, why) = (cli.console, whoami(), reason(Some(why))?);
     let mut saved = RunRecord::open_unfinished(cli, run, "abort", &[("--why", why.as_str())])?;
     let name = saved.id().to_string();
@@ -56,13 +52,7 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
 }
 
 /// Opens the run of a decision about a step, and finds the step.
-fn open_step(
-    cli: &Cli,
-    verb: &str,
-    step: &str,
-    run: Option<&str>,
-    why: &str,
-) -> Result<(RunRecord, StepId), Error> {
+fn open_step(cli: &Cli, verb: &str, step: &str, run: Option<&str>, why: &str) -> Result<(RunRecord, StepId)> {
     let words = format!("{verb} {}", shell_word(step));
     let saved = RunRecord::open_unfinished(cli, run, &words, &[("--why", why)])?;
     saved.must_not_be_aborted()?;
@@ -70,7 +60,7 @@ fn open_step(
 }
 
 /// Skips a step of a run. In a rollback, the step counts as undone.
-pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Result<Exit, Error> {
+pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Result<Exit> {
     let (console, by, why) = (cli.console, whoami(), reason(Some(why))?);
     let (mut saved, id) = open_step(cli, "skip", step, run, &why)?;
     let (key, is_undo) = (saved.plan().step(id).key.clone(), saved.state().rollback_started);
@@ -94,7 +84,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
 
 /// Retries a step, and continues with the steps that depend on it. In a rollback, retries its undo. Cancels an earlier skip of the
 /// step.
-pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>) -> Result<Exit> {
     let (by, why) = (whoami(), reason(why)?);
     let (mut saved, id) = open_step(cli, "retry", step, run, &why)?;
     let (key, is_new) = (saved.plan().step(id).key.clone(), saved.state().step(id).attempt == 0);
@@ -121,7 +111,7 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
 }
 
 /// Sends requests to the process that works on a run, and then prints a text.
-pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[Request], text: &str) -> Result<Exit, Error> {
+pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[Request], text: &str) -> Result<Exit> {
     send(run, requests)?;
     cli.console.say(text);
     Ok(Exit::Done)
@@ -133,14 +123,14 @@ fn is_idle(saved: &RunRecord) -> bool {
 }
 
 /// Reads the reason for a decision. It can be omitted, but it must have a letter.
-pub(super) fn reason(why: Option<&str>) -> Result<String, Error> {
+pub(super) fn reason(why: Option<&str>) -> Result<String> {
     let Some(why) = why else { return Ok(String::new()) };
     check_reason(why)?;
     Ok(why.trim().to_string())
 }
 
 /// Finds a step by its key, or by the end of its key if only one step matches.
-fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId, Error> {
+fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId> {
     let plan = saved.plan();
     if let Some(id) = plan.ids().find(|id| plan.step(*id).key == wanted) {
         return Ok(id);
@@ -165,7 +155,7 @@ fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId, Error> {
 }
 
 /// Fails if it is too late to skip or retry a step or its undo.
-fn must_be_open(saved: &RunRecord, id: StepId) -> Result<(), Error> {
+fn must_be_open(saved: &RunRecord, id: StepId) -> Result<()> {
     let scheduler = saved.scheduler();
     if scheduler.may_still_start(id) || (is_idle(saved) && scheduler.awaits_decision_on_undo(id)) {
         return Ok(());

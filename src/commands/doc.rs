@@ -10,14 +10,9 @@ use dsl::explanation::explanations;
 use indexmap::IndexSet;
 use serde::Serialize;
 
-use crate::cli::args::RunArgs;
 use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
-use crate::cli::config::Cli;
-use crate::cli::console::{BOLD, Console, DIM, GREEN, RESET, Style};
-use crate::cli::error::Error;
-use crate::cli::escape::printable;
-use crate::cli::exit::Exit;
-use crate::cli::shipped;
+use crate::cli::console::{BOLD, DIM, GREEN, RESET, Style};
+use crate::cli::{Cli, Console, Error, Exit, Result, RunArgs, printable, shipped};
 use crate::doc::pages::{self, Page};
 use crate::doc::{PageLine, Playbook, Reference, Verb, Word, site, terminal};
 use crate::report::{count, line};
@@ -29,7 +24,7 @@ const MONITORING: [(&str, &str); 2] = [
 ];
 
 /// Prints the documentation of a topic, or a list of topics.
-pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Path>) -> Result<Exit, Error> {
+pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Path>) -> Result<Exit> {
     let (console, reference) = (cli.console, Reference::shipped());
     if let Some(folder) = folder {
         return write(console, &reference, folder);
@@ -81,7 +76,7 @@ fn print(console: Console, object: &impl Serialize, text: impl FnOnce() -> Strin
 }
 
 /// Prints the module, the playbook or the verbs with a name. Returns false if there are none.
-fn print_reference(console: Console, reference: &Reference, name: &str, source: bool) -> Result<bool, Error> {
+fn print_reference(console: Console, reference: &Reference, name: &str, source: bool) -> Result<bool> {
     let playbook = reference.playbooks.iter().find(|playbook| playbook.name == name);
     if let Some(module) = reference.modules.iter().find(|module| module.name == name) {
         if source {
@@ -121,7 +116,7 @@ fn page_text(page: &Page, source: bool) -> String {
 }
 
 /// Prints the words of the language with a name. Fails if there are none.
-fn print_words(console: Console, reference: &Reference, topic: &str) -> Result<(), Error> {
+fn print_words(console: Console, reference: &Reference, topic: &str) -> Result<()> {
     let words = dsl::vocabulary::words();
     let found: Vec<&dsl::vocabulary::Word> = words.iter().filter(|word| word.name == topic).collect();
     if found.is_empty() {
@@ -226,7 +221,7 @@ fn verbs<'v>(console: Console, verbs: impl IntoIterator<Item = &'v Verb>) {
 }
 
 /// Writes the HTML pages to a folder, which is created if necessary.
-fn write(console: Console, reference: &Reference, folder: &Path) -> Result<Exit, Error> {
+fn write(console: Console, reference: &Reference, folder: &Path) -> Result<Exit> {
     let fail = |e: std::io::Error| Error::of_file(Exit::Usage, "write", folder, &e);
     let files = site::files(reference);
     fs::create_dir_all(folder).map_err(fail)?;

@@ -2,15 +2,14 @@
 
 use dsl::explanation::{Explanation, explanations};
 
-use crate::cli::console::{BOLD, Console, GREEN, RED, RESET};
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::console::{BOLD, GREEN, RED, RESET};
+use crate::cli::{Console, Error, Exit, Result};
 
 /// The number of suggestions for an unknown code.
 const MAX_SUGGESTIONS: usize = 3;
 
 /// Prints one page, or all titles.
-pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit> {
     let Some(code) = code else {
         for page in explanations() {
             console.result(&format!("{BOLD}{}{RESET}  {}", page.code, page.title()));

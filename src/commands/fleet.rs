@@ -2,15 +2,13 @@
 
 use std::path::Path;
 
-use crate::cli::args::{FleetAction, Global};
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::args::FleetAction;
+use crate::cli::{Cli, Error, Exit, Global, Result};
 use crate::fleet::{self, Caller, Fleet, Progress, command};
 use crate::report::count;
 
 /// Performs an action on a fleet.
-pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit, Error> {
+pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit> {
     let read = |file: &Path| Fleet::read(file)?.without_passwords();
     match action {
         FleetAction::Plan { file } => {
@@ -39,7 +37,7 @@ pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit, Error> {
 }
 
 /// Reads a fleet, and asks its clusters for their versions if it has a `target`.
-fn read_with_goals(cli: &Cli, file: &Path) -> Result<Fleet, Error> {
+fn read_with_goals(cli: &Cli, file: &Path) -> Result<Fleet> {
     let fleet = Fleet::read(file)?;
     if fleet.target.is_some() {
         check_options(cli)?;
@@ -48,7 +46,7 @@ fn read_with_goals(cli: &Cli, file: &Path) -> Result<Fleet, Error> {
 }
 
 /// Fails if an option can only belong to a single cluster, or needs a terminal for each of them.
-fn check_options(cli: &Cli) -> Result<(), Error> {
+fn check_options(cli: &Cli) -> Result<()> {
     if cli.global.journal.is_some() {
         return Err(Error::usage("`--journal` is for single runs")
             .hint("a fleet with `jobs` keeps its journals in the management cluster"));
@@ -65,7 +63,7 @@ fn check_options(cli: &Cli) -> Result<(), Error> {
 }
 
 /// Fails if an option would have no effect on the pods.
-fn check_options_of_jobs(cli: &Cli) -> Result<(), Error> {
+fn check_options_of_jobs(cli: &Cli) -> Result<()> {
     let Global { ssh_config, ask_sudo_password, sudo_password, notify, journal, .. } = &cli.global;
     let given = [
         ("--ssh-config", ssh_config.is_some()),
@@ -82,7 +80,7 @@ fn check_options_of_jobs(cli: &Cli) -> Result<(), Error> {
 }
 
 /// Runs the waves on this machine. At the end, prints what waits.
-fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit, Error> {
+fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit> {
     if fleet.jobs.is_some() {
         return Err(Error::usage("this fleet runs on Jobs, because its file has `jobs`")
             .hint(format!("create them: {}", fleet::apply(cli, &fleet))));
@@ -97,7 +95,7 @@ fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit,
 }
 
 /// Does what the file allows now, without a question. At the end, prints what waits.
-fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit, Error> {
+fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
     if let Some(jobs) = &fleet.jobs {
         check_options_of_jobs(cli)?;
         if !again.is_empty() {
@@ -119,7 +117,7 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit, Error> {
 }
 
 /// Opens the gate of a wave.
-fn open_wave(cli: &Cli, fleet: &Fleet, name: &str) -> Result<Exit, Error> {
+fn open_wave(cli: &Cli, fleet: &Fleet, name: &str) -> Result<Exit> {
     let wave = fleet.wave(name)?;
     if !Progress::read(cli, fleet)?.can_open(wave)? {
         cli.console.say(&format!("the wave `{name}` is open already"));

@@ -7,19 +7,16 @@ use std::path::{Path, PathBuf};
 
 use dsl::SyntaxErrors;
 
-use crate::cli::atomic_write;
-use crate::cli::console::{Console, GREEN, RED, RESET, Style};
+use crate::cli::console::{GREEN, RED, RESET, Style};
 use crate::cli::diagnostics::draw;
 use crate::cli::diff::diff;
-use crate::cli::error::Error;
-use crate::cli::escape::printable;
-use crate::cli::exit::Exit;
 use crate::cli::loader::{PLAYBOOK, is_stdin, playbooks, read, stdin};
+use crate::cli::{Console, Error, Exit, Result, atomic_write, printable};
 use crate::package::Project;
 use crate::report::{count, diagnostics_line, formatted_line};
 
 /// Formats files and all `.kup` files in folders. With `check`, only reports the files that would change.
-pub(crate) fn fmt(console: Console, paths: &[PathBuf], check: bool) -> Result<Exit, Error> {
+pub(crate) fn fmt(console: Console, paths: &[PathBuf], check: bool) -> Result<Exit> {
     let mut wrong = false;
     for path in paths {
         for file in playbooks(path)? {
@@ -35,7 +32,7 @@ pub(crate) fn fmt(console: Console, paths: &[PathBuf], check: bool) -> Result<Ex
 
 /// Formats one file. Returns false if the file has syntax errors, or if `check` is set and the file is not
 /// formatted.
-fn one(console: Console, path: &Path, check: bool) -> Result<bool, Error> {
+fn one(console: Console, path: &Path, check: bool) -> Result<bool> {
     let from_stdin = is_stdin(path);
     let name = if from_stdin { "stdin".to_string() } else { path.display().to_string() };
     let name = printable(&name);

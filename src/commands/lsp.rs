@@ -4,12 +4,11 @@ use std::io::IsTerminal;
 
 use lsp_server::Connection;
 
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result};
 use crate::lsp;
 
 /// Communicates with the editor over stdin and stdout until the editor ends the session.
-pub(crate) fn lsp() -> Result<Exit, Error> {
+pub(crate) fn lsp() -> Result<Exit> {
     if std::io::stdin().is_terminal() {
         return Err(Error::usage("`kup lsp` is started by an editor, and not in a terminal")
             .hint("`editors/README.md` shows how to set up your editor"));

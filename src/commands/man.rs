@@ -6,11 +6,10 @@ use std::path::Path;
 use clap::CommandFactory;
 
 use crate::cli::args::Args;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result};
 
 /// Writes the pages to a folder, which is created if necessary.
-pub(crate) fn man(folder: &Path) -> Result<Exit, Error> {
+pub(crate) fn man(folder: &Path) -> Result<Exit> {
     fs::create_dir_all(folder)
         .and_then(|()| clap_mangen::generate_to(Args::command(), folder))
         .map_err(|e| Error::of_file(Exit::Usage, "write", folder, &e))?;

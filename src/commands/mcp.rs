@@ -4,19 +4,12 @@ use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Result};
 use crate::mcp;
 use crate::mcp::tools::{Tools, global_options, option};
 
 /// Answers an agent until it closes stdin. The options choose the cluster for plans.
-pub(crate) fn mcp(
-    cli: &Cli,
-    hosts: Option<&Path>,
-    no_cluster: bool,
-    libraries: &[PathBuf],
-) -> Result<Exit, Error> {
+pub(crate) fn mcp(cli: &Cli, hosts: Option<&Path>, no_cluster: bool, libraries: &[PathBuf]) -> Result<Exit> {
     if std::io::stdin().is_terminal() {
         return Err(Error::usage("`kup mcp` is started by an agent, and not in a terminal")
             .hint("`kup doc run-in-a-job` shows how to set up an agent"));

@@ -32,12 +32,10 @@ mod watch;
 mod why;
 
 use crate::cli::args::Command;
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Exit, Result};
 
 /// Runs the command from the command line.
-pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit, Error> {
+pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
     match command {
         Command::Upgrade(args) => upgrade::upgrade(cli, args),
         Command::Hosts(args) => hosts::hosts(cli, &args),

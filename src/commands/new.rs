@@ -10,13 +10,8 @@ use stdlib::hosts::Role;
 use stdlib::inventory::{ClusterListing, list};
 
 use crate::cli::args::NewArgs;
-use crate::cli::atomic_write;
-use crate::cli::config::Cli;
-use crate::cli::console::Console;
 use crate::cli::environment::{Api, Environment};
-use crate::cli::error::Error;
-use crate::cli::escape::{printable, shell_word};
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Console, Error, Exit, Result, atomic_write, printable, shell_word};
 
 /// The name of the hosts file. It is in the folder of the playbook.
 const HOSTS: &str = "hosts.toml";
@@ -54,7 +49,7 @@ impl Template {
 }
 
 /// Creates a playbook.
-pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit, Error> {
+pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
     let (console, file) = (cli.console, &args.file);
     if file.exists() {
         return Err(exists(file));
@@ -108,7 +103,7 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit, Error> {
 }
 
 /// Writes a new file.
-fn create(console: Console, file: &Path, text: &str) -> Result<(), Error> {
+fn create(console: Console, file: &Path, text: &str) -> Result<()> {
     let fail = |e: std::io::Error| match e.kind() {
         ErrorKind::AlreadyExists => exists(file),
         _ => Error::of_file(Exit::Usage, "write", file, &e),
@@ -127,7 +122,7 @@ fn exists(file: &Path) -> Error {
 }
 
 /// Selects the template by the options. Without them, asks on a terminal.
-fn choose(console: Console, args: &NewArgs) -> Result<Template, Error> {
+fn choose(console: Console, args: &NewArgs) -> Result<Template> {
     let chosen = [
         (args.upgrade, Template::Upgrade),
         (args.patch, Template::Patch),
@@ -150,13 +145,13 @@ fn choose(console: Console, args: &NewArgs) -> Result<Template, Error> {
 }
 
 /// Asks for a line of text. Fails if there is no answer.
-fn ask(console: Console, question: &str) -> Result<String, Error> {
+fn ask(console: Console, question: &str) -> Result<String> {
     let answer = console.ask_text(&printable(question));
     answer.ok_or_else(|| Error::usage("there was no answer, so nothing was written"))
 }
 
 /// Reads the nodes of the cluster if the hosts file or a question needs them. Returns `None` if there is no cluster.
-fn read_cluster(cli: &Cli, args: &NewArgs) -> Result<Option<ClusterListing>, Error> {
+fn read_cluster(cli: &Cli, args: &NewArgs) -> Result<Option<ClusterListing>> {
     let is_needed = args.ssh.is_some();
     if !is_needed && !cli.console.can_ask() {
         return Ok(None);
@@ -171,7 +166,7 @@ fn read_cluster(cli: &Cli, args: &NewArgs) -> Result<Option<ClusterListing>, Err
 }
 
 /// Lists the nodes of the cluster. Returns `None` if there is no kubeconfig, and the cluster is not needed.
-pub(super) fn list_nodes(cli: &Cli, is_needed: bool) -> Result<Option<ClusterListing>, Error> {
+pub(super) fn list_nodes(cli: &Cli, is_needed: bool) -> Result<Option<ClusterListing>> {
     let api = if is_needed { Api::Required } else { Api::IfConfigured };
     let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
     environment.block_on(async {
@@ -181,7 +176,7 @@ pub(super) fn list_nodes(cli: &Cli, is_needed: bool) -> Result<Option<ClusterLis
 }
 
 /// Returns the version to which an upgrade leads. Fails if kubeadm did not set up the cluster.
-fn target(cluster: &ClusterListing) -> Result<String, Error> {
+fn target(cluster: &ClusterListing) -> Result<String> {
     let has_control_plane = cluster.nodes.iter().any(|node| node.roles.contains(&Role::ControlPlane));
     match (&cluster.version, &cluster.next) {
         (Some(version), next) if has_control_plane && version.vendor.is_empty() => {
@@ -194,7 +189,7 @@ fn target(cluster: &ClusterListing) -> Result<String, Error> {
 }
 
 /// Asks how ssh reaches the nodes. Returns a hosts file, or `None` if it reaches them by their names.
-fn ask_ssh(console: Console, cluster: &ClusterListing) -> Result<Option<String>, Error> {
+fn ask_ssh(console: Console, cluster: &ClusterListing) -> Result<Option<String>> {
     let Some(node) = cluster.nodes.first() else { return Ok(None) };
     let address = node.addresses.first().map_or(&node.name, |(_, address)| address);
     let question = format!("How does ssh reach {0}? For example ops@{address} [{0}]: ", node.name);
@@ -211,7 +206,7 @@ fn ask_ssh(console: Console, cluster: &ClusterListing) -> Result<Option<String>,
 }
 
 /// Returns a hosts file for hosts without Kubernetes. Without names, asks for them.
-fn own_hosts(console: Console, names: &[String]) -> Result<String, Error> {
+fn own_hosts(console: Console, names: &[String]) -> Result<String> {
     if !names.is_empty() {
         return hosts_file::of_hosts(names);
     }

@@ -1,10 +1,7 @@
 //! `kup plan FILE`: shows what a run would do, and what blocks it. It changes nothing.
 
-use crate::cli::args::RunArgs;
-use crate::cli::config::Cli;
 use crate::cli::console::Style;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Exit, Result, RunArgs};
 use crate::mcp::untrusted::refuse_own_commands;
 use crate::plan::output::{Timetable, forecast_drains, markdown, nothing, print_findings, text};
 use crate::report::plan_line;
@@ -12,7 +9,7 @@ use crate::run::request::RunRequest;
 
 /// Makes and prints the plan, as Markdown if `as_markdown` is set. If the playbook is not trusted, the plan must not run
 /// its commands.
-pub(crate) fn plan(cli: &Cli, args: &RunArgs, as_markdown: bool, is_untrusted: bool) -> Result<Exit, Error> {
+pub(crate) fn plan(cli: &Cli, args: &RunArgs, as_markdown: bool, is_untrusted: bool) -> Result<Exit> {
     let console = cli.console;
     let request = RunRequest::read(cli, args)?;
     if is_untrusted {

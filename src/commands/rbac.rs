@@ -6,15 +6,10 @@ use std::path::{Path, PathBuf};
 
 use stdlib::access::{Access, Right, access};
 
-use crate::cli::compile;
-use crate::cli::console::Console;
-use crate::cli::diagnostics;
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::exit::Exit;
+use crate::cli::{Console, Error, Exit, Result, compile, diagnostics, one_line, shell_word};
 
 /// Prints the permissions that a playbook needs.
-pub(crate) fn rbac(console: Console, file: &Path, libraries: &[PathBuf], user: &str) -> Result<Exit, Error> {
+pub(crate) fn rbac(console: Console, file: &Path, libraries: &[PathBuf], user: &str) -> Result<Exit> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-@:".contains(c);
     if user.is_empty() || !user.chars().all(plain) {
         return Err(Error::usage(format!("`{}` is not the name of a user", one_line(user)))

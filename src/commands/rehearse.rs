@@ -7,14 +7,11 @@ use std::sync::Mutex;
 use clap::ValueEnum;
 
 use super::capture::{copy_cluster, no_kubeconfig, print_differences, shape_file};
-use crate::cli::args::{DEFAULT_SHAPE, FaultCount, Global, RehearseArgs, RunArgs};
-use crate::cli::atomic_write;
+use crate::cli::args::{DEFAULT_SHAPE, FaultCount, RehearseArgs};
 use crate::cli::compile::digest;
-use crate::cli::config::{Cli, short};
-use crate::cli::console::{CYAN, Console, RESET, Style};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
-use crate::cli::exit::Exit;
+use crate::cli::config::short;
+use crate::cli::console::{CYAN, RESET, Style};
+use crate::cli::{Cli, Console, Error, Exit, Global, Result, RunArgs, atomic_write, one_line, printable};
 use crate::plan::output::{Reason, Timetable, Verdict, drains_for_estimate, print_findings};
 use crate::rehearsal::{Build, Rehearsals, Summary, choose, details, obstacle, side_by_side};
 use crate::report::{EstimateLine, count, typed_line};
@@ -32,7 +29,7 @@ struct Job<'j> {
 }
 
 /// Rehearses a playbook, and prints a report. With `--seed`, repeats a single rehearsal.
-pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit, Error> {
+pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
     let (sim, cluster) = choose_cluster(cli, args.run.sim.as_deref())?;
     let run = RunArgs { seed: None, sim: Some(sim), ..args.run.clone() };
     let global = Global { cluster: run.cluster(), ..cli.global.clone() };
@@ -40,7 +37,7 @@ pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit, Error> {
 }
 
 /// Prints which cluster is rehearsed. Returns its value for `--sim`, and its name.
-fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String), Error> {
+fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String)> {
     let chosen = |sim: &str, name: String| {
         let line = format!("cluster: {}", one_line(&name));
         match cli.console.style {
@@ -70,7 +67,7 @@ fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String), Erro
 }
 
 /// Saves the copy of a cluster next to the runs, so that a seed repeats its run after the cluster has changed. Returns the path.
-fn save_copy(cli: &Cli, text: &str) -> Result<String, Error> {
+fn save_copy(cli: &Cli, text: &str) -> Result<String> {
     let folder = cli.store()?.root().join("copies");
     let path = folder.join(format!("{:.12}.toml", digest(text)));
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
@@ -82,7 +79,7 @@ fn save_copy(cli: &Cli, text: &str) -> Result<String, Error> {
 }
 
 impl Job<'_> {
-    fn perform(&self) -> Result<Exit, Error> {
+    fn perform(&self) -> Result<Exit> {
         let (cli, console, args) = (&self.cli, self.cli.console, self.args);
         let request = RunRequest::read(cli, &self.run)?;
         let simulation = request.environment.simulation().expect("the options have `--sim`");

@@ -1,15 +1,12 @@
 //! `kup report [RUN]`: prints an HTML page about a run.
 
-use crate::cli::config::Cli;
 use crate::cli::console::Style;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::{Cli, Error, Exit, Result, next_command};
 use crate::record::run_record::RunRecord;
 use crate::report::{Snapshot, page};
 
 /// Prints the page.
-pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     if cli.console.style == Style::Json {
         return Err(Error::usage("a report is a page of HTML, and not JSON")
             .hint("`kup show RUN --json` has all that happened"));

@@ -5,12 +5,8 @@ use engine::finding::{Accepted, named};
 use engine::scheduler::{Input, Mode};
 
 use crate::cli::args::ResumeArgs;
-use crate::cli::config::{Cli, whoami};
-use crate::cli::console::Console;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::config::whoami;
+use crate::cli::{Cli, Console, Error, Exit, Result, next_command, one_line};
 use crate::commands::approve::print_approvals;
 use crate::commands::control::{hand_over, reason};
 use crate::plan::accept;
@@ -19,7 +15,7 @@ use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
 
 /// Continues a run.
-pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit, Error> {
+pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     let (console, ResumeArgs { run, without, accept, why, yes }) = (cli.console, args);
     let accepted = accept::read(accept, why)?;
     let given = [("--without", without), ("--accept", accept), ("--why", why)];
@@ -63,12 +59,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit, Error> {
 
 /// Continues a run whose lock is held by another process. It waits until the lease has expired, or takes the lock
 /// immediately if a reason is given.
-pub(crate) fn takeover(
-    cli: &Cli,
-    run: Option<&str>,
-    force: Option<String>,
-    yes: bool,
-) -> Result<Exit, Error> {
+pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes: bool) -> Result<Exit> {
     if force.as_ref().is_some_and(|why| why.trim().is_empty()) {
         return Err(Error::usage("`--force` is empty").hint("write the reason for the readers of the report"));
     }
@@ -94,7 +85,7 @@ pub(crate) fn takeover(
 }
 
 /// Fails if another process is executing the run.
-fn must_be_idle(saved: &RunRecord) -> Result<(), Error> {
+fn must_be_idle(saved: &RunRecord) -> Result<()> {
     if saved.is_alive() {
         let message = format!("another kup works on run {}", saved.id());
         return Err(Error::new(Exit::Locked, message).hint("wait for it, or look at it with `kup status`"));
@@ -103,7 +94,7 @@ fn must_be_idle(saved: &RunRecord) -> Result<(), Error> {
 }
 
 /// Fails if the run cannot continue without a node.
-fn can_exclude(saved: &RunRecord, node: &str) -> Result<(), Error> {
+fn can_exclude(saved: &RunRecord, node: &str) -> Result<()> {
     let nodes = &saved.stored.inventory.nodes;
     let Some(known) = nodes.get(node) else {
         if saved.stored.inventory.excluded.iter().any(|excluded| excluded == node) {
@@ -122,7 +113,7 @@ fn can_exclude(saved: &RunRecord, node: &str) -> Result<(), Error> {
 }
 
 /// Fails if the run has nothing to do without these nodes.
-fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<(), Error> {
+fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<()> {
     let names: Vec<&str> = without.iter().map(String::as_str).collect();
     if names.is_empty() || !saved.scheduler().changes_only(&names) {
         return Ok(());
@@ -135,7 +126,7 @@ fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<(), Error> {
 }
 
 /// Returns the exit code for a run that is over and cannot be continued. Returns `None` for any other run.
-fn exit_if_over(console: Console, saved: &RunRecord) -> Result<Option<Exit>, Error> {
+fn exit_if_over(console: Console, saved: &RunRecord) -> Result<Option<Exit>> {
     let (exit, how) = match saved.outcome() {
         Some(Outcome::Done) => (Exit::Done, "is done: there is nothing left to do"),
         Some(Outcome::Compensated) => (Exit::Compensated, "was rolled back: it cannot be resumed"),
@@ -156,7 +147,7 @@ fn print_unreported(console: Console, saved: &RunRecord, accepted: &[Accepted]) 
 }
 
 /// Rolls back a run.
-pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: bool) -> Result<Exit, Error> {
+pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: bool) -> Result<Exit> {
     let (console, why) = (cli.console, reason(why)?);
     let saved = RunRecord::open_for_rollback(cli, run)?;
     let (name, scheduler) = (saved.id(), saved.scheduler());

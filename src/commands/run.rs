@@ -5,14 +5,11 @@ use std::sync::Arc;
 use engine::scheduler::Input;
 
 use crate::cli::args::RunCommand;
-use crate::cli::config::{Cli, whoami};
+use crate::cli::config::whoami;
 use crate::cli::console::Style;
 use crate::cli::diagnostics::draw;
 use crate::cli::environment::check_cluster;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::{Cli, Error, Exit, Result, next_command, one_line};
 use crate::plan::accept;
 use crate::plan::output::{forecast_drains, nothing, print_findings, text};
 use crate::plan::params;
@@ -23,7 +20,7 @@ use crate::run::request::RunRequest;
 use crate::run::stay;
 
 /// Runs a playbook. With a key, continues its run or reports how it ended.
-pub(crate) fn run(cli: &Cli, command: &RunCommand) -> Result<Exit, Error> {
+pub(crate) fn run(cli: &Cli, command: &RunCommand) -> Result<Exit> {
     let request = RunRequest::read(cli, &command.args)?;
     cli.console.must_be_able_to_ask(command.yes, "kup plan")?;
     let Some(key) = &command.key else {
@@ -41,7 +38,7 @@ pub(crate) fn run(cli: &Cli, command: &RunCommand) -> Result<Exit, Error> {
 }
 
 /// Continues the run of a key, or reports how it ended.
-fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord) -> Result<Exit, Error> {
+fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord) -> Result<Exit> {
     let (args, wanted) = (&command.args, command.plan.as_deref());
     let (console, run, hash) = (cli.console, saved.id(), &saved.stored.digest);
     if let Some(wanted) = wanted.filter(|wanted| !hash.starts_with(*wanted)) {
@@ -85,7 +82,7 @@ fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord)
 }
 
 /// Makes a plan, and executes it.
-fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&RunKey>) -> Result<Exit, Error> {
+fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&RunKey>) -> Result<Exit> {
     let (console, args, yes, wanted) = (cli.console, &command.args, command.yes, command.plan.as_deref());
     request.environment.block_on(async {
         let mut planned = request.plan(cli).await?;

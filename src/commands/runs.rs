@@ -6,13 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::cli::args::RunsAction;
-use crate::cli::atomic_write;
-use crate::cli::config::Cli;
 use crate::cli::console::Style;
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::{Cli, Error, Exit, Result, atomic_write, next_command, one_line, printable};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::report::{count, for_people, mode_word, typed_line};
@@ -20,7 +15,7 @@ use crate::run::simulation::runs_on_cluster;
 use serde_json::json;
 
 /// Performs an action on the stored runs. Without one, lists them.
-pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit, Error> {
+pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit> {
     match action {
         None => list(cli),
         Some(RunsAction::Prune { keep }) => prune(cli, keep),
@@ -29,7 +24,7 @@ pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit, Error>
     }
 }
 
-fn list(cli: &Cli) -> Result<Exit, Error> {
+fn list(cli: &Cli) -> Result<Exit> {
     let (console, store) = (cli.console, cli.store()?);
     let mut runs = store.list()?;
     // Without a journal, the run has not started.
@@ -74,7 +69,7 @@ fn state(saved: &RunRecord) -> &'static str {
 }
 
 /// Removes the oldest runs that are over. The latest `keep` of them are kept.
-fn prune(cli: &Cli, keep: usize) -> Result<Exit, Error> {
+fn prune(cli: &Cli, keep: usize) -> Result<Exit> {
     let (console, store) = (cli.console, cli.store()?);
     let (mut over, mut unused) = (Vec::new(), Vec::new());
     for run in store.list()? {
@@ -117,7 +112,7 @@ fn is_old(folder: &Path) -> bool {
 }
 
 /// Exports a run to a file.
-fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit, Error> {
+fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit> {
     let (console, saved) = (cli.console, RunRecord::open(cli, Some(run))?);
     let name = saved.id();
     if saved.is_alive() {
@@ -134,7 +129,7 @@ fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit, Error> {
 }
 
 /// Imports a run from a file.
-fn unpack(cli: &Cli, file: &Path) -> Result<Exit, Error> {
+fn unpack(cli: &Cli, file: &Path) -> Result<Exit> {
     let (console, store) = (cli.console, cli.store()?);
     let packed =
         runtime::journal::read_packed(file).map_err(|e| Error::of_file(Exit::Usage, "read", file, &e))?;

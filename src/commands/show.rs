@@ -1,15 +1,12 @@
 //! `kup show [RUN]`: prints the events of a journal in the same format as during the run.
 
-use crate::cli::config::Cli;
 use crate::cli::console::Style;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Exit, Result, one_line};
 use crate::record::run_record::RunRecord;
 use crate::report::{node_lines, reporter};
 
 /// Prints the events of a run.
-pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
     let saved = RunRecord::open(cli, run)?;
     if console.style != Style::Json {

@@ -5,12 +5,8 @@ use engine::plan::{Plan, StepId};
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 
-use crate::cli::config::Cli;
-use crate::cli::console::{BOLD, CYAN, Console, RED, RESET, Style, YELLOW};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::console::{BOLD, CYAN, RED, RESET, Style, YELLOW};
+use crate::cli::{Cli, Console, Exit, Result, next_command, one_line, printable};
 use crate::plan::accept;
 use crate::plan::estimate::{Durations, about};
 use crate::record::place::Place;
@@ -21,7 +17,7 @@ use crate::report::{
 };
 
 /// Prints the status of a run.
-pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let (console, saved) = (cli.console, RunRecord::open(cli, run)?);
     let run = Snapshot::new(&saved);
     let left = run.time_left(|| Durations::before(cli, &saved.folder));

@@ -6,26 +6,17 @@ use std::path::{Path, PathBuf};
 use dsl::playbook_test::{Condition, Expectation, Test};
 use dsl::span::Span;
 
-use crate::cli::args::{Global, RunArgs};
-use crate::cli::atomic_write;
-use crate::cli::compile;
-use crate::cli::console::{Console, GREEN, RED, RESET, Style, YELLOW};
+use crate::cli::console::{GREEN, RED, RESET, Style, YELLOW};
 use crate::cli::diagnostics::{draw, errors, place};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
-use crate::cli::exit::Exit;
 use crate::cli::loader::playbooks;
-use crate::cli::shipped;
+use crate::cli::{
+    Console, Error, Exit, Global, Result, RunArgs, atomic_write, compile, one_line, printable, shipped,
+};
 use crate::rehearsal::playbook_test::{TestRun, run_test, shape};
 use crate::report::{Miss, count, diagnostics_line, tested_line};
 
 /// Runs the tests of files, and of all `.kup` files in folders. `path` has the folders of libraries.
-pub(crate) fn test(
-    console: Console,
-    paths: &[PathBuf],
-    path: &[PathBuf],
-    update: bool,
-) -> Result<Exit, Error> {
+pub(crate) fn test(console: Console, paths: &[PathBuf], path: &[PathBuf], update: bool) -> Result<Exit> {
     let here = [PathBuf::from(".")];
     let mut tally = Tally::default();
     for given in if paths.is_empty() { &here[..] } else { paths } {
@@ -55,7 +46,7 @@ struct Tally {
 
 impl Tally {
     /// Runs the tests of a file.
-    fn file(&mut self, console: Console, file: &Path, path: &[PathBuf], update: bool) -> Result<(), Error> {
+    fn file(&mut self, console: Console, file: &Path, path: &[PathBuf], update: bool) -> Result<()> {
         let checked = match compile::read(file, path) {
             Ok(checked) => checked,
             Err(error) => {

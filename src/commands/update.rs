@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use crate::cli::console::{Console, Style};
+use crate::cli::console::Style;
 use crate::cli::diff::diff;
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable, shell_word};
-use crate::cli::exit::Exit;
+use crate::cli::{Console, Error, Exit, Result, one_line, printable, shell_word};
 use crate::package::change::Change;
 use crate::package::files::{self, Difference};
 use crate::package::{Package, Project, plans, tables};
@@ -43,7 +41,7 @@ pub(crate) struct UpdateArgs {
 type Chosen = BTreeMap<String, Option<String>>;
 
 /// Updates, accepts or restores packages.
-pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit, Error> {
+pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
     let mut change = Change::of(Project::here()?)?;
     let chosen = choose(&change.old, args)?;
     if args.accept {
@@ -73,7 +71,7 @@ pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit, Error>
 }
 
 /// Returns the packages of the command.
-fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen, Error> {
+fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
     if project.packages.is_empty() {
         return Err(Error::usage("there is no package in this folder or above it")
             .hint("add one with `kup add URL@TAG`; to upgrade a cluster, see `kup doc`"));
@@ -97,7 +95,7 @@ fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen, Error> {
 }
 
 /// Fetches the next version of a package. A tag that has moved counts only if the user has named it.
-fn fetch(console: Console, change: &mut Change, name: &str, named: Option<String>) -> Result<(), Error> {
+fn fetch(console: Console, change: &mut Change, name: &str, named: Option<String>) -> Result<()> {
     let old = change.old.package(name)?.clone();
     let wanted = Package { reference: named.clone().or(old.reference.clone()), ..old.clone() };
     let source = change.open(name, &wanted)?;
@@ -120,7 +118,7 @@ fn fetch(console: Console, change: &mut Change, name: &str, named: Option<String
 }
 
 /// Writes the hashes of the files in `lib/` into the lock file.
-fn accept(console: Console, mut change: Change, chosen: &Chosen) -> Result<Exit, Error> {
+fn accept(console: Console, mut change: Change, chosen: &Chosen) -> Result<Exit> {
     let mut lines = Vec::new();
     for name in chosen.keys() {
         let mut package = change.old.package(name)?.clone();
@@ -144,7 +142,7 @@ fn accept(console: Console, mut change: Change, chosen: &Chosen) -> Result<Exit,
 }
 
 /// Replaces the files in `lib/` with those of the locked commit.
-fn restore(console: Console, mut change: Change, chosen: &Chosen, yes: bool) -> Result<Exit, Error> {
+fn restore(console: Console, mut change: Change, chosen: &Chosen, yes: bool) -> Result<Exit> {
     let mut has_accepted = false;
     for name in chosen.keys() {
         let old = change.old.package(name)?.clone();
@@ -168,7 +166,7 @@ fn restore(console: Console, mut change: Change, chosen: &Chosen, yes: bool) -> 
 }
 
 /// Removes a package.
-pub(crate) fn remove(console: Console, name: &str, yes: bool) -> Result<Exit, Error> {
+pub(crate) fn remove(console: Console, name: &str, yes: bool) -> Result<Exit> {
     let mut change = Change::of(Project::here()?)?;
     change.old.package(name)?;
     change.remove(name);
@@ -177,7 +175,7 @@ pub(crate) fn remove(console: Console, name: &str, yes: bool) -> Result<Exit, Er
 }
 
 /// Prints what changes in the files, and then in the plans.
-pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -> Result<(), Error> {
+pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -> Result<()> {
     let (mut files, mut plans) = (Vec::new(), plans::compare(change, libraries)?);
     for name in change.names() {
         files.push(describe(change, name)?);
@@ -199,7 +197,7 @@ pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -
 }
 
 /// Describes what changes in the files of a package.
-fn describe(change: &Change, name: &str) -> Result<String, Error> {
+fn describe(change: &Change, name: &str) -> Result<String> {
     let (folder, new) = (change.old.folder(name), change.new.packages.get(name));
     let version = new.map_or("removed".to_string(), Package::version);
     let mut text = format!("{name}: {} -> {version}\n", change.old.package(name)?.version());
@@ -218,7 +216,7 @@ fn describe(change: &Change, name: &str) -> Result<String, Error> {
 }
 
 /// Asks, unless there is a `--yes`, and applies a change.
-pub(super) fn confirm(console: Console, change: &Change, yes: bool) -> Result<Exit, Error> {
+pub(super) fn confirm(console: Console, change: &Change, yes: bool) -> Result<Exit> {
     if !yes && !console.can_ask() {
         return Err(Error::usage("there is no terminal to ask on, and `--yes` was not given")
             .hint("nothing was changed; to make these changes, add `--yes`"));
@@ -228,7 +226,7 @@ pub(super) fn confirm(console: Console, change: &Change, yes: bool) -> Result<Ex
 }
 
 /// Applies a change, and prints the new state of its packages.
-pub(super) fn finish(console: Console, change: &Change) -> Result<(), Error> {
+pub(super) fn finish(console: Console, change: &Change) -> Result<()> {
     change.apply()?;
     for name in change.names() {
         let package = change.new.packages.get(name);

@@ -6,10 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::net::TcpListener;
 
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::{Cli, Error, Exit, Result, next_command};
 use crate::plan::estimate::Durations;
 use crate::record::run_record::RunRecord;
 use crate::report::{Live, Snapshot, page, reporter};
@@ -24,7 +21,7 @@ const REFRESH_MS: u64 = 10_000;
 const KEY_LENGTH: usize = 20;
 
 /// Prints the events of a run until no process executes it.
-pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
+pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let (console, mut saved) = (cli.console, RunRecord::open(cli, run)?);
     saved.must_be_here("watch")?;
     console.say(&saved.cluster_line());
@@ -46,7 +43,7 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit, Error> {
 }
 
 /// Serves the page of a run on this machine until the process ends. Without a port, uses a free one.
-pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Result<Exit, Error> {
+pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Result<Exit> {
     let (console, saved, key) = (cli.console, RunRecord::open(cli, run)?, random_code(KEY_LENGTH)?);
     saved.must_be_here("watch")?;
     // One thread is enough for a few readers, and leaves the others to the run.
@@ -87,7 +84,7 @@ struct ServedRun {
 
 impl ServedRun {
     /// Returns the newest page, or `None` if the tag is still the newest.
-    fn newest(&mut self, seen: &str) -> Result<Option<Page>, Error> {
+    fn newest(&mut self, seen: &str) -> Result<Option<Page>> {
         let alive = self.saved.is_alive();
         let journal = self.saved.folder.journal();
         let length =

@@ -4,19 +4,15 @@ use std::collections::BTreeSet;
 
 use engine::plan::Plan;
 
-use crate::cli::config::Cli;
-use crate::cli::console::{BOLD, CYAN, Console, RESET, Style};
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::console::{BOLD, CYAN, RESET, Style};
+use crate::cli::{Cli, Console, Error, Exit, Result, next_command, one_line};
 use crate::record::run_record::RunRecord;
 use crate::report::why::{Cause, Kind};
 use crate::report::{Snapshot, node_lines, why_line};
 
 /// Prints the causes. A single word is a node of the latest run if that run has such a node, and otherwise a
 /// run.
-pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit, Error> {
+pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     let console = cli.console;
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (saved, node) = match words[..] {

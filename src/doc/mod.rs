@@ -15,8 +15,7 @@ use dsl::value::{Type, Value};
 use pulldown_cmark::{CodeBlockKind, Event};
 use serde::{Deserialize, Serialize};
 
-use crate::cli::compile;
-use crate::cli::shipped;
+use crate::cli::{compile, shipped};
 use crate::report::VERSION;
 
 /// The complete reference.

@@ -7,12 +7,10 @@ use dsl::value::Version;
 use super::file::Fleet;
 use super::jobs;
 use super::record::{Line, Record};
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Result};
 
 /// Opens the gate of the wave at a position.
-pub(crate) fn open(cli: &Cli, fleet: &Fleet, position: usize) -> Result<(), Error> {
+pub(crate) fn open(cli: &Cli, fleet: &Fleet, position: usize) -> Result<()> {
     let wave = &fleet.waves[position];
     if let Some(jobs) = &fleet.jobs {
         return jobs::open(cli, fleet, jobs, wave);

@@ -16,11 +16,8 @@ use super::progress::{ClusterLine, ClusterState, command, of_cluster};
 use super::record::{Line, Process, Record};
 use super::side_by_side;
 use super::target::{Chosen, Today, WindowText};
-use crate::cli::args::{Global, RunArgs};
-use crate::cli::config::Cli;
 use crate::cli::environment::Environment;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Global, Result, RunArgs};
 use crate::record::key;
 use crate::report::first_of;
 
@@ -77,7 +74,7 @@ struct Facts {
 }
 
 /// Gives each wave its version and each cluster its goal. Returns the lines that `kup fleet apply` adds to the record.
-pub(super) fn assign(cli: &Cli, fleet: &mut Fleet, today: &Today) -> Result<Vec<Line>, Error> {
+pub(super) fn assign(cli: &Cli, fleet: &mut Fleet, today: &Today) -> Result<Vec<Line>> {
     let record = Record::read(cli, fleet)?;
     let clusters: Vec<&Cluster> = fleet.clusters().collect();
     let facts = side_by_side(&clusters, |_, cluster| Facts::read(cli, fleet, &record, cluster));
@@ -235,7 +232,7 @@ impl Facts {
 }
 
 /// Asks a cluster for its versions. This needs no ssh.
-fn look(cli: &Cli, fleet: &Fleet, cluster: &Cluster) -> Result<Seen, Error> {
+fn look(cli: &Cli, fleet: &Fleet, cluster: &Cluster) -> Result<Seen> {
     // Without the password for sudo, which a command may have to fetch.
     let global = Global { sudo_password: None, ..fleet.global(cluster, &cli.global) };
     let args = RunArgs { hosts: None, ..fleet.run_args(cluster) };
@@ -253,7 +250,7 @@ fn look(cli: &Cli, fleet: &Fleet, cluster: &Cluster) -> Result<Seen, Error> {
 }
 
 impl Seen {
-    fn of(inventory: &Inventory) -> Result<Seen, Error> {
+    fn of(inventory: &Inventory) -> Result<Seen> {
         let nodes = || inventory.nodes.values();
         if let Some(node) = nodes().find(|node| node.kubelet.is_none()) {
             return Err(Error::environment(format!("the node `{}` reports no version", node.name)));

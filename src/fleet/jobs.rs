@@ -11,11 +11,9 @@ use serde_json::json;
 use super::file::{Cluster, Fleet, Jobs, Wave};
 use super::progress::{ClusterLine, ClusterState, Found, command};
 use super::side_by_side;
-use crate::cli::args::Global;
-use crate::cli::config::{Cli, whoami};
+use crate::cli::config::whoami;
 use crate::cli::environment::{Api, Environment};
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Global, Result};
 use crate::record::key;
 
 /// The label of the Jobs, with the name of their fleet. `job.yaml` writes it, and the next two annotations.
@@ -55,7 +53,7 @@ fn ask<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>, T>(
     jobs: &Jobs,
     api: Api,
     request: impl AsyncFnOnce(kube::Api<K>) -> Result<T, kube::Error>,
-) -> Result<Option<T>, Error> {
+) -> Result<Option<T>> {
     let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
     environment.block_on(async {
         let Some(kube) = environment.connect(cli).await?.kube else { return Ok(None) };
@@ -81,7 +79,7 @@ pub(super) fn secrets(cli: &Cli, jobs: &Jobs) -> Option<HashSet<String>> {
 type WaveJobs = Vec<Option<Job>>;
 
 /// Reads the Jobs of all waves. Without a kubeconfig, returns `None`, unless the API is required.
-pub(super) fn list(cli: &Cli, fleet: &Fleet, jobs: &Jobs, api: Api) -> Result<Option<WaveJobs>, Error> {
+pub(super) fn list(cli: &Cli, fleet: &Fleet, jobs: &Jobs, api: Api) -> Result<Option<WaveJobs>> {
     let params = ListParams::default().labels(&format!("{FLEET}={}", fleet.name));
     let all = async |all: kube::Api<Job>| all.list(&params).await;
     let Some(found) = ask(cli, jobs, api, all)? else { return Ok(None) };
@@ -94,7 +92,7 @@ pub(super) fn list(cli: &Cli, fleet: &Fleet, jobs: &Jobs, api: Api) -> Result<Op
 }
 
 /// Fails if a Job does something else than the file says now. Most of a Job cannot change after its creation.
-fn check(fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: Job) -> Result<Job, Error> {
+fn check(fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: Job) -> Result<Job> {
     let annotations = job.metadata.annotations.as_ref();
     let has = |name: &str, value: &str| annotations.and_then(|all| all.get(name)).is_some_and(|v| v == value);
     let different = if !has(REQUEST, &fleet.request()) {
@@ -125,7 +123,7 @@ pub(super) fn again(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Vec<S
 }
 
 /// Reads how far the waves are.
-pub(super) fn read(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<Found>, Error> {
+pub(super) fn read(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<Found>> {
     let found = list(cli, fleet, jobs, Api::Required)?.unwrap_or_default();
     // The journals are in the management cluster too.
     let global = Global { journal: Some(journals(jobs)), ..cli.global.clone() };
@@ -140,7 +138,7 @@ pub(super) fn read(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<Found>, 
 }
 
 /// Returns the first message of the last failed pod of each cluster, by the number of the cluster.
-fn failed_pods(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<HashMap<String, String>, Error> {
+fn failed_pods(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<HashMap<String, String>> {
     let of_wave = format!("job-name={}", name(fleet, wave));
     let params = ListParams::default().labels(&of_wave).fields("status.phase=Failed");
     let failed = async |all: kube::Api<Pod>| all.list(&params).await;
@@ -156,7 +154,7 @@ fn failed_pods(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<Has
 }
 
 /// Reads how far a wave is. The Job knows which clusters have ended, and the journals know the others.
-fn of_job(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Result<Found, Error> {
+fn of_job(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Result<Found> {
     let status = job.status.clone().unwrap_or_default();
     let is_open = job.spec.as_ref().is_some_and(|spec| spec.suspend != Some(true));
     let conditions = status.conditions.iter().flatten();
@@ -190,8 +188,7 @@ fn of_job(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Resu
         let next = if line.next.is_empty() { logs } else { line.next };
         Ok(ClusterLine { state: ClusterState::Failed, next, ..line })
     };
-    let mut clusters =
-        side_by_side(&wave.clusters, of_cluster).into_iter().collect::<Result<Vec<_>, Error>>()?;
+    let mut clusters = side_by_side(&wave.clusters, of_cluster).into_iter().collect::<Result<Vec<_>>>()?;
     for (line, cluster) in clusters.iter_mut().zip(&wave.clusters).filter(|(line, _)| line.needs_new_run) {
         // Without its Secrets, the next pod begins another run.
         let (key, journals) = (fleet.key(cluster), journals(jobs));
@@ -211,7 +208,7 @@ fn contains(indexes: Option<&str>, wanted: usize) -> bool {
 }
 
 /// Applies the manifests of a fleet. It leaves out the Jobs that exist, so that it cannot close one.
-pub(crate) fn create(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<(), Error> {
+pub(crate) fn create(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     let existing = list(cli, fleet, jobs, Api::Required)?.unwrap_or_default();
     let exists = |name: &str| existing.iter().flatten().any(|job| job.metadata.name.as_deref() == Some(name));
     let objects = runtime::syntax::yaml(&super::manifests(cli, fleet)?, Default::default());
@@ -236,7 +233,7 @@ pub(crate) fn create(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<(), Error>
 }
 
 /// Opens the Job of a wave.
-pub(super) fn open(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<(), Error> {
+pub(super) fn open(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<()> {
     let (name, opened) = (name(fleet, wave), format!("{} by {}", jiff::Timestamp::now(), whoami()));
     let patch = json!({"metadata": {"annotations": {OPENED: opened}}, "spec": {"suspend": false}});
     let params = PatchParams { field_manager: Some(MANAGER.to_string()), ..PatchParams::default() };

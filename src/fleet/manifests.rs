@@ -8,11 +8,8 @@ use serde_json::json;
 use super::file::{Cluster, Fleet, Jobs, Wave};
 use super::jobs;
 use super::waves::ATTRIBUTES;
-use crate::cli::args::RunArgs;
-use crate::cli::config::Cli;
 use crate::cli::environment::Api;
-use crate::cli::error::Error;
-use crate::cli::escape::shell_word;
+use crate::cli::{Cli, Error, Result, RunArgs, shell_word};
 use crate::run::request::RunRequest;
 
 /// The folder of a pod with the command and the credentials of its cluster. `job.yaml` mounts it.
@@ -26,7 +23,7 @@ const FILES: [&str; 5] = ["kubeconfig", "ssh_config", "id", "known_hosts", "host
 const RETRIES: i32 = 20;
 
 /// Returns the manifests. Jobs that exist stay as they are, so a wave that is open is also open in the manifests.
-pub(crate) fn manifests(cli: &Cli, fleet: &Fleet) -> Result<String, Error> {
+pub(crate) fn manifests(cli: &Cli, fleet: &Fleet) -> Result<String> {
     let Some(jobs) = &fleet.jobs else {
         let message = format!("`{}` has no `jobs`, so the fleet runs on this machine", fleet.file.display());
         return Err(Error::usage(message)
@@ -54,7 +51,7 @@ pub(crate) fn manifests(cli: &Cli, fleet: &Fleet) -> Result<String, Error> {
 }
 
 /// Prints what the pods of real clusters would lack.
-fn print_notes(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<(), Error> {
+fn print_notes(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     let real = fleet.clusters().filter(|cluster| cluster.access.sim.is_none());
     let real: Vec<&str> = real.map(|cluster| cluster.name.as_str()).collect();
     if real.is_empty() {

@@ -31,15 +31,14 @@ pub(crate) use self::metrics::metrics;
 pub(crate) use self::plan::plan;
 pub(crate) use self::progress::{Progress, command};
 pub(crate) use self::waves::{Caller, run};
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
 use crate::cli::loader::reason;
+use crate::cli::{Cli, Error, Result};
 
 /// How many clusters kup reads at the same time. Most of that time it waits for their answers.
 const AT_ONCE: usize = 16;
 
 /// Gives the clusters of a fleet with a `target` their goals. This changes nothing.
-pub(crate) fn with_goals(cli: &Cli, mut fleet: Fleet) -> Result<Fleet, Error> {
+pub(crate) fn with_goals(cli: &Cli, mut fleet: Fleet) -> Result<Fleet> {
     if let Some(target) = &fleet.target {
         let today = target.today(cli, &fleet)?;
         goals::assign(cli, &mut fleet, &today)?;
@@ -48,7 +47,7 @@ pub(crate) fn with_goals(cli: &Cli, mut fleet: Fleet) -> Result<Fleet, Error> {
 }
 
 /// Returns a runtime for the current thread.
-fn runtime() -> Result<tokio::runtime::Runtime, Error> {
+fn runtime() -> Result<tokio::runtime::Runtime> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| Error::environment(format!("cannot start threads: {}", reason(&error))))
 }

@@ -13,13 +13,10 @@ use super::jobs::apply;
 use super::progress::{ClusterState, command};
 use super::record::Record;
 use super::{side_by_side, table};
-use crate::cli::config::Cli;
 use crate::cli::console::{RED, RESET, Style, YELLOW};
 use crate::cli::environment::Environment;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
+use crate::cli::{Cli, Error, Exit, Result, one_line};
 use crate::plan::output::{Timetable, Verdict, forecast_drains};
 use crate::plan::planning::{self, PlanRequest};
 use crate::plan::{accept, params};
@@ -69,7 +66,7 @@ struct Planner<'f> {
 }
 
 /// Plans all clusters, and prints a table.
-pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit, Error> {
+pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit> {
     let request = RunRequest::read(cli, &fleet.shared_args(&fleet.folder))?;
     // A mistake in the parameters is the same for all clusters.
     request.given()?;
@@ -137,7 +134,7 @@ impl Planner<'_> {
         PlanLine { wave: cluster.wave.clone(), cluster: cluster.name.clone(), ..row }
     }
 
-    fn plan(&self, cluster: &Cluster) -> Result<PlanLine, Error> {
+    fn plan(&self, cluster: &Cluster) -> Result<PlanLine> {
         let args = self.fleet.run_args(cluster);
         let cli = Cli { global: self.fleet.global(cluster, &self.cli.global), console: self.cli.console };
         let (environment, accepted) =

@@ -14,12 +14,8 @@ use super::file::{Cluster, Fleet, Wave};
 use super::goals::Drift;
 use super::record::Record;
 use super::{jobs, table};
-use crate::cli::config::Cli;
 use crate::cli::console::Style;
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::{Cli, Error, Exit, Result, next_command, one_line, shell_word};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::report::typed_line;
@@ -344,7 +340,7 @@ fn last_write(journal: &Path) -> Option<Timestamp> {
 }
 
 /// Reads the progress of a fleet on this machine. Also returns whether a process runs it.
-fn of_runs(cli: &Cli, fleet: &Fleet) -> Result<(Vec<Found>, bool), Error> {
+fn of_runs(cli: &Cli, fleet: &Fleet) -> Result<(Vec<Found>, bool)> {
     let record = Record::read(cli, fleet)?;
     let is_alive = record.is_alive();
     let of_wave = |wave: &Wave| {
@@ -385,7 +381,7 @@ impl Found {
 
 impl Progress {
     /// Reads the progress of a fleet.
-    pub(crate) fn read(cli: &Cli, fleet: &Fleet) -> Result<Progress, Error> {
+    pub(crate) fn read(cli: &Cli, fleet: &Fleet) -> Result<Progress> {
         let (found, is_alive) = match &fleet.jobs {
             Some(jobs) => (jobs::read(cli, fleet, jobs)?, true),
             None => of_runs(cli, fleet)?,
@@ -445,7 +441,7 @@ impl Progress {
     }
 
     /// Returns whether a person can open a wave, or false if it is open already. Fails if an earlier wave comes first.
-    pub(crate) fn can_open(&self, wave: usize) -> Result<bool, Error> {
+    pub(crate) fn can_open(&self, wave: usize) -> Result<bool> {
         let WaveLine { wave: name, state, .. } = &self.waves[wave];
         if *state != WaveState::Waiting {
             return Ok(*state == WaveState::Closed);

@@ -15,9 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::file::{Access, Cluster, Fleet, Wave};
 use super::goals::Goal;
-use crate::cli::config::{Cli, whoami};
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::config::whoami;
+use crate::cli::{Cli, Error, Exit, Result};
 use crate::record::key;
 
 const FILE: &str = "fleet.jsonl";
@@ -88,7 +87,7 @@ pub(super) struct Record {
 impl Record {
     /// Reads the record of a fleet. It is empty if the fleet has not started. Fails if the file of the fleet now describes
     /// another upgrade.
-    pub(super) fn read(cli: &Cli, fleet: &Fleet) -> Result<Record, Error> {
+    pub(super) fn read(cli: &Cli, fleet: &Fleet) -> Result<Record> {
         let folder = cli.store()?.root().join("fleets").join(&fleet.name);
         let mut record = Record { folder, ..Record::default() };
         let path = record.folder.join(FILE);
@@ -107,7 +106,7 @@ impl Record {
     }
 
     /// Fails if another fleet has the same name. It would otherwise share its gates with this one.
-    fn must_belong_to(&self, fleet: &Fleet) -> Result<(), Error> {
+    fn must_belong_to(&self, fleet: &Fleet) -> Result<()> {
         let (Some(own), Some(other)) = (&fleet.named_after, &self.file) else { return Ok(()) };
         // A path can contain links. If it does not exist any more, the file was moved.
         let Ok(path) = other.canonicalize() else { return Ok(()) };
@@ -119,7 +118,7 @@ impl Record {
     }
 
     /// Fails if the run of a cluster has begun with another playbook or other parameters.
-    fn must_have_same_requests(&mut self, cli: &Cli, fleet: &Fleet) -> Result<(), Error> {
+    fn must_have_same_requests(&mut self, cli: &Cli, fleet: &Fleet) -> Result<()> {
         for cluster in fleet.clusters() {
             let now = fleet.request_of(cluster);
             // With a `target`, the file changes all the time, and each run keeps its own parameters.
@@ -155,7 +154,7 @@ impl Record {
     }
 
     /// Adds a line.
-    pub(super) fn add(&mut self, line: Line) -> Result<(), Error> {
+    pub(super) fn add(&mut self, line: Line) -> Result<()> {
         // The line end comes first, because the last line can be incomplete.
         let write = || self.open()?.write_all(format!("\n{}", serde_json::to_string(&line)?).as_bytes());
         write()
@@ -170,7 +169,7 @@ impl Record {
     }
 
     /// Prevents two processes from running the fleet at the same time. The lock ends with the process, even if it is killed.
-    pub(super) fn lock(&self) -> Result<File, Error> {
+    pub(super) fn lock(&self) -> Result<File> {
         let failed = |error| Error::of_file(Exit::Environment, "write", &self.folder.join(FILE), &error);
         let file = self.open().map_err(failed)?;
         match lock_alone(&file) {

@@ -12,9 +12,7 @@ use stdlib::release::patches::Patches;
 
 use super::file::Fleet;
 use super::record::{Line, Record};
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Result};
 
 /// The version that all clusters should have, and the rules for choosing it.
 #[derive(Debug)]
@@ -104,7 +102,7 @@ pub(super) struct Today {
 
 impl Target {
     /// Chooses the version. Prints a warning if a newer one may exist.
-    pub(super) fn today(&self, cli: &Cli, fleet: &Fleet) -> Result<Today, Error> {
+    pub(super) fn today(&self, cli: &Cli, fleet: &Fleet) -> Result<Today> {
         // This also selects the tables. Mistakes in the playbook are reported with the plan.
         let program = fleet.compile()?.program;
         let takes_window =

@@ -21,12 +21,10 @@ use super::file::{Cluster, Fleet, Wave};
 use super::goals;
 use super::progress::{ClusterLine, ClusterState, awaits_window, command, of_cluster, time};
 use super::record::{Line, Process, Record};
-use crate::cli::config::{Cli, absolute, whoami};
+use crate::cli::config::{absolute, whoami};
 use crate::cli::console::{CYAN, RESET, Style};
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
+use crate::cli::{Cli, Error, Exit, Result, one_line};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::report::count;
@@ -61,7 +59,7 @@ pub(crate) enum Caller {
 
 /// Runs all waves, or continues them. Returns when the fleet is done, or when it has to wait. The clusters `again` begin
 /// another run, because their last one was rolled back or has failed for good.
-pub(crate) fn run(cli: &Cli, fleet: &mut Fleet, again: &[String], caller: Caller) -> Result<Exit, Error> {
+pub(crate) fn run(cli: &Cli, fleet: &mut Fleet, again: &[String], caller: Caller) -> Result<Exit> {
     let _lock = Record::read(cli, fleet)?.lock()?;
     let today = fleet.target.as_ref().map(|target| target.today(cli, fleet)).transpose()?;
     let assign =
@@ -96,7 +94,7 @@ pub(crate) fn run(cli: &Cli, fleet: &mut Fleet, again: &[String], caller: Caller
 }
 
 /// Lets clusters begin another run.
-fn release(cli: &Cli, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<(), Error> {
+fn release(cli: &Cli, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<()> {
     let clusters = names.iter().map(|name| fleet.cluster(name)).collect::<Result<Vec<_>, _>>()?;
     for cluster in &clusters {
         let found = of_cluster(cli, fleet, record, cluster, true);
@@ -131,7 +129,7 @@ struct Waves<'f> {
 }
 
 impl Waves<'_> {
-    async fn run(&mut self) -> Result<Exit, Error> {
+    async fn run(&mut self) -> Result<Exit> {
         let (fleet, mut exit) = (self.fleet, Exit::Done);
         for (i, wave) in fleet.waves.iter().enumerate() {
             let states = self.wave(wave).await?;
@@ -163,7 +161,7 @@ impl Waves<'_> {
     }
 
     /// Runs the clusters of a wave that are not done. Returns the states of all its clusters.
-    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterState>, Error> {
+    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterState>> {
         let (mut states, can_run): (Vec<_>, Vec<_>) =
             wave.clusters.iter().map(|cluster| self.first_state(cluster)).unzip();
         let mut waiting: Vec<_> =
@@ -226,7 +224,7 @@ impl Waves<'_> {
     }
 
     /// Prints that some clusters of a wave are due. From now on, an older file cannot close its gate.
-    fn announce(&mut self, wave: &Wave, clusters: usize) -> Result<(), Error> {
+    fn announce(&mut self, wave: &Wave, clusters: usize) -> Result<()> {
         if wave.is_opened_by_file() && !self.record.was_opened(wave) {
             self.record.add(Line::opened(wave))?;
         }
@@ -262,7 +260,7 @@ impl Waves<'_> {
     }
 
     /// Records and prints that a cluster starts. Returns its command.
-    fn start(&mut self, cluster: &Cluster) -> Result<ClusterCommand, Error> {
+    fn start(&mut self, cluster: &Cluster) -> Result<ClusterCommand> {
         self.record.add(Line::Process(Process::started(self.fleet, cluster)))?;
         self.print(&ClusterLine::new(cluster, ClusterState::Running));
         self.has_started = true;
@@ -280,7 +278,7 @@ impl Waves<'_> {
     }
 
     /// Records and prints how the process of a cluster has ended. Returns the state of the cluster.
-    fn ended(&mut self, cluster: &Cluster, exit: u8, why: String) -> Result<ClusterState, Error> {
+    fn ended(&mut self, cluster: &Cluster, exit: u8, why: String) -> Result<ClusterState> {
         // The run may have been done long before, while no process worked on the fleet.
         let process = Process { exit: Some(exit), why: why.clone(), ..Process::started(self.fleet, cluster) };
         let at = self.progress(cluster).done.unwrap_or(process.at);

@@ -12,8 +12,8 @@ use super::diagnostic::diagnostic;
 use super::document::Document;
 use super::workspace::Workspace;
 use crate::cli::compile::Files;
-use crate::cli::escape::one_line;
 use crate::cli::fix::fix;
+use crate::cli::one_line;
 
 /// The kind of the code action that applies all certain fixes.
 pub(crate) const FIX_ALL: &str = "source.fixAll.kup";

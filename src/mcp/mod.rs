@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use self::tools::Tools;
-use crate::cli::console::Console;
+use crate::cli::Console;
 
 const VERSION: &str = "2026-07-28";
 /// The versions that begin with `initialize`, the newest first.

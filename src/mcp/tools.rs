@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::cli::args::Global;
+use crate::cli::Global;
 
 /// The content of `tools.toml`.
 #[derive(Deserialize)]

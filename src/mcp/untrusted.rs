@@ -5,15 +5,12 @@ use dsl::program::{Block, Expr, ExprKind, Func, Program, Stmt, TaskBody};
 use dsl::span::Span;
 use dsl::value::Value;
 
-use crate::cli::args::RunArgs;
-use crate::cli::config::Cli;
 use crate::cli::diagnostics::place;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Result, RunArgs};
 use crate::run::request::RunRequest;
 
 /// Fails if the plan would run a command of the playbook, or can run one that `--set` names.
-pub(crate) fn refuse_own_commands(cli: &Cli, args: &RunArgs, request: &RunRequest) -> Result<(), Error> {
+pub(crate) fn refuse_own_commands(cli: &Cli, args: &RunArgs, request: &RunRequest) -> Result<()> {
     let Some((why, span)) = own_command(&request.program, &args.set) else { return Ok(()) };
     let place = place(&request.sources, span);
     let plan = args.command("plan", &cli.global);

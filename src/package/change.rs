@@ -7,11 +7,8 @@ use std::path::{Path, PathBuf};
 
 use super::source::Source;
 use super::{LOCK, Lock, Package, Project, files, tables};
-use crate::cli::atomic_write;
 use crate::cli::config::{normalized, short};
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result, atomic_write, one_line};
 use crate::run::random_code::random_code;
 
 const HEADER: &str = "# kup writes this file. Commit it together with lib/.\n\n";
@@ -25,7 +22,7 @@ pub(crate) struct Change {
 
 impl Change {
     /// Starts a change that changes nothing yet.
-    pub(crate) fn of(old: Project) -> Result<Change, Error> {
+    pub(crate) fn of(old: Project) -> Result<Change> {
         let temporary = std::env::temp_dir().join(format!("kup-{}", random_code(12)?));
         let made = DirBuilder::new().mode(0o700).create(&temporary);
         made.map_err(|e| Error::of_file(Exit::Environment, "write", &temporary, &e))?;
@@ -33,12 +30,12 @@ impl Change {
     }
 
     /// Opens the source of a package.
-    pub(crate) fn open(&self, name: &str, package: &Package) -> Result<Source, Error> {
+    pub(crate) fn open(&self, name: &str, package: &Package) -> Result<Source> {
         Source::open(&self.old, package, self.temporary.join(format!("{name}.git")))
     }
 
     /// Fetches and checks a package, and puts it into the new project.
-    pub(crate) fn fetch(&mut self, name: &str, source: &Source, wanted: Package) -> Result<Package, Error> {
+    pub(crate) fn fetch(&mut self, name: &str, source: &Source, wanted: Package) -> Result<Package> {
         let folder = self.temporary.join(name);
         let package = source.fetch(wanted, &folder)?;
         self.new.packages.insert(name.to_string(), package.clone());
@@ -73,7 +70,7 @@ impl Change {
     }
 
     /// Writes the folders and then the lock file. After an error, the old folders are back.
-    pub(crate) fn apply(&self) -> Result<(), Error> {
+    pub(crate) fn apply(&self) -> Result<()> {
         let work = self.new.root.join(format!(".{LOCK}.{}", std::process::id()));
         let mut moved = Vec::new();
         let done = self.write(&work, &mut moved);
@@ -125,7 +122,7 @@ impl Drop for Change {
 }
 
 /// Fails if a module uses a file outside of its package. kup does not copy such a file, so the module would find another one.
-fn must_stay_inside(package: &Path, module: &str) -> Result<(), Error> {
+fn must_stay_inside(package: &Path, module: &str) -> Result<()> {
     let (file, package) = (package.join(module), normalized(package));
     let text = runtime::file::read_text(&file).unwrap_or_default();
     let lists = text.lines().filter_map(|line| line.split('#').next()?.trim().strip_prefix("use "));

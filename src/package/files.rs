@@ -9,9 +9,7 @@ use engine::hash::Sha256;
 
 use super::LOCK;
 use crate::cli::config::short;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result, one_line};
 
 /// The SHA-256 of each file, by its path in the package.
 pub(crate) type Hashes = BTreeMap<String, String>;
@@ -57,7 +55,7 @@ pub(super) fn is_left_out(path: &str) -> bool {
 }
 
 /// Returns the hashes of all files in a folder, which does not have to exist.
-pub(crate) fn hashes(folder: &Path) -> Result<Hashes, Error> {
+pub(crate) fn hashes(folder: &Path) -> Result<Hashes> {
     let mut found = Hashes::new();
     if folder.is_dir() {
         add(folder, "", &mut found)

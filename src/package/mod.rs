@@ -14,9 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use self::files::{Difference, Hashes};
 use crate::cli::config::{normalized, short};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::loader;
+use crate::cli::{Error, Result, loader, one_line, shell_word};
 
 /// The name of the lock file.
 pub(crate) const LOCK: &str = "kup.lock";
@@ -71,22 +69,22 @@ pub(crate) struct Project {
 
 impl Project {
     /// Returns the project of the working directory.
-    pub(crate) fn here() -> Result<Project, Error> {
+    pub(crate) fn here() -> Result<Project> {
         Project::of(Path::new("."))
     }
 
     /// Reads the nearest lock file above a playbook. For a shipped playbook or a pipe, the search starts in the working
     /// directory.
-    pub(crate) fn of(file: &Path) -> Result<Project, Error> {
+    pub(crate) fn of(file: &Path) -> Result<Project> {
         Project::at(root_of(file))
     }
 
     /// Reads the nearest lock file in a folder or above it.
-    fn around(folder: &Path) -> Result<Project, Error> {
+    fn around(folder: &Path) -> Result<Project> {
         Project::at(root_above(folder))
     }
 
-    fn at(root: PathBuf) -> Result<Project, Error> {
+    fn at(root: PathBuf) -> Result<Project> {
         let lock = short(root.join(LOCK));
         if lock.symlink_metadata().is_err() {
             return Ok(Project { root, ..Project::default() });
@@ -103,7 +101,7 @@ impl Project {
     }
 
     /// Returns a package, or the error for a name that the lock file does not have.
-    pub(crate) fn package(&self, name: &str) -> Result<&Package, Error> {
+    pub(crate) fn package(&self, name: &str) -> Result<&Package> {
         self.packages.get(name).ok_or_else(|| {
             let names: Vec<&str> = self.packages.keys().map(String::as_str).collect();
             let hint = match names.as_slice() {
@@ -133,12 +131,12 @@ impl Project {
     }
 
     /// Returns how the files of a package in `lib/` differ from the lock file.
-    pub(crate) fn differences(&self, name: &str) -> Result<Vec<(String, Difference)>, Error> {
+    pub(crate) fn differences(&self, name: &str) -> Result<Vec<(String, Difference)>> {
         Ok(files::compare(&self.package(name)?.files, &files::hashes(&self.folder(name))?))
     }
 
     /// Fails if a package has a changed, missing or unknown file.
-    pub(crate) fn verify(&self) -> Result<(), Error> {
+    pub(crate) fn verify(&self) -> Result<()> {
         let (mut lines, mut names) = (Vec::new(), String::new());
         for name in self.packages.keys() {
             let differences = self.differences(name)?;

@@ -15,9 +15,8 @@ use crate::cli::compile::{self, own_digest};
 use crate::cli::config::short;
 use crate::cli::diagnostics::draw;
 use crate::cli::diff::diff;
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
 use crate::cli::loader::{self, PLAYBOOK};
+use crate::cli::{Result, one_line, printable};
 use crate::plan::example_clusters::{self, Example};
 
 /// A file with the old or the new packages.
@@ -30,7 +29,7 @@ struct Side<'p> {
 }
 
 /// Returns a text for each file that the change affects. `libraries` are the folders of `--path`.
-pub(crate) fn compare(change: &Change, libraries: &[PathBuf]) -> Result<Vec<String>, Error> {
+pub(crate) fn compare(change: &Change, libraries: &[PathBuf]) -> Result<Vec<String>> {
     let mut texts = Vec::new();
     for file in loader::playbooks(&change.old.root)?.into_iter().map(short) {
         let is_removed = change.new.package_of(&file).is_some() && !change.new.locate(&file).exists();
@@ -120,7 +119,7 @@ fn details((old, before): (&Side, &Plan), (new, after): (&Side, &Plan)) -> Strin
 }
 
 impl<'p> Side<'p> {
-    fn read(project: &'p Project, file: &'p Path, libraries: &[PathBuf]) -> Result<Side<'p>, Error> {
+    fn read(project: &'p Project, file: &'p Path, libraries: &[PathBuf]) -> Result<Side<'p>> {
         let text = loader::read(&project.locate(file), PLAYBOOK)?;
         let checked = compile::check_in(project.clone(), file, &text, libraries);
         let mut errors = checked.diagnostics.clone();

@@ -6,15 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::{Package, Project, files};
-use crate::cli::atomic_write;
 use crate::cli::config::{normalized, relative};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
+use crate::cli::{Error, Exit, Result, atomic_write, one_line, shell_word};
 
 /// Reads `ADDRESS//FOLDER@REF`, where the folder and the ref are optional. The package has no files yet.
-pub(crate) fn parse(project: &Project, text: &str) -> Result<Package, Error> {
+pub(crate) fn parse(project: &Project, text: &str) -> Result<Package> {
     let start = path_start(text);
     if let Some((scheme, rest)) = text[..start].split_once("://")
         && let Some((user, host)) = rest.rsplit_once('@')
@@ -82,7 +79,7 @@ pub(crate) struct Repository {
 
 impl Source {
     /// Opens the source of a package. A repository is cloned into the new folder `clone`.
-    pub(crate) fn open(project: &Project, package: &Package, clone: PathBuf) -> Result<Source, Error> {
+    pub(crate) fn open(project: &Project, package: &Package, clone: PathBuf) -> Result<Source> {
         let (address, folder) = split(&package.source);
         let is_local = path_start(address) == 0;
         let place = if is_local { project.root.join(address) } else { PathBuf::from(address) };
@@ -105,7 +102,7 @@ impl Source {
     }
 
     /// Writes the files of a package into a new folder. Without a commit, finds the commit of its ref.
-    pub(crate) fn fetch(&self, mut package: Package, into: &Path) -> Result<Package, Error> {
+    pub(crate) fn fetch(&self, mut package: Package, into: &Path) -> Result<Package> {
         match self {
             Source::Folder(folder) => {
                 let mut found = files::hashes(folder)?;
@@ -146,7 +143,7 @@ fn newest<'t>(own: &'t str, tags: impl Iterator<Item = &'t str>) -> &'t str {
 }
 
 impl Repository {
-    fn git(&self, args: &[&str]) -> Result<Vec<u8>, Error> {
+    fn git(&self, args: &[&str]) -> Result<Vec<u8>> {
         run(Command::new("git").arg("--git-dir").arg(&self.clone).args(args))
     }
 
@@ -155,7 +152,7 @@ impl Repository {
     }
 
     /// Returns the commit of a tag, a branch or the beginning of a commit.
-    fn commit(&self, name: &str) -> Result<String, Error> {
+    fn commit(&self, name: &str) -> Result<String> {
         let (address, shown) = (split(&self.source).0, one_line(name));
         if ["tags", "heads"].iter().all(|kind| self.refs.contains(&format!("refs/{kind}/{name}"))) {
             return Err(Error::usage(format!("`{shown}` is both a tag and a branch of `{address}`"))
@@ -173,7 +170,7 @@ impl Repository {
     }
 
     /// Writes the files of a commit into a folder.
-    fn write(&self, commit: &str, into: &Path) -> Result<(), Error> {
+    fn write(&self, commit: &str, into: &Path) -> Result<()> {
         let (address, folder) = split(&self.source);
         let list = self.git(&["ls-tree", "-r", "-z", &format!("{commit}:{folder}")]).map_err(|_| {
             Error::usage(format!("`{address}` has no folder `{folder}` in the commit {commit:.12}"))
@@ -201,7 +198,7 @@ impl Repository {
 }
 
 /// Runs git, and returns its output.
-fn run(git: &mut Command) -> Result<Vec<u8>, Error> {
+fn run(git: &mut Command) -> Result<Vec<u8>> {
     // In a hook of git, these variables name the repository of the user.
     for name in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_OBJECT_DIRECTORY"] {
         git.env_remove(name);

@@ -8,10 +8,7 @@ use stdlib::tables::{TableFile, Tables};
 
 use super::Project;
 use crate::cli::config::short;
-use crate::cli::console::Console;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Console, Error, Exit, Result, one_line};
 
 /// The folder with tables in a package, and the name of the package that `kup tables` adds.
 pub(crate) const TABLES: &str = "tables";
@@ -41,7 +38,7 @@ pub(super) fn folder(project: &Project, name: &str) -> Option<PathBuf> {
 }
 
 /// Reads the tables of a project and of `$KUP_TABLES`.
-pub(crate) fn read(project: &Project) -> Result<Tables, Error> {
+pub(crate) fn read(project: &Project) -> Result<Tables> {
     let own = std::env::var_os("KUP_TABLES").filter(|folder| !folder.is_empty()).map(PathBuf::from);
     let folders = project.packages.keys().filter_map(|name| folder(project, name)).map(short);
     let folders: Vec<(PathBuf, PathBuf)> =

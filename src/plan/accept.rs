@@ -7,9 +7,8 @@ use indexmap::IndexSet;
 use stdlib::finding::{Kind, Place};
 
 use crate::cli::config::whoami;
-use crate::cli::console::{CYAN, Console, RESET};
-use crate::cli::error::Error;
-use crate::cli::escape::{printable, shell_word};
+use crate::cli::console::{CYAN, RESET};
+use crate::cli::{Console, Error, Result, printable, shell_word};
 
 /// How many findings of a blocked run are listed with a separate command. One more command accepts all of
 /// them.
@@ -19,7 +18,7 @@ const MAX_LISTED: usize = 5;
 pub(crate) const IF_IT_EXISTS: &str = "?";
 
 /// Reads the options. There is either one reason for all findings or one for each.
-pub(crate) fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>, Error> {
+pub(crate) fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
     let reasons: Vec<&str> = why.iter().map(|why| why.trim()).collect();
     reasons.iter().try_for_each(|why| check_reason(why))?;
     let one_each = reasons.len() == accept.len();
@@ -45,7 +44,7 @@ pub(crate) fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>, E
 }
 
 /// Fails if the text of `--why` is not a reason: it is empty, or it is still the `...` of a proposed command.
-pub(crate) fn check_reason(why: &str) -> Result<(), Error> {
+pub(crate) fn check_reason(why: &str) -> Result<()> {
     let message = match why.trim() {
         "" => "`--why` is empty",
         "..." => "`--why` is still the `...` of the proposed command",
@@ -55,7 +54,7 @@ pub(crate) fn check_reason(why: &str) -> Result<(), Error> {
 }
 
 /// Splits `disk-space@w1,w3` into its findings. With `?` at the end, each finding ends with it.
-fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>, Error> {
+fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
     if let Some(wanted) = wanted.strip_suffix(IF_IT_EXISTS) {
         let names = names(kinds, wanted)?;
         return Ok(names.into_iter().map(|name| name + IF_IT_EXISTS).collect());
@@ -99,7 +98,7 @@ fn near<'c>(name: &str, candidates: impl Iterator<Item = &'c str> + Clone) -> Ve
 
 /// Returns the accepted findings that can be in a cluster. Fails if one is about a node that is not there, unless it ends
 /// with `?`.
-pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>, Error> {
+pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>> {
     let (kinds, mut all) = (stdlib::finding_kinds(), Vec::new());
     for one in accepted {
         let finding = one.finding.strip_suffix(IF_IT_EXISTS).unwrap_or(&one.finding);

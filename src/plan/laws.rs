@@ -8,8 +8,7 @@ use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexSet;
 
 use crate::cli::diagnostics::{Place, place};
-use crate::cli::escape::one_line;
-use crate::cli::shipped;
+use crate::cli::{one_line, shipped};
 
 /// The number of lines that a plan lists. The others are only counted.
 const LISTED: usize = 5;

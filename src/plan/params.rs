@@ -15,12 +15,9 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
-use crate::cli::args::RunArgs;
 use crate::cli::config::{absolute, folder_of};
-use crate::cli::console::{BOLD, CYAN, Console, DIM, RED, RESET};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
-use crate::cli::loader;
+use crate::cli::console::{BOLD, CYAN, DIM, RED, RESET};
+use crate::cli::{Console, Error, Result, RunArgs, loader, one_line, printable};
 
 /// The prefix of environment variables that set a parameter.
 const VARIABLE: &str = "KUP_PARAM_";
@@ -30,7 +27,7 @@ type Given = IndexMap<String, GivenValue>;
 
 /// Reads the values from the command line and the values file. They are not yet matched with the parameters of
 /// a playbook.
-pub(crate) fn read(args: &RunArgs) -> Result<Given, Error> {
+pub(crate) fn read(args: &RunArgs) -> Result<Given> {
     let here = absolute(Path::new("."))?;
     let mut given = args.values.as_deref().map(values_file).transpose()?.unwrap_or_default();
     for (name, file) in pairs("--set-file", "FILE", &args.set_file)? {
@@ -47,7 +44,7 @@ pub(crate) fn read(args: &RunArgs) -> Result<Given, Error> {
 }
 
 /// Adds the values from the environment for the parameters of a playbook.
-pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<(), Error> {
+pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()> {
     for param in &program.params {
         // The file contains the secret itself. Store its path instead of its content.
         if param.ty.is_secret()
@@ -80,7 +77,7 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
 }
 
 /// Asks for required parameters that have no value, if there is a terminal.
-pub(crate) fn ask(console: Console, program: &Program, given: &mut Given) -> Result<(), Error> {
+pub(crate) fn ask(console: Console, program: &Program, given: &mut Given) -> Result<()> {
     // If a given name matches no parameter, it may be a typo of the missing one. This is reported later.
     if given.keys().any(|name| !program.params.iter().any(|param| param.name == *name)) {
         return Ok(());
@@ -119,7 +116,7 @@ fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue>
 }
 
 /// Parses the `NAME=VALUE` pairs of an option.
-pub(crate) fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<String, String>, Error> {
+pub(crate) fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<String, String>> {
     let mut pairs = IndexMap::new();
     for pair in given {
         let Some((name, value)) = pair.split_once('=') else {
@@ -135,7 +132,7 @@ pub(crate) fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexM
 }
 
 /// Reads a values file. Relative paths in it start at its folder.
-fn values_file(path: &Path) -> Result<Given, Error> {
+fn values_file(path: &Path) -> Result<Given> {
     let name = path.display().to_string();
     let text = loader::read(path, "values file")?;
     let table: toml::Table = loader::toml(path, &text).map_err(|error| {

@@ -6,8 +6,7 @@ use engine::inventory::Inventory;
 use runtime::live;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::args::RunArgs;
-use crate::cli::escape::one_line;
+use crate::cli::{RunArgs, one_line};
 use crate::report::count;
 
 /// The name of a cluster. It is displayed as `prod-eu1 (https://10.0.0.10:6443)` or `3+5@v1.33.4 (simulated)`.

@@ -16,11 +16,7 @@ use runtime::live::{self, Connect, ConnectError};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Sender;
 
-use crate::cli::config::Cli;
-use crate::cli::console::Console;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Console, Error, Exit, Result, one_line};
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 use crate::run::control_socket::{Request, without_effect};
@@ -46,7 +42,7 @@ pub(crate) struct SecretStore {
 
 impl SecretStore {
     /// Returns the connection to the cluster with the Secrets. All threads of this process share it.
-    pub(crate) fn connect(cli: &Cli, namespace: &str) -> Result<SecretStore, Error> {
+    pub(crate) fn connect(cli: &Cli, namespace: &str) -> Result<SecretStore> {
         static SHARED: Mutex<Option<SecretStore>> = Mutex::new(None);
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(store) = shared.as_ref().filter(|store| store.namespace == namespace) {
@@ -55,7 +51,7 @@ impl SecretStore {
         Ok(shared.insert(SecretStore::new(cli, namespace)?).clone())
     }
 
-    fn new(cli: &Cli, namespace: &str) -> Result<SecretStore, Error> {
+    fn new(cli: &Cli, namespace: &str) -> Result<SecretStore> {
         let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let threads = threads.map_err(|e| Error::cannot("start threads", &e))?;
         let runtime = threads.handle().clone();
@@ -90,7 +86,7 @@ impl SecretStore {
     pub(crate) fn wait<T: Send + 'static>(
         &self,
         task: impl Future<Output = Result<T, SecretsError>> + Send + 'static,
-    ) -> Result<T, Error> {
+    ) -> Result<T> {
         run_on(&self.runtime, task).map_err(bug)?.map_err(|error| JournalError::from(error).into())
     }
 
@@ -160,7 +156,7 @@ impl Owner {
     }
 
     /// Takes the answers for a run that no process works on.
-    pub(crate) fn answers(&self, plan: &Plan) -> Result<Vec<Input>, Error> {
+    pub(crate) fn answers(&self, plan: &Plan) -> Result<Vec<Input>> {
         let secrets = self.writer.secrets().clone();
         let answer = self.store.wait(async move { secrets.take_answer().await })?;
         Ok(answer.map_or(Vec::new(), |answer| inputs_of(&answer, plan, true, self.store.console)))
@@ -172,7 +168,7 @@ impl Owner {
     }
 
     /// Fails if another process has taken over the run.
-    pub(crate) fn must_own(&self) -> Result<(), Error> {
+    pub(crate) fn must_own(&self) -> Result<()> {
         let writer = self.writer.clone();
         self.store.wait(async move { writer.lost().await.map_or(Ok(()), Err) })
     }
@@ -227,7 +223,7 @@ impl Drop for Elsewhere {
 impl Elsewhere {
     /// Leaves requests for the process of the run, and waits until it takes them. If the run is active, also waits until its
     /// journal confirms them, because a run that ends or pauses at this moment loses them.
-    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[Request]) -> Result<(), Error> {
+    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
         let refused = |why: String| Error::usage(why).see_status(saved.id());
         let (mut scheduler, now) = (saved.scheduler().clone(), saved.now(false));
         for request in requests {
@@ -267,14 +263,14 @@ impl Elsewhere {
     }
 
     /// Returns whether no process has taken the last answer.
-    fn has_answer(&self) -> Result<bool, Error> {
+    fn has_answer(&self) -> Result<bool> {
         let secrets = self.secrets.clone();
         self.store.wait(async move { secrets.has_answer().await })
     }
 }
 
 /// Opens the run of a key, or returns `None` if it has not begun.
-pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<RunRecord>, Error> {
+pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<RunRecord>> {
     let store = SecretStore::connect(cli, namespace)?;
     let (secrets, reading) = (store.run(key), store.run(key));
     let copy = store.wait(async move { reading.read().await })?;
@@ -282,7 +278,7 @@ pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<RunRe
 }
 
 /// Opens a run by its ID.
-pub(crate) fn open_id(cli: &Cli, namespace: &str, run: &str) -> Result<RunRecord, Error> {
+pub(crate) fn open_id(cli: &Cli, namespace: &str, run: &str) -> Result<RunRecord> {
     let store = SecretStore::connect(cli, namespace)?;
     let (client, place, id) = (store.client.clone(), namespace.to_string(), run.to_string());
     let found = store.wait(async move {
@@ -296,7 +292,7 @@ pub(crate) fn open_id(cli: &Cli, namespace: &str, run: &str) -> Result<RunRecord
     opened(cli, &store, secrets, &copy)
 }
 
-fn opened(cli: &Cli, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -> Result<RunRecord, Error> {
+fn opened(cli: &Cli, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -> Result<RunRecord> {
     let root = cli.store()?.root().join("copies").join(random_code(16)?);
     let elsewhere =
         Elsewhere { store: store.clone(), secrets, is_alive: copy.is_alive(), copy: root.clone() };

@@ -14,13 +14,10 @@ use runtime::journal::{Journal, JournalError, RunDir, Store, lock_alone};
 use runtime::pod;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::args::{RunArgs, RunCommand};
+use crate::cli::args::RunCommand;
 use crate::cli::compile::{digest, own_digest};
-use crate::cli::config::{Cli, lock_owner};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::exit::Exit;
-use crate::cli::loader;
+use crate::cli::config::lock_owner;
+use crate::cli::{Cli, Error, Exit, Result, RunArgs, loader, one_line, shell_word};
 use crate::record::in_secrets::{self, Owner, SecretStore};
 use crate::record::place::{Place, is_locked, store_of};
 use crate::record::run_record::RunRecord;
@@ -79,12 +76,7 @@ pub(crate) struct RunKey {
 
 impl RunKey {
     /// Reserves a key for this process. Fails if another process of this machine uses it.
-    pub(crate) fn take(
-        cli: &Cli,
-        key: &str,
-        request: &RunRequest,
-        command: &RunCommand,
-    ) -> Result<RunKey, Error> {
+    pub(crate) fn take(cli: &Cli, key: &str, request: &RunRequest, command: &RunCommand) -> Result<RunKey> {
         let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         let is_label = !key.starts_with('-') && !key.ends_with('-') && (1..=63).contains(&key.len());
         if !is_label || !key.chars().all(is_valid) {
@@ -124,7 +116,7 @@ impl RunKey {
 
     /// Returns the run of the key, or `None` if it has not begun. Fails if another process works on it, or if it was asked to
     /// do something else.
-    pub(crate) fn find(&self, cli: &Cli) -> Result<Option<RunRecord>, Error> {
+    pub(crate) fn find(&self, cli: &Cli) -> Result<Option<RunRecord>> {
         let store = cli.store()?;
         let run = match &self.secrets {
             None if store.has_begun(&self.last.run) => self.last.run.clone(),
@@ -145,7 +137,7 @@ impl RunKey {
     }
 
     /// Reads the run, which must have begun.
-    pub(crate) fn saved(&self, cli: &Cli) -> Result<RunRecord, Error> {
+    pub(crate) fn saved(&self, cli: &Cli) -> Result<RunRecord> {
         let run = self.run.get().ok_or(JournalError::NoRuns)?;
         RunRecord::load(cli, cli.store()?.open(Some(run))?).map(|saved| self.owned(saved))
     }
@@ -166,7 +158,7 @@ impl RunKey {
     }
 
     /// Takes the answers of people that were left in Secrets while no process worked on the run.
-    pub(crate) fn answers(&self, saved: &RunRecord) -> Result<Vec<Input>, Error> {
+    pub(crate) fn answers(&self, saved: &RunRecord) -> Result<Vec<Input>> {
         self.owner.get().map_or(Ok(Vec::new()), |owner| owner.answers(&saved.stored.plan))
     }
 
@@ -177,7 +169,7 @@ impl RunKey {
 
     /// Assigns a new run to the key. This must happen before its journal starts, because other processes find a run by its
     /// key as soon as it has a journal.
-    pub(crate) fn assign(&self, folder: &RunDir) -> Result<(), Error> {
+    pub(crate) fn assign(&self, folder: &RunDir) -> Result<()> {
         let path = folder.path().join(FILE);
         let failed = |e: std::io::Error| Error::of_file(Exit::Environment, "write", &path, &e);
         let text = serde_json::to_vec(&self.asked).map_err(|e| failed(e.into()))?;
@@ -187,7 +179,7 @@ impl RunKey {
     }
 
     /// With `--journal`, stores a new run in Secrets before it starts.
-    pub(crate) fn publish(&self, folder: &RunDir, journal: &mut Journal) -> Result<(), Error> {
+    pub(crate) fn publish(&self, folder: &RunDir, journal: &mut Journal) -> Result<()> {
         let Some(secrets) = &self.secrets else { return Ok(()) };
         let path = folder.journal();
         let header = fs::read(&path).map_err(|e| Error::of_file(Exit::Environment, "read", &path, &e))?;
@@ -201,7 +193,7 @@ impl RunKey {
     }
 
     /// Writes the file of the key.
-    fn remember(&self, run: &str) -> Result<(), Error> {
+    fn remember(&self, run: &str) -> Result<()> {
         let _ = self.run.set(run.to_string());
         let writer = if self.secrets.is_some() { self.me.clone() } else { String::new() };
         let written = KeyFile { run: run.to_string(), writer }.write(&self.file);
@@ -210,7 +202,7 @@ impl RunKey {
         })
     }
 
-    fn must_be_same(&self, saved: &RunRecord) -> Result<(), Error> {
+    fn must_be_same(&self, saved: &RunRecord) -> Result<()> {
         let run = saved.id();
         let failed = |e| Error::of_file(Exit::Environment, "read", &saved.folder.path().join(FILE), &e);
         let before = asked(&saved.folder).map_err(failed)?;
@@ -221,12 +213,7 @@ impl RunKey {
 }
 
 impl KeyedRequest {
-    fn new(
-        key: &str,
-        request: &RunRequest,
-        args: &RunArgs,
-        journal: Option<&str>,
-    ) -> Result<KeyedRequest, Error> {
+    fn new(key: &str, request: &RunRequest, args: &RunArgs, journal: Option<&str>) -> Result<KeyedRequest> {
         let args = args.clone().corrected();
         let value = |(name, given): (String, GivenValue)| {
             let param = request.program.params.iter().find(|param| param.name == name);
@@ -340,7 +327,7 @@ pub(crate) fn has_process(folder: &RunDir) -> bool {
 
 /// Opens the run of a key, or returns `None` if it has not begun. With `--journal`, reads it from Secrets. Many threads can
 /// do this at the same time.
-pub(crate) fn open(cli: &Cli, key: &str) -> Result<Option<RunRecord>, Error> {
+pub(crate) fn open(cli: &Cli, key: &str) -> Result<Option<RunRecord>> {
     if let Some(namespace) = &cli.global.journal {
         return in_secrets::open(cli, namespace, key);
     }
@@ -355,7 +342,7 @@ pub(crate) fn journal(cli: &Cli, key: &str) -> Option<PathBuf> {
 }
 
 /// Lets the next process with a key of this machine begin another run. The earlier run stays in the list.
-pub(crate) fn release(cli: &Cli, key: &str) -> Result<(), Error> {
+pub(crate) fn release(cli: &Cli, key: &str) -> Result<()> {
     let path = path(&cli.store()?, key);
     let failed = |e: std::io::Error| Error::of_file(Exit::Environment, "write", &path, &e);
     let file = OpenOptions::new().write(true).open(&path).map_err(failed)?;

@@ -7,9 +7,7 @@ use std::sync::Arc;
 use engine::event::Outcome;
 use runtime::journal::{JournalError, RunDir, Store};
 
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
+use crate::cli::{Cli, Error, Result, one_line, shell_word};
 use crate::record::in_secrets::{self, Elsewhere, Owner};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
@@ -31,7 +29,7 @@ pub(crate) enum Place {
 impl RunRecord {
     /// Opens a run by its key, its ID or a prefix of the ID. Without one, opens the latest run, unless it is a simulation and
     /// the last real run has not ended. With `--journal`, opens the run with this key or ID of any machine.
-    pub(crate) fn open(cli: &Cli, run: Option<&str>) -> Result<RunRecord, Error> {
+    pub(crate) fn open(cli: &Cli, run: Option<&str>) -> Result<RunRecord> {
         let store = cli.store()?;
         let Some(name) = run else {
             let last = RunRecord::open_last(cli, &store)?;
@@ -68,7 +66,7 @@ impl RunRecord {
     }
 
     /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
-    fn open_last(cli: &Cli, store: &Store) -> Result<RunRecord, Error> {
+    fn open_last(cli: &Cli, store: &Store) -> Result<RunRecord> {
         if cli.global.journal.is_some() {
             return Err(Error::usage("with `--journal`, kup needs the name of the run").hint("give its key"));
         }
@@ -85,7 +83,7 @@ impl RunRecord {
     }
 
     /// Returns the last real run, if this one is simulated.
-    fn real_run_before(&self, cli: &Cli, store: &Store) -> Result<Option<RunRecord>, Error> {
+    fn real_run_before(&self, cli: &Cli, store: &Store) -> Result<Option<RunRecord>> {
         if !self.is_simulated() {
             return Ok(None);
         }
@@ -102,11 +100,7 @@ impl RunRecord {
 
     /// Opens a run for a command that changes it. Without an ID, the user can mean the last simulation or a real run that has not
     /// ended, so this fails. `command` returns the command for an ID.
-    fn open_to_change(
-        cli: &Cli,
-        run: Option<&str>,
-        command: impl Fn(&str) -> String,
-    ) -> Result<RunRecord, Error> {
+    fn open_to_change(cli: &Cli, run: Option<&str>, command: impl Fn(&str) -> String) -> Result<RunRecord> {
         if run.is_some() {
             return RunRecord::open(cli, run);
         }
@@ -131,7 +125,7 @@ impl RunRecord {
         run: Option<&str>,
         words: &str,
         options: &[(&str, &str)],
-    ) -> Result<RunRecord, Error> {
+    ) -> Result<RunRecord> {
         let options = options.iter().filter(|(_, value)| !value.is_empty());
         let options: String =
             options.map(|(option, value)| format!(" {option} {}", shell_word(value))).collect();
@@ -160,7 +154,7 @@ impl RunRecord {
 
     /// Opens a run to roll it back. Without an ID, opens the last one, as `kup status` does. An earlier one always needs its ID,
     /// because it may be an upgrade that works.
-    pub(crate) fn open_for_rollback(cli: &Cli, run: Option<&str>) -> Result<RunRecord, Error> {
+    pub(crate) fn open_for_rollback(cli: &Cli, run: Option<&str>) -> Result<RunRecord> {
         let saved = RunRecord::open_to_change(cli, run, |run| format!("kup rollback {run}"))?;
         let scheduler = saved.scheduler();
         let has_nothing = match saved.outcome() {
@@ -189,7 +183,7 @@ impl RunRecord {
     }
 
     /// Fails if the run belongs to another machine, for commands that only work on its own one.
-    pub(crate) fn must_be_here(&self, verb: &str) -> Result<(), Error> {
+    pub(crate) fn must_be_here(&self, verb: &str) -> Result<()> {
         match &self.place {
             Place::Elsewhere(_) => Err(Error::usage(format!("`kup {verb}` does not work with `--journal`"))
                 .hint("look at the run with `kup status`; `kup run --key` continues it on this machine")),

@@ -14,11 +14,7 @@ use runtime::local_files;
 use runtime::lock::LockError;
 use serde::Serialize;
 
-use crate::cli::args::Global;
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Global, Result, one_line};
 use crate::record::cluster_name::ClusterName;
 use crate::record::key;
 use crate::record::place::Place;
@@ -42,7 +38,7 @@ pub(crate) struct RunRecord {
 
 impl RunRecord {
     /// Reads a run from its folder.
-    pub(crate) fn load(cli: &Cli, folder: RunDir) -> Result<RunRecord, Error> {
+    pub(crate) fn load(cli: &Cli, folder: RunDir) -> Result<RunRecord> {
         let failed = |e: JournalError| Error::from(e).in_run(&folder);
         let stored = folder.load().map_err(failed)?;
         let recorded = folder.read(&stored).map_err(failed)?;
@@ -108,7 +104,7 @@ impl RunRecord {
 
     /// Writes a decision to the journal of an inactive run, which does not continue. `otherwise` explains why a decision
     /// has no effect.
-    pub(crate) fn append(&mut self, input: Input, otherwise: &str) -> Result<(), Error> {
+    pub(crate) fn append(&mut self, input: Input, otherwise: &str) -> Result<()> {
         let mut journal = self.open_journal()?;
         let (at, mut scheduler) = (journal.last_at(), self.scheduler.clone());
         scheduler.handle(at, input);
@@ -236,7 +232,7 @@ impl RunRecord {
     }
 
     /// Fails if the run was started with `--plan`, and a step that has not started would read a changed file.
-    pub(crate) fn must_have_same_files(&self) -> Result<(), Error> {
+    pub(crate) fn must_have_same_files(&self) -> Result<()> {
         let (plan, run) = (&self.stored.plan, self.id());
         if !plan.files.are_fixed {
             return Ok(());
@@ -280,7 +276,7 @@ impl RunRecord {
     }
 
     /// Fails if a user has ended the run for good.
-    pub(crate) fn must_not_be_aborted(&self) -> Result<(), Error> {
+    pub(crate) fn must_not_be_aborted(&self) -> Result<()> {
         if !self.is_aborted() {
             return Ok(());
         }

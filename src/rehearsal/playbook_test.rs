@@ -17,8 +17,8 @@ use engine::plan::{self, Hook, Plan, Step, StepId};
 use runtime::session::Session;
 use sim::Cluster;
 
+use crate::cli::Result;
 use crate::cli::diff::diff;
-use crate::cli::error::Error;
 use crate::plan::laws;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
 use crate::rehearsal::{Build, Witness, judge, messages, shortened};
@@ -50,7 +50,7 @@ pub(crate) struct TestRun {
 }
 
 /// Runs a test of a file. An error means that its cluster or its faults are invalid.
-pub(crate) fn run_test(file: &Path, test: &Test) -> Result<TestRun, Error> {
+pub(crate) fn run_test(file: &Path, test: &Test) -> Result<TestRun> {
     let faults = test.faults.iter().map(|(fault, _)| fault);
     let simulation = Simulation::parse(&shape(file, test), test.seed, faults)?;
     let simulation = simulation.with(answers(test), joins(test), leaves(test))?;

@@ -9,7 +9,7 @@ use sim::Shortage;
 
 use super::{End, Reason, Rehearsal};
 use crate::cli::console::{GREEN, RED, RESET};
-use crate::cli::escape::{one_line, printable};
+use crate::cli::{one_line, printable};
 use crate::record::run_record::millis;
 use crate::report::{EstimateLine, took, without_node};
 

@@ -11,11 +11,8 @@ use engine::inventory::Node;
 use sim::Shape;
 
 use super::{Build, End, Rehearsals, Start};
-use crate::cli::args::{Global, RunArgs};
-use crate::cli::config::Cli;
-use crate::cli::console::Console;
 use crate::cli::environment::Environment;
-use crate::cli::shipped;
+use crate::cli::{Cli, Console, Global, RunArgs, shipped};
 use crate::plan::output::drains_for_estimate;
 use crate::plan::planning::Planned;
 use crate::run::request::RunRequest;

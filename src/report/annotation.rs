@@ -6,7 +6,7 @@ use dsl::source::Sources;
 use dsl::span::Span;
 
 use crate::cli::diagnostics::place;
-use crate::cli::escape::printable;
+use crate::cli::printable;
 
 /// Returns one line for each diagnostic. Diagnostics without a position are assigned to `file`.
 pub(crate) fn annotations(file: &str, sources: &Sources, found: &[Diagnostic]) -> Vec<String> {

@@ -19,7 +19,8 @@ use engine::scheduler::{Mode, Scheduler, StepState};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use crate::cli::console::{Console, Style};
+use crate::cli::Console;
+use crate::cli::console::Style;
 use crate::record::run_record::RunRecord;
 
 pub(crate) use annotation::annotations;

@@ -12,7 +12,7 @@ use engine::scheduler::{Mode, Scheduler, StepState};
 use indexmap::IndexMap;
 
 use super::{count, first_of};
-use crate::cli::escape::one_line;
+use crate::cli::one_line;
 use crate::record::run_record::RunRecord;
 
 /// The changes that a rollback has not undone.

@@ -13,7 +13,7 @@ use engine::scheduler::State;
 use indexmap::IndexMap;
 
 use super::said_by;
-use crate::cli::escape::one_line;
+use crate::cli::one_line;
 
 /// The summary of a run. All times are in milliseconds since its start.
 #[derive(Debug, Default)]

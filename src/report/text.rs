@@ -10,7 +10,7 @@ use engine::scheduler::Mode;
 use super::summary::{RunSummary, change};
 use super::{Report, clock, for_people, local_time, mode_word, said_by, stage, took, utc_time};
 use crate::cli::console::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
-use crate::cli::escape::{one_line, printable};
+use crate::cli::{one_line, printable};
 
 /// The reporter for people, which is the default, and for logs.
 #[derive(Debug, Default)]

@@ -15,11 +15,9 @@ use tokio::sync::mpsc;
 
 use crate::cli::compile::digest;
 use crate::cli::config::{timestamp, whoami};
-use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::console::{RESET, YELLOW};
 use crate::cli::environment::Environment;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Console, Error, Exit, Result, one_line};
 use crate::record::cluster_name::ClusterName;
 use crate::run::random_code::random_code;
 use crate::run::signal::Interrupts;
@@ -123,7 +121,7 @@ pub(crate) struct Codes {
 
 impl Codes {
     /// Creates a code for each approval that a run needs, and prints it. The codes are not stored.
-    pub(crate) fn create(console: Console, folder: &RunDir, plan: &Plan) -> Result<(), Error> {
+    pub(crate) fn create(console: Console, folder: &RunDir, plan: &Plan) -> Result<()> {
         let mut codes = Codes { run: folder.run().to_string(), hashes: BTreeMap::new() };
         for (gate, question) in plan.needed_approvals() {
             let (key, code) = (plan.gate_key(gate), random_code(CODE_LENGTH)?);
@@ -136,7 +134,7 @@ impl Codes {
     }
 
     /// Reads the codes of a run. Returns `None` if it was started without codes.
-    pub(crate) fn read(folder: &RunDir) -> Result<Option<Codes>, Error> {
+    pub(crate) fn read(folder: &RunDir) -> Result<Option<Codes>> {
         match folder.read_json(CODES) {
             Ok(hashes) => Ok(Some(Codes { run: folder.run().to_string(), hashes })),
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),

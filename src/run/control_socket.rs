@@ -21,8 +21,7 @@ use tokio::net::{UnixListener, UnixStream as Connection};
 use tokio::sync::mpsc::Sender;
 use tokio::task::JoinHandle;
 
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result};
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 
@@ -220,7 +219,7 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
 }
 
 /// Sends requests to the process of a run. Waits until the journal of an active run confirms them.
-pub(crate) fn send(saved: &RunRecord, requests: &[Request]) -> Result<(), Error> {
+pub(crate) fn send(saved: &RunRecord, requests: &[Request]) -> Result<()> {
     if let Place::Elsewhere(elsewhere) = &saved.place {
         return elsewhere.leave(saved, requests);
     }
@@ -243,7 +242,7 @@ fn ask(path: &Path, request: &Request) -> std::io::Result<Reply> {
     Ok(serde_json::from_str(&line)?)
 }
 
-fn send_one(saved: &RunRecord, request: &Request) -> Result<(), Error> {
+fn send_one(saved: &RunRecord, request: &Request) -> Result<()> {
     let name = saved.id();
     let path = saved.folder.path().join(SOCKET);
     let unheard = |why: String| {

@@ -18,15 +18,11 @@ use runtime::secret::Secrets;
 use runtime::session::Session;
 use tokio::sync::mpsc;
 
-use crate::cli::args::{Global, RunArgs};
 use crate::cli::compile::own_digest;
-use crate::cli::config::{Cli, lock_owner, timestamp, who, whoami};
-use crate::cli::console::{Console, RED, RESET};
+use crate::cli::config::{lock_owner, timestamp, who, whoami};
+use crate::cli::console::{RED, RESET};
 use crate::cli::environment::{Environment, secrets};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, printable};
-use crate::cli::exit::Exit;
-use crate::cli::next_command;
+use crate::cli::{Cli, Console, Error, Exit, Global, Result, RunArgs, next_command, one_line, printable};
 use crate::plan::planning::Planned;
 use crate::record::key::RunKey;
 use crate::record::place::Place;
@@ -48,7 +44,7 @@ pub(crate) async fn start(
     args: &RunArgs,
     planned: Planned,
     key: Option<&RunKey>,
-) -> Result<Exit, Error> {
+) -> Result<Exit> {
     let (environment, digest) = (&request.environment, planned.hash().to_string());
     let Planned { plan, session, cluster: name, .. } = planned;
     // Report missing secrets before anything is started.
@@ -119,7 +115,7 @@ fn begin(
     header: &Header,
     stored: StoredPlan,
     key: Option<&RunKey>,
-) -> Result<(RunRecord, Journal), Error> {
+) -> Result<(RunRecord, Journal)> {
     folder.save(&stored)?;
     environment.save(cli, folder)?;
     next_command::save(folder, args);
@@ -147,13 +143,13 @@ async fn take_lock(
     cluster: &str,
     run: &str,
     on_conflict: OnConflict,
-) -> Result<Lock, Error> {
+) -> Result<Lock> {
     let mut report = |why: &str| cli.console.say(&one_line(why));
     Ok(Lock::acquire_with(ports, dir, cluster, run, &lock_owner(), on_conflict, &mut report).await?)
 }
 
 /// Reads the file of `--notify`, if there is one.
-async fn read_notify(global: &Global, environment: &Environment, secrets: &Secrets) -> Result<Notify, Error> {
+async fn read_notify(global: &Global, environment: &Environment, secrets: &Secrets) -> Result<Notify> {
     let Some(path) = global.notify_file() else { return Ok(Notify::default()) };
     Notify::read(&path, environment.is_real().then_some(secrets)).await
 }
@@ -183,12 +179,7 @@ pub(crate) enum Claim {
 }
 
 /// Continues a saved run with these inputs for its scheduler.
-pub(crate) fn resume(
-    cli: &Cli,
-    mut saved: RunRecord,
-    mut inputs: Vec<Input>,
-    claim: Claim,
-) -> Result<Exit, Error> {
+pub(crate) fn resume(cli: &Cli, mut saved: RunRecord, mut inputs: Vec<Input>, claim: Claim) -> Result<Exit> {
     crate::package::tables::use_those_of_run(cli.console, &saved.stored);
     let environment = Environment::of(&saved)?;
     cli.console.say(&saved.cluster_line());
@@ -244,7 +235,7 @@ struct Execution<'a> {
 impl Execution<'_> {
     /// Executes the run until it ends, and returns the exit code. The `first` inputs start or roll back the run, and have
     /// the answers that are already known.
-    async fn run(mut self, lock: Lock, first: Vec<Input>, notify: Notify) -> Result<Exit, Error> {
+    async fn run(mut self, lock: Lock, first: Vec<Input>, notify: Notify) -> Result<Exit> {
         let (console, is_rollback) = (self.cli.console, self.is_rollback(&first));
         let (inputs, receiver) = mpsc::channel(first.len() + 64);
         // This cannot fail, because the new channel has enough capacity.

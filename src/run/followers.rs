@@ -8,7 +8,7 @@ use engine::plan::Plan;
 use runtime::action::Actions;
 use runtime::port::Ports;
 
-use crate::cli::console::Console;
+use crate::cli::Console;
 use crate::record::run_record::RunRecord;
 use crate::run::notify::{Notify, Owners, Silences};
 use crate::run::telemetry::Telemetry;

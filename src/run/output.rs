@@ -6,10 +6,8 @@ use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::plan::Plan;
 
-use crate::cli::config::Cli;
-use crate::cli::console::{BOLD, Console, GREEN, RED, RESET, Style, YELLOW};
-use crate::cli::escape::{one_line, printable};
-use crate::cli::next_command;
+use crate::cli::console::{BOLD, GREEN, RED, RESET, Style, YELLOW};
+use crate::cli::{Cli, Console, next_command, one_line, printable};
 use crate::plan::accept;
 use crate::plan::estimate::Durations;
 use crate::plan::output::{Verdict, only_checks};

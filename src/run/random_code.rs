@@ -3,14 +3,13 @@
 use std::fs::File;
 use std::io::Read;
 
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result};
 
 /// Digits and letters without those that look alike: 0 and O, 1 and I. There are 32, so each takes 5 bits.
 const LETTERS: &[u8; 32] = b"23456789ABCDEFGHJKLMNPQRSTUVWXYZ";
 
 /// Returns a code that cannot be predicted.
-pub(crate) fn random_code(length: usize) -> Result<String, Error> {
+pub(crate) fn random_code(length: usize) -> Result<String> {
     let (source, mut bytes) = (std::path::Path::new("/dev/urandom"), vec![0; length]);
     File::open(source)
         .and_then(|mut file| file.read_exact(&mut bytes))

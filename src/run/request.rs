@@ -9,16 +9,9 @@ use engine::params::GivenValue;
 use indexmap::IndexMap;
 use runtime::port::Ports;
 
-use crate::cli::args::{Global, RunArgs};
-use crate::cli::compile;
-use crate::cli::config::{Cli, absolute, folder_of};
-use crate::cli::console::Console;
-use crate::cli::diagnostics;
+use crate::cli::config::{absolute, folder_of};
 use crate::cli::environment::Environment;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
-use crate::cli::shipped;
-use crate::cli::sudo;
+use crate::cli::{Cli, Console, Error, Exit, Global, Result, RunArgs, compile, diagnostics, shipped, sudo};
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
 use crate::plan::{accept, laws, params};
 use crate::record::cluster_name::ClusterName;
@@ -44,7 +37,7 @@ pub(crate) struct RunRequest {
 
 impl RunRequest {
     /// Reads the options and checks the playbook. The diagnostics of the playbook are printed here.
-    pub(crate) fn read(cli: &Cli, args: &RunArgs) -> Result<RunRequest, Error> {
+    pub(crate) fn read(cli: &Cli, args: &RunArgs) -> Result<RunRequest> {
         let args = args.clone().corrected();
         let Some(file) = &args.file else {
             return Err(Error::usage("no playbook was given")
@@ -73,7 +66,7 @@ impl RunRequest {
     }
 
     /// Makes the plan, and rehearses it. This must be called inside the runtime of the environment.
-    pub(crate) async fn plan(&self, cli: &Cli) -> Result<Planned, Error> {
+    pub(crate) async fn plan(&self, cli: &Cli) -> Result<Planned> {
         let given = self.values(cli.console)?;
         let (planned, cluster) = loop {
             let (ports, cluster) = self.environment.connect_named(cli).await?;
@@ -103,14 +96,14 @@ impl RunRequest {
     }
 
     /// Returns the values of the parameters that were given.
-    pub(crate) fn given(&self) -> Result<IndexMap<String, GivenValue>, Error> {
+    pub(crate) fn given(&self) -> Result<IndexMap<String, GivenValue>> {
         let mut given = self.params.clone();
         params::add_environment(&self.program, &mut given)?;
         Ok(given)
     }
 
     /// Returns the values of the parameters. Asks for missing ones if there is a terminal.
-    pub(crate) fn values(&self, console: Console) -> Result<IndexMap<String, GivenValue>, Error> {
+    pub(crate) fn values(&self, console: Console) -> Result<IndexMap<String, GivenValue>> {
         let mut given = self.given()?;
         params::ask(console, &self.program, &mut given)?;
         Ok(given)

@@ -18,8 +18,7 @@ use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::mpsc::error::TrySendError;
 
-use crate::cli::console::Console;
-use crate::cli::exit::Exit;
+use crate::cli::{Console, Exit};
 
 const CTRL_C: &str = "Ctrl-C";
 const SIGTERM: &str = "SIGTERM";

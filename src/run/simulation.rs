@@ -21,13 +21,8 @@ use stdlib::hosts::{Host, Role};
 
 use self::history::History;
 pub(crate) use self::history::runs_on_cluster;
-use crate::cli::args::{DEFAULT_SHAPE, RunArgs};
-use crate::cli::config::Cli;
-use crate::cli::console::Console;
-use crate::cli::error::Error;
-use crate::cli::escape::shell_word;
-use crate::cli::exit::Exit;
-use crate::cli::loader;
+use crate::cli::args::DEFAULT_SHAPE;
+use crate::cli::{Cli, Console, Error, Exit, Result, RunArgs, loader, shell_word};
 use crate::record::place::store_of;
 use crate::record::run_record::RunRecord;
 
@@ -78,7 +73,7 @@ struct Line {
 
 impl Simulation {
     /// Reads the options of a simulation. `sim` is a shape, or names the cluster of a run.
-    pub(crate) fn read(cli: &Cli, sim: &str, args: &RunArgs) -> Result<Simulation, Error> {
+    pub(crate) fn read(cli: &Cli, sim: &str, args: &RunArgs) -> Result<Simulation> {
         let Some(run) = sim.strip_prefix(OF_RUN) else {
             return Simulation::parse(sim, args.seed.unwrap_or(0), &args.fault)?.with_answers(&args.answer);
         };
@@ -107,7 +102,7 @@ impl Simulation {
         shape: &str,
         seed: u64,
         faults: impl IntoIterator<Item = &'f String>,
-    ) -> Result<Simulation, Error> {
+    ) -> Result<Simulation> {
         let shape = parse_shape(shape)?;
         let faults = faults.into_iter().map(|fault| parse_fault(fault, &shape)).collect::<Result<_, _>>()?;
         Ok(Simulation { shape, seed, faults, started: OnceLock::new(), history: OnceLock::new() })
@@ -119,13 +114,13 @@ impl Simulation {
         answers: Vec<sim::Answer>,
         joins: Vec<sim::Join>,
         leaves: Vec<sim::Leave>,
-    ) -> Result<Simulation, Error> {
+    ) -> Result<Simulation> {
         let shape = self.shape.with(answers, joins, leaves).map_err(|e| Error::usage(e.to_string()))?;
         Ok(Simulation { shape, ..self })
     }
 
     /// Adds the answers of `--answer LINE=TEXT`. The last `=` ends the line, because options of commands often have one.
-    fn with_answers(mut self, pairs: &[String]) -> Result<Simulation, Error> {
+    fn with_answers(mut self, pairs: &[String]) -> Result<Simulation> {
         for pair in pairs {
             let wrong =
                 || Error::usage(format!("`--answer {pair}` has no `=`")).hint("write `--answer 'LINE=TEXT'`");
@@ -163,7 +158,7 @@ impl Simulation {
 
     /// Starts the cluster for a command, and repeats all earlier runs on it. `own` is the saved run that the command
     /// continues. If the simulated machine with kup crashes (fault F42), kup ends at once.
-    pub(crate) async fn connect(&self, cli: &Cli, own: Option<&RunRecord>) -> Result<Ports, Error> {
+    pub(crate) async fn connect(&self, cli: &Cli, own: Option<&RunRecord>) -> Result<Ports> {
         let cluster = match self.history.get() {
             Some(history) => history.rebuild(cli, self, own).await?,
             None => self.start(),
@@ -179,7 +174,7 @@ impl Simulation {
     }
 
     /// Notes that a saved run works on the cluster from now on. Returns its name on the nodes.
-    pub(crate) fn enter(&self, saved: &RunRecord) -> Result<String, Error> {
+    pub(crate) fn enter(&self, saved: &RunRecord) -> Result<String> {
         self.history.get().expect("a run is saved or loaded before it is executed").enter(saved)
     }
 
@@ -231,7 +226,7 @@ impl Simulation {
     }
 
     /// Stores the parameters in the folder of a new run.
-    pub(crate) fn save(&self, folder: &RunDir) -> Result<(), Error> {
+    pub(crate) fn save(&self, folder: &RunDir) -> Result<()> {
         let line = Line {
             kup: "simulation".to_string(),
             v: VERSION,
@@ -255,7 +250,7 @@ impl Simulation {
     }
 
     /// Loads the parameters from the folder of a run.
-    pub(crate) fn load(folder: &RunDir) -> Result<Simulation, Error> {
+    pub(crate) fn load(folder: &RunDir) -> Result<Simulation> {
         let path = folder.path().join(FILE);
         let unreadable = |why: &str| {
             Error::environment(format!("cannot read `{}`: {why}", path.display()))
@@ -287,7 +282,7 @@ impl Simulation {
 }
 
 /// Returns the folder of another run on the same simulated cluster.
-fn other_run(folder: &RunDir, run: &str) -> Result<RunDir, Error> {
+fn other_run(folder: &RunDir, run: &str) -> Result<RunDir> {
     store_of(folder).and_then(|root| Store::new(root).get(run)).ok_or_else(|| {
         let message =
             format!("the simulated cluster of run {} needs run {run}, which is missing", folder.run());
@@ -333,7 +328,7 @@ fn is_file(shape: &str) -> bool {
     shape.to_ascii_lowercase().ends_with(".toml")
 }
 
-fn parse_shape(text: &str) -> Result<sim::Shape, Error> {
+fn parse_shape(text: &str) -> Result<sim::Shape> {
     let shape = match is_file(text) {
         true => sim::Shape::from_toml(&loader::read(Path::new(text), "shape file")?)
             .map_err(|e| Error::usage(format!("`{text}`: {}", loader::in_plain_words(&e.to_string()))))?,
@@ -380,7 +375,7 @@ fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
     (pods > most).then(|| (pods, "pods", format!("kup simulates at most {most} pods on these nodes")))
 }
 
-fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault, Error> {
+fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault> {
     let wrong = |why: String| Error::usage(format!("`--fault {text}`: {why}"));
     let fault =
         sim::Fault::parse(text).map_err(|e| wrong(e).hint("a fault looks like `F26@w2`: number and node"))?;

@@ -7,10 +7,8 @@ use engine::event::{Event, Outcome};
 use engine::scheduler::{Input, StepState};
 use tokio::sync::mpsc;
 
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
 use crate::cli::loader::reason;
+use crate::cli::{Cli, Error, Exit, Result};
 use crate::record::key::RunKey;
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
@@ -26,7 +24,7 @@ const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Continues a run each time a person answers, until it ends. `exit` is the exit code so far. Returns early if a signal asks
 /// kup to end.
-pub(crate) fn stay(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit, Error> {
+pub(crate) fn stay(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit> {
     while exit == Exit::Paused {
         let saved = key.saved(cli)?;
         if !waits_for_a_person(&saved) {
@@ -60,7 +58,7 @@ pub(crate) fn waits_for_a_person(saved: &RunRecord) -> bool {
 }
 
 /// Waits for the answer of a person. Returns `None` if a signal arrives first.
-fn answers(cli: &Cli, saved: &RunRecord) -> Result<Option<Vec<Input>>, Error> {
+fn answers(cli: &Cli, saved: &RunRecord) -> Result<Option<Vec<Input>>> {
     let cannot = |e: std::io::Error| Error::environment(format!("cannot wait: {}", reason(&e)));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
     runtime.block_on(async {
@@ -107,13 +105,8 @@ fn replaces_earlier(input: &Input) -> bool {
 
 /// Carries out the answers of people in their order. If they contradict each other, the last one counts. Returns the exit
 /// code for the state of the run after that.
-pub(crate) fn carry_out(
-    cli: &Cli,
-    key: &RunKey,
-    mut saved: RunRecord,
-    inputs: Vec<Input>,
-) -> Result<Exit, Error> {
-    let report = |done: Result<(), Error>| match done {
+pub(crate) fn carry_out(cli: &Cli, key: &RunKey, mut saved: RunRecord, inputs: Vec<Input>) -> Result<Exit> {
+    let report = |done: Result<()>| match done {
         // An answer can arrive too late. The others may still have an effect.
         Err(error) if error.exit == Exit::Usage => {
             cli.console.error(&error);

@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value as Json;
 
 use super::inventory::{ALL, Inventory, Variables};
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
-use crate::cli::loader;
+use crate::cli::{Error, Exit, Result, loader};
 
 /// The endings of files with variables, in the order in which Ansible tries them.
 const ENDINGS: [&str; 4] = ["", ".yml", ".yaml", ".json"];
@@ -22,7 +20,7 @@ const ASK_ANSIBLE: &str =
     "hint: let Ansible read it: ansible-inventory -i INVENTORY --list | kup hosts - > hosts.toml";
 
 /// Reads a file, all files of a folder, or stdin.
-pub(super) fn read(path: &Path) -> Result<Inventory, Error> {
+pub(super) fn read(path: &Path) -> Result<Inventory> {
     let mut inventory = Inventory::default();
     inventory.group(ALL);
     if loader::is_stdin(path) {
@@ -78,7 +76,7 @@ fn has_ending(file: &Path, more: &[&str]) -> bool {
 }
 
 /// Returns the files in a folder and its subfolders, sorted by name, without hidden files and backups.
-fn files_in(folder: &Path) -> Result<Vec<PathBuf>, Error> {
+fn files_in(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).and_then(|all| all.map(|one| Ok(one?.path())).collect());
     let mut paths: Vec<PathBuf> = entries.map_err(|e| Error::of_file(Exit::Usage, "read", folder, &e))?;
     paths.sort();
@@ -93,7 +91,7 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 }
 
 /// Reads the variables of a group or a host from its file, or from the files in its folder.
-fn variable_files(folder: &Path, name: &str, notes: &mut impl Extend<String>) -> Result<Variables, Error> {
+fn variable_files(folder: &Path, name: &str, notes: &mut impl Extend<String>) -> Result<Variables> {
     let found =
         ENDINGS.iter().map(|ending| folder.join(format!("{name}{ending}"))).find(|path| path.exists());
     let files = match found {

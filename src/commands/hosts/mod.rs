@@ -14,11 +14,7 @@ use self::inventory::{ALL, Inventory, Variables, is_secret, lookup};
 use self::ssh::Login;
 use super::new::{self, hosts_file};
 use crate::cli::args::HostsArgs;
-use crate::cli::atomic_write;
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
-use crate::cli::escape::shell_word;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Error, Exit, Result, atomic_write, shell_word};
 use crate::plan::params::pairs;
 
 /// The variables for the name of a node in Kubespray and kubeasz, if it is not the name in the inventory.
@@ -45,7 +41,7 @@ enum Meaning {
 }
 
 /// Converts an inventory.
-pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit, Error> {
+pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
     let (console, inventory) = (cli.console, files::read(&args.inventory)?);
     let set = pairs("--set", "VALUE", &args.set)?.into_iter().map(|(name, value)| (name, value.into()));
     let mistake = |why: String| Error::in_file(&args.inventory, &why);
@@ -197,7 +193,7 @@ impl Host {
 }
 
 /// Gives each host the name of the node that has one of its names or addresses.
-fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> Result<(), Error> {
+fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> Result<()> {
     let cluster = new::list_nodes(cli, true)?.map(|cluster| cluster.nodes).unwrap_or_default();
     for host in hosts {
         let nodes = cluster.iter().filter(|node| {
@@ -217,7 +213,7 @@ fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> R
 }
 
 /// Writes the configuration of ssh, unless the file has it already. It never replaces a file.
-fn write_config(file: &Path, config: &str) -> Result<(), Error> {
+fn write_config(file: &Path, config: &str) -> Result<()> {
     // With `--ssh-config`, ssh reads no other configuration by itself.
     let text = format!("{config}Host *\n  Include ~/.ssh/config /etc/ssh/ssh_config\n");
     if runtime::file::read_text(file).is_ok_and(|before| before == text) {

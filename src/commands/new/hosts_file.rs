@@ -3,15 +3,14 @@
 use stdlib::hosts::{self, Role};
 use stdlib::inventory::{ClusterListing, ListedNode};
 
-use crate::cli::error::Error;
-use crate::cli::exit::Exit;
+use crate::cli::{Error, Exit, Result};
 
 /// The kind of the name of a node. The other kinds are those of its addresses, such as `InternalIP`.
 const NAME: &str = "Name";
 
 /// Returns a hosts file with all nodes of a cluster. `pattern` is how ssh reaches a node, with a kind of its addresses in
 /// place of the address: `ops@InternalIP`.
-pub(super) fn of_cluster(cluster: &ClusterListing, pattern: &str) -> Result<String, Error> {
+pub(super) fn of_cluster(cluster: &ClusterListing, pattern: &str) -> Result<String> {
     let mut text = String::from("# The nodes of the cluster. `kup doc hosts` explains this file.\n");
     for node in &cluster.nodes {
         let Some((kind, value)) = addresses(node).find(|(kind, _)| pattern.contains(kind)) else {
@@ -26,7 +25,7 @@ pub(super) fn of_cluster(cluster: &ClusterListing, pattern: &str) -> Result<Stri
 }
 
 /// Returns a hosts file for these ssh destinations. The name of a host is that of its machine: `web1` for `ops@web1`.
-pub(super) fn of_hosts(destinations: &[String]) -> Result<String, Error> {
+pub(super) fn of_hosts(destinations: &[String]) -> Result<String> {
     let mut text = String::from("# Hosts without Kubernetes. `kup doc hosts` explains this file.\n");
     for destination in destinations {
         let host = destination.trim_start_matches("ssh://").rsplit('@').next().unwrap_or_default();
@@ -75,7 +74,7 @@ pub(crate) fn entry(name: &str, ssh: &str, roles: &[Role]) -> String {
 }
 
 /// Returns the text if kup can read it as a hosts file.
-pub(crate) fn checked(text: String) -> Result<String, Error> {
+pub(crate) fn checked(text: String) -> Result<String> {
     hosts::parse(&text).map(|_| text).map_err(|why| Error::from_text(Exit::Usage, &why))
 }
 

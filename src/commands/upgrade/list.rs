@@ -6,14 +6,10 @@ use serde::Serialize;
 
 use super::target::{Target, Wanted};
 use super::{Options, dry_run_line, read_cluster, with_target};
-use crate::cli::args::RunArgs;
 use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
-use crate::cli::config::Cli;
-use crate::cli::console::{BOLD, Console, RESET, Style};
+use crate::cli::console::{BOLD, RESET, Style};
 use crate::cli::environment::Environment;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Console, Exit, Result, RunArgs, one_line};
 use crate::plan::output::{Reason, Verdict, forecast_drains};
 use crate::report::{count, typed_line};
 use crate::run::request::RunRequest;
@@ -37,7 +33,7 @@ struct Row {
 }
 
 /// Prints the versions that a cluster can reach. If kup cannot make plans, for example without ssh, it still prints them all.
-pub(super) fn list(cli: &Cli, args: &RunArgs, options: &Options) -> Result<Exit, Error> {
+pub(super) fn list(cli: &Cli, args: &RunArgs, options: &Options) -> Result<Exit> {
     let cluster = &read_cluster(cli, args)?;
     let (console, environment) = (cli.console, Environment::new(cli, args)?);
     let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
@@ -97,7 +93,7 @@ impl Row {
     }
 
     /// Makes the plan, and keeps its verdict.
-    async fn check(&mut self, cli: &Cli, environment: &Environment, ports: &Ports) -> Result<(), Error> {
+    async fn check(&mut self, cli: &Cli, environment: &Environment, ports: &Ports) -> Result<()> {
         let Some(args) = &self.args else { return Ok(()) };
         // All plans share one connection, and the hosts file can be a pipe.
         let mut request = RunRequest::read(cli, &RunArgs { hosts: None, sim: None, ..args.clone() })?;

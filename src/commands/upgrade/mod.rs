@@ -8,21 +8,17 @@ use std::path::Path;
 
 use self::target::Target;
 use super::{plan, run};
-use crate::cli::args::{RunArgs, RunCommand, UpgradeArgs};
+use crate::cli::args::{RunCommand, UpgradeArgs};
 use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
-use crate::cli::compile;
-use crate::cli::config::Cli;
 use crate::cli::console::{CYAN, RESET};
-use crate::cli::error::Error;
-use crate::cli::escape::{one_line, shell_word};
-use crate::cli::exit::Exit;
 use crate::cli::shipped::Shipped;
+use crate::cli::{Cli, Error, Exit, Result, RunArgs, compile, one_line, shell_word};
 
 /// The parameters that have their own option, each with its value.
 type Options = Vec<(&'static str, String)>;
 
 /// Upgrades the cluster, or lists its possible versions.
-pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit, Error> {
+pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     let UpgradeArgs { window, failures, way_back, dry_run, markdown, run: mut command } = args;
     let options = [("window", window), ("failures", failures.map(|n| n.to_string())), ("way_back", way_back)];
     let options: Options = options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
@@ -60,7 +56,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit, Error> {
 }
 
 /// Reads the cluster. If its API shows no control plane, only a hosts file can show that the cluster is self-built.
-fn read_cluster(cli: &Cli, args: &RunArgs) -> Result<KnownCluster, Error> {
+fn read_cluster(cli: &Cli, args: &RunArgs) -> Result<KnownCluster> {
     let cluster = KnownCluster::read(cli, args)?;
     let has_control_plane = cluster.inventory.nodes.values().any(|node| node.control_plane);
     let knows_all_hosts = has_control_plane || args.hosts.is_some() || args.sim.is_some();
@@ -73,7 +69,7 @@ fn read_cluster(cli: &Cli, args: &RunArgs) -> Result<KnownCluster, Error> {
 }
 
 /// Returns the options of the run for a target. Fails if its playbook has no parameter for one of the options.
-fn with_target(args: &RunArgs, target: &Target, options: &Options) -> Result<RunArgs, Error> {
+fn with_target(args: &RunArgs, target: &Target, options: &Options) -> Result<RunArgs> {
     let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = target;
     let mut set = vec![format!("target={version}")];
     for (param, value) in options {

@@ -4,9 +4,8 @@ use dsl::value::{Minor, Version};
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
-use crate::cli::config::Cli;
-use crate::cli::error::Error;
 use crate::cli::shipped::{self, Shipped};
+use crate::cli::{Cli, Error, Result};
 use crate::plan::params::today;
 use crate::record::key;
 
@@ -29,7 +28,7 @@ pub(super) struct Target {
 }
 
 /// Reads the version on the command line.
-pub(super) fn parse(text: &str) -> Result<Wanted, Error> {
+pub(super) fn parse(text: &str) -> Result<Wanted> {
     text.parse().map(Wanted::Exact).or_else(|_| text.parse().map(Wanted::Newest)).map_err(|_| {
         let error = Error::usage(format!("`{text}` is not a version such as `v1.34` or `v1.34.2`"));
         match text.starts_with("std/") || text.ends_with(".kup") {
@@ -41,7 +40,7 @@ pub(super) fn parse(text: &str) -> Result<Wanted, Error> {
 
 impl Target {
     /// Chooses the target for a cluster.
-    pub(super) fn choose(cluster: &KnownCluster, wanted: &Wanted) -> Result<Target, Error> {
+    pub(super) fn choose(cluster: &KnownCluster, wanted: &Wanted) -> Result<Target> {
         let (mut reasons, mut warning) = (Vec::new(), None);
         let mut version = match (wanted, cluster.kind) {
             (Wanted::Exact(version), _) => version.clone(),
@@ -81,7 +80,7 @@ impl Target {
 
     /// Returns the target of the run with a key, if it has begun. The cluster and the newest patch have changed since then,
     /// and the same command must continue the same run.
-    pub(super) fn of_key(cli: &Cli, name: Option<&str>, wanted: &Wanted) -> Result<Option<Target>, Error> {
+    pub(super) fn of_key(cli: &Cli, name: Option<&str>, wanted: &Wanted) -> Result<Option<Target>> {
         let Some(saved) = name.map(|name| key::open(cli, name)).transpose()?.flatten() else {
             return Ok(None);
         };

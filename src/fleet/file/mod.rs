@@ -18,14 +18,9 @@ use toml::Spanned;
 use super::goals::{Drift, Goal};
 use super::progress::ClusterLine;
 use super::target::{Chosen, Open, Target, Wanted, WindowText};
-use crate::cli::args::{Global, RunArgs};
-use crate::cli::compile;
 use crate::cli::config::{absolute, short};
-use crate::cli::error::Error;
 use crate::cli::escape::is_unsafe;
-use crate::cli::exit::Exit;
-use crate::cli::loader;
-use crate::cli::shipped;
+use crate::cli::{Error, Exit, Global, Result, RunArgs, compile, loader, shipped};
 use crate::plan::accept::{self, IF_IT_EXISTS};
 use crate::run::simulation::with_path;
 
@@ -287,7 +282,7 @@ fn check_text(at: usize, text: &str, shown: &str) -> Result<(), Mistake> {
 
 impl Fleet {
     /// Reads and checks a file.
-    pub(crate) fn read(file: &Path) -> Result<Fleet, Error> {
+    pub(crate) fn read(file: &Path) -> Result<Fleet> {
         let text = loader::read(file, "fleet file").map_err(|error| error.hint(FORMAT_HINT))?;
         let path = absolute(file)?;
         let written: File = loader::toml(file, &text).map_err(|error| error.hint(FORMAT_HINT))?;
@@ -298,7 +293,7 @@ impl Fleet {
     }
 
     /// Fails if `set` has a password instead of its source. The commands for the clusters would show it.
-    pub(crate) fn without_passwords(self) -> Result<Fleet, Error> {
+    pub(crate) fn without_passwords(self) -> Result<Fleet> {
         // Other mistakes are reported with the plan.
         let program = self.compile().ok().and_then(|checked| checked.program);
         let params = program.map(|program| program.params).unwrap_or_default();
@@ -318,7 +313,7 @@ impl Fleet {
     }
 
     /// Reads and checks the playbook.
-    pub(super) fn compile(&self) -> Result<dsl::Checked, Error> {
+    pub(super) fn compile(&self) -> Result<dsl::Checked> {
         let RunArgs { file, path, .. } = self.shared_args(&self.folder);
         compile::read(&file.unwrap_or_default(), &path)
     }
@@ -371,7 +366,7 @@ impl Fleet {
     }
 
     /// Returns the cluster with this name.
-    pub(crate) fn cluster(&self, name: &str) -> Result<&Cluster, Error> {
+    pub(crate) fn cluster(&self, name: &str) -> Result<&Cluster> {
         self.clusters().find(|cluster| cluster.name == name).ok_or_else(|| {
             let names = self.clusters().map(|cluster| cluster.name.as_str());
             let error = Error::usage(format!("`{}` has no cluster `{name}`", self.file.display()));
@@ -380,7 +375,7 @@ impl Fleet {
     }
 
     /// Returns the position of the wave with this name.
-    pub(crate) fn wave(&self, name: &str) -> Result<usize, Error> {
+    pub(crate) fn wave(&self, name: &str) -> Result<usize> {
         let known = self.waves.iter().position(|wave| wave.name == name);
         known.ok_or_else(|| {
             let names = self.waves.iter().map(|wave| wave.name.as_str());

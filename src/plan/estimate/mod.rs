@@ -16,9 +16,7 @@ use engine::scheduler::{Input, Operation, Scheduler};
 use runtime::driver::Windows;
 use runtime::journal::RunDir;
 
-use crate::cli::args::RunArgs;
-use crate::cli::config::Cli;
-use crate::cli::{compile, next_command};
+use crate::cli::{Cli, RunArgs, compile, next_command};
 use crate::record::run_record::RunRecord;
 use crate::report::{Activity, RunSummary, StepResult, without_node};
 

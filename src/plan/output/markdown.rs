@@ -8,9 +8,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::windows::seconds;
 use super::{Reason, Timetable, Verdict, drains, interruptions, stage_rows, status, way_back};
-use crate::cli::args::RunArgs;
-use crate::cli::config::Cli;
-use crate::cli::escape::{one_line, printable};
+use crate::cli::{Cli, RunArgs, one_line, printable};
 use crate::plan::laws;
 use crate::plan::planning::Planned;
 use crate::report::{count, first_of};

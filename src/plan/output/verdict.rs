@@ -9,10 +9,8 @@ use stdlib::inventory::UnreachableNode;
 
 use super::drains;
 use super::windows::{self, Overrun};
-use crate::cli::args::RunArgs;
-use crate::cli::config::Cli;
 use crate::cli::console::{GREEN, RED, RESET, YELLOW};
-use crate::cli::escape::one_line;
+use crate::cli::{Cli, RunArgs, one_line};
 use crate::plan::laws;
 use crate::plan::planning::Planned;
 use crate::report::RunSummary;

@@ -11,8 +11,7 @@ use engine::plan::{self, Gate, Plan, StepId};
 use indexmap::IndexSet;
 
 use super::drains;
-use crate::cli::args::RunArgs;
-use crate::cli::config::Cli;
+use crate::cli::{Cli, RunArgs};
 use crate::plan::estimate::{Durations, about};
 use crate::plan::planning::Planned;
 use crate::report;

@@ -19,7 +19,7 @@ pub(crate) use self::live::Live;
 use super::summary::{Activity, Attempt, Decision, FailedAttempt, Period, StepResult, StepSummary};
 use super::text::Text;
 use super::{Snapshot, clock, count, for_people, mode_word, node_lines, took, warning_lines};
-use crate::cli::escape::{one_line, printable};
+use crate::cli::{one_line, printable};
 use crate::plan::laws;
 use crate::record::run_record::RunRecord;
 use crate::report::why::Cause;

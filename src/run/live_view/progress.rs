@@ -13,7 +13,7 @@ use indexmap::IndexMap;
 use ratatui::style::{Color, Stylize};
 use ratatui::text::{Line, Span};
 
-use crate::cli::escape::one_line;
+use crate::cli::one_line;
 use crate::plan::estimate::{Durations, about, time_left};
 use crate::report::{self, RunSummary, clock, took, without_node};
 

@@ -15,8 +15,7 @@ use runtime::secret::Secrets;
 use serde::Deserialize;
 
 use crate::cli::config::folder_of;
-use crate::cli::error::Error;
-use crate::cli::loader;
+use crate::cli::{Error, Result, loader};
 
 pub(crate) use self::owners::Owners;
 pub(crate) use self::silences::Silences;
@@ -66,7 +65,7 @@ struct Entry {
 
 impl Notify {
     /// Reads a file. Without `secrets`, the file is only checked: a simulated run sends nothing.
-    pub(crate) async fn read(path: &Path, secrets: Option<&Secrets>) -> Result<Notify, Error> {
+    pub(crate) async fn read(path: &Path, secrets: Option<&Secrets>) -> Result<Notify> {
         if path == Path::new(NO_FILE) {
             return Ok(Notify::default());
         }
@@ -140,7 +139,7 @@ mod tests {
     use super::*;
 
     /// Reads a file, in a folder with a secret.
-    fn read(text: &str, is_real: bool) -> Result<Notify, Error> {
+    fn read(text: &str, is_real: bool) -> Result<Notify> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify.toml");
         fs::write(&path, text).unwrap();

@@ -15,7 +15,7 @@ use serde_json::json;
 use stdlib::drain_forecast::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
 use tokio::time::timeout;
 
-use crate::cli::console::Console;
+use crate::cli::Console;
 use crate::plan::estimate::about;
 use crate::report::count;
 

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::Alertmanager;
-use crate::cli::console::Console;
+use crate::cli::Console;
 use crate::record::run_record::{RunRecord, millis};
 use crate::report::utc_time;
 

@@ -17,12 +17,10 @@ use runtime::session::Session;
 use serde::{Deserialize, Serialize};
 
 use super::{FILE, Simulation, other_run};
-use crate::cli::config::{Cli, lock_owner};
-use crate::cli::console::{Console, RESET, YELLOW};
+use crate::cli::config::lock_owner;
+use crate::cli::console::{RESET, YELLOW};
 use crate::cli::environment::secrets;
-use crate::cli::error::Error;
-use crate::cli::escape::one_line;
-use crate::cli::exit::Exit;
+use crate::cli::{Cli, Console, Error, Exit, Result, one_line};
 use crate::record::run_record::{RunRecord, SIMULATED};
 
 /// The simulated time in which a person types the command for another run. The cluster notices a lost node in this time.
@@ -53,7 +51,7 @@ impl History {
     }
 
     /// Locks the cluster, unless this process has the lock. Fails if another process has it.
-    pub(super) fn lock(&self) -> Result<(), Error> {
+    pub(super) fn lock(&self) -> Result<()> {
         let mut locked = self.locked.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if locked.is_some() {
             return Ok(());
@@ -81,7 +79,7 @@ impl History {
         Error::of_file(Exit::Environment, verb, &self.first.path().join(FILE), error)
     }
 
-    fn turns(&self) -> Result<Vec<Turn>, Error> {
+    fn turns(&self) -> Result<Vec<Turn>> {
         let text =
             std::fs::read_to_string(self.first.path().join(FILE)).map_err(|e| self.error("read", &e))?;
         // kup 0.1.0 wrote other lines, which are not needed.
@@ -91,7 +89,7 @@ impl History {
     }
 
     /// Notes that a run works on the cluster from now on. Returns its name on the nodes. The cluster must be locked.
-    pub(super) fn enter(&self, saved: &RunRecord) -> Result<String, Error> {
+    pub(super) fn enter(&self, saved: &RunRecord) -> Result<String> {
         let turns = self.turns()?;
         if turns.last().is_none_or(|last| last.run != saved.id()) {
             let turn = Turn { run: saved.id().to_string(), from: saved.recorded.events.len() };
@@ -109,7 +107,7 @@ impl History {
         cli: &Cli,
         next: &Simulation,
         own: Option<&RunRecord>,
-    ) -> Result<sim::Cluster, Error> {
+    ) -> Result<sim::Cluster> {
         self.lock()?;
         // Another process can have continued the run while this one waited for the lock.
         if let Some(own) = own
@@ -158,7 +156,7 @@ fn name(turns: &[Turn], run: &str) -> String {
 }
 
 /// Fails if a run was interrupted. Its steps may still be running, and only this run can follow them.
-fn must_be_stopped(saved: &RunRecord) -> Result<(), Error> {
+fn must_be_stopped(saved: &RunRecord) -> Result<()> {
     if saved.is_stopped() {
         return Ok(());
     }
@@ -189,7 +187,7 @@ struct Replay<'r> {
 }
 
 impl Replay<'_> {
-    async fn run(self, console: Console) -> Result<(), Error> {
+    async fn run(self, console: Console) -> Result<()> {
         let RunRecord { folder, stored, recorded, .. } = self.saved;
         let (earlier, events) = self.events()?;
         let plan = Arc::new(stored.plan.clone());
@@ -231,7 +229,7 @@ impl Replay<'_> {
     }
 
     /// Returns the events before the turn, and those to repeat, with their times since the start of the turn.
-    fn events(&self) -> Result<(&[Timed], Vec<Timed>), Error> {
+    fn events(&self) -> Result<(&[Timed], Vec<Timed>)> {
         let all = &self.saved.recorded.events;
         let Some(own) = all.get(self.from..self.until.unwrap_or(all.len())) else {
             let error = Error::environment("its journal is shorter than its simulated cluster needs");
