@@ -8,7 +8,8 @@ use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, PodCondition};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource;
 use kube::api::{Api, GetParams, ListParams, ObjectMeta, Patch, PatchParams};
@@ -45,6 +46,9 @@ const NOT_STATIC: &str = "tier!=control-plane";
 
 /// The annotation that a kubelet sets on the mirror of a static pod.
 pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
+
+/// The annotation in which `kubectl apply` stores the applied file.
+pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Returns the client of the cluster, or a failure if kup has none.
 pub(crate) fn client(ports: &Ports) -> Result<kube::Client, Failure> {
@@ -135,13 +139,11 @@ pub(crate) fn pod_count(value: &IntOrString, of: i32) -> Option<i32> {
 /// Formats an error with its sources, and leaves out repeated text.
 fn with_sources(error: &dyn std::error::Error) -> String {
     let mut texts: Vec<String> = Vec::new();
-    let mut next = Some(error);
-    while let Some(error) = next {
+    for error in std::iter::successors(Some(error), |&error| error.source()) {
         let text = error.to_string();
         if !texts.iter().any(|known| known.contains(&text)) {
             texts.push(text);
         }
-        next = error.source();
     }
     texts.join(": ")
 }
@@ -269,6 +271,11 @@ pub(crate) fn has_condition(node: &Node, kind: &str) -> bool {
     conditions.iter().any(|condition| condition.type_ == kind && condition.status == "True")
 }
 
+/// Returns whether a node is cordoned.
+pub(crate) fn is_cordoned(node: &Node) -> bool {
+    node.spec.as_ref().and_then(|spec| spec.unschedulable).unwrap_or_default()
+}
+
 /// Returns the kubelet version that a node reports; empty if it is unknown.
 pub(crate) fn kubelet_version(node: &Node) -> &str {
     let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
@@ -346,17 +353,32 @@ pub(crate) fn name(meta: &ObjectMeta) -> &str {
     meta.name.as_deref().unwrap_or_default()
 }
 
+/// Returns the namespace of an object; empty if it has none.
+pub(crate) fn namespace(meta: &ObjectMeta) -> &str {
+    meta.namespace.as_deref().unwrap_or_default()
+}
+
 /// Returns `namespace/name`.
 pub(crate) fn full_name(meta: &ObjectMeta) -> String {
-    match meta.namespace.as_deref() {
-        Some(namespace) if !namespace.is_empty() => format!("{namespace}/{}", name(meta)),
-        Some(_) | None => name(meta).to_string(),
+    match namespace(meta) {
+        "" => name(meta).to_string(),
+        namespace => format!("{namespace}/{}", name(meta)),
     }
+}
+
+/// Returns the selector of a disruption budget. Without one, it selects no pod.
+pub(crate) fn budget_selector(budget: &PodDisruptionBudget) -> Option<&LabelSelector> {
+    budget.spec.as_ref()?.selector.as_ref()
 }
 
 /// Returns the node of a pod, if it has one.
 pub(crate) fn node_name(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref()
+}
+
+/// Returns the component that a static pod of the control plane runs, such as `etcd`.
+pub(crate) fn component(pod: &Pod) -> Option<&str> {
+    label(&pod.metadata, "component")
 }
 
 /// Returns a condition of a pod.
