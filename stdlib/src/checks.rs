@@ -6,6 +6,9 @@ use futures::future::BoxFuture;
 use crate::finding;
 use crate::verb::*;
 
+/// The maximum number of pods or workloads that a message names.
+pub(crate) const MOST_NAMED: usize = 5;
+
 /// Why the user cannot accept a problem that a later step also has.
 const FAILS_LATER: &str = "a later step would fail";
 

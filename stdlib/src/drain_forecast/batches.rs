@@ -14,7 +14,7 @@ const APART: u64 = 24 * 3600 * 1000;
 
 /// Returns a finding for each such application, with the key of a drain at which it stops. `planned` is the forecast of `turns`
 /// for this cluster.
-pub(super) fn findings(
+pub(crate) fn stopped_by_batches(
     cluster: &Cluster,
     turns: &[Turn],
     planned: &[DrainForecast],
@@ -46,7 +46,7 @@ fn stopped<'f>(
     drains: &'f [DrainForecast],
 ) -> BTreeMap<&'f str, (&'f DrainForecast, &'f Shortage)> {
     let protected: HashSet<usize> = cluster.budgets.iter().flat_map(|budget| &budget.apps).copied().collect();
-    let apps = cluster.apps.iter().enumerate().filter(|(id, app)| !protected.contains(id) && !app.is_job);
+    let apps = cluster.apps.values().enumerate().filter(|(id, app)| !protected.contains(id) && !app.is_job);
     let is_stateful: HashMap<&str, bool> =
         apps.map(|(_, app)| (app.name.as_str(), app.is_stateful)).collect();
     let mut stopped: BTreeMap<&str, (&DrainForecast, &Shortage)> = BTreeMap::new();

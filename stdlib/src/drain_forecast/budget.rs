@@ -7,7 +7,6 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use serde_json::{Map, Value, json};
 
-use super::cluster::App;
 use crate::preflight::budget_operators::{self, Operator};
 use crate::preflight::check_disruption_budgets::{expected, never, sync_failure, uncounted};
 use crate::preflight::scheduling::selects;
@@ -91,9 +90,9 @@ impl BudgetState {
         }
     }
 
-    /// Calculates its numbers as the disruption controller does, after all pods have been added.
-    pub(super) fn conclude(&mut self, apps: &[App]) {
-        let is_alone = self.apps.iter().all(|app| apps[*app].pods < 2);
+    /// Calculates its numbers as the disruption controller does, after all pods have been added. `is_alone` means that none
+    /// of its applications has a second pod.
+    pub(super) fn conclude(&mut self, is_alone: bool) {
         self.operator = self.manager.filter(|operator| operator.lifts(is_alone));
         if self.expected == 0 {
             self.expected = self.pods;

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
+use crate::api;
+
 /// A namespace, and a label with its value. The label is empty for budgets that require none.
 type Key = (String, String, String);
 
@@ -16,12 +18,9 @@ impl BudgetIndex {
     pub fn new(budgets: &[PodDisruptionBudget]) -> BudgetIndex {
         let mut index: HashMap<Key, Vec<usize>> = HashMap::new();
         for (number, budget) in budgets.iter().enumerate() {
-            let Some(selector) = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref()) else {
-                continue;
-            };
-            let namespace = budget.metadata.namespace.as_deref().unwrap_or_default();
-            let key =
-                |label: &str, value: &str| (namespace.to_string(), label.to_string(), value.to_string());
+            let Some(selector) = api::budget_selector(budget) else { continue };
+            let namespace = api::namespace(&budget.metadata);
+            let key = |label: &str, value: &str| (namespace.into(), label.into(), value.into());
             let labels = selector.match_labels.iter().flatten().map(|(label, value)| vec![key(label, value)]);
             let lists = selector.match_expressions.iter().flatten().filter(|rule| rule.operator == "In");
             let lists =

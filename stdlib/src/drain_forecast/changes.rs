@@ -48,10 +48,8 @@ pub(super) fn propose(
         let (fix, then) = if forecast.leaves && lacks_room {
             (ADD_NODES.to_string(), Vec::new())
         } else {
-            (
-                fix(&cluster.budgets, &budgets, webhook.as_deref()),
-                shortages(&cluster, &budgets, &changed[drain]),
-            )
+            let then = shortages(&cluster, &budgets, &changed[drain]);
+            (fix(&cluster.budgets, &budgets, webhook.as_deref()), then)
         };
         forecast.causes.push(Cause { text, pods, fix, then });
     }
@@ -121,13 +119,9 @@ fn fix(all: &[BudgetState], budgets: &[usize], webhook: Option<&str>) -> String 
     }
     // The pods of the last budget must be counted after the others are deleted.
     budgets.sort_by_key(|budget| !budget.change.is_deleted);
-    let answer = |webhook: &str| {
-        format!(
-            "repair the webhook {webhook}, or let it fail open during the upgrade (failurePolicy: Ignore)"
-        )
-    };
-    let webhook = webhook.map(answer).into_iter();
-    let changes: Vec<String> = webhook.chain(budgets.into_iter().filter_map(BudgetState::fix)).collect();
+    let fail_open = "let it fail open during the upgrade (failurePolicy: Ignore)";
+    let repair = webhook.map(|webhook| format!("repair the webhook {webhook}, or {fail_open}")).into_iter();
+    let changes: Vec<String> = repair.chain(budgets.into_iter().filter_map(BudgetState::fix)).collect();
     if changes.is_empty() {
         return "the changes for the other drains also help here".to_string();
     }

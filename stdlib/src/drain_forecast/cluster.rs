@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use indexmap::IndexMap;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -40,9 +41,8 @@ pub struct Cluster {
     pub(super) pods: Vec<PodState>,
     pub(super) budgets: Vec<BudgetState>,
     budget_index: BudgetIndex,
-    pub(super) apps: Vec<App>,
-    /// The indices of the applications by the UID of their controller.
-    known_apps: HashMap<String, usize>,
+    /// The applications by the UID of their controller.
+    pub(super) apps: IndexMap<String, App>,
     daemon_sets: BTreeSet<String>,
     volumes: HashMap<(String, String), Volume>,
     webhooks: Vec<(Webhook, Vec<String>)>,
@@ -141,8 +141,7 @@ impl Cluster {
     /// Adds a pod. A finished pod needs nothing, and can always be evicted.
     pub(super) fn add(&mut self, pod: Pod) {
         let Some(spec) = pod.spec.as_ref().filter(|_| !api::is_finished(&pod)) else { return };
-        let (name, namespace) =
-            (api::full_name(&pod.metadata), pod.metadata.namespace.clone().unwrap_or_default());
+        let (name, namespace) = (api::full_name(&pod.metadata), api::namespace(&pod.metadata).to_string());
         let owner = api::controller(&pod.metadata);
         let is_ending = pod.metadata.deletion_timestamp.is_some();
         let app = self.app(&name, &pod.metadata, owner);
@@ -210,21 +209,19 @@ impl Cluster {
     /// Returns the application of a pod.
     fn app(&mut self, pod: &str, metadata: &ObjectMeta, owner: Option<&OwnerReference>) -> usize {
         let known = owner.map_or(pod, |owner| owner.uid.as_str());
-        if let Some(app) = self.known_apps.get(known) {
-            return *app;
+        if let Some(app) = self.apps.get_index_of(known) {
+            return app;
         }
         let hash = api::label(metadata, "pod-template-hash").unwrap_or_default();
-        let namespace = metadata.namespace.as_deref().unwrap_or_default();
         let name = owner.map_or(pod.to_string(), |owner| {
             // The ReplicaSet of a Deployment has the hash in its name.
             let deployment = owner.name.strip_suffix(&format!("-{hash}")).filter(|_| !hash.is_empty());
-            format!("{namespace}/{}", deployment.unwrap_or(&owner.name))
+            format!("{}/{}", api::namespace(metadata), deployment.unwrap_or(&owner.name))
         });
         let kind = owner.map(|owner| owner.kind.as_str());
         let is_stateful = !matches!(kind, None | Some("ReplicaSet" | "ReplicationController"));
-        self.apps.push(App { name, is_job: kind == Some("Job"), is_stateful, ..App::default() });
-        self.known_apps.insert(known.to_string(), self.apps.len() - 1);
-        self.apps.len() - 1
+        let app = App { name, is_job: kind == Some("Job"), is_stateful, ..App::default() };
+        self.apps.insert_full(known.to_string(), app).0
     }
 
     /// Connects the pods with their nodes, budgets and webhooks. All pods must have been added.
@@ -242,7 +239,7 @@ impl Cluster {
             pod.is_ready = pod.is_replaced && self.apps[pod.app].ready > 0;
         }
         for budget in &mut self.budgets {
-            budget.conclude(&self.apps);
+            budget.conclude(budget.apps.iter().all(|app| self.apps[*app].pods < 2));
         }
         if !self.webhooks.is_empty() {
             let known: HashMap<&str, usize> =
@@ -309,16 +306,15 @@ impl Cluster {
     }
 
     fn allows(&self, pod: &PodState, asks: bool) -> bool {
-        let budgets = existing(&self.budgets, &pod.budgets);
-        pod.is_free
-            || match budgets[..] {
-                [] => true,
-                [budget] => {
-                    let budget = &self.budgets[budget];
-                    budget.allows(pod.is_healthy()) || (asks && budget.operator.is_some())
-                }
-                _ => false,
+        match existing(&self.budgets, &pod.budgets)[..] {
+            _ if pod.is_free => true,
+            [] => true,
+            [budget] => {
+                let budget = &self.budgets[budget];
+                budget.allows(pod.is_healthy()) || (asks && budget.operator.is_some())
             }
+            _ => false,
+        }
     }
 
     /// Returns which webhooks answer now.
@@ -368,11 +364,7 @@ fn start_time(pod: &Pod) -> Option<u64> {
     if !api::is_ready(pod) {
         return None;
     }
-    let conditions = pod.status.as_ref()?.conditions.as_deref()?;
-    let since = |kind: &str| {
-        let condition = conditions.iter().find(|condition| condition.type_ == kind)?;
-        condition.last_transition_time.as_ref().map(|time| time.0.as_second())
-    };
+    let since = |kind| Some(api::condition(pod, kind)?.last_transition_time.as_ref()?.0.as_second());
     let time = u64::try_from(since("Ready")? - since("PodScheduled")?).ok();
     // The condition has only the last time. It is probably not that of the start if the pod was Ready so late.
     time.filter(|seconds| *seconds <= LONGEST_START)

@@ -260,10 +260,7 @@ impl Progress {
             }
             // A ReplicaSet creates the new pod while the old one still answers.
             let answering = if state.is_followed { answering_now.as_slice() } else { answering };
-            if self.cluster.silent_webhook(*pod, answering).is_some() {
-                self.refused.push(*pod);
-                waiting.push((*forecast, *pod));
-            } else if !self.place(*pod) {
+            if !self.create(*pod, answering) {
                 waiting.push((*forecast, *pod));
             }
         }
@@ -274,8 +271,12 @@ impl Progress {
         seconds
     }
 
-    /// Puts a new pod on a node. Returns whether a node had room.
-    fn place(&mut self, pod: usize) -> bool {
+    /// Creates a new pod and puts it on a node. Returns false if a webhook does not answer, or if no node has room.
+    fn create(&mut self, pod: usize, answering: &[bool]) -> bool {
+        if self.cluster.silent_webhook(pod, answering).is_some() {
+            self.refused.push(pod);
+            return false;
+        }
         let node = self.cluster.placement.find(&self.cluster.pods[pod].demand);
         match node {
             Some(node) => self.start(pod, node),
@@ -299,11 +300,7 @@ impl Progress {
     fn create_refused(&mut self) {
         let answering = self.cluster.answering();
         for pod in std::mem::take(&mut self.refused) {
-            if self.cluster.silent_webhook(pod, &answering).is_some() {
-                self.refused.push(pod);
-            } else {
-                self.place(pod);
-            }
+            self.create(pod, &answering);
         }
     }
 
@@ -318,18 +315,14 @@ impl Progress {
     fn note_shortage(&mut self, forecast: usize, pod: usize, why: String) {
         let app = &self.cluster.apps[self.cluster.pods[pod].app];
         let short = &mut self.drains[forecast].short;
-        match short.iter_mut().find(|shortage| shortage.application == app.name) {
-            Some(shortage) => {
-                shortage.ready = shortage.ready.min(app.ready);
-                if !why.is_empty() {
-                    shortage.why = why;
-                }
-            }
-            None => {
-                let (application, ms) = (app.name.clone(), app.start.unwrap_or_default() * 1000);
-                let (ready, wanted, cordoned) = (app.ready, app.pods, String::new());
-                short.push(Shortage { application, ready, wanted, why, ms, cordoned });
-            }
+        let Some(known) = short.iter_mut().find(|shortage| shortage.application == app.name) else {
+            let (application, ms) = (app.name.clone(), app.start.unwrap_or_default() * 1000);
+            let (ready, wanted, cordoned) = (app.ready, app.pods, String::new());
+            return short.push(Shortage { application, ready, wanted, why, ms, cordoned });
+        };
+        known.ready = known.ready.min(app.ready);
+        if !why.is_empty() {
+            known.why = why;
         }
     }
 
@@ -526,20 +519,15 @@ fn no_answer(webhook: &str) -> String {
 
 /// Returns why a drain refuses pods before the first eviction.
 fn refusals(all: &[PodState], pods: &[usize], options: &DrainStep) -> Vec<Cause> {
-    let mut refused: BTreeMap<(&str, &str), Vec<String>> = BTreeMap::new();
+    let mut refused: BTreeMap<(&str, &str), Cause> = BTreeMap::new();
     let rules = [(options.emptydir, ALLOW_EMPTYDIR), (options.unmanaged, ALLOW_UNMANAGED)];
     for pod in pods.iter().map(|pod| &all[*pod]) {
         for ((is_allowed, fix), why) in rules.iter().zip(&pod.refusals) {
             if let Some(why) = why.as_deref().filter(|_| !is_allowed) {
-                refused.entry((why, *fix)).or_default().push(pod.name.clone());
+                let cause = || Cause { text: why.to_string(), fix: fix.to_string(), ..Cause::default() };
+                refused.entry((why, *fix)).or_insert_with(cause).pods.push(pod.name.clone());
             }
         }
     }
-    let cause = |((text, fix), pods): ((&str, &str), _)| Cause {
-        text: text.into(),
-        pods,
-        fix: fix.into(),
-        then: Vec::new(),
-    };
-    refused.into_iter().map(cause).collect()
+    refused.into_values().collect()
 }

@@ -22,8 +22,6 @@ mod tests;
 
 use std::collections::HashSet;
 
-use dsl::value::Value;
-use engine::event::Failure;
 use engine::finding::Finding;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
@@ -34,10 +32,11 @@ use runtime::port::Ports;
 use serde::{Deserialize, Serialize};
 
 use self::cluster::Objects;
-use crate::api;
 use crate::preflight::budget_operators;
 use crate::preflight::check_webhooks::{self, Webhook};
+use crate::verb::*;
 
+pub(crate) use self::batches::stopped_by_batches;
 pub use self::budget_index::BudgetIndex;
 pub use self::cluster::Cluster;
 pub use self::order::{BetterOrder, Disruption};
@@ -180,28 +179,17 @@ pub async fn of_plan(
         Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
     };
     if !replaced.is_empty() {
-        let nodes = crate::verb::count(replaced.len(), "node");
+        let nodes = count(replaced.len(), "node");
         unknown.push(format!(
             "the plan deletes {nodes}; kup assumes that your commands have added the same number of equal ones"
         ));
     }
     let is_set = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
     let has_choice = is_set && turns.len() <= 2 * order::MOST_DRAINS;
-    let (drains, stopped) = cluster.forecast_with_findings(&turns);
+    let drains = cluster.clone().forecast(&turns);
+    let stopped = stopped_by_batches(&cluster, &turns, &drains);
     let order = has_choice.then(|| order::better(cluster, inventory, &turns, &drains)).flatten();
     PlanForecast { drains, order, stopped, unknown }
-}
-
-impl Cluster {
-    /// Forecasts drains. Also returns the applications that stop only because of the size of a batch.
-    pub(crate) fn forecast_with_findings(
-        &self,
-        turns: &[Turn],
-    ) -> (Vec<DrainForecast>, Vec<(String, Finding)>) {
-        let drains = self.clone().forecast(turns);
-        let stopped = batches::findings(self, turns, &drains);
-        (drains, stopped)
-    }
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
@@ -275,10 +263,8 @@ async fn nodes(kube: &kube::Client) -> Result<Vec<Node>, Failure> {
 async fn required_webhooks(kube: &kube::Client) -> Result<Vec<(Webhook, Vec<String>)>, Failure> {
     let mut required = Vec::new();
     for webhook in check_webhooks::all(kube).await? {
-        let Some(service) = webhook.service.as_ref().filter(|_| webhook.must_answer && webhook.is_for_pods)
-        else {
-            continue;
-        };
+        let is_required = webhook.must_answer && webhook.is_for_pods;
+        let Some(service) = webhook.service.as_ref().filter(|_| is_required) else { continue };
         let endpoints = check_webhooks::ready_endpoints(kube, service).await?;
         let pods = endpoints.iter().filter_map(|endpoint| endpoint.target_ref.as_ref());
         let names =

@@ -4,9 +4,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use k8s_openapi::api::core::v1::{
-    Container, Node, NodeSelector, PodAffinityTerm, PodSpec, ResourceRequirements, TopologySpreadConstraint,
-};
+use indexmap::{IndexMap, IndexSet};
+use k8s_openapi::api::core::v1::{Container, Node, NodeSelector, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
@@ -30,16 +29,16 @@ const ONE: i64 = 1000;
 /// The nodes of a cluster and what their pods use.
 #[derive(Clone, Default)]
 pub(super) struct Placement {
-    pub(super) nodes: Vec<NodeState>,
-    known_nodes: HashMap<String, usize>,
+    /// The nodes by their names.
+    pub(super) nodes: IndexMap<String, NodeState>,
     /// The names of the resources. The nodes have their amounts in the same order.
-    resources: Vec<String>,
+    resources: IndexSet<String>,
     /// The sets of nodes that pods can use, by what the pods require.
-    node_sets: Vec<Vec<usize>>,
-    known_sets: HashMap<String, usize>,
-    topologies: Vec<Topology>,
-    terms: Vec<Term>,
-    known_terms: HashMap<String, usize>,
+    node_sets: IndexMap<String, Vec<usize>>,
+    /// The topologies by their keys.
+    topologies: IndexMap<String, Topology>,
+    /// The terms by their namespaces, their selector and their topology key.
+    terms: IndexMap<String, Term>,
     /// The terms by the namespace of the pods that they are about; an empty name means all namespaces.
     terms_of: HashMap<String, Vec<usize>>,
     /// The number of pods of an application on a node.
@@ -61,10 +60,17 @@ pub(super) struct NodeState {
     free: Vec<i64>,
 }
 
+impl NodeState {
+    fn new(object: Node) -> NodeState {
+        let owner = CordonOwner::of(api::is_cordoned(&object), api::annotation(&object.metadata, CORDONED));
+        let is_out = owner != CordonOwner::None || !api::has_condition(&object, "Ready");
+        NodeState { is_out, comes_back: owner != CordonOwner::Other, object, ..NodeState::default() }
+    }
+}
+
 /// The domains of a topology key, for example zones.
 #[derive(Clone)]
 struct Topology {
-    key: String,
     /// The domain of each node, or `None` if the node does not have the label.
     domains: Vec<Option<usize>>,
     count: usize,
@@ -111,22 +117,13 @@ enum RuleKind {
 
 impl Placement {
     pub(super) fn new(nodes: Vec<Node>) -> Placement {
-        let nodes = nodes.into_iter().map(|object| {
-            let is_unschedulable =
-                object.spec.as_ref().and_then(|spec| spec.unschedulable).unwrap_or_default();
-            let owner = CordonOwner::of(is_unschedulable, api::annotation(&object.metadata, CORDONED));
-            let is_out = owner != CordonOwner::None || !api::has_condition(&object, "Ready");
-            NodeState { is_out, comes_back: owner != CordonOwner::Other, object, ..NodeState::default() }
-        });
-        let nodes: Vec<NodeState> = nodes.collect();
-        let names = nodes.iter().map(|node| node.object.metadata.name.clone().unwrap_or_default());
-        let known_nodes = names.enumerate().map(|(id, name)| (name, id)).collect();
-        Placement { nodes, known_nodes, ..Placement::default() }
+        let named = |node: Node| (api::name(&node.metadata).to_string(), NodeState::new(node));
+        Placement { nodes: nodes.into_iter().map(named).collect(), ..Placement::default() }
     }
 
     /// Returns the index of a node.
     pub(super) fn node(&self, name: &str) -> Option<usize> {
-        self.known_nodes.get(name).copied()
+        self.nodes.get_index_of(name)
     }
 
     /// Returns what a pod needs. `volumes` are the nodes from which its volumes can be reached.
@@ -148,27 +145,24 @@ impl Placement {
             apart.and_then(|apart| apart.required_during_scheduling_ignored_during_execution.as_deref());
         let mut rules = Vec::new();
         for (terms, kind) in [(near, RuleKind::Near), (apart, RuleKind::Apart)] {
-            for PodAffinityTerm { label_selector, topology_key, namespaces, namespace_selector, .. } in
-                terms.unwrap_or_default()
-            {
+            for term in terms.unwrap_or_default() {
                 // The labels of namespaces are unknown here, so a selector for them counts as one for all.
-                let namespaces = match (namespace_selector, namespaces.as_deref().unwrap_or_default()) {
-                    (Some(_), _) => vec![String::new()],
-                    (None, []) => vec![namespace.to_string()],
-                    (None, named) => named.to_vec(),
+                let namespaces = match term.namespaces.as_deref().unwrap_or_default() {
+                    _ if term.namespace_selector.is_some() => vec![String::new()],
+                    [] => vec![namespace.to_string()],
+                    named => named.to_vec(),
                 };
-                let Some(selector) = label_selector else { continue };
-                rules.push(Rule { term: self.term(namespaces, selector.clone(), topology_key), kind });
+                let Some(selector) = &term.label_selector else { continue };
+                rules.push(Rule { term: self.term(namespaces, selector.clone(), &term.topology_key), kind });
             }
         }
         let spread = pod.topology_spread_constraints.iter().flatten();
         for rule in spread.filter(|rule| rule.when_unsatisfiable == "DoNotSchedule") {
-            let TopologySpreadConstraint { label_selector, match_label_keys, topology_key, .. } = rule;
-            let Some(mut selector) = label_selector.clone() else { continue };
-            let keys = match_label_keys.iter().flatten();
+            let Some(mut selector) = rule.label_selector.clone() else { continue };
+            let keys = rule.match_label_keys.iter().flatten();
             let same = keys.filter_map(|key| Some((key.clone(), labels.get(key)?.clone())));
             selector.match_labels.get_or_insert_default().extend(same);
-            let term = self.term(vec![namespace.to_string()], selector, topology_key);
+            let term = self.term(vec![namespace.to_string()], selector, &rule.topology_key);
             let honors_taints = rule.node_taints_policy.as_deref() == Some("Honor");
             let among = self.node_set(pod, &[], honors_taints);
             rules.push(Rule { term, kind: RuleKind::Spread { skew: rule.max_skew, among, honors_taints } });
@@ -326,30 +320,27 @@ impl Placement {
         let tolerations = with_taints.then_some(&pod.tolerations);
         let demand = (with_taints, &pod.node_selector, node_affinity(pod), tolerations, volumes);
         let known = serde_json::to_string(&demand).unwrap_or_default();
-        if let Some(id) = self.known_sets.get(&known) {
-            return *id;
+        if let Some(id) = self.node_sets.get_index_of(&known) {
+            return id;
         }
         let is_allowed = |node: &Node| {
             (!with_taints || is_tolerated(node, pod))
                 && is_selected(node, pod)
                 && volumes.iter().all(|volume| matches_any(node, volume))
         };
-        let nodes = self.nodes.iter().enumerate().filter(|(_, node)| is_allowed(&node.object));
-        self.node_sets.push(nodes.map(|(id, _)| id).collect());
-        self.known_sets.insert(known, self.node_sets.len() - 1);
-        self.node_sets.len() - 1
+        let nodes = self.nodes.values().enumerate().filter(|(_, node)| is_allowed(&node.object));
+        self.node_sets.insert_full(known, nodes.map(|(id, _)| id).collect()).0
     }
 
     fn term(&mut self, namespaces: Vec<String>, selector: LabelSelector, key: &str) -> usize {
         let known = serde_json::to_string(&(&namespaces, &selector, key)).unwrap_or_default();
-        if let Some(id) = self.known_terms.get(&known) {
-            return *id;
+        if let Some(id) = self.terms.get_index_of(&known) {
+            return id;
         }
         let topology = self.topology(key);
         let none = vec![0; self.topologies[topology].count];
-        let id = self.terms.len();
-        self.terms.push(Term { selector, topology, pods: none.clone(), opponents: none });
-        self.known_terms.insert(known, id);
+        let term = Term { selector, topology, pods: none.clone(), opponents: none };
+        let (id, _) = self.terms.insert_full(known, term);
         for namespace in namespaces {
             self.terms_of.entry(namespace).or_default().push(id);
         }
@@ -357,19 +348,13 @@ impl Placement {
     }
 
     fn topology(&mut self, key: &str) -> usize {
-        if let Some(id) = self.topologies.iter().position(|topology| topology.key == key) {
+        if let Some(id) = self.topologies.get_index_of(key) {
             return id;
         }
-        let mut known: HashMap<&str, usize> = HashMap::new();
-        let mut domains = Vec::new();
-        for node in &self.nodes {
-            let next = known.len();
-            let value = api::label(&node.object.metadata, key);
-            domains.push(value.map(|value| *known.entry(value).or_insert(next)));
-        }
-        let count = known.len();
-        self.topologies.push(Topology { key: key.to_string(), domains, count });
-        self.topologies.len() - 1
+        let mut known = IndexSet::new();
+        let values = self.nodes.values().map(|node| api::label(&node.object.metadata, key));
+        let domains = values.map(|value| Some(known.insert_full(value?).0)).collect();
+        self.topologies.insert_full(key.to_string(), Topology { domains, count: known.len() }).0
     }
 
     /// Returns the amount of each resource that a pod reserves.
@@ -402,10 +387,10 @@ impl Placement {
     }
 
     fn resource(&mut self, name: &str) -> usize {
-        if let Some(id) = self.resources.iter().position(|known| known == name) {
+        if let Some(id) = self.resources.get_index_of(name) {
             return id;
         }
-        for node in &mut self.nodes {
+        for node in self.nodes.values_mut() {
             let status = node.object.status.as_ref();
             let amounts = status.and_then(|status| status.allocatable.as_ref());
             let known = amounts.and_then(|amounts| thousandths(amounts.get(name)?));
@@ -416,8 +401,7 @@ impl Placement {
                 _ => i64::MAX,
             }));
         }
-        self.resources.push(name.to_string());
-        self.resources.len() - 1
+        self.resources.insert_full(name.to_string()).0
     }
 }
 

@@ -9,16 +9,13 @@ use engine::plan;
 use futures::{StreamExt, TryStreamExt};
 use indexmap::{IndexMap, IndexSet};
 
-use crate::checks::{Findings, nameless};
+use crate::checks::{Findings, MOST_NAMED, nameless};
 use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
 use crate::node::drain;
 use crate::verb::*;
 
 /// How many nodes are read at the same time.
 const AT_ONCE: usize = 32;
-
-/// The maximum number of pods that a message names.
-const MOST_NAMED: usize = 5;
 
 /// About how long an upgraded node is out of service, in milliseconds.
 const OUT_OF_SERVICE: u64 = 90_000;
@@ -49,7 +46,9 @@ pub(crate) async fn evictions(cx: &Context) -> Result<Note, Failure> {
 /// Implements `check drains`.
 pub(crate) async fn drains(cx: &Context) -> Result<Note, Failure> {
     let (cluster, unknown) = drain_forecast::read(&cx.ports).await?;
-    let (drains, stopped) = cluster.forecast_with_findings(&turns(cx));
+    let turns = turns(cx);
+    let drains = cluster.clone().forecast(&turns);
+    let stopped = drain_forecast::stopped_by_batches(&cluster, &turns, &drains);
     let mut findings = Findings::default();
     stopped.into_iter().for_each(|(_, finding)| findings.refuse(finding));
     warn_of_blocked(&drains, &mut findings);
