@@ -109,7 +109,7 @@ async fn check_system(
     let ((api, now), pods, sets, etcd) =
         futures::try_join!(ready(cx, kube), api::static_pods(kube), api::daemon_sets(kube), etcd)?;
     rollouts.note(&sets);
-    let mut found = api.or_else(|| control_plane::of_all(cx, &pods, starts, not_ready)).or(etcd);
+    let mut found = api.or_else(|| control_plane::of_all(cx, &pods, starts, &not_ready)).or(etcd);
     if found.is_none() {
         found = control_plane::leaders(cx, kube, &pods, now).await?;
     }
@@ -167,8 +167,7 @@ fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Timestamp
 
 /// Returns the approximate start of the upgrade: the time at which the oldest running apiserver started.
 fn upgrade_start(pods: &[Pod]) -> Option<Timestamp> {
-    let apiservers =
-        pods.iter().filter(|pod| api::label(&pod.metadata, "component") == Some("kube-apiserver"));
+    let apiservers = pods.iter().filter(|pod| api::component(pod) == Some("kube-apiserver"));
     let state = |pod| api::statuses(pod).first()?.state.as_ref();
     apiservers.filter_map(|pod| Some(state(pod)?.running.as_ref()?.started_at.as_ref()?.0)).min()
 }

@@ -20,6 +20,9 @@ const LEADERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 /// that, another instance can become the leader.
 const LEASE_SECONDS: i64 = 15;
 
+/// Returns why a static pod is not healthy.
+type Judge<'a> = &'a dyn Fn(&Pod) -> Problem;
+
 /// Checks the control plane.
 pub(crate) async fn check(
     cx: &Context,
@@ -30,24 +33,19 @@ pub(crate) async fn check(
     let (healthy, etcd) =
         futures::join!(probe::healthy_pods(&cx.inventory, &cx.ports, kube, &pods), probe::services(cx));
     let judge = |pod: &Pod| unfit(pod).filter(|_| !healthy.contains(api::name(&pod.metadata)));
-    match api.or_else(|| of_all(cx, &pods, starts, judge)).or(etcd) {
+    match api.or_else(|| of_all(cx, &pods, starts, &judge)).or(etcd) {
         None => leaders(cx, kube, &pods, now).await,
         found => Ok(found),
     }
 }
 
 /// Checks the static pods of each control plane node.
-pub(crate) fn of_all(
-    cx: &Context,
-    pods: &[Pod],
-    starts: &mut PodStarts,
-    judge: impl Fn(&Pod) -> Problem,
-) -> Problem {
+pub(crate) fn of_all(cx: &Context, pods: &[Pod], starts: &mut PodStarts, judge: Judge) -> Problem {
     // This checks all pods, even after the first finding, so that it notices every restart.
     let mut findings = Vec::new();
     for node in node::control_planes(&cx.inventory) {
         let pods: Vec<&Pod> = pods.iter().filter(|pod| api::node_name(pod) == Some(&node.name)).collect();
-        findings.extend(of_node(node, &pods, starts, &judge));
+        findings.extend(of_node(node, &pods, starts, judge));
     }
     // A node can join during the run, for example with the name of one that the run has removed.
     let is_on_new = |pod: &&Pod| {
@@ -63,12 +61,7 @@ pub(super) fn components(node: &Node) -> impl Iterator<Item = &'static str> {
 }
 
 /// Checks the static pods of one node. `pods` are the pods of this node.
-pub(crate) fn of_node(
-    node: &Node,
-    pods: &[&Pod],
-    starts: &mut PodStarts,
-    judge: impl Fn(&Pod) -> Problem,
-) -> Problem {
+pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge: Judge) -> Problem {
     // If the apiserver is not a static pod, there are no static pods to expect.
     node.apiserver.as_ref()?;
     let mut findings = Vec::new();
@@ -95,8 +88,7 @@ fn is_starting(pod: &Pod) -> bool {
 }
 
 fn is_component(pod: &Pod, component: &str) -> bool {
-    pod.metadata.namespace.as_deref() == Some(api::SYSTEM)
-        && api::label(&pod.metadata, "component") == Some(component)
+    pod.metadata.namespace.as_deref() == Some(api::SYSTEM) && api::component(pod) == Some(component)
 }
 
 /// Checks that each leader has renewed its lease within the duration that the lease specifies. This is only necessary if the

@@ -9,8 +9,7 @@ use kube::api::ObjectMeta;
 use super::pod::not_ready;
 use super::{PodStarts, Problem, control_plane, ready, renewed};
 use crate::api::{LiveNode, Source};
-use crate::host::failure;
-use crate::host::rancher;
+use crate::host::{failure, rancher};
 use crate::verb::*;
 
 /// The namespace of the node leases. Each kubelet renews its lease every 10 seconds.
@@ -37,7 +36,7 @@ pub(crate) async fn check(
     let known = cx.inventory.nodes.get(name);
     let found = state
         .or_else(|| own_pods(&pods))
-        .or_else(|| known.and_then(|known| control_plane::of_node(known, &pods, starts, not_ready)));
+        .or_else(|| known.and_then(|known| control_plane::of_node(known, &pods, starts, &not_ready)));
     Ok((found, node))
 }
 

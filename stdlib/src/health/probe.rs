@@ -35,7 +35,7 @@ pub(crate) async fn healthy_pods(
     let answers = asked.map(|pod| async move {
         let on = api::node_name(pod)?;
         let host = node::control_planes(inventory).find(|node| node.name == on)?;
-        let is_healthy = match api::label(&pod.metadata, "component")? {
+        let is_healthy = match api::component(pod)? {
             "etcd" => member_answers(ports, host).await,
             "kube-apiserver" => readiness(kube, pod).await?.is_success(),
             _ => false,

@@ -83,10 +83,9 @@ pub(crate) fn deployment(deployment: &Deployment) -> Result<Option<String>, Fail
 /// Returns what is missing in the rollout of a StatefulSet. Pods below the partition keep their old version.
 pub(crate) fn stateful_set(set: &StatefulSet) -> Option<String> {
     let name = api::full_name(&set.metadata);
-    let Some(status) = &set.status else { return unseen(&name, "StatefulSet") };
-    if status.observed_generation.is_none() || status.observed_generation < set.metadata.generation {
-        return unseen(&name, "StatefulSet");
-    }
+    let status = set.status.as_ref().filter(|s| s.observed_generation.is_some());
+    let status = status.filter(|s| s.observed_generation >= set.metadata.generation);
+    let Some(status) = status else { return unseen(&name, "StatefulSet") };
     let wanted = set.spec.replicas.unwrap_or(1);
     let ready = status.ready_replicas.unwrap_or_default();
     if ready < wanted {

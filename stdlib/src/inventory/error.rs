@@ -105,10 +105,8 @@ pub(super) fn no_answer(inventory: &Inventory, nodes: &[UnreachableNode]) -> Inv
         let words = words.filter(|word| *word != host && !word.contains(|c: char| c.is_ascii_digit()));
         alike.entry(words.collect()).or_insert((Vec::new(), reason)).0.push(node);
     }
-    let lines: Vec<String> = alike
-        .values()
-        .map(|(names, reason)| format!("cannot reach {}: {reason}", names.join(", ")))
-        .collect();
+    let line = |(names, reason): &(Vec<&str>, &str)| format!("cannot reach {}: {reason}", names.join(", "));
+    let lines: Vec<String> = alike.values().map(line).collect();
     let UnreachableNode { node: first, by_hand, .. } = &nodes[0];
     let mut hint = if by_hand.is_empty() { String::new() } else { format!("try `{by_hand}` from here; ") };
     hint += "`--hosts FILE` gives other ssh names, `--ssh-config FILE` ports and keys";

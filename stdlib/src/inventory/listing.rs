@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use dsl::value::{Minor, Version};
 use engine::event::Failure;
 use engine::inventory::{GROUPS, Inventory, Node};
+use k8s_openapi::api::core::v1 as core;
 
 use super::{cluster, order, roles};
 use crate::api;
@@ -70,19 +71,16 @@ pub async fn guess(kube: &kube::Client) -> Result<Inventory, Failure> {
         let kept = CLUSTER.find(kube).await.ok().flatten();
         let installer =
             kept.and_then(|kept| Installer::of_certificates(kept.value["certificatesDir"].as_str()?));
-        inventory
-            .nodes
-            .values_mut()
-            .for_each(|node| node.installer = installer.map(|known| known.name.clone()));
+        for node in inventory.nodes.values_mut() {
+            node.installer = installer.map(|known| known.name.clone());
+        }
         return Ok(inventory);
     }
     // A provider also hides its control plane, but it marks its version or its nodes.
+    let has_provider = |node: &core::Node| node.spec.as_ref().is_some_and(|spec| spec.provider_id.is_some());
     let is_marked = inventory.version.as_ref().is_some_and(|version| !version.vendor.is_empty())
         || inventory.nodes.values().any(|node| GROUPS.iter().any(|label| node.labels.contains_key(*label)))
-        || api::nodes(kube)
-            .await?
-            .iter()
-            .any(|node| node.spec.as_ref().is_some_and(|spec| spec.provider_id.is_some()));
+        || api::nodes(kube).await?.iter().any(has_provider);
     for number in (1..=roles::addresses(kube).await?.len()).filter(|_| !is_marked) {
         let name = format!("cp{number}");
         let host = Node { name: name.clone(), control_plane: true, outside_cluster: true, ..Node::default() };

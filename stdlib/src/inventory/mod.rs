@@ -82,15 +82,14 @@ pub async fn read_with_lost(
         (None, Some(hosts)) => ApiInventory { inventory: bare(hosts), ..ApiInventory::default() },
         (None, None) => return Err(error::nothing()),
     };
+    let hosts = hosts.unwrap_or_default();
     for name in inventory.nodes.keys() {
         hosts::check_name(name).map_err(InventoryError)?;
     }
-    if let Some(hosts) = hosts {
-        join(&mut inventory, hosts)?;
-    }
+    join(&mut inventory, hosts)?;
     // Without a cluster, the roles of the hosts file are final.
     let claims = match &ports.kube {
-        Some(_) => roles::weigh(&mut inventory, &serving, hosts.unwrap_or_default())?,
+        Some(_) => roles::weigh(&mut inventory, &serving, hosts)?,
         None => roles::Claims::default(),
     };
     leave_out(&mut inventory, without)?;
@@ -99,13 +98,13 @@ pub async fn read_with_lost(
     // only logs in to nodes if there is a hosts file.
     let managed = ports.kube.is_some() && inventory.nodes.values().all(|node| !node.control_plane);
     let mut lost = Vec::new();
-    if !managed || hosts.is_some_and(|hosts| !hosts.is_empty()) {
+    if !managed || !hosts.is_empty() {
         lost = node_identity::ask_all(ports, &mut inventory, &machines).await?;
         let settled = roles::settle(ports, &inventory, &claims).await;
         // A lost machine cannot show its role.
         settled.map_err(|error| if lost.is_empty() { error } else { error::no_answer(&inventory, &lost) })?;
         if ports.kube.is_some() {
-            programs::read(ports, &mut inventory, hosts.unwrap_or_default()).await?;
+            programs::read(ports, &mut inventory, hosts).await?;
         }
         member::find_services(ports, &mut inventory, &stacked).await;
     }
@@ -171,8 +170,7 @@ struct ApiInventory {
     serving: BTreeSet<String>,
     /// The nodes that run an etcd member as a static pod.
     stacked: BTreeSet<String>,
-    /// The identity of each node's host, by node name.
-    machines: BTreeMap<String, HostIdentity>,
+    machines: node_identity::Machines,
 }
 
 /// Reads the inventory from the Kubernetes API only, without connecting to the nodes.
@@ -211,7 +209,7 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory, Failure> {
     let mut servers = BTreeSet::new();
     for pod in pods.iter().filter(|pod| api::is_static(pod)) {
         let Some(node) = api::node_name(pod).and_then(|node| inventory.nodes.get_mut(node)) else { continue };
-        match api::label(&pod.metadata, "component") {
+        match api::component(pod) {
             Some("etcd") => {
                 node.etcd = true;
                 stacked.insert(node.name.clone());
@@ -286,12 +284,8 @@ pub(crate) fn gpus(status: &core::NodeStatus) -> u64 {
     gpus_of(status.allocatable.as_ref())
 }
 
-/// Returns the total number of GPUs of a node, including unhealthy ones.
-pub(crate) fn all_gpus(status: &core::NodeStatus) -> u64 {
-    gpus_of(status.capacity.as_ref())
-}
-
-fn gpus_of(resources: Option<&BTreeMap<String, Quantity>>) -> u64 {
+/// Returns the number of GPUs among some resources of a node.
+pub(crate) fn gpus_of(resources: Option<&BTreeMap<String, Quantity>>) -> u64 {
     let gpus = resources.into_iter().flatten().filter(|(resource, _)| is_gpu(resource));
     gpus.filter_map(|(_, count)| count.0.parse::<u64>().ok()).sum()
 }

@@ -37,6 +37,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the API may take to list the nodes.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The identity of each node's host, by the name of the node.
+pub(super) type Machines = BTreeMap<String, HostIdentity>;
+
 /// The identity of a node's host, as the API shows it.
 #[derive(Debug, Default)]
 pub(crate) struct HostIdentity {
@@ -94,24 +97,22 @@ struct ReportedHost {
 pub(crate) async fn ask_all(
     ports: &Ports,
     inventory: &mut Inventory,
-    seen: &BTreeMap<String, HostIdentity>,
+    seen: &Machines,
 ) -> Result<Vec<UnreachableNode>, InventoryError> {
     let answers = join_all(inventory.nodes.values().map(|node| ask(ports, node))).await;
-    let names: Vec<String> = inventory.nodes.keys().cloned().collect();
     let owners = owners(seen);
     let (mut silent, mut wrong) = (Vec::new(), Vec::new());
-    for (name, answer) in names.into_iter().zip(answers) {
+    for (node, answer) in inventory.nodes.values_mut().zip(answers) {
         let machine = match answer {
             Ok(machine) => machine,
             Err((reason, by_hand)) => {
-                let reason = reason + &former(&name, inventory, &owners);
-                silent.push(UnreachableNode { node: name, reason, by_hand });
+                let reason = reason + &former(node, &owners);
+                silent.push(UnreachableNode { node: node.name.clone(), reason, by_hand });
                 continue;
             }
         };
-        let Some(node) = inventory.nodes.get_mut(&name) else { continue };
         if !node.machine_id.is_empty() && !same(node, &node.machine_id, &machine.id) {
-            wrong.push(name);
+            wrong.push(&*node);
             continue;
         }
         node.machine_id = machine.id;
@@ -126,7 +127,7 @@ pub(crate) async fn ask_all(
         }
     }
     // A wrong host is the more serious problem, because every command would run there.
-    expect_right_machines(wrong.iter().map(|name| &inventory.nodes[name]))?;
+    expect_right_machines(wrong)?;
     let may_be_lost = |node: &UnreachableNode| seen.get(&node.node).is_some_and(|seen| !seen.ready);
     if !silent.iter().all(may_be_lost) {
         return Err(no_answer(inventory, &silent));
@@ -140,7 +141,7 @@ pub(crate) async fn ask_all(
 }
 
 /// Returns the nodes of each machine ID.
-fn owners(seen: &BTreeMap<String, HostIdentity>) -> BTreeMap<&str, Vec<&str>> {
+fn owners(seen: &Machines) -> BTreeMap<&str, Vec<&str>> {
     let mut owners: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, seen) in seen.iter().filter(|(_, seen)| !seen.id.is_empty()) {
         owners.entry(&seen.id).or_default().push(name);
@@ -149,8 +150,8 @@ fn owners(seen: &BTreeMap<String, HostIdentity>) -> BTreeMap<&str, Vec<&str>> {
 }
 
 /// Returns a note for a node that does not answer if another node has the same machine ID: the node may have been renamed.
-fn former(name: &str, inventory: &Inventory, owners: &BTreeMap<&str, Vec<&str>>) -> String {
-    let same = owners.get(inventory.nodes[name].machine_id.as_str());
+fn former(node: &Node, owners: &BTreeMap<&str, Vec<&str>>) -> String {
+    let (name, same) = (&node.name, owners.get(node.machine_id.as_str()));
     let Some(other) = same.into_iter().flatten().find(|other| **other != name) else { return String::new() };
     format!(
         "; its machine has the same id as {other}: if {other} is its new name, `kubectl delete node {name}`"
@@ -161,7 +162,7 @@ fn former(name: &str, inventory: &Inventory, owners: &BTreeMap<&str, Vec<&str>>)
 async fn tell_apart(
     ports: &Ports,
     inventory: &Inventory,
-    seen: &BTreeMap<String, HostIdentity>,
+    seen: &Machines,
     silent: &[UnreachableNode],
 ) -> Result<(), InventoryError> {
     let silent: BTreeSet<&str> = silent.iter().map(|node| node.node.as_str()).collect();
@@ -251,21 +252,16 @@ pub async fn changed_nodes(
 }
 
 /// Lists the machines that the API shows now; none if it does not answer.
-pub(super) async fn listed(ports: &Ports) -> BTreeMap<String, HostIdentity> {
-    let Some(kube) = &ports.kube else { return BTreeMap::new() };
-    let Ok(Ok(found)) = tokio::time::timeout(LIST_TIMEOUT, api::nodes(kube)).await else {
-        return BTreeMap::new();
-    };
+pub(super) async fn listed(ports: &Ports) -> Machines {
+    let Some(kube) = &ports.kube else { return Machines::new() };
+    let answer = tokio::time::timeout(LIST_TIMEOUT, api::nodes(kube)).await;
+    let Ok(Ok(found)) = answer else { return Machines::new() };
     found.iter().map(|node| (api::name(&node.metadata).to_string(), HostIdentity::of(node))).collect()
 }
 
 /// Checks nodes with the same machine ID. Each node comes with the boot ID that its host reports.
 /// `others` are nodes with this machine ID that the user left out.
-fn judge(
-    nodes: &[(&Node, String)],
-    others: &[&str],
-    seen: &BTreeMap<String, HostIdentity>,
-) -> Option<String> {
+fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<String> {
     let mut same: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (at, (_, boot)) in nodes.iter().enumerate().filter(|(_, (_, boot))| !boot.is_empty()) {
         same.entry(boot).or_default().push(at);

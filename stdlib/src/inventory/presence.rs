@@ -55,10 +55,7 @@ impl NodePresence for ApiPresence {
         let has_left = match api::find_node(&kube, name).await {
             Ok(None) => true,
             // Another machine has its name. If it is still cordoned, a person must decide.
-            Ok(Some(found)) => {
-                let is_cordoned = found.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
-                !is_cordoned && HostIdentity::of(&found).is_other(node)
-            }
+            Ok(Some(found)) => !api::is_cordoned(&found) && HostIdentity::of(&found).is_other(node),
             // An API that does not answer has not said that the node is gone.
             Err(_) => false,
         };
@@ -122,14 +119,11 @@ impl NodePresence for ApiPresence {
                 && !known.is_some_and(|node| node.windows)
                 && (!is_tainted || (ignores_taints && !known.is_some_and(|node| node.control_plane)))
         };
+        let control_plane = of_cluster().filter(|node| node.control_plane).map(server);
         Some(LiveCluster {
             etcd: of_cluster().filter(|node| node.etcd).map(server).chain(external).collect(),
             room: nodes.iter().filter(takes_pods).map(|object| object.name.clone()).collect(),
-            control_plane: of_cluster()
-                .filter(|node| node.control_plane)
-                .map(server)
-                .chain(servers)
-                .collect(),
+            control_plane: control_plane.chain(servers).collect(),
             workers: of_cluster().filter(is_worker).map(|node| node.name.clone()).collect(),
             failed_workers: of_cluster().filter(has_failed).map(|node| node.name.clone()).collect(),
             schedulable: of_cluster().filter(is_schedulable).map(|node| node.name.clone()).collect(),
@@ -173,9 +167,11 @@ fn live_server(
     // The kubelet removes the pod together with its manifest.
     let has_no_server = node.apiserver.is_some()
         && version.is_none()
-        && !pods.iter().any(|pod| api::label(&pod.metadata, "component") == Some("kube-apiserver"));
+        && !pods.iter().any(|pod| api::component(pod) == Some("kube-apiserver"));
     let missing = || has_no_server.then(|| format!("the kube-apiserver of {name} does not run"));
-    let problem = problem(name, object, &pods, healthy).or_else(missing).filter(|_| !is_planned());
+    let is_broken = |pod: &&Pod| !api::is_ready(pod) && !healthy.contains(api::name(&pod.metadata));
+    let broken: Vec<&Pod> = pods.iter().copied().filter(is_broken).collect();
+    let problem = problem(name, object, &broken).or_else(missing).filter(|_| !is_planned());
     LiveServer { node: name.clone(), version, problem }
 }
 
@@ -212,20 +208,13 @@ async fn external_members(inventory: &Inventory, ports: &Ports, is_ensured: &Ens
     futures::future::join_all(asked).await
 }
 
-/// Returns why a control plane node is out of service. `pods` are its static pods, and `healthy` are those that say so
-/// themselves.
-fn problem(
-    name: &str,
-    object: Option<&LiveNode>,
-    pods: &[&Pod],
-    healthy: &BTreeSet<String>,
-) -> Option<String> {
+/// Returns why a control plane node is out of service. `broken` are its static pods that do not work.
+fn problem(name: &str, object: Option<&LiveNode>, broken: &[&Pod]) -> Option<String> {
     let Some(object) = object else { return Some(format!("{name} has left the cluster")) };
     if !object.is_ready() {
         return Some(format!("{name} is not ready"));
     }
-    let broken = pods.iter().filter(|pod| !api::is_ready(pod) && !healthy.contains(api::name(&pod.metadata)));
-    let mut components = broken.filter_map(|pod| api::label(&pod.metadata, "component"));
+    let mut components = broken.iter().filter_map(|pod| api::component(pod));
     // The cluster does not need all schedulers and controller managers.
     let broken = components.find(|component| matches!(*component, "etcd" | "kube-apiserver"))?;
     Some(format!("the {broken} of {name} is not ready"))

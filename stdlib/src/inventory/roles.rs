@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::inventory::{Inventory, Node};
+use engine::inventory::{GROUPS, Inventory, Node};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -19,10 +19,6 @@ use crate::verb::*;
 /// The role labels of a control plane node. Kubernetes used `master` until v1.24.
 const LABELS: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
-/// Labels that only cloud providers set, on the nodes of their node pools. These nodes never run an apiserver.
-const PROVIDER_LABELS: [&str; 3] =
-    ["eks.amazonaws.com/nodegroup", "cloud.google.com/gke-nodepool", "kubernetes.azure.com/agentpool"];
-
 /// Lists the process names of a node, and the manifests of its running and its stopped static pods.
 const LIST_PROCESSES: &str = "ps -e -o comm=; ls /etc/kubernetes/manifests /etc/kubernetes/kup-stopped; true";
 
@@ -33,11 +29,10 @@ const PROCESSES: [&str; 2] = ["kube-apiserver", "k3s-server"];
 const MANIFEST: &str = "kube-apiserver.yaml";
 
 /// The nodes that may be control planes by their label or the hosts file, although the API shows no apiserver there.
-#[derive(Debug, Default)]
-pub(crate) struct Claims(BTreeMap<String, Claim>);
+pub(crate) type Claims = BTreeMap<String, Claim>;
 
-#[derive(Debug, Default)]
-struct Claim {
+/// The reasons to take a node for a control plane node.
+pub(crate) struct Claim {
     /// The control plane label of the node, if it has one.
     label: Option<&'static str>,
     /// Whether the hosts file gives the node the role control-plane; `None` if it gives no role.
@@ -93,9 +88,9 @@ pub(crate) fn weigh(
         } else if claim.label.is_some() || hosts == Some(true) {
             node.control_plane = hosts.unwrap_or(true);
             // Nodes of a provider run no apiserver, and kup does not log in to them.
-            match PROVIDER_LABELS.iter().any(|label| node.labels.contains_key(*label)) {
+            match GROUPS.iter().any(|label| node.labels.contains_key(*label)) {
                 true => against.extend(claim.without_apiserver(&node.name)),
-                false => drop(claims.0.insert(node.name.clone(), claim)),
+                false => drop(claims.insert(node.name.clone(), claim)),
             }
         }
     }
@@ -108,7 +103,7 @@ pub(crate) async fn settle(
     inventory: &Inventory,
     claims: &Claims,
 ) -> Result<(), InventoryError> {
-    let asked = inventory.nodes.values().filter_map(|node| Some((node, claims.0.get(&node.name)?)));
+    let asked = inventory.nodes.values().filter_map(|node| Some((node, claims.get(&node.name)?)));
     let problems = asked.map(|(node, claim)| async move {
         match runs_apiserver(ports, node).await {
             Ok(true) => (claim.hosts == Some(false)).then(|| no_worker(&node.name)),

@@ -3,6 +3,7 @@
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::Deserialize;
 
+use crate::api;
 use crate::tables::{DatedTable, table};
 
 #[derive(Deserialize)]
@@ -38,8 +39,7 @@ pub(crate) static TABLE: DatedTable<Table> = table!("budget_operators.toml");
 /// Returns the operator that manages a budget, judging by the budget's owner, labels and selector.
 pub(crate) fn of(budget: &PodDisruptionBudget) -> Option<&'static Operator> {
     let owners = budget.metadata.owner_references.iter().flatten().map(|owner| owner.api_version.as_str());
-    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
-    let selected = selector.and_then(|selector| selector.match_labels.as_ref());
+    let selected = api::budget_selector(budget).and_then(|selector| selector.match_labels.as_ref());
     let labels: Vec<_> = budget.metadata.labels.iter().chain(selected).flatten().collect();
     let domains: Vec<&str> = owners.chain(labels.iter().map(|(key, _)| key.as_str())).collect();
     TABLE.operator.iter().find(|operator| {

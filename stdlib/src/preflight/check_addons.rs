@@ -120,11 +120,10 @@ fn reboots(set: &DaemonSet) -> Option<Finding> {
     const LOCK: &str = "weave.works/kured-node-lock";
     let program = |image: &String| without_tag(image).rsplit('/').next() == Some("kured");
     let is_held = || api::annotation(&set.metadata, LOCK).is_some_and(|lock| lock.contains("\"manual\""));
-    if !images_of(&set.spec.template).iter().any(program) || is_held() {
+    if !images_of(&set.spec.template).any(program) || is_held() {
         return None;
     }
-    let name = set.metadata.name.as_deref().unwrap_or_default();
-    let namespace = set.metadata.namespace.as_deref().unwrap_or_default();
+    let (namespace, name) = (api::namespace(&set.metadata), api::name(&set.metadata));
     let annotate = format!("kubectl -n {namespace} annotate daemonset {name} {LOCK}");
     let text = "kured may reboot a node while another one is upgraded";
     let hint = format!(
@@ -133,9 +132,8 @@ fn reboots(set: &DaemonSet) -> Option<Finding> {
     Some(ADDON.at("kured", text).with_hint(hint))
 }
 
-fn images_of(template: &PodTemplateSpec) -> Vec<String> {
-    let containers = template.spec.as_ref().map(|spec| spec.containers.as_slice()).unwrap_or_default();
-    containers.iter().filter_map(|container| container.image.clone()).collect()
+fn images_of(template: &PodTemplateSpec) -> impl Iterator<Item = &String> {
+    template.spec.iter().flat_map(|spec| &spec.containers).flat_map(|container| &container.image)
 }
 
 /// An add-on in the cluster.
@@ -158,7 +156,7 @@ fn addons_of(meta: &ObjectMeta, template: &PodTemplateSpec) -> Vec<Found> {
         let release = release.unwrap_or_default().trim_start_matches('v').to_string();
         Some(Found { addon, release, is_of_rancher: image.split('/').any(|part| part == "rancher") })
     };
-    images_of(template).iter().filter_map(found).collect()
+    images_of(template).filter_map(found).collect()
 }
 
 /// Returns whether an image belongs to an add-on that kup knows.

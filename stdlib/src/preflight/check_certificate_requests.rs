@@ -19,8 +19,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
         let created = request.metadata.creation_timestamp.as_ref().map(|time| time.0);
         if is_pending(&request) && created.is_none_or(|created| created + APPROVAL_TIME < now) {
             let who = request.spec.username.as_deref().unwrap_or("an unknown user");
-            let name = request.metadata.name.as_deref().unwrap_or_default();
-            let signer = &request.spec.signer_name;
+            let (name, signer) = (api::name(&request.metadata), &request.spec.signer_name);
             let text = format!("certificate request {name} of {who} ({signer}) waits for approval");
             waiting.push(CERTIFICATE_REQUEST.at(name, text));
         }
@@ -37,9 +36,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
 
 /// Returns whether a request is neither approved, denied nor failed.
 fn is_pending(request: &CertificateSigningRequest) -> bool {
-    let conditions =
-        request.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    !conditions.iter().any(|c| matches!(c.type_.as_str(), "Approved" | "Denied" | "Failed"))
+    let mut conditions = request.status.iter().flat_map(|status| &status.conditions).flatten();
+    !conditions.any(|c| matches!(c.type_.as_str(), "Approved" | "Denied" | "Failed"))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::inventory::Node;
 
 use crate::checks::{Findings, nameless};
-use crate::host::{facts, together, try_together};
+use crate::host::{facts, try_together};
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate;
 use crate::kubeadm::settings::Kubelet;
@@ -18,7 +18,7 @@ const OTHERS: &str = "renew the certificates: `kup run std/certs-renew`";
 /// Implements `check certificates`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let left = args::duration(cx, "left")?;
-    let renewing = cx.args.get("renewing") == Some(&Value::Bool(true));
+    let renewing = args::is_true(cx, "renewing");
     let mut findings = Findings::default();
     let kubelets = facts::control_planes(cx).map(|node| of_kubelet(cx, node, left, !renewing));
     try_together(kubelets.collect()).await?.into_iter().for_each(|found| findings.extend(found));
@@ -26,17 +26,15 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
         return findings.conclude("looked at kubelet.conf, which kubeadm does not renew".to_string(), "");
     }
     let nodes = cx.inventory.nodes.values().filter(|node| node.control_plane);
-    let reads =
-        nodes.map(|node| async move { (node.name.clone(), Certificates::of(&Host::named(cx, node)).await) });
-    let answers = together(reads.collect()).await;
+    let hosts: Vec<Host> = nodes.map(|node| Host::named(cx, node)).collect();
+    let answers = try_together(hosts.iter().map(Certificates::of).collect()).await?;
     if answers.is_empty() {
         return Ok("no control plane node has certificates of kubeadm".into());
     }
     let mut short = Vec::new();
     let mut first: Option<(String, Certificate)> = None;
     let (mut authority, mut others) = (false, false);
-    for (node, found) in answers {
-        let found = found?;
+    for (Host { name: node, .. }, found) in hosts.iter().zip(answers) {
         let all = found.certificates.iter().chain(&found.certificate_authorities);
         if let Some(next) = Certificates::first(all.clone())
             && first.as_ref().is_none_or(|(_, known)| next.ends_before(known))
@@ -59,8 +57,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     }
     let hints = [(authority, AUTHORITY), (others, OTHERS)];
     let hints: Vec<&str> = hints.into_iter().filter(|(ends, _)| *ends).map(|(_, hint)| hint).collect();
-    findings
-        .refuse(nameless(format!("certificates end soon: {}", short.join("; "))).with_hint(hints.join("; ")));
+    let text = format!("certificates end soon: {}", short.join("; "));
+    findings.refuse(nameless(text).with_hint(hints.join("; ")));
     findings.conclude(String::new(), "")
 }
 

@@ -9,17 +9,15 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::{Api, ListParams};
 
-use crate::checks::Findings;
+use crate::checks::{Findings, MOST_NAMED};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
+use crate::health::is_left_out;
 use crate::preflight::budget_operators;
 use crate::preflight::scheduling::{may_take, selects};
 use crate::verb::*;
 
 /// How many namespaces are read at the same time.
 const AT_ONCE: usize = 4;
-
-/// The maximum number of pods that a message names.
-const MOST_NAMED: usize = 5;
 
 /// Implements `check disruption budgets`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
@@ -99,15 +97,11 @@ async fn check_namespace(
         if let Some(owner) = &owner {
             *siblings.entry(owner.clone()).or_default() += 1;
         }
-        let claims = budgets.iter().enumerate().filter(|(_, budget)| {
-            let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
-            selector.is_some_and(|selector| selects(selector, pod.metadata.labels.as_ref()))
-        });
-        let claims: Vec<usize> = claims.map(|(i, _)| i).collect();
-        let here = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-        let stays = here.is_some_and(|node| {
-            !cx.inventory.is_chosen(node) || cx.inventory.excluded.iter().any(|n| n == node)
-        });
+        let is_selected = |selector| selects(selector, pod.metadata.labels.as_ref());
+        let has_pod = |budget: &usize| api::budget_selector(&budgets[*budget]).is_some_and(is_selected);
+        let claims: Vec<usize> = (0..budgets.len()).filter(has_pod).collect();
+        let here = api::node_name(&pod);
+        let stays = here.is_some_and(|node| !cx.inventory.is_chosen(node)) || is_left_out(cx, &pod);
         let elsewhere = |node: &&Node| node.metadata.name.as_deref() != here;
         let is_homeless =
             !claims.is_empty() && !nodes.iter().filter(elsewhere).any(|node| may_take(node, &pod));
@@ -177,9 +171,8 @@ fn stuck(budget: &PodDisruptionBudget, pods: &Pods) -> Option<String> {
 /// Returns whether a budget can block the eviction of a pod. A drain leaves DaemonSet pods and
 /// static pods on the node, and can always evict pods that have finished or are ending.
 pub(super) fn evictable(pod: &Pod) -> bool {
-    let daemon = api::controller(&pod.metadata).is_some_and(|owner| owner.kind == "DaemonSet");
     let is_ending = pod.metadata.deletion_timestamp.is_some();
-    !daemon && !is_ending && !api::is_static(pod) && !api::is_finished(pod)
+    !api::is_owned_by(pod, "DaemonSet") && !is_ending && !api::is_static(pod) && !api::is_finished(pod)
 }
 
 /// Returns how many pods a budget expects, or 0 if the disruption controller has not counted them since the last change of the budget.
@@ -239,11 +232,9 @@ fn exhausted(budget: &PodDisruptionBudget) -> Option<String> {
         return Some(format!("{name} allows no eviction until its pods are counted"));
     }
     let status = budget.status.as_ref()?;
-    (status.disruptions_allowed.unwrap_or_default() <= 0).then(|| {
-        let (needs, has) =
-            (status.desired_healthy.unwrap_or_default(), status.current_healthy.unwrap_or_default());
-        format!("{name} needs {needs} healthy, has {has}")
-    })
+    let (needs, has) = (status.desired_healthy.unwrap_or(0), status.current_healthy.unwrap_or(0));
+    let is_exhausted = status.disruptions_allowed.unwrap_or(0) <= 0;
+    is_exhausted.then(|| format!("{name} needs {needs} healthy, has {has}"))
 }
 
 #[cfg(test)]

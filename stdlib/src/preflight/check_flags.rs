@@ -57,8 +57,6 @@ struct Flag {
     removed: Minor,
     #[serde(default)]
     kubeadm_takes_out: bool,
-    #[cfg(test)]
-    source: String,
 }
 
 #[derive(Deserialize)]
@@ -72,8 +70,6 @@ struct Gates {
 struct Removed {
     names: Vec<String>,
     removed: Minor,
-    #[cfg(test)]
-    source: String,
 }
 
 pub(crate) static TABLE: DatedTable<Table> = table!("removed_flags.toml");
@@ -343,9 +339,11 @@ mod tests {
 
     #[test]
     fn each_entry_is_unique_and_has_a_source() {
-        assert!(TABLE.flag.iter().all(|flag| !flag.source.is_empty()));
-        let mut rows = TABLE.plugin.iter().chain(&TABLE.version).chain(&TABLE.scheduler_plugin);
-        assert!(rows.all(|row| !row.source.is_empty()));
+        let table: toml::Table = include_str!("removed_flags.toml").parse().unwrap();
+        for list in ["flag", "plugin", "version", "scheduler_plugin"] {
+            let rows = table[list].as_array().unwrap();
+            assert!(rows.iter().all(|row| !row["source"].as_str().unwrap().is_empty()), "{list}");
+        }
         let mut names: Vec<&String> = TABLE.gates.iter().flat_map(|gates| &gates.names).collect();
         let all = names.len();
         names.sort();

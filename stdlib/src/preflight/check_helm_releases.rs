@@ -26,7 +26,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let of_helm = ListParams::default().labels("owner=helm,status=deployed");
     api::pages("list Helm's releases", &secrets, of_helm, |secret: Secret| {
         let name = api::label(&secret.metadata, "name").unwrap_or_default();
-        let name = format!("{}/{name}", secret.metadata.namespace.as_deref().unwrap_or_default());
+        let name = format!("{}/{name}", api::namespace(&secret.metadata));
         releases += 1;
         let packed = secret.data.as_ref().and_then(|data| data.get("release"));
         let Some(manifest) = packed.and_then(|packed| unpack(&packed.0)) else {
@@ -34,7 +34,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
             return;
         };
         for object in document::documents(&manifest).unwrap_or_default() {
-            let (version, kind) = (text(&object, "apiVersion"), text(&object, "kind"));
+            let [version, kind] = ["apiVersion", "kind"].map(|key| object[key].as_str().unwrap_or_default());
             if let Some(gone) = removed_apis::find(version, kind, to) {
                 let text = format!("release {name} has a {kind} of {version}, {}", gone.advice());
                 findings.refuse(HELM_RELEASE.at(&name, text));
@@ -51,20 +51,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     findings.conclude(summary, "upgrade the chart, or let the plugin `helm mapkubeapis` change Helm's records, before you upgrade the cluster")
 }
 
-fn text<'a>(object: &'a Json, key: &str) -> &'a str {
-    object[key].as_str().unwrap_or_default()
-}
-
 /// Returns the manifest of a release. Helm stores it as JSON, compressed with gzip and encoded in
 /// base64. helm/helm: pkg/storage/driver/util.go
 fn unpack(packed: &[u8]) -> Option<String> {
-    let packed = base64::engine::general_purpose::STANDARD.decode(packed).ok()?;
-    let mut release = Vec::new();
+    let mut release = base64::engine::general_purpose::STANDARD.decode(packed).ok()?;
     // An uncompressed release is plain JSON.
-    if packed.starts_with(&[0x1f, 0x8b]) {
+    if release.starts_with(&[0x1f, 0x8b]) {
+        let packed = std::mem::take(&mut release);
         flate2::read::GzDecoder::new(&packed[..]).take(MOST_BYTES).read_to_end(&mut release).ok()?;
-    } else {
-        release = packed;
     }
     let release: Json = serde_json::from_slice(&release).ok()?;
     release["manifest"].as_str().map(str::to_string)

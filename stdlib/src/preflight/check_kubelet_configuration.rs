@@ -126,9 +126,8 @@ fn danger(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> Option<
 fn lost(path: &str, there: &Json, wanted: &Json, before: Option<&Json>) -> Vec<(String, String)> {
     if let Json::Object(fields) = there {
         let mut found = Vec::new();
-        for (key, value) in
-            fields.iter().filter(|(key, _)| !path.is_empty() || !OF_THE_NODE.contains(&key.as_str()))
-        {
+        let is_of_node = |key: &str| path.is_empty() && OF_THE_NODE.contains(&key);
+        for (key, value) in fields.iter().filter(|(key, _)| !is_of_node(key)) {
             let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
             found.extend(lost(&inner, value, &wanted[key], before.map(|before| &before[key])));
         }

@@ -16,8 +16,7 @@ use crate::kubeadm::expected_pod::{self, DATA_FOLDER, Settings, TABLE};
 use crate::kubeadm::flags::MANIFESTS;
 use crate::kubeadm::losses::Change;
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::settings;
-use crate::kubeadm::{manifest, options, upload_configuration};
+use crate::kubeadm::{manifest, options, settings, upload_configuration};
 use crate::verb::*;
 
 const FOLDER: NamedCommand = ("files", "ls -A /etc/kubernetes/manifests");
@@ -51,9 +50,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
         return Ok("no static pod is written: the ClusterConfiguration stays as it is".into());
     }
     let unused = (folder.is_none() && all.iter().all(|facts| !facts.of(USUAL).is_empty())).then_some(USUAL);
-    let mut report = Report { folder, refuse, next, unused, ..Report::default() };
+    let mut report = Report { folder, refuse, kept: kept.value, next, unused, ..Report::default() };
     for node in &nodes {
-        for file in missing_files(&Host::named(cx, node), &kept.value).await? {
+        for file in missing_files(&Host::named(cx, node), &report.kept).await? {
             let text =
                 format!("there is no {file}, which the ClusterConfiguration names for the external etcd");
             let hint = "copy the file to this node, or name one that all control plane nodes have";
@@ -64,7 +63,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
         let name = &facts.node.name;
         copies(facts, &mut report.found);
         match patches {
-            Some(patches) => report.of_node(facts, &kept.value, patches),
+            Some(patches) => report.of_node(facts, patches),
             None => {
                 let folder = folder.unwrap_or_default();
                 let text = format!("there is no folder {folder}, and kubeadm would stop there");
@@ -123,6 +122,8 @@ struct Report<'a> {
     /// Whether a lost setting prevents the upgrade.
     refuse: bool,
     found: Findings,
+    /// The ClusterConfiguration that the cluster has now.
+    kept: Json,
     /// The ClusterConfiguration that is to come, without an upgrade.
     next: Option<Json>,
     /// The folder of patches that all nodes have, if the step names none.
@@ -132,7 +133,7 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn of_node(&mut self, facts: &Facts, cluster: &Json, patches: &Patches) {
+    fn of_node(&mut self, facts: &Facts, patches: &Patches) {
         let name = facts.node.name.as_str();
         for file in &patches.ignored {
             let text = format!("kubeadm ignores {file}, because it is not named like a patch");
@@ -141,11 +142,11 @@ impl Report<'_> {
         }
         let mut patched = IndexSet::new();
         for (component, _) in MANIFESTS {
-            let is_left = self.next.as_ref().is_some_and(|next| !is_written(component, cluster, next));
-            let is_external = component == "etcd" && cluster["etcd"]["external"].is_object();
+            let is_left = self.next.as_ref().is_some_and(|next| !is_written(component, &self.kept, next));
+            let is_external = component == "etcd" && self.kept["etcd"]["external"].is_object();
             // Without a manifest nothing is compared: etcd may be elsewhere.
             if !facts.of(component).trim().is_empty() && !is_left && !is_external {
-                let settings = self.of_manifest(facts, component, cluster, patches);
+                let settings = self.of_manifest(facts, component, patches);
                 patched.extend(settings.iter().map(|setting| format!("{setting} of {component}")));
             }
         }
@@ -153,13 +154,7 @@ impl Report<'_> {
     }
 
     /// Compares a manifest with the one that kubeadm would write. Returns the settings that only the patches add.
-    fn of_manifest(
-        &mut self,
-        facts: &Facts,
-        component: &str,
-        cluster: &Json,
-        patches: &Patches,
-    ) -> Vec<String> {
+    fn of_manifest(&mut self, facts: &Facts, component: &str, patches: &Patches) -> Vec<String> {
         let name = facts.node.name.as_str();
         let Some(pod) = document::object(facts.of(component)) else {
             let broken = LOST_FLAG.on(name, format!("{} is not YAML", manifest::path(component)));
@@ -167,7 +162,7 @@ impl Report<'_> {
             return Vec::new();
         };
         let written = |cluster, patches| expected_pod::after_upgrade(component, &pod, cluster, patches);
-        let (target, no_patches) = (self.next.as_ref().unwrap_or(cluster), Patches::default());
+        let (target, no_patches) = (self.next.as_ref().unwrap_or(&self.kept), Patches::default());
         let then = match written(target, patches) {
             Ok(then) => then,
             Err(why) => {
@@ -177,7 +172,7 @@ impl Report<'_> {
         };
         let unpatched = written(target, &no_patches).unwrap_or_default();
         // Settings from the old configuration may change. Only the others can be lost.
-        let before = self.next.as_ref().and_then(|_| written(cluster, patches).ok()).unwrap_or_default();
+        let before = self.next.as_ref().and_then(|_| written(&self.kept, patches).ok()).unwrap_or_default();
         self.of_change(name, &Change::new(facts, component, &pod, &then), &before);
         then.into_keys().filter(|setting| !unpatched.contains_key(setting)).collect()
     }
@@ -225,15 +220,13 @@ impl Report<'_> {
         let folder = self.folder.unwrap_or_default();
         let all: IndexSet<String> = self.patched.values().flatten().cloned().collect();
         for setting in all {
-            let with = |has: bool| {
-                let nodes = self.patched.iter().filter(|(_, set)| set.contains(&setting) == has);
-                nodes.map(|(node, _)| node.clone()).collect::<Vec<_>>()
-            };
-            let (with, without) = (with(true), with(false));
+            let has_setting = |node: &&str| self.patched[*node].contains(&setting);
+            let (with, without): (Vec<&str>, _) =
+                self.patched.keys().map(String::as_str).partition(has_setting);
             for node in without {
                 let text = format!("{folder} does not set {setting}, as it does on {}", with.join(", "));
                 let hint = "add the patch there, unless the nodes are to differ";
-                self.found.warn(PATCHES.on(&node, text).with_hint(hint));
+                self.found.warn(PATCHES.on(node, text).with_hint(hint));
             }
         }
     }
@@ -263,16 +256,15 @@ fn copies(facts: &Facts, findings: &mut Findings) {
     let mut known: IndexMap<String, String> = IndexMap::new();
     for path in other_files(facts) {
         let documents = document::documents(facts.of(&path)).unwrap_or_default();
-        let Some(pod) = documents.first() else { continue };
-        let Some(name) = pod["metadata"]["name"].as_str().filter(|_| pod["kind"] == "Pod") else { continue };
+        let Some(pod) = documents.first().filter(|pod| pod["kind"] == "Pod") else { continue };
+        let Some(name) = pod["metadata"]["name"].as_str() else { continue };
         let namespace = pod["metadata"]["namespace"].as_str();
+        let full_name = format!("{}/{name}", namespace.unwrap_or("default"));
         if is_component(name) && namespace.is_none_or(|namespace| namespace == api::SYSTEM) {
             let text = format!("{path} also runs as a pod, and can replace the {name} that kubeadm writes");
             let hint = "move copies of manifests to another folder";
             findings.refuse(STRAY_MANIFEST.on(&facts.node.name, text).with_hint(hint));
-        } else if let Some(first) =
-            known.insert(format!("{}/{name}", namespace.unwrap_or("default")), path.clone())
-        {
+        } else if let Some(first) = known.insert(full_name, path.clone()) {
             let text =
                 format!("{first} and {path} define the same pod, and the kubelet runs only one of them");
             let hint = "keep the right file, and move the other one to another folder";

@@ -28,10 +28,10 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
     if !left_out.is_empty() {
         ready.push_str(&format!("; left out: {}", left_out.join(", ")));
     }
-    Ok(match cordoned.as_slice() {
-        [] => ready,
-        names => format!("{ready}; cordoned already: {}", names.join(", ")),
-    })
+    if !cordoned.is_empty() {
+        ready.push_str(&format!("; cordoned already: {}", cordoned.join(", ")));
+    }
+    Ok(ready)
 }
 
 #[cfg(test)]

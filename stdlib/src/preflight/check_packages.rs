@@ -13,8 +13,7 @@ use engine::inventory::{Inventory, Node, PackageManager};
 
 use crate::checks::Findings;
 use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
-use crate::host::rancher;
-use crate::host::{binary, failure, together};
+use crate::host::{binary, failure, rancher, together};
 use crate::node::package_repository::{self, SOON};
 use crate::packages::repository::Repository;
 use crate::packages::{KUBERNETES, Packages, files, lifted, madison, offered, words_of};
@@ -32,11 +31,8 @@ const OTHER_TOOL: &str = "upgrade these nodes with the tool that set them up; ku
 /// Implements `check packages`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let version = args::version(cx, "version")?;
-    let base = if cx.inventory.nodes.values().any(|node| node.programs.contains_key("kubeadm")) {
-        None
-    } else {
-        package_repository::base(cx)?
-    };
+    let has_files = cx.inventory.nodes.values().any(|node| node.programs.contains_key("kubeadm"));
+    let base = if has_files { None } else { package_repository::base(cx)? };
     // Windows nodes have no Kubernetes packages. `check windows nodes` covers them.
     let packaged = |node: &&Node| !node.outside_cluster && !node.windows && !is_at(node, &version);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(packaged).collect();

@@ -39,9 +39,6 @@ const ASK_METRICS: &str = "ask there, as root: `kubectl --kubeconfig=/etc/kubern
 const STORE_AGAIN: &str = "add the version to the CRD again (`served: false`), write each object once, and only then remove it: see `Upgrade existing \
     objects to a new stored version` in the documentation of CRDs";
 
-/// Where `kubectl apply` keeps what was applied.
-const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-
 /// Implements `check removed apis`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let to = args::minor(cx, "to")?;
@@ -172,7 +169,7 @@ async fn written(
 }
 
 fn applied(object: &DynamicObject) -> Option<String> {
-    let text = api::annotation(&object.metadata, APPLIED)?;
+    let text = api::annotation(&object.metadata, api::LAST_APPLIED)?;
     let applied: serde_json::Value = serde_json::from_str(text).ok()?;
     applied["apiVersion"].as_str().map(str::to_string)
 }
@@ -248,7 +245,7 @@ mod tests {
     async fn reports_objects_by_the_version_of_their_writers() {
         let bench = bench(STARTED);
         let mut metadata = named("", "deny");
-        metadata["annotations"] = json!({ APPLIED: "{\"apiVersion\":\"admissionregistration.k8s.io/v1beta1\",\"kind\":\"ValidatingAdmissionPolicy\"}" });
+        metadata["annotations"] = json!({ api::LAST_APPLIED: "{\"apiVersion\":\"admissionregistration.k8s.io/v1beta1\",\"kind\":\"ValidatingAdmissionPolicy\"}" });
         metadata["managedFields"] = json!([{ "manager": "argocd", "operation": "Apply", "apiVersion": "admissionregistration.k8s.io/v1beta1" }]);
         let object = json!({ "metadata": metadata });
         bench.cluster.put("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies/deny", object);

@@ -4,20 +4,15 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
-use kube::api::{Api, ListParams};
 
-use crate::checks::Findings;
+use crate::checks::{Findings, MOST_NAMED};
 use crate::preflight::check_disruption_budgets::evictable;
 use crate::verb::*;
 
-/// The maximum number of workloads that a message names.
-const MOST_NAMED: usize = 5;
-
 /// Implements `check requests`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
-    let pods = Api::<Pod>::all(api::client(&cx.ports)?);
     let (mut total, mut lacking, mut workloads) = (0, 0, BTreeSet::new());
-    api::pages("list the pods", &pods, ListParams::default(), |pod: Pod| {
+    api::each("list the pods", &api::client(&cx.ports)?, |pod: Pod| {
         total += usize::from(evictable(&pod));
         if evictable(&pod) && !has_requests(&pod) {
             lacking += 1;
@@ -54,7 +49,7 @@ fn workload(pod: &Pod) -> String {
     let name = api::controller(meta).map_or(api::name(meta), |owner| owner.name.as_str());
     let hash = api::label(meta, "pod-template-hash");
     let name = hash.and_then(|hash| name.strip_suffix(hash)?.strip_suffix('-')).unwrap_or(name);
-    format!("{}/{name}", meta.namespace.as_deref().unwrap_or_default())
+    format!("{}/{name}", api::namespace(meta))
 }
 
 #[cfg(test)]

@@ -3,12 +3,9 @@
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::checks::Findings;
+use crate::checks::{Findings, MOST_NAMED};
 use crate::finding::SINGLE_POINT;
 use crate::verb::*;
-
-/// The maximum number of workloads that a message names.
-const MOST_NAMED: usize = 5;
 
 /// Implements `check single points`.
 pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
@@ -16,14 +13,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     let kube = api::client(&cx.ports)?;
     let mut findings = Findings::default();
     // Many clusters have single replicas on purpose. By default, this is therefore a note and not a warning.
-    let one = |findings: &mut Findings, what: &str, text: String| match refuse {
+    let mut report = |what: &str, text: String| match refuse {
         true => findings.refuse(SINGLE_POINT.at(what, text)),
         false => findings.note(text),
     };
     let apiservers: Vec<_> = cx.inventory.nodes.values().filter(|node| node.apiserver.is_some()).collect();
     if let [only] = apiservers.as_slice() {
         let text = format!("the only apiserver is on {}: there is no API while it restarts", only.name);
-        one(&mut findings, "apiserver", text);
+        report("apiserver", text);
     }
     let mut alone: Vec<String> = Vec::new();
     let mut note = |kind: &str, metadata: &ObjectMeta, replicas: Option<i32>| {
@@ -39,16 +36,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
         note("StatefulSet", &set.metadata, set.spec.replicas);
     })
     .await?;
-    let dns = |name: &String| name.starts_with("Deployment kube-system/") && name.contains("coredns");
-    if let Some(dns) = alone.iter().find(|name| dns(name)) {
+    let is_dns = |name: &String| name.starts_with("Deployment kube-system/") && name.contains("coredns");
+    let (dns, alone): (Vec<String>, _) = alone.into_iter().partition(is_dns);
+    if let Some(dns) = dns.first() {
         let text = format!("{dns} has one replica: names are not resolved while its node is drained");
-        one(&mut findings, "dns", text);
+        report("dns", text);
     }
-    alone.retain(|name| !dns(name));
     if !alone.is_empty() {
         let text =
             format!("with one replica, not available while it moves: {}", first_of(&alone, MOST_NAMED));
-        one(&mut findings, "workloads", text);
+        report("workloads", text);
     }
     findings.conclude("looked for single points of failure".to_string(), "give these a second replica")
 }

@@ -58,9 +58,7 @@ fn old_configuration(
     target: &Version,
 ) -> Result<Option<String>, Failure> {
     let oldest = apiservers(cluster).into_iter().map(|(_, version)| version).min();
-    let Some(runs) = oldest.filter(|runs| configured.minor() < runs.minor()) else {
-        return Ok(None);
-    };
+    let Some(runs) = oldest.filter(|runs| configured.minor() < runs.minor()) else { return Ok(None) };
     let text =
         format!("the ConfigMap kubeadm-config has the version {configured}, but the API servers run {runs}");
     let hint = format!(
@@ -104,7 +102,7 @@ fn judge(
     upward(&low.1, &unfinished, &to).map_err(unacceptable)?;
     not_newer(cluster, "kube-apiserver", &apiservers, target).map_err(unacceptable)?;
     not_newer(cluster, "kubelet", &kubelets, target).map_err(unacceptable)?;
-    not_too_old(cluster, &kubelets, &high.1, &to).map_err(unacceptable)?;
+    not_too_old(cluster, &high.1, &to).map_err(unacceptable)?;
     // Findings that the user can accept come last, after all other rules have passed.
     let mut found = Vec::new();
     if to.is_prerelease() && !candidates {
@@ -213,12 +211,8 @@ fn too_old(node: &str, kubelet: &Version, to: &Version) -> Option<String> {
 }
 
 /// Checks that no kubelet is too old for the target. `newest` is the version of the newest apiserver.
-fn not_too_old(
-    cluster: &Inventory,
-    kubelets: &[(&str, Version)],
-    newest: &Version,
-    to: &Version,
-) -> Result<(), Failure> {
+fn not_too_old(cluster: &Inventory, newest: &Version, to: &Version) -> Result<(), Failure> {
+    let kubelets = versions(cluster, |node| node.kubelet.as_ref());
     let old_for = |version: &Version| -> (Vec<&str>, Vec<String>) {
         kubelets.iter().filter_map(|(node, kubelet)| Some((*node, too_old(node, kubelet, version)?))).unzip()
     };

@@ -42,8 +42,8 @@ pub(crate) static TABLE: DatedTable<Table> = table!("removed_apis.toml");
 
 /// Returns the table entry of a version and a kind if the target no longer serves them.
 pub(crate) fn find(version: &str, kind: &str, to: Minor) -> Option<&'static Removed> {
-    let gone = TABLE.api.iter().filter(|api| api.removed <= to && api.version == version);
-    gone.into_iter().find(|api| api.kinds.iter().any(|known| known.kind == kind))
+    let mut gone = TABLE.api.iter().filter(|api| api.removed <= to && api.version == version);
+    gone.find(|api| api.kinds.iter().any(|known| known.kind == kind))
 }
 
 impl Removed {

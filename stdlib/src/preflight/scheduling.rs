@@ -12,8 +12,8 @@ use crate::api;
 
 /// Returns whether a node may be able to run a pod.
 pub fn may_take(node: &Node, pod: &Pod) -> bool {
-    let is_cordoned = node.spec.as_ref().and_then(|spec| spec.unschedulable).unwrap_or_default();
-    !is_cordoned && pod.spec.as_ref().is_none_or(|spec| is_tolerated(node, spec) && is_selected(node, spec))
+    let is_allowed = |spec| is_tolerated(node, spec) && is_selected(node, spec);
+    !api::is_cordoned(node) && pod.spec.as_ref().is_none_or(is_allowed)
 }
 
 /// Returns whether a pod tolerates the taints of a node.

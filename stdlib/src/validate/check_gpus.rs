@@ -25,7 +25,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
             continue;
         }
         let now = node.status.as_ref().map_or(0, inventory::gpus);
-        let all = node.status.as_ref().map_or(0, inventory::all_gpus);
+        // The capacity also has the unhealthy GPUs.
+        let all = node.status.as_ref().map_or(0, |status| inventory::gpus_of(status.capacity.as_ref()));
         let before = cx.inventory.nodes.get(name).map_or(0, |node| node.gpu);
         let wanted = all.max(before);
         let present = api::label(&node.metadata, PRESENT) == Some("true");

@@ -33,16 +33,15 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
             .with_hint("`kup plan` shows what is left to do"));
     }
     let nodes = count(nodes.len(), "node");
-    let beside = match left_out.as_slice() {
-        [] => String::new(),
-        some => format!("; left out: {}", some.join(", ")),
-    };
-    let text = format!("{nodes} and the control plane are {target}{beside}");
+    let mut text = format!("{nodes} and the control plane are {target}");
+    if !left_out.is_empty() {
+        text += &format!("; left out: {}", left_out.join(", "));
+    }
     Ok(Note::from(text).with_warnings(installer::reminder(&cx.inventory, &target)))
 }
 
 fn component(pod: &Pod, target: &Version) -> Option<String> {
-    let component = api::label(&pod.metadata, "component").filter(|name| COMPONENTS.contains(name))?;
+    let component = api::component(pod).filter(|name| COMPONENTS.contains(name))?;
     let image = pod.spec.as_ref()?.containers.iter().find(|c| c.name == component)?.image.as_deref()?;
     let name = pod.metadata.name.as_deref().unwrap_or(component);
     other(name, api::tag(image).unwrap_or_default(), target)

@@ -20,7 +20,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
-use crate::checks::Findings;
+use crate::checks::{Findings, MOST_NAMED};
 use crate::etcd::snapshot::unprivileged;
 use crate::health::Problem;
 use crate::health::pod::{find_not_ready, not_ready_anywhere};
@@ -39,9 +39,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state that `wait workloads` waits for.
 const AS_BEFORE: &str = "as many pods are ready as before";
-
-/// The maximum number of workloads that a message names.
-const MOST_NAMED: usize = 5;
 
 /// The content of the file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -106,15 +103,14 @@ impl Action for SaveWorkloads {
         let path = file_of_run(cx, "into")?;
         let here = Host::here(cx);
         if let Some(folder) = path.parent() {
-            here.ask(unprivileged(["mkdir".to_string(), "-p".to_string(), folder.display().to_string()]))
-                .await?;
+            here.ask(unprivileged(["mkdir", "-p", &folder.display().to_string()].map(String::from))).await?;
         }
         let workloads = list(&api::client(&cx.ports)?).await?;
-        let unready: Vec<&Workload> = workloads.iter().filter(|row| row.ready < row.wanted).collect();
+        let unready = workloads.iter().filter(|row| row.ready < row.wanted).count();
         let result = record([
             ("path", Value::Text(path.display().to_string())),
             ("workloads", number(workloads.len())),
-            ("unready", number(unready.len())),
+            ("unready", number(unready)),
         ]);
         let at = timestamp(cx.ports.clock.wall()).to_string();
         let (cluster, run) = (cx.inventory.cluster.clone(), cx.run_id.to_string());
