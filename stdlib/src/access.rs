@@ -126,10 +126,7 @@ impl Right {
         let mut words: Vec<&str> = what.split(' ').collect();
         let last = words.pop().unwrap_or_default();
         // The group follows the first dot: `leases.coordination.k8s.io`.
-        let (resource, group) = match last.split_once('.') {
-            Some((resource, group)) => (resource, group),
-            None => (last, ""),
-        };
+        let (resource, group) = last.split_once('.').unwrap_or((last, ""));
         let right = |verb: &&str| Right {
             namespace: namespace.clone(),
             group: group.to_string(),

@@ -30,6 +30,9 @@ const DEPTH: usize = 100;
 const KEPT: usize = 16;
 const KEPT_SIZE: usize = 64 << 10;
 
+/// The hint for a file that exceeds a limit.
+const SPLIT: &str = "split the file, and use one step for each part";
+
 thread_local! {
     static RESULTS: RefCell<VecDeque<(String, Vec<Json>)>> = const { RefCell::new(VecDeque::new()) };
 }
@@ -39,7 +42,7 @@ pub(crate) async fn read(cx: &Context, path: &str) -> Result<Option<String>, Fai
     let refuse_large = |size: usize| match size > SIZE {
         true => {
             let text = format!("{path} has {} MiB, and kup reads at most {} MiB", size >> 20, SIZE >> 20);
-            Err(Failure::last(text).with_hint("split the file, and use one step for each part"))
+            Err(Failure::last(text).with_hint(SPLIT))
         }
         false => Ok(()),
     };
@@ -57,10 +60,12 @@ pub(crate) async fn read(cx: &Context, path: &str) -> Result<Option<String>, Fai
 /// Parses a YAML file on the local machine, or returns `None` if it does not exist.
 pub(crate) async fn of_file(cx: &Context, path: &str) -> Result<Option<Vec<Json>>, Failure> {
     let Some(text) = read(cx, path).await? else { return Ok(None) };
-    let about = |failure: Failure| {
-        Failure { message: format!("{path}: {}", failure.message), ..failure }.for_certain()
-    };
-    documents(&text).map(Some).map_err(about)
+    documents(&text).map(Some).map_err(|failure| in_file(path, failure))
+}
+
+/// Returns the failure for a mistake in a file.
+pub(crate) fn in_file(path: &str, failure: Failure) -> Failure {
+    Failure { message: format!("{path}: {}", failure.message), ..failure }.for_certain()
 }
 
 /// Rejects a pipe such as `<(command)` if another program also reads the file. The pipe would already be empty.
@@ -144,8 +149,7 @@ fn unreadable(text: &str, error: &Error) -> Failure {
         _ => None,
     };
     if let Some(limit) = limit {
-        return Failure::last(format!("it has more than {limit}, at {at}"))
-            .with_hint("split the file, and use one step for each part");
+        return Failure::last(format!("it has more than {limit}, at {at}")).with_hint(SPLIT);
     }
     // The parser often notices a mistake only in the next line.
     let number = error.location().map_or(0, |at| at.line() as usize);

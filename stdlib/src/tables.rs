@@ -143,10 +143,12 @@ impl TableFile {
     fn built_in(&self) -> TableFile {
         built_in(find(&self.name).expect("`new` has found the name"))
     }
+}
 
-    /// Names the table with its date and its origin.
-    fn title(&self) -> String {
-        format!("the table `{}` of {} from {}", self.name, self.known_until, self.origin)
+/// Names the table with its date and its origin.
+impl std::fmt::Display for TableFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the table `{}` of {} from {}", self.name, self.known_until, self.origin)
     }
 }
 
@@ -194,16 +196,12 @@ impl Tables {
             let other = tables.newer.get(&file.name).cloned();
             let best = other.clone().unwrap_or_else(|| file.built_in());
             if file.known_until < best.known_until {
-                tables.unused.push(format!(
-                    "{} is not used, because {} is newer",
-                    file.title(),
-                    best.title()
-                ));
+                tables.unused.push(format!("{file} is not used, because {best} is newer"));
             } else if file.text == best.text {
                 continue;
             } else if other.is_some() {
                 let hint = "hint: remove one of them, or give the right one a later `known_until`";
-                return Err(format!("{} differs from {}\n{hint}", file.title(), best.title()));
+                return Err(format!("{file} differs from {best}\n{hint}"));
             } else {
                 tables.newer.insert(file.name.clone(), file);
             }
@@ -239,11 +237,10 @@ impl Tables {
     pub fn notes(&self) -> Vec<String> {
         let note = |file: &TableFile| match file.built_in().rows {
             rows if file.rows < rows => format!(
-                "kup uses {}; it replaces the whole built-in table, and has only {} of {rows} rows",
-                file.title(),
+                "kup uses {file}; it replaces the whole built-in table, and has only {} of {rows} rows",
                 file.rows
             ),
-            _ => format!("kup uses {}", file.title()),
+            _ => format!("kup uses {file}"),
         };
         self.newer.values().map(note).collect()
     }
@@ -251,10 +248,8 @@ impl Tables {
 
 fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, String> {
     let failed = |path: &Path, e: std::io::Error| {
-        format!(
-            "cannot read tables from `{}`: {e}\nhint: check `$KUP_TABLES`, and the files in this folder",
-            path.display()
-        )
+        let hint = "hint: check `$KUP_TABLES`, and the files in this folder";
+        format!("cannot read tables from `{}`: {e}\n{hint}", path.display())
     };
     let origin = format!("`{}`", shown.display());
     let mut files = Vec::new();

@@ -15,7 +15,8 @@ use serde_json::{Map, Value as Json, json};
 
 use crate::addons::field_diff::changes;
 use crate::addons::manifest::{ApiLookup, DEFINITION, Object, ObjectName, of_file, unknown};
-use crate::addons::ownership::{self, LAST_APPLIED, MANAGER, Takeover, UNDO};
+use crate::addons::ownership::{self, MANAGER, Takeover, UNDO};
+use crate::api::LAST_APPLIED;
 use crate::verb::*;
 
 /// How often kup checks whether definitions are established.

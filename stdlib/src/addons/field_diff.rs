@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 use serde_json::Value as Json;
 
-use crate::addons::ownership::LAST_APPLIED;
+use crate::api::LAST_APPLIED;
 use crate::verb::first_of;
 
 /// The maximum number of fields that are named for each kind of change.

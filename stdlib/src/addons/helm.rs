@@ -25,13 +25,6 @@ pub(crate) struct Revision {
     pub(crate) description: String,
 }
 
-impl Revision {
-    /// Returns whether a Helm operation is running, or was interrupted.
-    pub(crate) fn is_pending(&self) -> bool {
-        self.status.starts_with("pending-")
-    }
-}
-
 /// Runs a Helm command in the namespace of the step.
 async fn run(cx: &Context, words: &[&str], changes: bool) -> Result<Output, Failure> {
     let namespace = args::text(cx, "namespace")?;

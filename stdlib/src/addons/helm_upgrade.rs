@@ -20,13 +20,10 @@ impl Action for HelmUpgrade {
         let (release, wanted) = (args::text(cx, "release")?, wanted(cx).await?);
         // The values are read even if the chart changes anyway, so that errors in the files appear when the plan is made.
         let values = values(cx).await?;
-        let history = helm::history(cx).await?;
+        let history = settled_history(cx).await?;
         let Some(last) = history.last() else {
             return Ok(needs_with("not installed", wanted.0.to_string(), record([])));
         };
-        if last.is_pending() {
-            return Err(interrupted(cx, last, &history)?);
-        }
         let deployed = history.iter().rfind(|revision| revision.status == "deployed");
         let right = last.status == "deployed" && of_chart(&last.chart).is_some_and(|found| wanted.is(found));
         let kept = match &values {
@@ -64,11 +61,8 @@ impl Action for HelmUpgrade {
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
         let release = args::text(cx, "release")?;
-        let history = helm::history(cx).await?;
+        let history = settled_history(cx).await?;
         let Some(last) = history.last() else { return Ok(()) };
-        if last.is_pending() {
-            return Err(interrupted(cx, last, &history)?);
-        }
         let Some(Value::Number(revision)) = before.get("revision") else {
             return helm::ask(cx, &["uninstall", release], true).await.map(drop);
         };
@@ -82,8 +76,12 @@ impl Action for HelmUpgrade {
     }
 }
 
-/// Returns the failure for a pending revision: Helm may still be running, or was interrupted.
-fn interrupted(cx: &Context, last: &Revision, history: &[Revision]) -> Result<Failure, Failure> {
+/// Returns the revisions of the release. Fails if the last one is pending: Helm may still be running, or was interrupted.
+async fn settled_history(cx: &Context) -> Result<Vec<Revision>, Failure> {
+    let history = helm::history(cx).await?;
+    let Some(last) = history.last().filter(|last| last.status.starts_with("pending-")) else {
+        return Ok(history);
+    };
     let (release, namespace) = (args::text(cx, "release")?, args::text(cx, "namespace")?);
     let back = match history.iter().rfind(|revision| revision.status == "deployed") {
         Some(good) => format!("helm rollback {release} {} --namespace {namespace}", good.revision),
@@ -92,7 +90,7 @@ fn interrupted(cx: &Context, last: &Revision, history: &[Revision]) -> Result<Fa
     let text =
         format!("revision {} of {release} is at `{}` since {}", last.revision, last.status, last.updated);
     let hint = format!("if helm no longer runs, it was interrupted: run `{back}`, then `kup resume`");
-    Ok(Failure::transient(text).with_hint(hint))
+    Err(Failure::transient(text).with_hint(hint))
 }
 
 /// The exact version of a chart: `1.19.1`, `v1.19.1`, `4.0.0-rc.1+up2.1.0`.

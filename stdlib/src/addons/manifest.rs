@@ -89,9 +89,8 @@ pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>, Failure> {
             "name a YAML file in the playbook's folder; kup does not download manifests, so save the file first",
         ));
     };
-    let mut objects = objects(documents, args::text(cx, "namespace")?).map_err(|failure| {
-        Failure { message: format!("{path}: {}", failure.message), ..failure }.for_certain()
-    })?;
+    let namespace = args::text(cx, "namespace")?;
+    let mut objects = objects(documents, namespace).map_err(|failure| document::in_file(&path, failure))?;
     if objects.is_empty() {
         return Err(Failure::last(format!("{path} has no object")).for_certain());
     }

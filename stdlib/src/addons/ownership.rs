@@ -13,6 +13,7 @@ use kube::api::DynamicObject;
 use serde_json::{Map, Value as Json, json};
 
 use crate::addons::manifest::Object;
+use crate::api::LAST_APPLIED;
 use crate::kubeadm::configuration::merge;
 
 /// The field manager of the fields that kup applies.
@@ -20,9 +21,6 @@ pub(crate) const MANAGER: &str = "kup";
 
 /// The field manager of an undo. It is not `kup`, so that the next `apply manifest` recognizes these fields and takes them over.
 pub(crate) const UNDO: &str = "kup-undo";
-
-/// The annotation in which `kubectl apply` stores the applied file.
-pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The maximum size of all annotations of an object (apimachinery: pkg/api/validation/objectmeta.go).
 const ANNOTATIONS_SIZE: usize = 256 * 1024;

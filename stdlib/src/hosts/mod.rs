@@ -122,13 +122,10 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
     let plain = name.len() <= 253 && name.chars().all(inner);
     if plain && edge(name.chars().next()) && edge(name.chars().next_back()) {
-        Ok(())
-    } else {
-        Err(format!(
-            "`{}` cannot be the name of a node: lowercase letters, digits, `-` and `.` make one",
-            name.escape_debug()
-        ))
+        return Ok(());
     }
+    let name = name.escape_debug();
+    Err(format!("`{name}` cannot be the name of a node: lowercase letters, digits, `-` and `.` make one"))
 }
 
 /// Returns whether a label has only the characters that the API allows. Such a label is safe in a shell command.
@@ -149,10 +146,8 @@ fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), Strin
     let is_unit = |unit: &str| unit.starts_with(|c: char| c.is_ascii_alphanumeric()) && is_label("", unit);
     let wrong = units.iter().find(|(program, unit)| !PROGRAMS.contains(&program.as_str()) || !is_unit(unit));
     let Some((program, _)) = wrong else { return Ok(()) };
-    let hint = format!(
-        "write `units = {{ kube-apiserver = \"k8s-api\" }}`; the programs are {}",
-        PROGRAMS.join(", ")
-    );
+    let programs = PROGRAMS.join(", ");
+    let hint = format!("write `units = {{ kube-apiserver = \"k8s-api\" }}`; the programs are {programs}");
     Err(format!("`units` of host `{name}` has an invalid entry `{}`\nhint: {hint}", program.escape_debug()))
 }
 

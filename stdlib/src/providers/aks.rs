@@ -281,7 +281,7 @@ async fn protected_pod(cx: &Context, node: &str) -> Option<String> {
     let pods = api::list("list the pods of a node", &Api::<Pod>::all(kube), on_node).await.ok()?;
     budgets.iter().find_map(|budget| {
         budget.status.as_ref().filter(|status| status.disruptions_allowed.unwrap_or(0) == 0)?;
-        let selector = budget.spec.as_ref()?.selector.as_ref()?;
+        let selector = api::budget_selector(budget)?;
         let mut pods =
             pods.iter().map(|pod| &pod.metadata).filter(|pod| pod.namespace == budget.metadata.namespace);
         let pod = pods.find(|pod| selects(selector, pod.labels.as_ref()))?;

@@ -214,13 +214,11 @@ impl Managed for Part {
         if part.is_some() && is_autopilot(&cluster) {
             return Ok(PartVersions { settled: AUTOPILOT.to_string(), ..PartVersions::default() });
         }
-        let (now, status) = match part {
-            None => (text(&cluster, "/currentMasterVersion"), text(&cluster, "/status")),
-            Some(name) => {
-                let pool = pool(&cluster, name)?;
-                (text(pool, "/version"), text(pool, "/status"))
-            }
+        let (shown, field) = match part {
+            None => (&cluster, "/currentMasterVersion"),
+            Some(name) => (pool(&cluster, name)?, "/version"),
         };
+        let (now, status) = (text(shown, field), text(shown, "/status"));
         let (_, wanted) = target(cx)?;
         if let Some(old) = emulated(&cluster).filter(|_| part.is_none() && !emulates(cx)) {
             return Ok(PartVersions::new(now, &wanted, &format!("behaves like {old}")));

@@ -16,7 +16,7 @@ pub(crate) mod windows;
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
-    let mut verbs: Vec<Verb> = vec![
+    let managed = vec![
         check("check eks", |cx| Box::pin(eks::check(cx))),
         verb("eks upgrade control plane", managed::Upgrade(eks::Part::ControlPlane)),
         verb("eks upgrade addon", managed::Upgrade(eks::Part::Addon)),
@@ -34,7 +34,5 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("aks upgrade empty node pools", node_groups::EmptyGroups(aks::Part::NodePool)),
         check("check aks node pools", |cx| Box::pin(node_groups::check(aks::Part::NodePool, cx))),
     ];
-    verbs.extend(rancher::verbs());
-    verbs.extend(windows::verbs());
-    verbs
+    [managed, rancher::verbs(), windows::verbs()].into_iter().flatten().collect()
 }

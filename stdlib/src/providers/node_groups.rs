@@ -56,7 +56,7 @@ pub(crate) async fn left_out<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<Str
 
 /// Names the nodes that belong to no group. The provider does not upgrade them.
 pub(crate) fn note_nodes_without_group<G: NodeGroups>(cx: &Context, why: &str, findings: &mut Findings) {
-    let nodes = cx.inventory.nodes.values().filter(|node| !node.control_plane && !node.outside_cluster);
+    let nodes = cx.inventory.nodes.values().filter(|node| node.is_worker());
     let names: Vec<&str> =
         nodes.filter(|node| !node.labels.contains_key(G::LABEL)).map(|node| node.name.as_str()).collect();
     if !names.is_empty() {
@@ -86,15 +86,6 @@ impl<G: NodeGroups> EmptyGroups<G> {
         args.insert(G::ARGUMENT.to_string(), Value::Text(group.to_string()));
         Context { args: Arc::new(args), key: format!("{}/{group}", cx.key), ..cx.clone() }
     }
-
-    /// Starts the upgrade of the next group.
-    async fn next(&self, cx: &Context) -> Result<Progress, Failure> {
-        let Some((group, _)) = self.left(cx).await?.into_iter().next() else {
-            return Ok(Progress::Done(Value::None));
-        };
-        let started = Upgrade(self.0).start(&Self::of(cx, &group), &Value::None).await?;
-        Ok(named(&group, started))
-    }
 }
 
 /// Adds the name of the group to the handle and the reason.
@@ -121,15 +112,20 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
         Ok(needs(now.collect::<Vec<_>>().join(", "), first.wanted.clone()))
     }
 
+    /// Starts the upgrade of the next group.
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        self.next(cx).await
+        let Some((group, _)) = self.left(cx).await?.into_iter().next() else {
+            return Ok(Progress::Done(Value::None));
+        };
+        let started = Upgrade(self.0).start(&Self::of(cx, &group), &Value::None).await?;
+        Ok(named(&group, started))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
         let group = read_text(handle.get("group"));
         let upgrade = handle.get("upgrade").unwrap_or(&Value::None);
         match Upgrade(self.0).poll(&Self::of(cx, group), upgrade).await? {
-            Progress::Done(_) => self.next(cx).await,
+            Progress::Done(_) => self.start(cx, &Value::None).await,
             pending => Ok(named(group, pending)),
         }
     }

@@ -15,9 +15,6 @@ use crate::tables::{DatedTable, table};
 pub(crate) struct Release {
     /// The version, such as `v1.34`.
     pub(crate) minor: Minor,
-    /// The release date of its `.0`.
-    #[cfg(test)]
-    released: Date,
     /// The end of its support.
     pub(crate) eol: Date,
     /// The newest patch release without known problems.
@@ -129,9 +126,11 @@ mod tests {
         let table = &RELEASES;
         let minors: Vec<u32> = table.release.iter().map(|release| release.minor.minor).collect();
         assert!(minors.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{minors:?}");
-        for release in &table.release {
-            assert!(release.released < release.eol, "{}", release.minor);
-            assert!(release.released <= table.known_until, "{}", release.minor);
+        let file: toml::Table = include_str!("versions.toml").parse().unwrap();
+        for (release, row) in table.release.iter().zip(file["release"].as_array().unwrap()) {
+            let released: Date = row["released"].as_str().unwrap().parse().unwrap();
+            assert!(released < release.eol, "{}", release.minor);
+            assert!(released <= table.known_until, "{}", release.minor);
         }
     }
 

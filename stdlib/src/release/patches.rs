@@ -1,6 +1,6 @@
 //! Chooses the newest good patch of a minor: the newest one in `patches.toml` that is not known as bad and not too young.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dsl::value::{Minor, Version};
@@ -77,12 +77,6 @@ impl Patches {
         })
     }
 
-    /// Returns the newest good patch of each minor that has one, the oldest minor first.
-    pub fn newest_of_each(&self, age: Duration, today: Date) -> Vec<Choice> {
-        let minors: BTreeSet<Minor> = self.released.keys().map(Version::minor).collect();
-        minors.into_iter().filter_map(|minor| self.newest_good(minor, age, today).ok()).collect()
-    }
-
     /// Returns why a release must not be installed, as the end of a sentence. Bugs that affect only some clusters do not
     /// count, because all patches of a minor can have one. `check bad releases` warns of them.
     pub fn why_bad(&self, version: &Version) -> Option<String> {
@@ -127,6 +121,8 @@ fn time_between(first: Date, last: Date) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn choose(patches: &Patches, minor: &str, today: &str) -> Result<Choice, String> {
@@ -166,8 +162,10 @@ mod tests {
 
     #[test]
     fn the_table_ends_with_the_same_patches_as_the_table_of_minors() {
-        let newest = TABLE.newest_of_each(Duration::ZERO, TABLE.known_until);
-        let newest: Vec<Version> = newest.into_iter().map(|choice| choice.version).collect();
+        let minors: BTreeSet<Minor> = TABLE.released.keys().map(Version::minor).collect();
+        let newest = |minor| TABLE.newest_good(minor, Duration::ZERO, TABLE.known_until).ok();
+        let newest: Vec<Version> =
+            minors.into_iter().filter_map(newest).map(|choice| choice.version).collect();
         assert_eq!(newest, RELEASES.upgrade_releases().releases);
         for minor in newest.iter().map(Version::minor) {
             assert!(TABLE.of(minor).map(|(_, day)| day).is_sorted(), "{minor}");

@@ -18,17 +18,16 @@ use crate::verb::*;
 
 /// Implements `check k3s` and `check rke2`.
 pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> Result<Note, Failure> {
-    let version = distribution.version(cx, "version").map_err(Failure::for_certain)?;
+    let version = &distribution.version(cx, "version").map_err(Failure::for_certain)?;
     let from = args::text(cx, "from")?;
-    let wanted = &version;
     plans(cx, distribution).await?;
     let nodes = everywhere(cx, |host| async move {
         let path = distribution.binary(&host).await?;
         binary::unowned(&host, &path).await?;
         agent(&host).await?;
-        let release = distribution.release(from, wanted, &host);
+        let release = distribution.release(from, version, &host);
         binary::reaches(&host, &release.binary, distribution.name).await?;
-        let unclear = images(&host, distribution, &release, wanted).await?;
+        let unclear = images(&host, distribution, &release, version).await?;
         Ok((unclear, other_units(&host, distribution).await?))
     });
     let nodes = nodes.await?;
@@ -41,9 +40,9 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
             "no release has archives of these names, so kup does not know whether they have the images of {version}: {unclear}"
         ));
     }
-    let store = datastore(cx, distribution, wanted, &mut findings).await?;
+    let store = datastore(cx, distribution, version, &mut findings).await?;
     if *distribution == RKE2 {
-        ingress::check(cx, wanted, &mut findings).await?;
+        ingress::check(cx, version, &mut findings).await?;
     }
     findings.conclude(format!("{} nodes reach {version}; {store}", nodes.len()), "")
 }

@@ -24,7 +24,7 @@ impl Action for Snapshot {
         let folder = format!("/var/lib/rancher/{}/server", self.0.name);
         let base = format!("kup-{}", cx.run_id);
         host.change(&[&self.0.binary(&host).await?, "etcd-snapshot", "save", "--name", &base]).await?;
-        let file = self.newest(&host, &format!("{folder}/db/snapshots"), &base).await?;
+        let file = newest(&host, &format!("{folder}/db/snapshots"), &base).await?;
         let copied = copy(cx, &host, &file, None).await;
         // Delete the snapshot on the server, because only the local copy is needed.
         if let Err(failure) = host.run(Command::change(["rm", "-f", &file])).await {
@@ -42,17 +42,15 @@ impl Action for Snapshot {
     }
 }
 
-impl Snapshot {
-    /// Finds the saved file. The server adds the node's name and the time to the file name, and `.zip` if it is compressed.
-    async fn newest(&self, host: &Host, folder: &str, base: &str) -> Result<String, Failure> {
-        let listed = host.ask(Command::read(["ls", "-A", folder]).as_root()).await?;
-        // All times in the names have the same number of digits, so the last name is the newest one.
-        let newest = listed.lines().filter(|name| name.starts_with(base)).max();
-        let text = format!("no snapshot {base} is in {folder} of {}", host.name);
-        let hint =
-            "if `etcd-snapshot-dir` or `data-dir` names another folder, save and copy the snapshot yourself";
-        newest.map(|name| format!("{folder}/{name}")).ok_or_else(|| Failure::last(text).with_hint(hint))
-    }
+/// Finds the saved file. The server adds the node's name and the time to the file name, and `.zip` if it is compressed.
+async fn newest(host: &Host, folder: &str, base: &str) -> Result<String, Failure> {
+    let listed = host.ask(Command::read(["ls", "-A", folder]).as_root()).await?;
+    // All times in the names have the same number of digits, so the last name is the newest one.
+    let newest = listed.lines().filter(|name| name.starts_with(base)).max();
+    let text = format!("no snapshot {base} is in {folder} of {}", host.name);
+    let hint =
+        "if `etcd-snapshot-dir` or `data-dir` names another folder, save and copy the snapshot yourself";
+    newest.map(|name| format!("{folder}/{name}")).ok_or_else(|| Failure::last(text).with_hint(hint))
 }
 
 #[cfg(test)]
