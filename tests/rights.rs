@@ -169,7 +169,7 @@ impl Guarded {
     }
 
     fn may(&self, request: &Request<Body>) -> Result<(), String> {
-        let Some(right) = Right::of_request(request.method().as_str(), &request.uri().to_string()) else {
+        let Some(right) = needed_by(request.method().as_str(), &request.uri().to_string()) else {
             return Ok(());
         };
         let mut asked = self.asked.lock().unwrap();
@@ -396,4 +396,55 @@ fn the_rights_of_every_playbook_and_verb_are_tested() {
             assert!(stdlib::access::is_known(verb), "`{verb}` of {module} has no `rights`");
         }
     }
+}
+
+/// Returns the right that a request needs, or `None` if every user may send it. Source:
+/// <https://kubernetes.io/docs/reference/access-authn-authz/authorization/#determine-the-request-verb>
+fn needed_by(method: &str, uri: &str) -> Option<Right> {
+    let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
+    let path =
+        path.find("://").and_then(|at| path[at + 3..].find('/').map(|i| &path[at + 3 + i..])).unwrap_or(path);
+    let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
+    let (group, rest) = match parts.as_slice() {
+        ["api", _, rest @ ..] => ("", rest),
+        ["apis", group, _, rest @ ..] => (*group, rest),
+        _ => return None,
+    };
+    let (namespace, rest) = match rest {
+        ["namespaces", namespace, rest @ ..] if !rest.is_empty() => (Some(namespace.to_string()), rest),
+        rest => (None, rest),
+    };
+    let (resource, name) = match rest {
+        [] => return None,
+        [resource] => (resource.to_string(), None),
+        [resource, name] => (resource.to_string(), Some(name)),
+        [resource, name, sub, ..] => (format!("{resource}/{sub}"), Some(name)),
+    };
+    // Every user may send self-reviews, such as SelfSubjectReview and SelfSubjectAccessReview.
+    if resource.starts_with("self") {
+        return None;
+    }
+    let verb = match (method, name) {
+        ("GET" | "HEAD", _) if query.split('&').any(|p| p == "watch=true" || p == "watch=1") => "watch",
+        ("GET" | "HEAD", Some(_)) => "get",
+        ("GET" | "HEAD", None) => "list",
+        ("POST", _) => "create",
+        ("PUT", _) => "update",
+        ("PATCH", _) => "patch",
+        ("DELETE", Some(_)) => "delete",
+        _ => "deletecollection",
+    };
+    Some(Right { namespace, group: group.to_string(), resource, verb: verb.to_string() })
+}
+
+#[test]
+fn a_request_needs_one_right() {
+    let right = |method, uri| needed_by(method, uri).map_or("nothing".to_string(), |right| right.to_string());
+    assert_eq!(right("GET", "/api/v1/nodes?limit=500"), "list nodes");
+    assert_eq!(right("GET", "https://a:6443/api/v1/namespaces/kube-system"), "get namespaces");
+    assert_eq!(right("POST", "/api/v1/namespaces/web/pods/a/eviction"), "create pods/eviction in web");
+    let lease = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kup";
+    assert_eq!(right("PATCH", lease), "patch leases.coordination.k8s.io in kube-system");
+    assert_eq!(right("GET", "/version"), "nothing");
+    assert_eq!(right("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews"), "nothing");
 }

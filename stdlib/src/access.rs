@@ -70,47 +70,6 @@ pub struct Right {
 }
 
 impl Right {
-    /// Returns the right that a request needs, or `None` if every user may send it. Source:
-    /// <https://kubernetes.io/docs/reference/access-authn-authz/authorization/#determine-the-request-verb>
-    pub fn of_request(method: &str, uri: &str) -> Option<Right> {
-        let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
-        let path = path
-            .find("://")
-            .and_then(|at| path[at + 3..].find('/').map(|i| &path[at + 3 + i..]))
-            .unwrap_or(path);
-        let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
-        let (group, rest) = match parts.as_slice() {
-            ["api", _, rest @ ..] => ("", rest),
-            ["apis", group, _, rest @ ..] => (*group, rest),
-            _ => return None,
-        };
-        let (namespace, rest) = match rest {
-            ["namespaces", namespace, rest @ ..] if !rest.is_empty() => (Some(namespace.to_string()), rest),
-            rest => (None, rest),
-        };
-        let (resource, name) = match rest {
-            [] => return None,
-            [resource] => (resource.to_string(), None),
-            [resource, name] => (resource.to_string(), Some(name)),
-            [resource, name, sub, ..] => (format!("{resource}/{sub}"), Some(name)),
-        };
-        // Every user may send self-reviews, such as SelfSubjectReview and SelfSubjectAccessReview.
-        if resource.starts_with("self") {
-            return None;
-        }
-        let verb = match (method, name) {
-            ("GET" | "HEAD", _) if query.split('&').any(|p| p == "watch=true" || p == "watch=1") => "watch",
-            ("GET" | "HEAD", Some(_)) => "get",
-            ("GET" | "HEAD", None) => "list",
-            ("POST", _) => "create",
-            ("PUT", _) => "update",
-            ("PATCH", _) => "patch",
-            ("DELETE", Some(_)) => "delete",
-            _ => "deletecollection",
-        };
-        Some(Right { namespace, group: group.to_string(), resource, verb: verb.to_string() })
-    }
-
     /// Returns whether this right includes the other one.
     pub fn covers(&self, other: &Right) -> bool {
         (self.namespace.is_none() || self.namespace == other.namespace)
@@ -184,10 +143,6 @@ fn task(verb: &str) -> Option<&'static Task> {
 mod tests {
     use super::*;
 
-    fn right(method: &str, uri: &str) -> String {
-        Right::of_request(method, uri).map_or("nothing".to_string(), |right| right.to_string())
-    }
-
     #[test]
     fn every_native_verb_says_its_rights_and_its_sources() {
         for Task { name, module, header, body, .. } in VERBS.iter() {
@@ -205,17 +160,6 @@ mod tests {
     fn no_two_modules_have_a_verb_with_the_same_name() {
         let names: BTreeSet<&str> = VERBS.iter().map(|task| task.name.as_str()).collect();
         assert_eq!(names.len(), VERBS.len());
-    }
-
-    #[test]
-    fn a_request_needs_one_right() {
-        assert_eq!(right("GET", "/api/v1/nodes?limit=500"), "list nodes");
-        assert_eq!(right("GET", "https://a:6443/api/v1/namespaces/kube-system"), "get namespaces");
-        assert_eq!(right("POST", "/api/v1/namespaces/web/pods/a/eviction"), "create pods/eviction in web");
-        let lease = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kup";
-        assert_eq!(right("PATCH", lease), "patch leases.coordination.k8s.io in kube-system");
-        assert_eq!(right("GET", "/version"), "nothing");
-        assert_eq!(right("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews"), "nothing");
     }
 
     #[test]
