@@ -170,6 +170,33 @@ fn unreadable(text: &str, error: &Error) -> Failure {
     Failure::last(format!("it is not YAML at {at}")).with_hint(hint)
 }
 
+/// Converts a quantity to thousandths: `500m` is 500, and `2Ki` is 2,048,000.
+pub(crate) fn thousandths(text: &str) -> Option<i64> {
+    let end = text.find(|c: char| !c.is_ascii_digit() && !".+-".contains(c)).unwrap_or(text.len());
+    let (number, unit) = text.split_at(end);
+    let factor = match unit {
+        "n" => 1e-9,
+        "u" => 1e-6,
+        "m" => 1e-3,
+        "" => 1.0,
+        "k" => 1e3,
+        "M" => 1e6,
+        "G" => 1e9,
+        "T" => 1e12,
+        "P" => 1e15,
+        "E" => 1e18,
+        "Ki" => 1024f64,
+        "Mi" => 1024f64.powi(2),
+        "Gi" => 1024f64.powi(3),
+        "Ti" => 1024f64.powi(4),
+        "Pi" => 1024f64.powi(5),
+        "Ei" => 1024f64.powi(6),
+        exponent => 10f64.powi(exponent.strip_prefix(['e', 'E'])?.parse().ok()?),
+    };
+    let number: f64 = number.parse().ok()?;
+    Some((number * factor * 1e3).round() as i64)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -214,5 +241,21 @@ mod tests {
         assert_eq!(documents("a: 1\nb: [\n").unwrap_err().message, "it is not YAML at line 2, column 4");
         assert_eq!(documents("a:\n\tb: 1\n").unwrap_err().hint, "indent with spaces, not with tabs");
         assert!(documents("a:\u{a0}1\nb: 2\n").unwrap_err().hint.contains("no-break space"));
+    }
+
+    #[test]
+    fn quantities_have_units() {
+        let known = [
+            ("4", 4000),
+            ("500m", 500),
+            ("0.1", 100),
+            ("2Ki", 2_048_000),
+            ("3M", 3_000_000_000),
+            ("1e3", 1_000_000),
+        ];
+        for (text, amount) in known {
+            assert_eq!(thousandths(text), Some(amount), "{text}");
+        }
+        assert_eq!(thousandths("many"), None);
     }
 }

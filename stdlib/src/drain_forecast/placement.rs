@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
 use k8s_openapi::api::core::v1::{Container, Node, NodeSelector, PodSpec, ResourceRequirements};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::api;
+use crate::document::thousandths;
 use crate::node::cordon::{CORDONED, CordonOwner};
 use crate::preflight::scheduling::{is_selected, is_tolerated, matches_any, node_affinity, selects};
 
@@ -381,7 +381,7 @@ impl Placement {
             }
         }
         for (name, amount) in pod.overhead.iter().flatten() {
-            *amounts.entry(name.clone()).or_default() += thousandths(amount).unwrap_or_default();
+            *amounts.entry(name.clone()).or_default() += thousandths(&amount.0).unwrap_or_default();
         }
         amounts.into_iter().map(|(name, amount)| (self.resource(&name), amount)).collect()
     }
@@ -393,7 +393,7 @@ impl Placement {
         for node in self.nodes.values_mut() {
             let status = node.object.status.as_ref();
             let amounts = status.and_then(|status| status.allocatable.as_ref());
-            let known = amounts.and_then(|amounts| thousandths(amounts.get(name)?));
+            let known = amounts.and_then(|amounts| thousandths(&amounts.get(name)?.0));
             // Without the resources of vendors, such as GPUs, a node does not report them. It always reports the others.
             node.free.push(known.unwrap_or(match name {
                 port if port.starts_with(HOST_PORT) => ONE,
@@ -412,55 +412,5 @@ fn reserved(resources: Option<&ResourceRequirements>) -> impl Iterator<Item = (&
     let limits =
         limits.filter(move |(name, _)| requests.is_none_or(|requests| !requests.contains_key(*name)));
     let all = requests.into_iter().flatten().chain(limits);
-    all.filter_map(|(name, amount)| Some((name.as_str(), thousandths(amount)?)))
-}
-
-/// Converts a quantity to thousandths: `500m` is 500, and `2Ki` is 2,048,000.
-fn thousandths(quantity: &Quantity) -> Option<i64> {
-    let text = quantity.0.as_str();
-    let end = text.find(|c: char| !c.is_ascii_digit() && !".+-".contains(c)).unwrap_or(text.len());
-    let (number, unit) = text.split_at(end);
-    let factor = match unit {
-        "n" => 1e-9,
-        "u" => 1e-6,
-        "m" => 1e-3,
-        "" => 1.0,
-        "k" => 1e3,
-        "M" => 1e6,
-        "G" => 1e9,
-        "T" => 1e12,
-        "P" => 1e15,
-        "E" => 1e18,
-        "Ki" => 1024f64,
-        "Mi" => 1024f64.powi(2),
-        "Gi" => 1024f64.powi(3),
-        "Ti" => 1024f64.powi(4),
-        "Pi" => 1024f64.powi(5),
-        "Ei" => 1024f64.powi(6),
-        exponent => 10f64.powi(exponent.strip_prefix(['e', 'E'])?.parse().ok()?),
-    };
-    let number: f64 = number.parse().ok()?;
-    Some((number * factor * 1e3).round() as i64)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn quantities_have_units() {
-        let read = |text: &str| thousandths(&Quantity(text.to_string()));
-        let known = [
-            ("4", 4000),
-            ("500m", 500),
-            ("0.1", 100),
-            ("2Ki", 2_048_000),
-            ("3M", 3_000_000_000),
-            ("1e3", 1_000_000),
-        ];
-        for (text, amount) in known {
-            assert_eq!(read(text), Some(amount), "{text}");
-        }
-        assert_eq!(read("many"), None);
-    }
+    all.filter_map(|(name, amount)| Some((name.as_str(), thousandths(&amount.0)?)))
 }

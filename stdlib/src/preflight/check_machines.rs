@@ -9,6 +9,7 @@ use engine::inventory::Node;
 use serde::Deserialize;
 
 use crate::checks::Findings;
+use crate::document;
 use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, RUNTIME, SWAP};
 use crate::host::facts::{self, Facts, Look, NamedCommand, TIME};
 use crate::host::try_together;
@@ -220,11 +221,7 @@ fn eviction(kubelet: &Kubelet, signal: &str, all: f64) -> f64 {
     if let Some(share) = text.strip_suffix('%') {
         return share.parse::<f64>().unwrap_or(0.0) / 100.0 * all;
     }
-    let binary = [("Ki", 1024.0), ("Mi", 1_048_576.0), ("Gi", GIB), ("Ti", 1024.0 * GIB)];
-    let mut units = binary.into_iter().chain([("k", 1e3), ("M", 1e6), ("G", 1e9)]);
-    let unit = units.find_map(|(unit, size)| Some((text.strip_suffix(unit)?, size)));
-    let (number, size) = unit.unwrap_or((text, 1.0));
-    number.parse::<f64>().unwrap_or(0.0) * size
+    document::thousandths(text).unwrap_or(0) as f64 / 1e3
 }
 
 /// Reports active swap. By default, a kubelet does not start with swap, so it would not come back after a restart.
@@ -393,6 +390,8 @@ mod tests {
         assert_eq!(check(&machine, "v1.34").await.unwrap(), "1 machine has what it needs");
         let text = check(&Machine { left: 3_000_000_000, ..machine }, "v1.34").await.unwrap_err();
         assert_eq!(text, "n1: the disk of the images is nearly full, 3 % are left");
+        let large = Machine { config: "evictionHard: { imagefs.available: 1T }\n", ..WELL };
+        assert!(check(&large, "v1.34").await.unwrap_err().contains("the disk of the images is nearly full"));
     }
 
     #[tokio::test]
