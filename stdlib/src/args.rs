@@ -12,7 +12,7 @@ fn wrong(name: &str, wanted: &str) -> Failure {
 }
 
 /// Returns an argument that is a version.
-pub(crate) fn version(cx: &Context, name: &str) -> Result<Version, Failure> {
+pub(crate) fn version(cx: &Context, name: &str) -> Result<Version> {
     match cx.args.get(name) {
         Some(Value::Version(version)) => Ok(version.clone()),
         _ => Err(wrong(name, "a version")),
@@ -20,7 +20,7 @@ pub(crate) fn version(cx: &Context, name: &str) -> Result<Version, Failure> {
 }
 
 /// Returns an argument that is a minor release. For a version, this is its minor release.
-pub(crate) fn minor(cx: &Context, name: &str) -> Result<Minor, Failure> {
+pub(crate) fn minor(cx: &Context, name: &str) -> Result<Minor> {
     match cx.args.get(name) {
         Some(Value::Minor(minor)) => Ok(*minor),
         Some(Value::Version(version)) => Ok(version.minor()),
@@ -29,7 +29,7 @@ pub(crate) fn minor(cx: &Context, name: &str) -> Result<Minor, Failure> {
 }
 
 /// Returns an argument that is a duration.
-pub(crate) fn duration(cx: &Context, name: &str) -> Result<Duration, Failure> {
+pub(crate) fn duration(cx: &Context, name: &str) -> Result<Duration> {
     match cx.args.get(name) {
         Some(Value::Duration(millis)) => Ok(Duration::from_millis(*millis)),
         _ => Err(wrong(name, "a duration")),
@@ -37,12 +37,12 @@ pub(crate) fn duration(cx: &Context, name: &str) -> Result<Duration, Failure> {
 }
 
 /// Returns an argument that is a text or a path.
-pub(crate) fn text<'a>(cx: &'a Context, name: &str) -> Result<&'a str, Failure> {
+pub(crate) fn text<'a>(cx: &'a Context, name: &str) -> Result<&'a str> {
     cx.args.get(name).and_then(Value::as_text).ok_or_else(|| wrong(name, "a text"))
 }
 
 /// Returns a path on the local machine. A relative path starts at the folder of the playbook.
-pub(crate) fn path(cx: &Context, name: &str) -> Result<PathBuf, Failure> {
+pub(crate) fn path(cx: &Context, name: &str) -> Result<PathBuf> {
     local_path(&cx.playbook_dir, text(cx, name)?).map_err(Failure::last)
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn is_true(cx: &Context, name: &str) -> bool {
 }
 
 /// Reads an optional secret. Its content may only be passed to the standard input of a command.
-pub(crate) async fn secret(cx: &Context, name: &str) -> Result<Option<String>, Failure> {
+pub(crate) async fn secret(cx: &Context, name: &str) -> Result<Option<String>> {
     match cx.args.get(name) {
         Some(Value::Secret(secret)) => cx.secrets.reveal(secret).await.map(Some),
         None | Some(Value::None) => Ok(None),
@@ -79,7 +79,7 @@ pub(crate) async fn secret(cx: &Context, name: &str) -> Result<Option<String>, F
 }
 
 /// Returns an argument that is a list of words. A single word also counts as a list.
-pub(crate) fn words(cx: &Context, name: &str) -> Result<Vec<String>, Failure> {
+pub(crate) fn words(cx: &Context, name: &str) -> Result<Vec<String>> {
     match cx.args.get(name) {
         Some(Value::List(items)) => items
             .iter()

@@ -1,6 +1,5 @@
 //! The actions of read-only verbs that return a result immediately. Their check does all the work.
 
-use engine::finding::Finding;
 use futures::future::BoxFuture;
 
 use crate::finding;
@@ -13,7 +12,7 @@ pub(crate) const MOST_NAMED: usize = 5;
 const FAILS_LATER: &str = "a later step would fail";
 
 /// The work of a read-only verb: returns a summary, or the failure.
-type CheckFunction<T> = for<'a> fn(&'a Context) -> BoxFuture<'a, Result<T, Failure>>;
+type CheckFunction<T> = for<'a> fn(&'a Context) -> BoxFuture<'a, Result<T>>;
 
 /// A read-only verb. It does all its work in its check, so that its result is known when the plan is made.
 struct ReadOnlyAction<T> {
@@ -27,24 +26,24 @@ pub(crate) fn check<T: Into<Note> + 'static>(name: &'static str, run: CheckFunct
 }
 
 impl<T: Into<Note>> ReadOnlyAction<T> {
-    async fn result(&self, cx: &Context) -> Result<Note, Failure> {
+    async fn result(&self, cx: &Context) -> Result<Note> {
         (self.run)(cx).await.map(Into::into).map_err(|failure| named(self.name, failure))
     }
 }
 
 #[async_trait]
 impl<T: Into<Note>> Action for ReadOnlyAction<T> {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         self.result(cx).await.map(Check::Done)
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         self.result(cx).await.map(Progress::Noted)
     }
 }
 
 /// Runs the check of a verb that changes something as a separate read-only verb. This shows problems before the first step of a run.
-pub(crate) async fn dry_run(action: &impl Action, cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn dry_run(action: &impl Action, cx: &Context) -> Result<Note> {
     Ok(match action.check(cx).await? {
         Check::Done(note) => note,
         Check::Needs { current, desired, .. } if current.is_empty() => {
@@ -120,7 +119,7 @@ impl Findings {
 
     /// Returns a summary with all warnings and notes, or a final failure if a finding prevents the
     /// change. `hint` explains how to resolve the findings.
-    pub(crate) fn conclude(self, summary: String, hint: &str) -> Result<Note, Failure> {
+    pub(crate) fn conclude(self, summary: String, hint: &str) -> Result<Note> {
         let hinted = |finding: Finding| match finding.hint.is_empty() {
             true => finding.with_hint(hint),
             false => finding,

@@ -4,11 +4,9 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use runtime::{file, syntax};
-use serde_json::Value as Json;
 use serde_saphyr::budget::BudgetBreach;
 use serde_saphyr::{Error, Location};
 
-use crate::host::failure;
 use crate::verb::*;
 
 /// The maximum size of a file in bytes. The largest manifest that a project publishes is a fifth of this.
@@ -38,7 +36,7 @@ thread_local! {
 }
 
 /// Reads a text file on the local machine, or returns `None` if it does not exist.
-pub(crate) async fn read(cx: &Context, path: &str) -> Result<Option<String>, Failure> {
+pub(crate) async fn read(cx: &Context, path: &str) -> Result<Option<String>> {
     let refuse_large = |size: usize| match size > SIZE {
         true => {
             let text = format!("{path} has {} MiB, and kup reads at most {} MiB", size >> 20, SIZE >> 20);
@@ -58,7 +56,7 @@ pub(crate) async fn read(cx: &Context, path: &str) -> Result<Option<String>, Fai
 }
 
 /// Parses a YAML file on the local machine, or returns `None` if it does not exist.
-pub(crate) async fn of_file(cx: &Context, path: &str) -> Result<Option<Vec<Json>>, Failure> {
+pub(crate) async fn of_file(cx: &Context, path: &str) -> Result<Option<Vec<Json>>> {
     let Some(text) = read(cx, path).await? else { return Ok(None) };
     documents(&text).map(Some).map_err(|failure| in_file(path, failure))
 }
@@ -69,7 +67,7 @@ pub(crate) fn in_file(path: &str, failure: Failure) -> Failure {
 }
 
 /// Rejects a pipe such as `<(command)` if another program also reads the file. The pipe would already be empty.
-pub(crate) fn no_pipe(path: &str) -> Result<(), Failure> {
+pub(crate) fn no_pipe(path: &str) -> Result<()> {
     if !file::is_pipe(path) {
         return Ok(());
     }
@@ -88,7 +86,7 @@ pub(crate) fn missing(path: &str, hint: &str) -> Failure {
 }
 
 /// Parses all YAML documents in a text.
-pub(crate) fn documents(text: &str) -> Result<Vec<Json>, Failure> {
+pub(crate) fn documents(text: &str) -> Result<Vec<Json>> {
     let options = serde_saphyr::options! {
         // kubectl and kubeadm also read `0644` as an octal number, as chmod does.
         legacy_octal_numbers: true,
@@ -108,7 +106,7 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Json>, Failure> {
 
 /// Parses the configuration of a component of Kubernetes. The last results are kept, because most nodes have the same
 /// configuration. The files of users can have secrets, so [`documents`] keeps nothing.
-pub(crate) fn configuration(text: &str) -> Result<Vec<Json>, Failure> {
+pub(crate) fn configuration(text: &str) -> Result<Vec<Json>> {
     let known =
         RESULTS.with_borrow(|all| all.iter().find(|(of, _)| of == text).map(|(_, parsed)| parsed.clone()));
     if let Some(known) = known {

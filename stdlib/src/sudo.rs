@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use dsl::value::LOCAL;
-use engine::inventory::{Inventory, Node};
 use engine::plan::{Plan, Step};
 use runtime::port::{Ports, ShellError};
 

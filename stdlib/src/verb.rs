@@ -8,16 +8,21 @@ pub(crate) use std::time::Duration;
 pub(crate) use async_trait::async_trait;
 pub(crate) use dsl::value::{Minor, Value, Version};
 pub(crate) use engine::event::{Class, Failure};
-pub(crate) use engine::inventory::PackageManager;
+pub(crate) use engine::finding::Finding;
+pub(crate) use engine::inventory::{Inventory, Node, PackageManager};
 pub(crate) use engine::reason::{Note, Reason};
 pub(crate) use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 pub(crate) use runtime::port::{Command, Output};
 pub(crate) use serde::Deserialize;
 pub(crate) use serde_json::{Value as Json, json};
 
+pub(crate) use crate::checks::{Findings, nameless};
 pub(crate) use crate::health::Problem;
 pub(crate) use crate::host::{Host, background, failure};
-pub(crate) use crate::{api, args};
+pub(crate) use crate::{api, args, document};
+
+/// The result of a verb or of a part of it.
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// Returns the answer of a check that found no work, with the evidence.
 pub(crate) fn done(note: impl Into<Note>) -> Check {

@@ -8,10 +8,8 @@
 //! ```
 //! <https://kubernetes.io/docs/reference/using-api/server-side-apply/>
 
-use std::time::Duration;
-
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
-use serde_json::{Map, Value as Json, json};
+use serde_json::Map;
 
 use crate::addons::field_diff::changes;
 use crate::addons::manifest::{ApiLookup, DEFINITION, Object, ObjectName, of_file, unknown};
@@ -43,7 +41,7 @@ enum Comparison {
 
 #[async_trait]
 impl Action for ApplyManifest {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let mut objects = of_file(cx).await?;
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);
         let all = objects.clone();
@@ -81,7 +79,7 @@ impl Action for ApplyManifest {
         Ok(needs_with("", first_of(&titles, 3), before))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);
         let (definitions, rest) = definitions_and_rest(cx).await?;
         send(cx, &mut lookup, &definitions, &definitions).await?;
@@ -91,7 +89,7 @@ impl Action for ApplyManifest {
         Ok(pending(&Value::None, "checking the definitions", Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);
         let (definitions, rest) = definitions_and_rest(cx).await?;
         for definition in &definitions {
@@ -102,7 +100,7 @@ impl Action for ApplyManifest {
         send(cx, &mut lookup, &rest, &definitions).await.map(|()| Progress::Done(Value::None))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let names = |field| {
             read_texts(before.get(field)).iter().filter_map(|key| ObjectName::read(key)).collect::<Vec<_>>()
         };
@@ -133,7 +131,7 @@ impl Action for ApplyManifest {
 }
 
 /// Reads the objects of the file, the CRDs separately.
-async fn definitions_and_rest(cx: &Context) -> Result<(Vec<Object>, Vec<Object>), Failure> {
+async fn definitions_and_rest(cx: &Context) -> Result<(Vec<Object>, Vec<Object>)> {
     Ok(of_file(cx).await?.into_iter().partition(Object::is_definition))
 }
 
@@ -143,7 +141,7 @@ async fn compare(
     lookup: &mut ApiLookup,
     object: &mut Object,
     all: &[Object],
-) -> Result<Comparison, Failure> {
+) -> Result<Comparison> {
     let Some(client) = lookup.api_of(&mut object.name).await? else {
         // The same file may contain the definition of this kind.
         let defined = all.iter().any(|other| other.defines(&object.name));
@@ -173,7 +171,7 @@ async fn send(
     lookup: &mut ApiLookup,
     objects: &[Object],
     definitions: &[Object],
-) -> Result<(), Failure> {
+) -> Result<()> {
     for mut object in objects.iter().cloned() {
         let Some(client) = lookup.api_of(&mut object.name).await? else {
             let name = &object.name;
@@ -210,7 +208,7 @@ impl<'o> Applier<'o> {
 
     /// Returns the object as it will be after the apply. A dry run cannot take over fields first. kup
     /// therefore removes the fields that the file has dropped itself, and lets the API add the defaults.
-    async fn preview(&self, live: &DynamicObject) -> Result<Json, Failure> {
+    async fn preview(&self, live: &DynamicObject) -> Result<Json> {
         let (name, body) = (&self.object.name, ownership::annotated(self.object, Some(live)));
         let dry_run = self.params().dry_run();
         let Some(takeover) = self.plan_takeover(live).await? else {
@@ -236,7 +234,7 @@ impl<'o> Applier<'o> {
     }
 
     /// Returns which fields kup takes over before it applies a file.
-    async fn plan_takeover(&self, live: &DynamicObject) -> Result<Option<Takeover>, Failure> {
+    async fn plan_takeover(&self, live: &DynamicObject) -> Result<Option<Takeover>> {
         let mut managers = ownership::managers(live).to_vec();
         if managers.is_empty() && api::annotation(&live.metadata, LAST_APPLIED).is_some() {
             // The object has no field managers. At the next apply, the API creates one that owns every field.
@@ -248,7 +246,7 @@ impl<'o> Applier<'o> {
     }
 
     /// Takes over the fields that `kubectl` wrote from a file, and returns the object.
-    async fn take_over(&self) -> Result<Option<DynamicObject>, Failure> {
+    async fn take_over(&self) -> Result<Option<DynamicObject>> {
         let name = &self.object.name;
         let what = format!("take over the fields of {}", name.title());
         let params = PatchParams::apply(MANAGER);
@@ -267,7 +265,7 @@ impl<'o> Applier<'o> {
         Err(Failure::transient(format!("cannot {what}: it changes all the time")))
     }
 
-    async fn apply(&self, body: &Json, params: PatchParams) -> Result<DynamicObject, Failure> {
+    async fn apply(&self, body: &Json, params: PatchParams) -> Result<DynamicObject> {
         let name = &self.object.name;
         let what = format!("apply {}", name.title());
         let answer = api::raw(self.client.patch(&name.name, &params, &Patch::Apply(body))).await;
@@ -276,7 +274,7 @@ impl<'o> Applier<'o> {
     }
 }
 
-async fn read(client: &Api<DynamicObject>, name: &ObjectName) -> Result<Option<DynamicObject>, Failure> {
+async fn read(client: &Api<DynamicObject>, name: &ObjectName) -> Result<Option<DynamicObject>> {
     api::find(&format!("read {}", name.title()), client.get(&name.name)).await
 }
 
@@ -304,7 +302,7 @@ fn conflict(name: &ObjectName, error: &kube::Error, takeover: Option<&Takeover>)
 }
 
 /// Returns why a definition is not established yet. If another definition already has its names, this is a failure.
-async fn unestablished(lookup: &mut ApiLookup, definition: &Object) -> Result<Option<String>, Failure> {
+async fn unestablished(lookup: &mut ApiLookup, definition: &Object) -> Result<Option<String>> {
     let mut name = definition.name.clone();
     let Some(client) = lookup.api_of(&mut name).await? else { return Err(unknown(&name)) };
     let title = name.title();
@@ -324,7 +322,7 @@ async fn unestablished(lookup: &mut ApiLookup, definition: &Object) -> Result<Op
 }
 
 /// Deletes an object that kup created.
-async fn remove(client: &Api<DynamicObject>, name: &ObjectName) -> Result<(), Failure> {
+async fn remove(client: &Api<DynamicObject>, name: &ObjectName) -> Result<()> {
     let title = name.title();
     let Some(live) = read(client, name).await? else { return Ok(()) };
     if !ownership::managers(&live).iter().any(|m| m.manager.as_deref() == Some(MANAGER)) {

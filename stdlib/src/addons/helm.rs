@@ -1,11 +1,6 @@
 //! Reads a Helm release: its history, its values and its rendered manifest. kup uses the `helm` of
 //! the local machine, with the same user and kubeconfig as kup.
 
-use runtime::port::Output;
-use serde::Deserialize;
-use serde_json::Value as Json;
-
-use crate::host::failure;
 use crate::verb::*;
 
 /// A revision of a release, as `helm history` prints it.
@@ -26,7 +21,7 @@ pub(crate) struct Revision {
 }
 
 /// Runs a Helm command in the namespace of the step.
-async fn run(cx: &Context, words: &[&str], changes: bool) -> Result<Output, Failure> {
+async fn run(cx: &Context, words: &[&str], changes: bool) -> Result<Output> {
     let namespace = args::text(cx, "namespace")?;
     let argv = [&["helm"][..], words, &["--namespace", namespace][..]].concat();
     let output = Host::here(cx).run(Command { changes, ..Command::read(argv) }).await?;
@@ -38,12 +33,12 @@ async fn run(cx: &Context, words: &[&str], changes: bool) -> Result<Output, Fail
 }
 
 /// Runs a Helm command and returns its output. Fails if the command fails.
-pub(crate) async fn ask(cx: &Context, words: &[&str], changes: bool) -> Result<String, Failure> {
+pub(crate) async fn ask(cx: &Context, words: &[&str], changes: bool) -> Result<String> {
     Ok(failure::expect(&format!("helm {}", words[0]), run(cx, words, changes).await?)?.stdout)
 }
 
 /// Returns the revisions of the release, the oldest first; empty if the release does not exist.
-pub(crate) async fn history(cx: &Context) -> Result<Vec<Revision>, Failure> {
+pub(crate) async fn history(cx: &Context) -> Result<Vec<Revision>> {
     let release = args::text(cx, "release")?;
     let output = run(cx, &["history", release, "--max", "20", "--output", "json"], false).await?;
     if !output.ok() && output.stderr.contains("release: not found") {
@@ -59,7 +54,7 @@ pub(crate) async fn history(cx: &Context) -> Result<Vec<Revision>, Failure> {
 }
 
 /// Returns the values that users set for the release.
-pub(crate) async fn values(cx: &Context) -> Result<Json, Failure> {
+pub(crate) async fn values(cx: &Context) -> Result<Json> {
     let release = args::text(cx, "release")?;
     let text = ask(cx, &["get", "values", release, "--output", "json"], false).await?;
     // The output is not shown, because it may contain passwords.
@@ -67,6 +62,6 @@ pub(crate) async fn values(cx: &Context) -> Result<Json, Failure> {
 }
 
 /// Returns the rendered manifest of the release.
-pub(crate) async fn manifest(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn manifest(cx: &Context) -> Result<String> {
     ask(cx, &["get", "manifest", args::text(cx, "release")?], false).await
 }

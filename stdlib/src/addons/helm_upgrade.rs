@@ -2,10 +2,8 @@
 //! was interrupted does not upgrade it twice. If Helm was interrupted and left a pending revision, kup reports it.
 
 use engine::local_path;
-use serde_json::Value as Json;
 
 use crate::addons::helm::{self, Revision};
-use crate::document;
 use crate::verb::*;
 
 pub(crate) struct HelmUpgrade;
@@ -16,7 +14,7 @@ impl Action for HelmUpgrade {
         &["chart"]
     }
 
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let (release, wanted) = (args::text(cx, "release")?, wanted(cx).await?);
         // The values are read even if the chart changes anyway, so that errors in the files appear when the plan is made.
         let values = values(cx).await?;
@@ -43,7 +41,7 @@ impl Action for HelmUpgrade {
         Ok(needs_with(now, wanted.0.to_string(), before))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let (release, version) = (args::text(cx, "release")?, args::text(cx, "version")?);
         let chart = chart(cx)?;
         let files = files(cx)?;
@@ -59,7 +57,7 @@ impl Action for HelmUpgrade {
         }
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let release = args::text(cx, "release")?;
         let history = settled_history(cx).await?;
         let Some(last) = history.last() else { return Ok(()) };
@@ -77,7 +75,7 @@ impl Action for HelmUpgrade {
 }
 
 /// Returns the revisions of the release. Fails if the last one is pending: Helm may still be running, or was interrupted.
-async fn settled_history(cx: &Context) -> Result<Vec<Revision>, Failure> {
+async fn settled_history(cx: &Context) -> Result<Vec<Revision>> {
     let history = helm::history(cx).await?;
     let Some(last) = history.last().filter(|last| last.status.starts_with("pending-")) else {
         return Ok(history);
@@ -123,7 +121,7 @@ fn of_chart(chart: &str) -> Option<ChartVersion<'_>> {
 
 /// Returns the version that the step requests. It must be exact, so that kup can compare it with the release.
 /// A local chart must have this version, because Helm ignores the requested version for local charts.
-async fn wanted(cx: &Context) -> Result<ChartVersion<'_>, Failure> {
+async fn wanted(cx: &Context) -> Result<ChartVersion<'_>> {
     let text = args::text(cx, "version")?;
     let Some(wanted) = ChartVersion::read(text) else {
         return Err(Failure::last(format!("`{text}` is not an exact version of a chart"))
@@ -151,7 +149,7 @@ async fn wanted(cx: &Context) -> Result<ChartVersion<'_>, Failure> {
 }
 
 /// Returns the chart. The path of a local chart starts at the folder of the playbook.
-fn chart(cx: &Context) -> Result<String, Failure> {
+fn chart(cx: &Context) -> Result<String> {
     let chart = args::text(cx, "chart")?;
     if chart.starts_with(['.', '/', '~']) {
         return Ok(args::path(cx, "chart")?.display().to_string());
@@ -159,14 +157,14 @@ fn chart(cx: &Context) -> Result<String, Failure> {
     Ok(chart.to_string())
 }
 
-fn files(cx: &Context) -> Result<Vec<String>, Failure> {
+fn files(cx: &Context) -> Result<Vec<String>> {
     let path =
         |file: String| Ok(local_path(&cx.playbook_dir, &file).map_err(Failure::last)?.display().to_string());
     args::words(cx, "values")?.into_iter().map(path).collect()
 }
 
 /// Reads and merges the values files as Helm does. Returns `None` if there are none.
-async fn values(cx: &Context) -> Result<Option<Json>, Failure> {
+async fn values(cx: &Context) -> Result<Option<Json>> {
     let mut all = None;
     for file in files(cx)? {
         document::no_pipe(&file)?;

@@ -8,9 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResource;
 use kube::api::{Api, ApiResource, DynamicObject};
 use kube::core::GroupVersionKind;
-use serde_json::{Map, Value as Json};
+use serde_json::Map;
 
-use crate::document;
 use crate::verb::*;
 
 /// The kind of CRDs.
@@ -81,7 +80,7 @@ impl Object {
 }
 
 /// Reads the objects in the file of a step: first the CRDs, then the namespaces, then the others in their original order.
-pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>, Failure> {
+pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>> {
     let path = args::path(cx, "file")?.display().to_string();
     let Some(documents) = document::of_file(cx, &path).await? else {
         return Err(document::missing(
@@ -99,7 +98,7 @@ pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>, Failure> {
 }
 
 /// Reads the objects in YAML documents. `namespace` is the default for objects without a namespace.
-pub(crate) fn objects(documents: Vec<Json>, namespace: &str) -> Result<Vec<Object>, Failure> {
+pub(crate) fn objects(documents: Vec<Json>, namespace: &str) -> Result<Vec<Object>> {
     let mut found = Vec::new();
     for document in documents {
         let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
@@ -114,7 +113,7 @@ pub(crate) fn objects(documents: Vec<Json>, namespace: &str) -> Result<Vec<Objec
 
 /// Moves `stringData` of a Secret to `data`, as the API does. The API does not track the owner of
 /// moved keys, so a key that is later removed from the file would stay.
-fn encode_text(secret: &mut Json, name: &ObjectName) -> Result<(), Failure> {
+fn encode_text(secret: &mut Json, name: &ObjectName) -> Result<()> {
     // The error of the API for another type would quote the value.
     for field in ["stringData", "data"] {
         let wrong =
@@ -144,7 +143,7 @@ fn encode_text(secret: &mut Json, name: &ObjectName) -> Result<(), Failure> {
     Ok(())
 }
 
-fn object(mut json: Json, namespace: &str) -> Result<Object, Failure> {
+fn object(mut json: Json, namespace: &str) -> Result<Object> {
     let text = |value: &Json, what: &str| {
         match value.as_str() {
         _ if value.is_null() || value == "" => Err(Failure::last(format!("an object has no {what}")).with_hint(
@@ -187,10 +186,7 @@ impl ApiLookup {
 
     /// Returns the API of an object, or `None` if its kind does not exist. Removes the namespace
     /// from the name if the kind is not namespaced.
-    pub(crate) async fn api_of(
-        &mut self,
-        name: &mut ObjectName,
-    ) -> Result<Option<Api<DynamicObject>>, Failure> {
+    pub(crate) async fn api_of(&mut self, name: &mut ObjectName) -> Result<Option<Api<DynamicObject>>> {
         if !self.known.contains_key(&name.version) {
             let what = format!("list the kinds of {}", name.version);
             let list = match name.group() {

@@ -1,8 +1,6 @@
 //! `wait rollout`, `wait manifest` and `wait release`: wait until the rollout of workloads is complete. The workloads come from the step,
 //! from a file, or from a Helm release. If there is no progress for some time, the message names a pod that is not Ready, with the cause.
 
-use std::time::Duration;
-
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
@@ -32,7 +30,7 @@ pub(crate) enum WaitRollout {
 
 #[async_trait]
 impl Action for WaitRollout {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let then = match self {
             WaitRollout::One => "rolled out".to_string(),
             // The file is also read when the plan is made, so that errors in it appear early.
@@ -43,11 +41,11 @@ impl Action for WaitRollout {
         Ok(needs("", then))
     }
 
-    async fn start(&self, _: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, _: &Context, _: &Value) -> Result<Progress> {
         Ok(pending(&handle("", 0), "checking the rollout", Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, last: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, last: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let names = self.names(cx).await?;
         let now = i64::try_from(cx.ports.clock.wall().as_secs()).unwrap_or_default();
@@ -79,7 +77,7 @@ impl Action for WaitRollout {
 
 impl WaitRollout {
     /// Returns the workloads to wait for.
-    async fn names(self, cx: &Context) -> Result<Vec<ObjectName>, Failure> {
+    async fn names(self, cx: &Context) -> Result<Vec<ObjectName>> {
         let all = match self {
             WaitRollout::One => {
                 let kind = args::text(cx, "kind")?;
@@ -103,14 +101,14 @@ impl WaitRollout {
 }
 
 /// The missing part of a rollout or its failure, and the selector of the pods.
-type Rollout = (Result<Option<String>, Failure>, LabelSelector);
+type Rollout = (Result<Option<String>>, LabelSelector);
 
 /// Reads the rollout of one workload. Returns `None` if the workload does not exist.
 async fn read_rollout(
     kube: &kube::Client,
     name: &ObjectName,
     left_out: &[String],
-) -> Result<Option<Rollout>, Failure> {
+) -> Result<Option<Rollout>> {
     Ok(match name.kind.as_str() {
         "Deployment" => {
             let found = read::<Deployment>(kube, name).await?;
@@ -128,7 +126,7 @@ async fn read_rollout(
     })
 }
 
-async fn read<K: api::Kind>(kube: &kube::Client, name: &ObjectName) -> Result<Option<K>, Failure> {
+async fn read<K: api::Kind>(kube: &kube::Client, name: &ObjectName) -> Result<Option<K>> {
     api::find_in(&format!("read {}", name.title()), kube, &name.namespace, &name.name).await
 }
 

@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::thread::LocalKey;
 
-use engine::event::Failure;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
@@ -13,6 +12,7 @@ use kube::core::{ListMeta, ObjectList, Request};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{Kind, NOT_STATIC, PAGE, STATIC, SYSTEM, call};
+use crate::verb::*;
 
 /// The maximum size of a kept answer in bytes. Each thread keeps its own answers, and large clusters have very long ones.
 const KEPT_SIZE: usize = 256 << 10;
@@ -31,23 +31,19 @@ thread_local! {
 }
 
 /// Lists the static pods of all control plane nodes.
-pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Arc<Vec<Pod>>, Failure> {
+pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Arc<Vec<Pod>>> {
     let params = ListParams::default().labels(STATIC).limit(PAGE);
     list_again::<Pod, _>("list the control plane's pods", kube, Some(SYSTEM), params, &STATIC_PODS).await
 }
 
 /// Lists all other pods in `kube-system`.
-pub(crate) async fn other_system_pods(kube: &kube::Client) -> Result<Arc<Vec<Pod>>, Failure> {
+pub(crate) async fn other_system_pods(kube: &kube::Client) -> Result<Arc<Vec<Pod>>> {
     let params = ListParams::default().labels(NOT_STATIC).limit(PAGE);
     list_again::<Pod, _>("list the pods of kube-system", kube, Some(SYSTEM), params, &OTHER_SYSTEM_PODS).await
 }
 
 /// Lists the pods of a node.
-pub(crate) async fn pods_of(
-    kube: &kube::Client,
-    node: &str,
-    source: Source,
-) -> Result<Arc<Vec<Pod>>, Failure> {
+pub(crate) async fn pods_of(kube: &kube::Client, node: &str, source: Source) -> Result<Arc<Vec<Pod>>> {
     list_pods(kube, node, source, &PODS_OF_A_NODE).await
 }
 
@@ -68,7 +64,7 @@ pub(crate) async fn list_pods<T: Clone + DeserializeOwned + 'static>(
     node: &str,
     source: Source,
     last: &'static LocalKey<Last<T>>,
-) -> Result<Arc<Vec<T>>, Failure> {
+) -> Result<Arc<Vec<T>>> {
     let params = ListParams::default().fields(&format!("spec.nodeName={node}"));
     let params = match source {
         Source::Etcd => params.limit(PAGE),
@@ -78,7 +74,7 @@ pub(crate) async fn list_pods<T: Clone + DeserializeOwned + 'static>(
 }
 
 /// Lists all DaemonSets.
-pub(crate) async fn daemon_sets(kube: &kube::Client) -> Result<Arc<Vec<DaemonSet>>, Failure> {
+pub(crate) async fn daemon_sets(kube: &kube::Client) -> Result<Arc<Vec<DaemonSet>>> {
     let params = ListParams::default().limit(PAGE);
     list_again::<DaemonSet, _>("list the DaemonSets", kube, None, params, &DAEMON_SETS).await
 }
@@ -90,7 +86,7 @@ pub(crate) async fn list_again<K: Kind, T: Clone + DeserializeOwned + 'static>(
     namespace: Option<&str>,
     mut params: ListParams,
     last: &'static LocalKey<Last<T>>,
-) -> Result<Arc<Vec<T>>, Failure> {
+) -> Result<Arc<Vec<T>>> {
     let api = Request::new(K::url_path(&(), namespace));
     let mut objects: Arc<Vec<T>> = Arc::default();
     loop {

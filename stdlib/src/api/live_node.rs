@@ -5,15 +5,15 @@ use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 
-use engine::event::Failure;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
+use serde::Deserializer;
 use serde::de::{Error, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer};
 
 use super::{Last, PAGE, call, find, list_again, part};
+use crate::verb::*;
 
 thread_local! {
     static NODES: Last<LiveNode> = RefCell::default();
@@ -53,17 +53,17 @@ impl LiveNode {
 }
 
 /// Reads the state of a node.
-pub(crate) async fn live_node(kube: &kube::Client, name: &str) -> Result<LiveNode, Failure> {
+pub(crate) async fn live_node(kube: &kube::Client, name: &str) -> Result<LiveNode> {
     call(&format!("read node {name}"), part::<Node, _>(kube, None, name)).await
 }
 
 /// Reads the state of a node that may not exist.
-pub(crate) async fn find_live_node(kube: &kube::Client, name: &str) -> Result<Option<LiveNode>, Failure> {
+pub(crate) async fn find_live_node(kube: &kube::Client, name: &str) -> Result<Option<LiveNode>> {
     find(&format!("read node {name}"), part::<Node, _>(kube, None, name)).await
 }
 
 /// Lists the states of all nodes.
-pub(crate) async fn live_nodes(kube: &kube::Client) -> Result<Arc<Vec<LiveNode>>, Failure> {
+pub(crate) async fn live_nodes(kube: &kube::Client) -> Result<Arc<Vec<LiveNode>>> {
     list_again::<Node, _>("list the nodes", kube, None, ListParams::default().limit(PAGE), &NODES).await
 }
 

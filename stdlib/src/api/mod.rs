@@ -1,9 +1,6 @@
 //! Helpers for reading the Kubernetes API. Every call has a timeout. [`failure`] is the only place
 //! that decides which API errors are transient.
 
-use std::time::Duration;
-
-use engine::event::Failure;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -16,9 +13,9 @@ use kube::api::{Api, GetParams, ListParams, ObjectMeta, Patch, PatchParams};
 use kube::client::Body;
 use kube::core::Request;
 use runtime::port::Ports;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value as Json;
+
+use crate::verb::*;
 
 pub(crate) mod errors;
 mod lists;
@@ -51,7 +48,7 @@ pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Returns the client of the cluster, or a failure if kup has none.
-pub(crate) fn client(ports: &Ports) -> Result<kube::Client, Failure> {
+pub(crate) fn client(ports: &Ports) -> Result<kube::Client> {
     ports.kube.clone().ok_or_else(|| {
         Failure::last("needs a cluster; kup was given hosts only")
             .with_hint("give kup a kubeconfig, or take this step out of the playbook")
@@ -59,15 +56,12 @@ pub(crate) fn client(ports: &Ports) -> Result<kube::Client, Failure> {
 }
 
 /// Awaits a call. `what` describes it for error messages that start with "cannot ...".
-pub(crate) async fn call<T>(what: &str, call: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
+pub(crate) async fn call<T>(what: &str, call: impl Future<Output = kube::Result<T>>) -> Result<T> {
     raw(call).await.ok_or_else(|| silent(what))?.map_err(|error| failure(what, &error))
 }
 
 /// Awaits a call for an object that may not exist. Returns `None` if it does not.
-pub(crate) async fn find<T>(
-    what: &str,
-    call: impl Future<Output = kube::Result<T>>,
-) -> Result<Option<T>, Failure> {
+pub(crate) async fn find<T>(what: &str, call: impl Future<Output = kube::Result<T>>) -> Result<Option<T>> {
     unless(&[404], what, call).await
 }
 
@@ -76,7 +70,7 @@ pub(crate) async fn unless<T>(
     codes: &[u16],
     what: &str,
     call: impl Future<Output = kube::Result<T>>,
-) -> Result<Option<T>, Failure> {
+) -> Result<Option<T>> {
     match raw(call).await.ok_or_else(|| silent(what))? {
         Err(kube::Error::Api(status)) if codes.contains(&status.code) => Ok(None),
         answer => answer.map(Some).map_err(|error| failure(what, &error)),
@@ -154,7 +148,7 @@ pub(crate) async fn pages<K: Listed>(
     api: &Api<K>,
     params: ListParams,
     each: impl FnMut(K),
-) -> Result<(), Failure> {
+) -> Result<()> {
     pages_unless(&[], what, api, params, each).await.map(drop)
 }
 
@@ -165,7 +159,7 @@ pub(crate) async fn pages_unless<K: Listed>(
     api: &Api<K>,
     params: ListParams,
     mut each: impl FnMut(K),
-) -> Result<bool, Failure> {
+) -> Result<bool> {
     let mut params = params.limit(PAGE);
     loop {
         let Some(page) = unless(codes, what, api.list(&params)).await? else { return Ok(false) };
@@ -179,7 +173,7 @@ pub(crate) async fn pages_unless<K: Listed>(
 }
 
 /// Lists all objects that the parameters select.
-pub(crate) async fn list<K: Listed>(what: &str, api: &Api<K>, params: ListParams) -> Result<Vec<K>, Failure> {
+pub(crate) async fn list<K: Listed>(what: &str, api: &Api<K>, params: ListParams) -> Result<Vec<K>> {
     let mut items = Vec::new();
     pages(what, api, params, |item| items.push(item)).await?;
     Ok(items)
@@ -201,17 +195,17 @@ pub(crate) async fn find_in<K: Kind>(
     kube: &kube::Client,
     namespace: &str,
     name: &str,
-) -> Result<Option<K>, Failure> {
+) -> Result<Option<K>> {
     find(what, part::<K, K>(kube, Some(namespace), name)).await
 }
 
 /// Lists all objects of a kind.
-pub(crate) async fn all<K: Kind>(what: &str, kube: &kube::Client) -> Result<Vec<K>, Failure> {
+pub(crate) async fn all<K: Kind>(what: &str, kube: &kube::Client) -> Result<Vec<K>> {
     list(what, &Api::all(kube.clone()), ListParams::default()).await
 }
 
 /// Calls `each` for all objects of a kind. Only one page of them is in memory. `what` is for errors that start with "cannot ...".
-pub async fn each<K: Kind>(what: &str, kube: &kube::Client, each: impl FnMut(K)) -> Result<(), Failure> {
+pub async fn each<K: Kind>(what: &str, kube: &kube::Client, each: impl FnMut(K)) -> Result<()> {
     pages(what, &Api::all(kube.clone()), ListParams::default(), each).await
 }
 
@@ -226,17 +220,17 @@ pub(crate) async fn part<K: Kind, T: DeserializeOwned>(
 }
 
 /// Lists all nodes with all their fields. [`live_nodes`] is faster.
-pub(crate) async fn nodes(kube: &kube::Client) -> Result<Vec<Node>, Failure> {
+pub(crate) async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
     all("list the nodes", kube).await
 }
 
 /// Reads all fields of a node that may not exist. [`find_live_node`] is faster.
-pub(crate) async fn find_node(kube: &kube::Client, name: &str) -> Result<Option<Node>, Failure> {
+pub(crate) async fn find_node(kube: &kube::Client, name: &str) -> Result<Option<Node>> {
     find(&format!("read node {name}"), Api::<Node>::all(kube.clone()).get(name)).await
 }
 
 /// Returns the image of kube-proxy, or `None` if the cluster does not have it: a network plugin can replace it.
-pub(crate) async fn proxy_image(kube: &kube::Client) -> Result<Option<String>, Failure> {
+pub(crate) async fn proxy_image(kube: &kube::Client) -> Result<Option<String>> {
     let set = part::<DaemonSet, Spec<Template>>(kube, Some(SYSTEM), "kube-proxy");
     let pod = find("read the DaemonSet kube-proxy", set).await?.and_then(|set| set.spec?.template.spec);
     let mut containers = pod.into_iter().flat_map(|pod| pod.containers);
@@ -283,7 +277,7 @@ pub(crate) fn kubelet_version(node: &Node) -> &str {
 }
 
 /// Reads all fields of a node. [`live_node`] is faster.
-pub(crate) async fn node(kube: &kube::Client, name: &str) -> Result<Node, Failure> {
+pub(crate) async fn node(kube: &kube::Client, name: &str) -> Result<Node> {
     call(&format!("read node {name}"), Api::<Node>::all(kube.clone()).get(name)).await
 }
 
@@ -306,7 +300,7 @@ pub(crate) struct Readiness {
 }
 
 /// Asks the API whether it is ready. Any apiserver may answer.
-pub(crate) async fn readyz(kube: &kube::Client) -> Result<Readiness, Failure> {
+pub(crate) async fn readyz(kube: &kube::Client) -> Result<Readiness> {
     const WHAT: &str = "ask whether the API is ready";
     let request = http::Request::get("/readyz?verbose")
         .body(Body::empty())

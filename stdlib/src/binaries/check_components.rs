@@ -4,11 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use engine::inventory::Node;
-
 use crate::binaries::component::{SERVER, others, path_of, release, state, units};
 use crate::binaries::load_balancer;
-use crate::checks::{Findings, nameless};
 use crate::finding::REMOVED_FLAG;
 use crate::host::{binary, try_together};
 use crate::inventory::server_addresses;
@@ -24,7 +21,7 @@ fn hosts(cx: &Context) -> impl Iterator<Item = Host> {
 }
 
 /// Implements `check binaries`.
-pub(crate) async fn check_binaries(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check_binaries(cx: &Context) -> Result<Note> {
     let version = args::version(cx, "version")?;
     let mut findings = Findings::default();
     check_servers(cx, &mut findings).await?;
@@ -34,7 +31,7 @@ pub(crate) async fn check_binaries(cx: &Context) -> Result<Note, Failure> {
     findings.conclude(summary, "")
 }
 
-async fn check_host(cx: &Context, host: Host) -> Result<Findings, Failure> {
+async fn check_host(cx: &Context, host: Host) -> Result<Findings> {
     let mut findings = Findings::default();
     for name in units(&host) {
         let path = path_of(&host, name).await?;
@@ -60,7 +57,7 @@ async fn check_host(cx: &Context, host: Host) -> Result<Findings, Failure> {
 
 /// Compares the control plane hosts with the addresses that the API servers have published. No Node object proves that a
 /// host belongs to this cluster, or shows one that the hosts file lacks.
-async fn check_servers(cx: &Context, findings: &mut Findings) -> Result<(), Failure> {
+async fn check_servers(cx: &Context, findings: &mut Findings) -> Result<()> {
     let servers: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.control_plane).collect();
     let Some(kube) = &cx.ports.kube else { return Ok(()) };
     if servers.is_empty() {
@@ -94,7 +91,7 @@ async fn check_servers(cx: &Context, findings: &mut Findings) -> Result<(), Fail
 }
 
 /// Returns the addresses that the API server of a host can publish.
-async fn addresses(host: &Host) -> Result<BTreeSet<String>, Failure> {
+async fn addresses(host: &Host) -> Result<BTreeSet<String>> {
     let state = state(host, SERVER).await.map_err(|error| failure::shell(&error))?;
     let said = host.run(Command::read(["hostname", "-I"])).await?.stdout;
     let advertised = state.flags.get("advertise-address").map(String::as_str);
@@ -102,7 +99,7 @@ async fn addresses(host: &Host) -> Result<BTreeSet<String>, Failure> {
 }
 
 /// Implements `check components`.
-pub(crate) async fn check_components(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check_components(cx: &Context) -> Result<String> {
     let wanted = args::version(cx, "are")?;
     let nodes = try_together(hosts(cx).map(|host| others(host, wanted.clone())).collect()).await?;
     let others = nodes.concat();

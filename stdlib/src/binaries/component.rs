@@ -59,7 +59,7 @@ pub(crate) const EVERYWHERE: [&str; 2] = ["kubelet", "kube-proxy"];
 pub(crate) const TOOL: &str = "kubectl";
 
 /// Returns the component with a name.
-pub(crate) fn named(name: &str) -> Result<&'static Component, Failure> {
+pub(crate) fn named(name: &str) -> Result<&'static Component> {
     let found = COMPONENTS.iter().find(|component| component.name == name);
     found.ok_or_else(|| Failure::last(format!("`{name}` is no component")))
 }
@@ -72,7 +72,7 @@ pub(crate) fn units(host: &Host) -> Vec<&'static str> {
 }
 
 /// Returns the path of a binary on a host. The inventory lacks it in runs of older versions, and without a cluster.
-pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String, Failure> {
+pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String> {
     if let Some(program) = host.program(name) {
         return Ok(program.path.clone());
     }
@@ -84,7 +84,7 @@ pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String, Failure> 
 }
 
 /// Returns the binary to install, according to the step's arguments.
-pub(crate) fn release(cx: &Context, host: &Host, name: &str, path: String) -> Result<Binary, Failure> {
+pub(crate) fn release(cx: &Context, host: &Host, name: &str, path: String) -> Result<Binary> {
     let (version, from, hash) =
         (args::version(cx, "version")?, args::text(cx, "from")?, args::text(cx, "hash")?);
     Ok(Binary::of_release(host, name, path, version, from, hash))
@@ -180,7 +180,7 @@ pub(crate) async fn health_problem(host: &Host, component: &Component, flags: &F
 }
 
 /// Returns the components of a host that do not have the wanted version, or still run an older file.
-pub(crate) async fn others(host: Host, wanted: Version) -> Result<Vec<String>, Failure> {
+pub(crate) async fn others(host: Host, wanted: Version) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for name in units(&host) {
         let version = binary::version_of(&host, &path_of(&host, name).await?).await?;

@@ -16,7 +16,7 @@ pub(crate) struct InstallBinaries;
 
 #[async_trait]
 impl Action for InstallBinaries {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let wanted = args::version(cx, "version")?;
         let (names, mut before, mut now) = (names(cx, &host)?, IndexMap::new(), Vec::new());
@@ -37,12 +37,12 @@ impl Action for InstallBinaries {
         Ok(needs_with(now.join(", "), wanted.to_string(), Value::Record(before)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         binary::fetch(cx, &host, &binaries(cx, &host).await?).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         binary::follow(cx, &host, handle, &binaries(cx, &host).await?).await
     }
@@ -51,7 +51,7 @@ impl Action for InstallBinaries {
         background::clean(cx).await;
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let Value::Record(before) = before else { return Ok(()) };
         let mut units = Vec::new();
@@ -70,13 +70,13 @@ impl Action for InstallBinaries {
 }
 
 /// Returns the components of the step. A host does not need kubectl.
-fn names(cx: &Context, host: &Host) -> Result<Vec<String>, Failure> {
+fn names(cx: &Context, host: &Host) -> Result<Vec<String>> {
     let lacks_tool =
         host.node.as_ref().is_some_and(|node| node.folder().is_some()) && host.program(TOOL).is_none();
     Ok(args::words(cx, "components")?.into_iter().filter(|name| name != TOOL || !lacks_tool).collect())
 }
 
-async fn binaries(cx: &Context, host: &Host) -> Result<Vec<Binary>, Failure> {
+async fn binaries(cx: &Context, host: &Host) -> Result<Vec<Binary>> {
     let mut all = Vec::new();
     for name in names(cx, host)? {
         let path = path_of(host, &name).await?;
@@ -86,7 +86,7 @@ async fn binaries(cx: &Context, host: &Host) -> Result<Vec<Binary>, Failure> {
 }
 
 /// Restarts a unit with its old binary, and waits until it is healthy.
-async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<(), Failure> {
+async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()> {
     let look = async || state(host, name).await.map_err(|error| failure::shell(&error));
     let is = look().await?;
     // After an interrupted undo, the old binary can run and not be healthy yet.

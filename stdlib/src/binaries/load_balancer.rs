@@ -45,7 +45,7 @@ pub(super) async fn warning(cx: &Context, host: &Host, component: &str, state: &
 }
 
 /// Closes the port of an API server for new connections from other hosts. Without iptables, it stays open.
-pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &State) -> Result<(), Failure> {
+pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &State) -> Result<()> {
     if !needs_closing(cx, component, state) {
         return Ok(());
     }
@@ -62,13 +62,13 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &St
 }
 
 /// Returns whether the port of an API server is closed.
-pub(super) async fn is_away(cx: &Context, host: &Host, component: &str) -> Result<bool, Failure> {
+pub(super) async fn is_away(cx: &Context, host: &Host, component: &str) -> Result<bool> {
     let is_active = Command::read(["systemctl", "is-active", &format!("{UNIT}.service")]);
     Ok(has_other_server(cx, component) && host.run(is_active).await?.ok())
 }
 
 /// Opens the port again, and gives the load balancer time to notice it.
-pub(super) async fn come_back(cx: &Context, host: &Host, component: &str) -> Result<(), Failure> {
+pub(super) async fn come_back(cx: &Context, host: &Host, component: &str) -> Result<()> {
     if has_other_server(cx, component) {
         // The unit does not exist if the port is open.
         host.run(Command::change(["systemctl", "stop", &format!("{UNIT}.service")])).await?;

@@ -17,7 +17,7 @@ pub(crate) struct RestartComponent;
 
 #[async_trait]
 impl Action for RestartComponent {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let name = args::text(cx, "component")?;
         let installed = version_of(&host, &path_of(&host, name).await?).await?;
@@ -29,7 +29,7 @@ impl Action for RestartComponent {
         Ok(needs("", installed.to_string()))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let name = args::text(cx, "component")?;
         host.change(&["systemctl", "daemon-reload"]).await?;
@@ -41,7 +41,7 @@ impl Action for RestartComponent {
         Ok(pending(&number(before), format!("waiting for {name} to start"), POLL_INTERVAL))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let name = args::text(cx, "component")?;
         let interval = next_poll(cx, POLL_INTERVAL);

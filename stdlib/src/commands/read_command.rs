@@ -13,11 +13,11 @@ impl Action for ReadCommand {
         &["line"]
     }
 
-    async fn check(&self, _: &Context) -> Result<Check, Failure> {
+    async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let output = host.run(reading_line(&host, args::text(cx, "line")?)).await?;
         let output = cx.secrets.mask_output(output);

@@ -12,16 +12,16 @@ impl Action for RunCommand {
         &["line", "unless"]
     }
 
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         run_once::check(cx).await
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let line = args::text(cx, "line")?;
         run_once::start(cx, &Host::of(cx)?, vec!["sh".into(), "-c".into(), line.into()]).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         run_once::poll(cx, handle).await
     }
 

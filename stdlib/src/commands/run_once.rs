@@ -14,7 +14,7 @@ use crate::verb::*;
 const WHAT: &str = "the command";
 
 /// Runs the command in `unless`, if there is one, to check whether the work is done.
-pub(crate) async fn check(cx: &Context) -> Result<Check, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Check> {
     let host = Host::of(cx)?;
     if let Some(unless) = args::optional_text(cx, "unless") {
         if unless.trim().is_empty() {
@@ -30,7 +30,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Check, Failure> {
 }
 
 /// Runs the command, or starts it as a detached unit if the step is `long`.
-pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Result<Progress, Failure> {
+pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Result<Progress> {
     let mut command = Command { root: !host.is_local(), ..Command::change(argv) };
     let detached = cx.long && !host.is_local();
     if let Some(content) = args::secret(cx, "stdin").await? {
@@ -65,7 +65,7 @@ pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Resul
 
 /// Returns the progress of a long command that was started before, and does not have to start again. Otherwise writes the
 /// marker for it.
-async fn begun_before(cx: &Context, host: &Host) -> Result<Option<Progress>, Failure> {
+async fn begun_before(cx: &Context, host: &Host) -> Result<Option<Progress>> {
     let marker = Marker::read(cx, host).await?;
     // If its unit still exists, its result is available.
     if marker == Marker::Started
@@ -81,7 +81,7 @@ async fn begun_before(cx: &Context, host: &Host) -> Result<Option<Progress>, Fai
 }
 
 /// Returns the result of a command that was started before kup stopped.
-fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress, Failure> {
+fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress> {
     match marker {
         Marker::Ended(None) if cx.gives => {
             let text = format!("it succeeded on {}, but its output was lost when kup stopped", host.name);
@@ -93,7 +93,7 @@ fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress,
 }
 
 /// Polls a long command.
-pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
     let host = Host::of(cx)?;
     match background::poll(cx, &host, handle, WHAT).await? {
         Unit::Ended(output) => ended(cx, &host, output).await,
@@ -101,7 +101,7 @@ pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress, Failu
     }
 }
 
-async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress, Failure> {
+async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
     let output = cx.secrets.mask_output(output);
     let detached = cx.long && !host.is_local();
     let marked = args::optional_text(cx, "unless").is_none();
@@ -159,7 +159,7 @@ impl Marker {
         }
     }
 
-    async fn read(cx: &Context, host: &Host) -> Result<Marker, Failure> {
+    async fn read(cx: &Context, host: &Host) -> Result<Marker> {
         let text = host.read(&Marker::path(cx, host)).await?;
         Ok(text.as_deref().map_or(Marker::None, Marker::of))
     }
@@ -174,7 +174,7 @@ impl Marker {
         }
     }
 
-    async fn write(self, cx: &Context, host: &Host) -> Result<(), Failure> {
+    async fn write(self, cx: &Context, host: &Host) -> Result<()> {
         let text = match &self {
             Marker::None => format!("{NOT_STARTED}\n"),
             Marker::Started => format!("{STARTED}\n"),

@@ -1,7 +1,6 @@
 //! `run script`: runs a script from the folder of the playbook.
 
 use crate::commands::run_once;
-use crate::document;
 use crate::verb::*;
 
 /// The shells that read the `\r` of a Windows line end as a part of the line. Other interpreters, such as Python, ignore it.
@@ -15,7 +14,7 @@ impl Action for RunScript {
         &["unless"]
     }
 
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let check = run_once::check(cx).await?;
         if matches!(check, Check::Needs { .. }) {
             read(cx, "file").await?;
@@ -23,7 +22,7 @@ impl Action for RunScript {
         Ok(check)
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let mut argv = bring(cx, &host, "file").await?;
         let (file, path) = (args::path(cx, "file")?.display().to_string(), argv.last().cloned());
@@ -39,7 +38,7 @@ impl Action for RunScript {
         progress
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         run_once::poll(cx, handle).await
     }
 
@@ -49,7 +48,7 @@ impl Action for RunScript {
 }
 
 /// Reads the script in an argument. Returns its path on this machine and its text. Fails if a shell would misread it.
-pub(crate) async fn read(cx: &Context, argument: &str) -> Result<(String, String), Failure> {
+pub(crate) async fn read(cx: &Context, argument: &str) -> Result<(String, String)> {
     let file = args::path(cx, argument)?.display().to_string();
     let Some(script) = document::read(cx, &file).await? else {
         return Err(document::missing(&file, "a path is relative to the playbook's folder"));
@@ -65,7 +64,7 @@ pub(crate) async fn read(cx: &Context, argument: &str) -> Result<(String, String
 }
 
 /// Copies the script in an argument to a host, and returns the command that runs it there.
-pub(crate) async fn bring(cx: &Context, host: &Host, argument: &str) -> Result<Vec<String>, Failure> {
+pub(crate) async fn bring(cx: &Context, host: &Host, argument: &str) -> Result<Vec<String>> {
     let (file, script) = read(cx, argument).await?;
     let path = if host.is_local() {
         document::no_pipe(&file)?;
@@ -83,7 +82,7 @@ pub(crate) async fn bring(cx: &Context, host: &Host, argument: &str) -> Result<V
 
 /// Returns a local file with exactly this text. It is a copy if the script has a byte-order mark or another encoding, which
 /// the interpreter would misread. If possible, the copy is in the same folder, because a script may use the files next to it.
-async fn local(cx: &Context, host: &Host, file: String, script: &str) -> Result<String, Failure> {
+async fn local(cx: &Context, host: &Host, file: String, script: &str) -> Result<String> {
     if host.shell.read(&file).await.is_ok_and(|bytes| bytes.as_deref() == Some(script.as_bytes())) {
         return Ok(file);
     }

@@ -12,7 +12,7 @@ pub(crate) struct Soak;
 
 #[async_trait]
 impl Action for Soak {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let time = args::duration(cx, "time")?;
         if cx.timeout <= time {
             let (timeout, time) = (duration_value(cx.timeout), duration_value(time));
@@ -23,12 +23,12 @@ impl Action for Soak {
         Ok(needs("", ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let end = cx.ports.clock.wall() + args::duration(cx, "time")?;
         self.poll(cx, &record([("until", number(end.as_millis()))])).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let end = Duration::from_millis(read_unsigned(handle.get("until")));
         let left = end.saturating_sub(cx.ports.clock.wall());
         if left.is_zero() {

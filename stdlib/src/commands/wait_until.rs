@@ -18,7 +18,7 @@ impl Action for WaitUntil {
         &["line"]
     }
 
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         if args::duration(cx, "every")?.is_zero() {
             return Err(Failure::last("`every=0s` would run the command without a pause")
                 .with_hint("write for example `every=10s`")
@@ -27,11 +27,11 @@ impl Action for WaitUntil {
         Ok(needs("", ""))
     }
 
-    async fn start(&self, _: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, _: &Context, _: &Value) -> Result<Progress> {
         Ok(pending(&Value::None, WANTED, Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let (host, every) = (Host::of(cx)?, args::duration(cx, "every")?);
         let line = reading_line(&host, args::text(cx, "line")?);
         let answer = host.answered(host.shell.run(&line).await)?;

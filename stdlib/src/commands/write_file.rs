@@ -2,7 +2,6 @@
 //! it. For the undo, a copy of the old file stays next to the new one, because a journal must not contain it.
 
 use crate::commands::template;
-use crate::document;
 use crate::host::hash;
 use crate::verb::*;
 
@@ -13,7 +12,7 @@ pub(crate) struct WriteFile;
 
 #[async_trait]
 impl Action for WriteFile {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let file = File::of(cx)?;
         let content = match content(cx).await {
             // A plan cannot read secrets, so only the run finds out whether the file already has this content.
@@ -38,7 +37,7 @@ impl Action for WriteFile {
         Ok(needs_with(format!("{:o} {}", old.mode, old.owner()), format!("{mode:o} {wanted}"), before))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let (file, content) = (File::of(cx)?, content(cx).await?);
         let old = file.attributes().await?;
         let mode = format!("{:o}", mode(cx, old.as_ref())?);
@@ -62,7 +61,7 @@ impl Action for WriteFile {
         Ok(Progress::Done(if cx.gives { changed } else { Value::Text(String::new()) }))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let file = File::of(cx)?;
         if before.get("new") == Some(&Value::Bool(true)) {
             return file.change(["rm", "-f", file.path]).await;
@@ -87,7 +86,7 @@ struct File<'c> {
 }
 
 impl<'c> File<'c> {
-    fn of(cx: &'c Context) -> Result<File<'c>, Failure> {
+    fn of(cx: &'c Context) -> Result<File<'c>> {
         let path = args::text(cx, "path")?;
         if !path.starts_with('/') || path.ends_with('/') {
             return Err(Failure::last(format!("`{path}` is not the full path of a file"))
@@ -101,13 +100,13 @@ impl<'c> File<'c> {
         Command { root: !self.host.is_local(), ..Command::read(argv) }
     }
 
-    async fn change<const N: usize>(&self, argv: [&str; N]) -> Result<(), Failure> {
+    async fn change<const N: usize>(&self, argv: [&str; N]) -> Result<()> {
         let command = Command { root: !self.host.is_local(), ..Command::change(argv) };
         self.host.ask(command).await.map(drop)
     }
 
     /// Returns the attributes of the file, or `None` if it does not exist.
-    async fn attributes(&self) -> Result<Option<Attributes>, Failure> {
+    async fn attributes(&self) -> Result<Option<Attributes>> {
         let output = self.host.run(self.reading(["stat", "-c", FORMAT, self.path])).await?;
         if !output.ok() && output.stderr.contains("No such file or directory") {
             return Ok(None);
@@ -125,7 +124,7 @@ impl<'c> File<'c> {
         Ok(Some(Attributes { mode, user, group }))
     }
 
-    async fn hash(&self) -> Result<String, Failure> {
+    async fn hash(&self) -> Result<String> {
         let output = self.host.ask(self.reading(["sha256sum", self.path])).await?;
         Ok(hash::in_line(&output).to_string())
     }
@@ -137,7 +136,7 @@ impl<'c> File<'c> {
         }
     }
 
-    async fn expect_folder(&self) -> Result<(), Failure> {
+    async fn expect_folder(&self) -> Result<()> {
         let folder = self.folder();
         if self.is("-d", folder).await? {
             return Ok(());
@@ -147,7 +146,7 @@ impl<'c> File<'c> {
     }
 
     /// Returns what `test` says about a path.
-    async fn is(&self, flag: &str, path: &str) -> Result<bool, Failure> {
+    async fn is(&self, flag: &str, path: &str) -> Result<bool> {
         Ok(self.host.run(self.reading(["test", flag, path])).await?.ok())
     }
 
@@ -164,7 +163,7 @@ impl<'c> File<'c> {
     }
 
     /// Keeps a copy of the old file. It gets its name at the end, so no copy with this name is incomplete.
-    async fn keep(&self, cx: &Context) -> Result<(), Failure> {
+    async fn keep(&self, cx: &Context) -> Result<()> {
         let (kept, part) = (self.kept(cx), self.part("new"));
         if self.is("-e", &kept).await? {
             // An earlier attempt may have replaced the file.
@@ -175,7 +174,7 @@ impl<'c> File<'c> {
     }
 
     /// Replaces the file by another one in the same folder.
-    async fn put(&self, part: &str) -> Result<(), Failure> {
+    async fn put(&self, part: &str) -> Result<()> {
         self.change(["mv", "-f", "-T", part, self.path]).await?;
         if self.host.packages() == Some(PackageManager::Dnf) {
             // With SELinux, programs can only read a file that has the right label for its path.
@@ -207,7 +206,7 @@ fn is_secret(cx: &Context) -> bool {
 }
 
 /// Returns the content that the file should have.
-async fn content(cx: &Context) -> Result<Vec<u8>, Failure> {
+async fn content(cx: &Context) -> Result<Vec<u8>> {
     let (from, text) = (args::optional_text(cx, "from"), args::optional_text(cx, "text"));
     let values = args::words(cx, "values")?;
     match (from, text, is_secret(cx)) {
@@ -232,7 +231,7 @@ async fn content(cx: &Context) -> Result<Vec<u8>, Failure> {
 }
 
 /// Replaces the names in a text by their values.
-fn fill(place: &str, text: &str, values: &[String]) -> Result<Vec<u8>, Failure> {
+fn fill(place: &str, text: &str, values: &[String]) -> Result<Vec<u8>> {
     template::fill(text, values).map(String::into_bytes).map_err(|why| {
         Failure::last(format!("{place}: {why}"))
             .with_hint("`values=\"PORT=80\"` replaces `${PORT}`; to write `${PORT}` itself, use `$${PORT}`")
@@ -242,7 +241,7 @@ fn fill(place: &str, text: &str, values: &[String]) -> Result<Vec<u8>, Failure> 
 
 /// Returns the mode that the file should have. Without the argument `mode`, a file keeps its mode, but a secret is never
 /// readable for everyone.
-fn mode(cx: &Context, old: Option<&Attributes>) -> Result<u32, Failure> {
+fn mode(cx: &Context, old: Option<&Attributes>) -> Result<u32> {
     let Some(text) = args::optional_text(cx, "mode") else {
         return Ok(match (old, is_secret(cx)) {
             (Some(old), false) => old.mode,
@@ -260,7 +259,7 @@ fn mode(cx: &Context, old: Option<&Attributes>) -> Result<u32, Failure> {
 }
 
 /// Returns the user and the group in the argument `owner`.
-fn owner(cx: &Context) -> Result<Option<(&str, &str)>, Failure> {
+fn owner(cx: &Context) -> Result<Option<(&str, &str)>> {
     let Some(text) = args::optional_text(cx, "owner") else { return Ok(None) };
     match text.split_once(':') {
         Some((user, group)) if !user.is_empty() && !group.is_empty() && !user.starts_with('-') => {

@@ -22,14 +22,12 @@ mod tests;
 
 use std::collections::HashSet;
 
-use engine::finding::Finding;
-use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use runtime::port::Ports;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use self::cluster::Objects;
 use crate::preflight::budget_operators;
@@ -209,15 +207,12 @@ pub fn budget_operator(budget: &PodDisruptionBudget) -> Option<&'static str> {
 }
 
 /// Reads a cluster. Also returns the errors of optional objects, which the forecast does not consider then.
-pub async fn read(ports: &Ports) -> Result<(Cluster, Vec<String>), Failure> {
+pub async fn read(ports: &Ports) -> Result<(Cluster, Vec<String>)> {
     read_with_new_nodes(ports, &HashSet::new()).await
 }
 
 /// Reads a cluster, and adds an empty node for each of those that are replaced.
-async fn read_with_new_nodes(
-    ports: &Ports,
-    replaced: &HashSet<&str>,
-) -> Result<(Cluster, Vec<String>), Failure> {
+async fn read_with_new_nodes(ports: &Ports, replaced: &HashSet<&str>) -> Result<(Cluster, Vec<String>)> {
     let kube = api::client(ports)?;
     let (mut nodes, budgets, daemon_sets) = futures::try_join!(
         nodes(&kube),
@@ -248,7 +243,7 @@ fn successor(old: &Node) -> Node {
 }
 
 /// Lists the nodes without their longest parts, because the forecast keeps them.
-async fn nodes(kube: &kube::Client) -> Result<Vec<Node>, Failure> {
+async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
     let mut nodes = Vec::new();
     api::each("list the nodes", kube, |mut node: Node| {
         node.metadata.managed_fields = None;
@@ -260,7 +255,7 @@ async fn nodes(kube: &kube::Client) -> Result<Vec<Node>, Failure> {
 }
 
 /// Returns the webhooks without which no pod can be created, each with the pods that answer.
-async fn required_webhooks(kube: &kube::Client) -> Result<Vec<(Webhook, Vec<String>)>, Failure> {
+async fn required_webhooks(kube: &kube::Client) -> Result<Vec<(Webhook, Vec<String>)>> {
     let mut required = Vec::new();
     for webhook in check_webhooks::all(kube).await? {
         let is_required = webhook.must_answer && webhook.is_for_pods;

@@ -1,7 +1,6 @@
 //! Shared code of the etcd verbs: it runs the tools of a host's member and reads the state of the
 //! whole cluster. kup does not change a cluster that has an alarm, a learner or an unhealthy member.
 
-use engine::inventory::Node;
 use serde::de::DeserializeOwned;
 
 use crate::etcd::member::{Member, MemberSearch, find};
@@ -96,7 +95,7 @@ impl Status {
 
 impl<'a> Etcd<'a> {
     /// Finds the etcd member of a host. Fails for a node of k3s or RKE2.
-    pub(crate) async fn on(host: &'a Host) -> Result<Etcd<'a>, Failure> {
+    pub(crate) async fn on(host: &'a Host) -> Result<Etcd<'a>> {
         embedded_etcd::refuse(host)?;
         let found = find(&*host.shell, host.node.as_deref()).await.map_err(|error| failure::shell(&error))?;
         match found {
@@ -110,25 +109,25 @@ impl<'a> Etcd<'a> {
     }
 
     /// Runs a tool that changes something and returns its output. Fails if the tool fails.
-    pub(crate) async fn change(&self, tool: &str, args: &[&str]) -> Result<String, Failure> {
+    pub(crate) async fn change(&self, tool: &str, args: &[&str]) -> Result<String> {
         let output = self.host.run(Command::change(self.member.tool(tool, args))).await?;
         Ok(failure::expect(&words(tool, args), output)?.stdout)
     }
 
     /// Runs a read-only tool and returns its result.
-    pub(crate) async fn run(&self, tool: &str, args: &[&str]) -> Result<Output, Failure> {
+    pub(crate) async fn run(&self, tool: &str, args: &[&str]) -> Result<Output> {
         self.host.run(Command::read(self.member.tool(tool, args)).as_root()).await
     }
 
     /// Runs a read-only tool and parses its output. Fails if the tool fails.
-    pub(crate) async fn json<T: DeserializeOwned>(&self, tool: &str, args: &[&str]) -> Result<T, Failure> {
+    pub(crate) async fn json<T: DeserializeOwned>(&self, tool: &str, args: &[&str]) -> Result<T> {
         let what = words(tool, args);
         parse(&what, &failure::expect(&what, self.run(tool, args).await?)?.stdout)
     }
 
     /// Returns the tool that reads and restores snapshots. This is etcdutl since 3.5, but packages
     /// of 3.5 may not include it. https://etcd.io/docs/v3.5/op-guide/recovery/
-    pub(crate) async fn snapshot_tool(&self, version: &str) -> Result<&'static str, Failure> {
+    pub(crate) async fn snapshot_tool(&self, version: &str) -> Result<&'static str> {
         let may_lack_it = version.starts_with("3.5.") && matches!(self.member, Member::Service(_));
         let old =
             version.starts_with("3.4.") || may_lack_it && !self.run("etcdutl", &["version"]).await?.ok();
@@ -136,20 +135,20 @@ impl<'a> Etcd<'a> {
     }
 
     /// Returns all members, including those that do not answer.
-    pub(crate) async fn members(&self) -> Result<Vec<ListedMember>, Failure> {
+    pub(crate) async fn members(&self) -> Result<Vec<ListedMember>> {
         let list: Members = self.json("etcdctl", &["member", "list", "-w", "json"]).await?;
         Ok(list.members)
     }
 
     /// Returns the status of every member. Fails if a member does not answer.
-    pub(crate) async fn statuses(&self) -> Result<Vec<Status>, Failure> {
+    pub(crate) async fn statuses(&self) -> Result<Vec<Status>> {
         let all: Vec<Endpoint> =
             self.json("etcdctl", &["endpoint", "status", "--cluster", "-w", "json"]).await?;
         Ok(all.into_iter().map(|endpoint| endpoint.status).collect())
     }
 
     /// Returns the status of this member.
-    pub(crate) async fn status(&self) -> Result<Status, Failure> {
+    pub(crate) async fn status(&self) -> Result<Status> {
         let own: Vec<Endpoint> = self.json("etcdctl", &["endpoint", "status", "-w", "json"]).await?;
         let silent =
             || Failure::transient(format!("the etcd of {} does not report its status", self.host.name));
@@ -158,7 +157,7 @@ impl<'a> Etcd<'a> {
 
     /// Checks that this member is healthy, and returns its status. Then it has the newest data, because the health check needs the
     /// consent of most members. The others may be down.
-    pub(crate) async fn healthy_member(&self) -> Result<Status, Failure> {
+    pub(crate) async fn healthy_member(&self) -> Result<Status> {
         self.must_have_no_alarm().await?;
         let (members, own) = (self.members().await?, self.status().await?);
         let member = members.iter().find(|member| member.id == own.id());
@@ -176,7 +175,7 @@ impl<'a> Etcd<'a> {
         Ok(own)
     }
 
-    async fn must_have_no_alarm(&self) -> Result<(), Failure> {
+    async fn must_have_no_alarm(&self) -> Result<()> {
         const NO_SPACE: &str = "compact, defragment one member after the other, then `etcdctl alarm disarm`";
         const CORRUPT: &str = "stop: replace the member with the data of a healthy one, and do not disarm the alarm before that";
         let alarms: Alarms = self.json("etcdctl", &["alarm", "list", "-w", "json"]).await?;
@@ -190,7 +189,7 @@ impl<'a> Etcd<'a> {
     }
 
     /// Checks that the whole cluster is healthy.
-    pub(crate) async fn healthy(&self) -> Result<ClusterStatus, Failure> {
+    pub(crate) async fn healthy(&self) -> Result<ClusterStatus> {
         self.must_have_no_alarm().await?;
         let members = self.members().await?;
         for member in &members {
@@ -218,12 +217,12 @@ impl<'a> Etcd<'a> {
     }
 
     /// Returns the endpoints of the healthy members.
-    pub(crate) async fn healthy_endpoints(&self) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn healthy_endpoints(&self) -> Result<Vec<String>> {
         let all = self.health().await?;
         Ok(all.into_iter().filter(|endpoint| endpoint.health).map(|endpoint| endpoint.endpoint).collect())
     }
 
-    async fn health(&self) -> Result<Vec<Health>, Failure> {
+    async fn health(&self) -> Result<Vec<Health>> {
         // If an endpoint is unhealthy, the exit code is 1, but the output still says which one.
         let args = ["endpoint", "health", "--cluster", "-w", "json"];
         let output = self.run("etcdctl", &args).await?;
@@ -234,10 +233,7 @@ impl<'a> Etcd<'a> {
     }
 
     /// Returns the unhealthy members.
-    pub(crate) async fn unhealthy_members(
-        &self,
-        members: &[ListedMember],
-    ) -> Result<Vec<UnhealthyMember>, Failure> {
+    pub(crate) async fn unhealthy_members(&self, members: &[ListedMember]) -> Result<Vec<UnhealthyMember>> {
         let all = self.health().await?.into_iter().filter(|endpoint| !endpoint.health);
         let name = |endpoint: &Health| {
             let member = members.iter().find(|member| member.urls.contains(&endpoint.endpoint));
@@ -266,7 +262,7 @@ impl UnhealthyMember {
 }
 
 /// Checks that every host that kup knows has an etcd member, and that all members are healthy.
-pub(crate) async fn check(cx: &Context) -> Result<Problem, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Problem> {
     let embedded = embedded_etcd::members(&cx.inventory);
     if !embedded.is_empty() {
         return embedded_etcd::check(cx, &embedded).await.map(|_| None);
@@ -297,7 +293,7 @@ fn words(tool: &str, args: &[&str]) -> String {
     format!("{tool} {}", words.join(" "))
 }
 
-pub(crate) fn parse<T: DeserializeOwned>(what: &str, said: &str) -> Result<T, Failure> {
+pub(crate) fn parse<T: DeserializeOwned>(what: &str, said: &str) -> Result<T> {
     serde_json::from_str(said.trim()).map_err(|error| {
         Failure::last(format!("cannot read the output of `{what}`: {error}")).with_output(failure::tail(said))
     })

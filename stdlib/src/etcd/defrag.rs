@@ -15,7 +15,7 @@ pub(crate) struct EtcdDefrag;
 
 #[async_trait]
 impl Action for EtcdDefrag {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let Some(&Value::Share(waste)) = cx.args.get("waste") else {
             return Err(Failure::last("the argument `waste` is not a share"));
@@ -28,7 +28,7 @@ impl Action for EtcdDefrag {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let etcd = Etcd::on(&host).await?;
         let cluster = etcd.healthy().await?;

@@ -25,7 +25,7 @@ pub(crate) struct Recipients {
 
 impl Recipients {
     /// Returns the encryption for the public keys in the argument `encrypt_to`, or `None` if there are none.
-    pub(crate) fn of(cx: &Context) -> Result<Option<Recipients>, Failure> {
+    pub(crate) fn of(cx: &Context) -> Result<Option<Recipients>> {
         if !cx.args.contains_key("encrypt_to") {
             return Ok(None);
         }
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
     use crate::testing::bench::Bench;
 
-    fn seal(keys: &[String]) -> Result<Option<Recipients>, Failure> {
+    fn seal(keys: &[String]) -> Result<Option<Recipients>> {
         let keys = keys.iter().map(|key| Value::Text(key.clone())).collect();
         Recipients::of(&Bench::default().step(&[("encrypt_to", Value::List(keys))]))
     }

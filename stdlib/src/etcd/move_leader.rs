@@ -10,7 +10,7 @@ pub(crate) struct EtcdMoveLeader;
 
 #[async_trait]
 impl Action for EtcdMoveLeader {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let etcd = Etcd::on(&host).await?;
         let status = etcd.status().await?;
@@ -26,7 +26,7 @@ impl Action for EtcdMoveLeader {
         Ok(needs(format!("{} leads", host.name), ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let etcd = Etcd::on(&host).await?;
         let cluster = etcd.healthy().await?;
@@ -44,7 +44,7 @@ impl Action for EtcdMoveLeader {
         Ok(waiting_for(name.unwrap_or_default()))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let status = Etcd::on(&host).await?.status().await?;
         let name = handle.as_text().unwrap_or_default();
@@ -60,7 +60,7 @@ fn waiting_for(name: &str) -> Progress {
 }
 
 /// Returns the member ID of the host in the argument `to`.
-async fn wanted(cx: &Context, name: &str) -> Result<u64, Failure> {
+async fn wanted(cx: &Context, name: &str) -> Result<u64> {
     let node =
         cx.inventory.nodes.get(name).ok_or_else(|| Failure::last(format!("there is no node `{name}`")))?;
     let host = Host::named(cx, node);
@@ -68,7 +68,7 @@ async fn wanted(cx: &Context, name: &str) -> Result<u64, Failure> {
 }
 
 /// Returns the member that has applied the most log entries, because it has the least to catch up on.
-fn furthest(all: Vec<Status>, own: &Status) -> Result<u64, Failure> {
+fn furthest(all: Vec<Status>, own: &Status) -> Result<u64> {
     let others = all.into_iter().filter(|status| status.id() != own.id());
     let next = others.max_by_key(|status| (status.raft_applied_index, std::cmp::Reverse(status.id())));
     next.map(|status| status.id()).ok_or_else(|| Failure::last("etcd has no other member that could lead"))

@@ -7,12 +7,12 @@ pub(crate) struct ReadEtcdMember;
 
 #[async_trait]
 impl Action for ReadEtcdMember {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         Host::of(cx)?;
         Ok(needs("", ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let status = Etcd::on(&host).await?.status().await?;
         Ok(Progress::Done(record([

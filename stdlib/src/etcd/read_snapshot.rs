@@ -26,18 +26,18 @@ pub(crate) struct ReadEtcdSnapshot;
 
 #[async_trait]
 impl Action for ReadEtcdSnapshot {
-    async fn check(&self, _: &Context) -> Result<Check, Failure> {
+    async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         read(cx).await?;
         Ok(Progress::Done(Value::Text("it can be restored".into())))
     }
 }
 
 /// Reads the snapshot in the argument `from`, and decrypts it if necessary.
-pub(super) async fn read(cx: &Context) -> Result<Vec<u8>, Failure> {
+pub(super) async fn read(cx: &Context) -> Result<Vec<u8>> {
     let (path, mut content) = stored(cx).await?;
     if encrypt::is_encrypted(&content) {
         let keys = args::secret(cx, "key").await?.ok_or_else(|| no_key(&path))?;
@@ -52,7 +52,7 @@ pub(super) async fn read(cx: &Context) -> Result<Vec<u8>, Failure> {
 }
 
 /// Checks the same snapshot without decrypting it, because a plan cannot read the key.
-pub(super) async fn check(cx: &Context) -> Result<(), Failure> {
+pub(super) async fn check(cx: &Context) -> Result<()> {
     let (path, content) = stored(cx).await?;
     let has_key = matches!(cx.args.get("key"), Some(Value::Secret(_)));
     if encrypt::is_encrypted(&content) && !has_key { Err(no_key(&path)) } else { Ok(()) }
@@ -60,7 +60,7 @@ pub(super) async fn check(cx: &Context) -> Result<(), Failure> {
 
 /// Returns the path and the content of the file. Fails if it has changed since `etcd snapshot` saved its hash in a
 /// separate file.
-async fn stored(cx: &Context) -> Result<(String, Vec<u8>), Failure> {
+async fn stored(cx: &Context) -> Result<(String, Vec<u8>)> {
     let path = args::path(cx, "from").map_err(Failure::for_certain)?.display().to_string();
     let here = Host::here(cx);
     let content = here.shell.read(&path).await;
@@ -92,7 +92,7 @@ fn add_hash(path: &str) -> String {
 }
 
 /// Fails if a snapshot does not end with the hash of its database.
-fn expect_hash(path: &str, content: &[u8]) -> Result<(), Failure> {
+fn expect_hash(path: &str, content: &[u8]) -> Result<()> {
     let (database, hash) = content.split_at(content.len().saturating_sub(HASH));
     let has_hash = content.len() % BLOCK == HASH;
     let cause = match content {

@@ -37,7 +37,7 @@ struct Peer {
 
 #[async_trait]
 impl Action for EtcdRestore {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         embedded_etcd::refuse(&host)?;
         // All members get the same file, and it can have gigabytes. So a plan reads it only for the first one.
@@ -54,7 +54,7 @@ impl Action for EtcdRestore {
         Ok(needs_with("", then, Value::Text(own.data)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         // After a crash of kup, the tool may still be running.
         if let Some(handle) = background::find(cx, &host).await? {
@@ -69,7 +69,7 @@ impl Action for EtcdRestore {
         background::start(cx, &host, &Command::change(argv), WHAT).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let unit = background::poll(cx, &host, handle, WHAT).await?;
         let Unit::Ended(output) = unit else {
@@ -92,7 +92,7 @@ impl Action for EtcdRestore {
         background::clean(cx).await;
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let Some(data) = before.as_text() else { return Ok(()) };
         static_pods::hold_stopped(&host, &["etcd"]).await?;
@@ -129,7 +129,7 @@ fn copy(data: &str) -> String {
 }
 
 /// Renames the old data and moves the restored data into place. After a crash, it continues where it stopped.
-async fn exchange(cx: &Context, host: &Host, data: &str) -> Result<(), Failure> {
+async fn exchange(cx: &Context, host: &Host, data: &str) -> Result<()> {
     let (member, aside, new) = (member(data), aside(cx, data), member(&restored(data)));
     if !host.exists(&new).await? {
         return Ok(());
@@ -145,7 +145,7 @@ async fn exchange(cx: &Context, host: &Host, data: &str) -> Result<(), Failure> 
 }
 
 /// Copies the snapshot to a node, unless the node already has it. Decrypts it first if necessary.
-async fn bring(cx: &Context, host: &Host, file: &str) -> Result<(), Failure> {
+async fn bring(cx: &Context, host: &Host, file: &str) -> Result<()> {
     let content = read_snapshot::read(cx).await?;
     let hash = hash::of(&content);
     let there = host.run(Command::read(["sha256sum", file]).as_root()).await?;
@@ -160,7 +160,7 @@ async fn bring(cx: &Context, host: &Host, file: &str) -> Result<(), Failure> {
 }
 
 /// Reads the settings of all members. Fails if a member or an apiserver is running, because it would write to the new cluster.
-async fn peers(cx: &Context) -> Result<Vec<Peer>, Failure> {
+async fn peers(cx: &Context) -> Result<Vec<Peer>> {
     let mut peers = Vec::new();
     for node in cx.inventory.nodes.values().filter(|node| node.etcd) {
         let host = Host::named(cx, node);
@@ -171,7 +171,7 @@ async fn peers(cx: &Context) -> Result<Vec<Peer>, Failure> {
 }
 
 impl Peer {
-    async fn of(host: &Host) -> Result<Peer, Failure> {
+    async fn of(host: &Host) -> Result<Peer> {
         let peer = match static_pods::manifest(host, "etcd").await? {
             Some(text) => Peer::read(&text),
             None => {
@@ -215,7 +215,7 @@ impl Peer {
     }
 
     /// Returns the command that restores this member. It uses the tool in the member's image, or else the tool on the host.
-    async fn restore(&self, cx: &Context, host: &Host, peers: &[Peer]) -> Result<Vec<String>, Failure> {
+    async fn restore(&self, cx: &Context, host: &Host, peers: &[Peer]) -> Result<Vec<String>> {
         let members: Vec<String> = peers.iter().map(|peer| format!("{}={}", peer.name, peer.url)).collect();
         let (mut argv, version) = self.tool(host, cx).await?;
         let (file, into) = (copy(&self.data), restored(&self.data));
@@ -232,7 +232,7 @@ impl Peer {
 
     /// Returns the words before `etcdutl`, and its version. `ctr` runs the tool in the member's image with access to
     /// the data folder. Without this image, the tool must be installed on the host, as it is for a systemd service.
-    async fn tool(&self, host: &Host, cx: &Context) -> Result<(Vec<String>, String), Failure> {
+    async fn tool(&self, host: &Host, cx: &Context) -> Result<(Vec<String>, String)> {
         let mut said = String::new();
         if let Some(image) = &self.image {
             let list = ["ctr", "-n", "k8s.io", "images", "ls", "-q", &format!("name=={image}")];

@@ -27,7 +27,7 @@ pub(crate) enum SaveEtcd {
 
 #[async_trait]
 impl Action for SaveEtcd {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         embedded_etcd::refuse(&Host::of(cx)?)?;
         let into = local_path(cx, Recipients::of(cx)?.as_ref())?;
         let here = Host::here(cx);
@@ -39,7 +39,7 @@ impl Action for SaveEtcd {
         Ok(needs("", path))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let etcd = Etcd::on(&host).await?;
         let (revision, version) = match self {
@@ -51,7 +51,7 @@ impl Action for SaveEtcd {
 }
 
 /// Saves a snapshot of a member, and removes all files from its node. `before` is the revision and the version of etcd.
-async fn save_and_clean_up(cx: &Context, etcd: &Etcd<'_>, before: (u64, &str)) -> Result<Value, Failure> {
+async fn save_and_clean_up(cx: &Context, etcd: &Etcd<'_>, before: (u64, &str)) -> Result<Value> {
     let host = etcd.host;
     // The file stays on the node until it is copied.
     let (inside, folder) = etcd.member.folder(&*host.shell).await.map_err(|error| failure::shell(&error))?;
@@ -73,12 +73,7 @@ struct Paths<'a> {
     folder: &'a str,
 }
 
-async fn save(
-    cx: &Context,
-    etcd: &Etcd<'_>,
-    paths: &Paths<'_>,
-    before: (u64, &str),
-) -> Result<Value, Failure> {
+async fn save(cx: &Context, etcd: &Etcd<'_>, paths: &Paths<'_>, before: (u64, &str)) -> Result<Value> {
     let (revision, version) = before;
     let host = etcd.host;
     if let Member::Service(_) = etcd.member {
@@ -107,7 +102,7 @@ async fn save(
     ]))
 }
 
-async fn status(etcd: &Etcd<'_>, tool: &str, file: &str) -> Result<Status, Failure> {
+async fn status(etcd: &Etcd<'_>, tool: &str, file: &str) -> Result<Status> {
     etcd.json(tool, &["snapshot", "status", file, "-w", "json"]).await
 }
 
@@ -122,7 +117,7 @@ fn scratch(file: &str) -> String {
 
 /// Restores the snapshot to a separate folder on the node, and compares the result with the snapshot. This does
 /// not change the member. It requires enough free space, because a full disk could destroy the only good copy.
-async fn test(etcd: &Etcd<'_>, tool: &str, paths: &Paths<'_>, saved: &Status) -> Result<(), Failure> {
+async fn test(etcd: &Etcd<'_>, tool: &str, paths: &Paths<'_>, saved: &Status) -> Result<()> {
     let (host, folder, inside) = (etcd.host, scratch(paths.file), scratch(paths.inside));
     let needs = saved.total_size + LOG_SIZE;
     let free = host.ask(Command::read(["df", "--output=avail", "-B1", paths.folder])).await?;
@@ -164,7 +159,7 @@ pub(crate) async fn copy(
     host: &Host,
     file: &str,
     seal: Option<Recipients>,
-) -> Result<CopiedSnapshot, Failure> {
+) -> Result<CopiedSnapshot> {
     let origin = hash(host, file).await?;
     let here = Host::here(cx);
     let into = local_path(cx, seal.as_ref())?;
@@ -188,14 +183,14 @@ pub(crate) async fn copy(
 }
 
 /// Returns the path of this step's snapshot on the local machine, with the ending of an encrypted file if there is a public key.
-fn local_path(cx: &Context, seal: Option<&Recipients>) -> Result<PathBuf, Failure> {
+fn local_path(cx: &Context, seal: Option<&Recipients>) -> Result<PathBuf> {
     let mut path = target(cx)?.into_os_string();
     path.push(if seal.is_some() { ENDING } else { "" });
     Ok(path.into())
 }
 
 /// Returns whether there is a verified snapshot at a path on the local machine.
-pub(crate) async fn is_copied(here: &Host, path: &str) -> Result<bool, Failure> {
+pub(crate) async fn is_copied(here: &Host, path: &str) -> Result<bool> {
     let Some(line) = here.read(&format!("{path}.sha256")).await? else { return Ok(false) };
     let Some(known) = line.split_whitespace().next() else { return Ok(false) };
     Ok(hash(here, path).await.is_ok_and(|found| found == known))
@@ -203,7 +198,7 @@ pub(crate) async fn is_copied(here: &Host, path: &str) -> Result<bool, Failure> 
 
 /// Returns the path of this step's snapshot on the local machine, without the ending of an encrypted file. The
 /// name contains the step: a run may save a snapshot before each minor release, and must not confuse them.
-pub(crate) fn target(cx: &Context) -> Result<PathBuf, Failure> {
+pub(crate) fn target(cx: &Context) -> Result<PathBuf> {
     let host = Host::of(cx)?;
     let cluster = if cx.inventory.cluster.is_empty() { "hosts" } else { &cx.inventory.cluster };
     let plain = |c: char| if c.is_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' };
@@ -213,7 +208,7 @@ pub(crate) fn target(cx: &Context) -> Result<PathBuf, Failure> {
 }
 
 /// Returns the SHA-256 hash of a file, computed on its host.
-async fn hash(host: &Host, path: &str) -> Result<String, Failure> {
+async fn hash(host: &Host, path: &str) -> Result<String> {
     let said = host.ask(Command { root: !host.is_local(), ..Command::read(["sha256sum", path]) }).await?;
     let hash = hash::in_line(&said);
     if hash.len() == 64 && hash.bytes().all(|b| b.is_ascii_hexdigit()) {

@@ -24,7 +24,7 @@ pub(crate) enum StaticPods {
 
 #[async_trait]
 impl Action for StaticPods {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let pods = args::words(cx, "pods")?;
         let (from, to) = self.folders();
@@ -47,13 +47,13 @@ impl Action for StaticPods {
         Ok(needs_with(self.choose("runs", "stopped"), self.choose("stopped", "runs"), texts(&waiting)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         self.shift(&host, &args::words(cx, "pods")?).await?;
         Ok(pending(&Value::None, format!("waiting for the kubelet of {}", host.name), POLL_INTERVAL))
     }
 
-    async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let pods = args::words(cx, "pods")?;
         let Some(pod) = self.late(&host, &pods).await? else {
@@ -64,7 +64,7 @@ impl Action for StaticPods {
     }
 
     /// Moves the manifests back, and waits for their containers.
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let back = self.choose(StaticPods::Start, StaticPods::Stop);
         let pods = read_texts(Some(before));
         let host = Host::of(cx)?;
@@ -93,7 +93,7 @@ impl StaticPods {
     }
 
     /// Moves the remaining manifests.
-    async fn shift(self, host: &Host, pods: &[String]) -> Result<(), Failure> {
+    async fn shift(self, host: &Host, pods: &[String]) -> Result<()> {
         let (from, to) = self.folders();
         let there = host.files("-A", from).await?;
         if self == StaticPods::Stop {
@@ -111,7 +111,7 @@ impl StaticPods {
     }
 
     /// Returns a pod whose container has not stopped or started yet.
-    async fn late(self, host: &Host, pods: &[String]) -> Result<Option<String>, Failure> {
+    async fn late(self, host: &Host, pods: &[String]) -> Result<Option<String>> {
         for pod in pods {
             if runs(host, pod).await? == (self == StaticPods::Stop) {
                 return Ok(Some(pod.clone()));
@@ -126,7 +126,7 @@ impl StaticPods {
 }
 
 /// Checks that none of these pods is running on a host or about to start.
-pub(crate) async fn hold_stopped(host: &Host, pods: &[&str]) -> Result<(), Failure> {
+pub(crate) async fn hold_stopped(host: &Host, pods: &[&str]) -> Result<()> {
     let there = host.files("-A", MANIFESTS).await?;
     for pod in pods {
         if has(&there, pod) || runs(host, pod).await? {
@@ -138,7 +138,7 @@ pub(crate) async fn hold_stopped(host: &Host, pods: &[&str]) -> Result<(), Failu
 }
 
 /// Reads the manifest of a pod, whether it is stopped or not.
-pub(crate) async fn manifest(host: &Host, pod: &str) -> Result<Option<String>, Failure> {
+pub(crate) async fn manifest(host: &Host, pod: &str) -> Result<Option<String>> {
     for folder in [STOPPED, MANIFESTS] {
         if let Some(text) = host.read(&file(folder, pod)).await? {
             return Ok(Some(text));
@@ -147,7 +147,7 @@ pub(crate) async fn manifest(host: &Host, pod: &str) -> Result<Option<String>, F
     Ok(None)
 }
 
-async fn runs(host: &Host, pod: &str) -> Result<bool, Failure> {
+async fn runs(host: &Host, pod: &str) -> Result<bool> {
     match service(host, &[pod.to_string()]).await? {
         Some(runs) => Ok(runs),
         None => Ok(container(host, pod).await?.is_some()),
@@ -155,7 +155,7 @@ async fn runs(host: &Host, pod: &str) -> Result<bool, Failure> {
 }
 
 /// Returns whether the etcd service is running. Returns `None` if `pods` does not contain etcd, or if etcd is not a service on this host.
-async fn service(host: &Host, pods: &[String]) -> Result<Option<bool>, Failure> {
+async fn service(host: &Host, pods: &[String]) -> Result<Option<bool>> {
     if !pods.iter().any(|pod| pod == ETCD) {
         return Ok(None);
     }
@@ -164,7 +164,7 @@ async fn service(host: &Host, pods: &[String]) -> Result<Option<bool>, Failure> 
 }
 
 /// Returns the running container of a static pod, if there is one.
-pub(crate) async fn container(host: &Host, pod: &str) -> Result<Option<Container>, Failure> {
+pub(crate) async fn container(host: &Host, pod: &str) -> Result<Option<Container>> {
     match containers::find(&*host.shell, pod).await.map_err(|error| failure::shell(&error))? {
         ContainerSearch::Running(container) => Ok(Some(container)),
         ContainerSearch::Nothing => Ok(None),

@@ -16,7 +16,7 @@ const DNS: [&str; 2] = ["coredns", "rke2-coredns-rke2-coredns"];
 const NEW_PROXIES: i32 = 2;
 
 /// Checks the add-ons, if the run has changed the version of a control plane node.
-pub(crate) async fn check(cx: &Context, kube: &kube::Client) -> Result<Problem, Failure> {
+pub(crate) async fn check(cx: &Context, kube: &kube::Client) -> Result<Problem> {
     if !is_upgraded(cx, kube).await? {
         return Ok(None);
     }
@@ -26,7 +26,7 @@ pub(crate) async fn check(cx: &Context, kube: &kube::Client) -> Result<Problem, 
     }
 }
 
-async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool, Failure> {
+async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool> {
     let pods = api::static_pods(kube).await?;
     for node in cx.inventory.nodes.values().filter(|node| node.control_plane) {
         let is_new = match &node.apiserver {
@@ -45,7 +45,7 @@ async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool, Failure>
     Ok(false)
 }
 
-async fn dns(kube: &kube::Client) -> Result<Problem, Failure> {
+async fn dns(kube: &kube::Client) -> Result<Problem> {
     for name in DNS {
         let what = format!("read the Deployment {name}");
         let Some(dns) = api::find_in::<Deployment>(&what, kube, api::SYSTEM, name).await? else { continue };
@@ -58,7 +58,7 @@ async fn dns(kube: &kube::Client) -> Result<Problem, Failure> {
     Ok(None)
 }
 
-async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem, Failure> {
+async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem> {
     let sets = api::daemon_sets(kube).await?;
     let Some(set) = sets.iter().find(|set| api::full_name(&set.metadata) == "kube-system/kube-proxy") else {
         return Ok(None);

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
@@ -87,7 +86,7 @@ pub(crate) async fn check(
     kube: &kube::Client,
     starts: &mut PodStarts,
     rollouts: &mut Rollouts,
-) -> Result<Problem, Failure> {
+) -> Result<Problem> {
     rollouts.wait(cx.ports.clock.wall());
     let (found, pods, now) = check_system(cx, kube, starts, rollouts).await?;
     if found.is_some() && rollouts.idle < IDLE_BEFORE_SEARCH {
@@ -104,7 +103,7 @@ async fn check_system(
     kube: &kube::Client,
     starts: &mut PodStarts,
     rollouts: &mut Rollouts,
-) -> Result<(Problem, Arc<Vec<Pod>>, Timestamp), Failure> {
+) -> Result<(Problem, Arc<Vec<Pod>>, Timestamp)> {
     let etcd = async { Ok(probe::services(cx).await) };
     let ((api, now), pods, sets, etcd) =
         futures::try_join!(ready(cx, kube), api::static_pods(kube), api::daemon_sets(kube), etcd)?;
@@ -121,7 +120,7 @@ async fn check_system(
 }
 
 /// Checks CoreDNS and the API services.
-async fn services(kube: &kube::Client, static_pods: &[Pod]) -> Result<Problem, Failure> {
+async fn services(kube: &kube::Client, static_pods: &[Pod]) -> Result<Problem> {
     let services = Api::<APIService>::all(kube.clone());
     let unpaged = ListParams::default();
     let (dns, services) = futures::try_join!(
@@ -141,7 +140,7 @@ async fn check_nodes_and_pods(
     kube: &kube::Client,
     static_pods: &[Pod],
     now: Timestamp,
-) -> Result<(Problem, Problem), Failure> {
+) -> Result<(Problem, Problem)> {
     let beats = Api::<Lease>::namespaced(kube.clone(), node::LEASES);
     let (nodes, beats, pods) = futures::try_join!(
         api::live_nodes(kube),
@@ -185,7 +184,7 @@ fn rolled_out(set: &DaemonSet, left_out: &[String]) -> Problem {
 }
 
 /// Returns the rollouts that nodes hold up which the run leaves out.
-pub(crate) async fn held_up(cx: &Context) -> Result<Vec<String>, Failure> {
+pub(crate) async fn held_up(cx: &Context) -> Result<Vec<String>> {
     if cx.inventory.excluded.is_empty() {
         return Ok(Vec::new());
     }
@@ -207,7 +206,7 @@ fn check_dns(dns: &Deployment) -> Problem {
 }
 
 /// Lists the pods in `kube-system` that cannot run, by the names that [`stuck`] compares.
-pub(crate) async fn stuck_pods(kube: &kube::Client) -> Result<Vec<String>, Failure> {
+pub(crate) async fn stuck_pods(kube: &kube::Client) -> Result<Vec<String>> {
     let pods = Api::<Pod>::namespaced(kube.clone(), api::SYSTEM);
     let mut sick = Vec::new();
     api::pages("list the pods of kube-system", &pods, ListParams::default(), |pod: Pod| {

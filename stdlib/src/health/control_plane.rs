@@ -1,7 +1,6 @@
 //! Checks the health of the control plane: the API is ready, every static pod of every control plane node is healthy,
 //! and the leaders renew their leases. A static pod is healthy if its kubelet or the component itself reports it.
 
-use engine::inventory::Node;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
@@ -24,11 +23,7 @@ const LEASE_SECONDS: i64 = 15;
 type Judge<'a> = &'a dyn Fn(&Pod) -> Problem;
 
 /// Checks the control plane.
-pub(crate) async fn check(
-    cx: &Context,
-    kube: &kube::Client,
-    starts: &mut PodStarts,
-) -> Result<Problem, Failure> {
+pub(crate) async fn check(cx: &Context, kube: &kube::Client, starts: &mut PodStarts) -> Result<Problem> {
     let ((api, now), pods) = futures::try_join!(ready(cx, kube), api::static_pods(kube))?;
     let (healthy, etcd) =
         futures::join!(probe::healthy_pods(&cx.inventory, &cx.ports, kube, &pods), probe::services(cx));
@@ -99,7 +94,7 @@ pub(super) async fn leaders(
     kube: &kube::Client,
     pods: &[Pod],
     now: Timestamp,
-) -> Result<Problem, Failure> {
+) -> Result<Problem> {
     if node::control_planes(&cx.inventory).next().is_none() {
         return Ok(None);
     }

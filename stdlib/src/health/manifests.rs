@@ -2,19 +2,14 @@
 //! fail: a kubelet may need 20 seconds to read its manifests (`fileCheckFrequency`), a container runs while it ends, and a
 //! kubelet cannot update its mirror pods if it has stopped or has lost its API server. So kup asks the node itself.
 
-use std::time::Duration;
-
-use engine::inventory::Node;
 use k8s_openapi::api::core::v1::Pod;
-use serde_json::Value as Json;
 
 use super::pod::not_ready;
 use super::{PodStarts, Problem, cluster, control_plane, node, note_start, probe};
 use crate::api::Source;
-use crate::document;
 use crate::etcd::member::MANIFESTS;
 use crate::host::containers::{self, ContainerSearch};
-use crate::host::failure::{self, printable};
+use crate::host::failure::printable;
 use crate::host::rancher;
 use crate::node::restart_kubelet::Service;
 use crate::verb::*;
@@ -39,7 +34,7 @@ pub(crate) async fn check(
     kube: &kube::Client,
     node: &Node,
     starts: &mut PodStarts,
-) -> Result<Problem, Failure> {
+) -> Result<Problem> {
     let host = Host::named(cx, node);
     let mut manifests = Vec::new();
     if host.has_systemd() {
@@ -90,7 +85,7 @@ async fn check_pod(cx: &Context, kube: &kube::Client, node: &Node, all: &[Manife
 }
 
 /// Returns the folder of the manifests, and the files that the kubelet reads there. Returns `None` if the folder is unknown.
-async fn read(host: &Host) -> Result<Option<(String, Vec<Manifest>)>, Failure> {
+async fn read(host: &Host) -> Result<Option<(String, Vec<Manifest>)>> {
     let configuration = host.read(CONFIGURATION).await?.and_then(|text| document::object(&text));
     let named =
         configuration.as_ref().and_then(|all| all["staticPodPath"].as_str()).filter(|path| !path.is_empty());
@@ -125,7 +120,7 @@ fn missing(node: &Node, folder: &str, manifests: &[Manifest]) -> Problem {
 }
 
 /// Returns the problem of a component whose container does not run, or is another one than at the last check.
-async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Problem, Failure> {
+async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Problem> {
     let (mut found, mut has_any, on) = (None, false, &node.name);
     for name in control_plane::components(node) {
         let search = containers::find(&*host.shell, name).await.map_err(|error| failure::shell(&error))?;

@@ -28,7 +28,7 @@ pub(crate) type PodStarts = BTreeMap<String, String>;
 
 /// Asks whether the API is ready, and for the server's time. kup compares leases with the server's
 /// time if it is known, because the local clock may be wrong.
-async fn ready(cx: &Context, kube: &kube::Client) -> Result<(Problem, Timestamp), Failure> {
+async fn ready(cx: &Context, kube: &kube::Client) -> Result<(Problem, Timestamp)> {
     let readiness = api::readyz(kube).await?;
     let finding = (!readiness.ok).then(|| format!("the API is not ready: {}", readiness.text).into());
     Ok((finding, readiness.date.unwrap_or_else(|| timestamp(cx.ports.clock.wall()))))

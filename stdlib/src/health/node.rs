@@ -9,7 +9,7 @@ use kube::api::ObjectMeta;
 use super::pod::not_ready;
 use super::{PodStarts, Problem, control_plane, ready, renewed};
 use crate::api::{LiveNode, Source};
-use crate::host::{failure, rancher};
+use crate::host::rancher;
 use crate::verb::*;
 
 /// The namespace of the node leases. Each kubelet renews its lease every 10 seconds.
@@ -29,7 +29,7 @@ pub(crate) async fn check(
     name: &str,
     pods: Source,
     starts: &mut PodStarts,
-) -> Result<(Problem, LiveNode), Failure> {
+) -> Result<(Problem, LiveNode)> {
     let ((state, node), pods) =
         futures::try_join!(check_state(cx, kube, name), api::pods_of(kube, name, pods))?;
     let pods: Vec<&Pod> = pods.iter().collect();
@@ -45,7 +45,7 @@ pub(super) async fn check_state(
     cx: &Context,
     kube: &kube::Client,
     name: &str,
-) -> Result<(Problem, LiveNode), Failure> {
+) -> Result<(Problem, LiveNode)> {
     let what = format!("read the lease of {name}");
     let lease = api::find_in::<Lease>(&what, kube, LEASES, name);
     let ((api, now), node, lease) = futures::try_join!(ready(cx, kube), api::live_node(kube, name), lease)?;

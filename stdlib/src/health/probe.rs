@@ -3,9 +3,7 @@
 //! apiserver. A direct question gives the same answer sooner.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use engine::inventory::{Inventory, Node};
 use futures::future;
 use http::StatusCode;
 use k8s_openapi::api::core::v1::Pod;

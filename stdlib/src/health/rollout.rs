@@ -48,7 +48,7 @@ pub(crate) fn held_up(set: &DaemonSet, left_out: &[String]) -> Option<String> {
 }
 
 /// Returns what is missing in the rollout of a Deployment. If the Deployment exceeded its progress deadline, this is a failure.
-pub(crate) fn deployment(deployment: &Deployment) -> Result<Option<String>, Failure> {
+pub(crate) fn deployment(deployment: &Deployment) -> Result<Option<String>> {
     let name = api::full_name(&deployment.metadata);
     let status =
         deployment.status.as_ref().filter(|s| s.observed_generation >= deployment.metadata.generation);

@@ -52,7 +52,7 @@ pub(crate) fn handle_of(cx: &Context, attempt: u32) -> Value {
 
 /// Finds the unit of this step: that of this attempt, or that of an earlier attempt which timed out
 /// but is still running. Returns its handle.
-pub(crate) async fn find(cx: &Context, host: &Host) -> Result<Option<Value>, Failure> {
+pub(crate) async fn find(cx: &Context, host: &Host) -> Result<Option<Value>> {
     for attempt in (1..=cx.attempt).rev() {
         let handle = handle_of(cx, attempt);
         let unit = unit_name(cx, &handle)?;
@@ -67,12 +67,12 @@ pub(crate) async fn find(cx: &Context, host: &Host) -> Result<Option<Value>, Fai
 }
 
 /// Does the same if the step is `long`. Other steps have no unit.
-pub(crate) async fn find_if_long(cx: &Context, host: &Host) -> Result<Option<Value>, Failure> {
+pub(crate) async fn find_if_long(cx: &Context, host: &Host) -> Result<Option<Value>> {
     if cx.long { find(cx, host).await } else { Ok(None) }
 }
 
 /// Finds the newest unit of this step, running or ended. This is for callers that know that the result has not been read yet.
-pub(crate) async fn find_any(cx: &Context, host: &Host) -> Result<Option<Value>, Failure> {
+pub(crate) async fn find_any(cx: &Context, host: &Host) -> Result<Option<Value>> {
     for attempt in (1..=cx.attempt).rev() {
         let handle = handle_of(cx, attempt);
         let unit = unit_name(cx, &handle)?;
@@ -101,7 +101,7 @@ pub(crate) async fn clean(cx: &Context) {
 }
 
 /// Starts a command, or returns its handle if this attempt has already started it.
-pub(crate) async fn begin(cx: &Context, host: &Host, command: &Command) -> Result<Value, Failure> {
+pub(crate) async fn begin(cx: &Context, host: &Host, command: &Command) -> Result<Value> {
     // A unit of an earlier attempt may still be running. The command must never run twice at the same time.
     if cx.attempt > 1
         && let Some(handle) = find(cx, host).await?
@@ -134,7 +134,7 @@ pub(crate) async fn begin(cx: &Context, host: &Host, command: &Command) -> Resul
 
 /// Returns the state of a unit. If the unit no longer exists, this is a failure with an unknown
 /// result: the node was rebooted, or someone removed the unit.
-pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) -> Result<Unit, Failure> {
+pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) -> Result<Unit> {
     let unit = unit_name(cx, handle)?;
     let properties = match state(host, &unit).await {
         Ok(Some(properties)) => properties,
@@ -180,12 +180,7 @@ pub(crate) fn started(cx: &Context, handle: &Value, host: &Host, what: &str) -> 
 }
 
 /// Starts a command and returns its progress.
-pub(crate) async fn start(
-    cx: &Context,
-    host: &Host,
-    command: &Command,
-    what: &str,
-) -> Result<Progress, Failure> {
+pub(crate) async fn start(cx: &Context, host: &Host, command: &Command, what: &str) -> Result<Progress> {
     Ok(started(cx, &begin(cx, host, command).await?, host, what))
 }
 
@@ -272,7 +267,7 @@ fn verbatim(word: &str) -> String {
     word.replace('$', "$$")
 }
 
-fn unit_name(cx: &Context, handle: &Value) -> Result<String, Failure> {
+fn unit_name(cx: &Context, handle: &Value) -> Result<String> {
     match handle.get("unit").and_then(Value::as_text) {
         Some(unit) => Ok(format!("kup-{}-{unit}", cx.run_id)),
         None => Err(Failure::last("the journal's handle of this step names no unit")),

@@ -61,7 +61,7 @@ pub(crate) fn previous(path: &str) -> String {
 }
 
 /// Returns the version that a binary prints: `Kubernetes v1.34.2`, `k3s version v1.34.2+k3s1 (hash)`.
-pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version, Failure> {
+pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version> {
     let argv: &[&str] = match path.rsplit('/').next().and_then(|file| file.split('.').next()) {
         Some("kubectl") => &[path, "version", "--client"],
         Some("kubeadm") => &[path, "version", "-o", "short"],
@@ -74,7 +74,7 @@ pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version, Failu
 }
 
 /// Runs a command that prints a version. `find` finds it in the output.
-pub(crate) async fn ask_version(host: &Host, argv: &[&str], find: FindVersion) -> Result<Version, Failure> {
+pub(crate) async fn ask_version(host: &Host, argv: &[&str], find: FindVersion) -> Result<Version> {
     let said = host.ask(Command::read(argv.iter().copied())).await?;
     let text = format!("`{}` names no version", argv.join(" "));
     find(&said).ok_or_else(|| Failure::last(text).with_output(failure::tail(&said)))
@@ -100,13 +100,13 @@ pub(crate) fn program_in<'a>(said: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Returns the path of the binary with this file name, if a systemd unit runs it.
-pub(crate) async fn find_in_unit(host: &Host, unit: &str, name: &str) -> Result<Option<String>, Failure> {
+pub(crate) async fn find_in_unit(host: &Host, unit: &str, name: &str) -> Result<Option<String>> {
     let said = host.run(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?.stdout;
     Ok(program_in(&said, name).map(str::to_string))
 }
 
 /// Returns the path of the binary that a systemd unit runs. `name` is the expected file name.
-pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<String, Failure> {
+pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<String> {
     let said = host.ask(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?;
     if let Some(path) = program_in(&said, name) {
         return Ok(path.to_string());
@@ -117,7 +117,7 @@ pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<Strin
 }
 
 /// Checks that no package owns a binary. Otherwise the next update of that package would restore the old version and restart the unit.
-pub(crate) async fn unowned(host: &Host, path: &str) -> Result<(), Failure> {
+pub(crate) async fn unowned(host: &Host, path: &str) -> Result<()> {
     let (argv, is_rpm) = match host.packages() {
         Some(PackageManager::Apt) => (["dpkg", "-S", path], false),
         // SLES also has rpm, although its package manager is a different one.
@@ -146,17 +146,12 @@ pub(crate) fn arch(host: &Host) -> &str {
 }
 
 /// Checks that a host can reach the URL of a download. `mirror` is the folder name that the hint suggests for a local mirror.
-pub(crate) async fn reaches(host: &Host, address: &str, mirror: &str) -> Result<(), Failure> {
+pub(crate) async fn reaches(host: &Host, address: &str, mirror: &str) -> Result<()> {
     reaches_with(host, "curl", address, &format!("/srv/{mirror}")).await
 }
 
 /// Checks the same with another name of curl. `folder` is the whole path that the hint suggests.
-pub(crate) async fn reaches_with(
-    host: &Host,
-    curl: &str,
-    address: &str,
-    folder: &str,
-) -> Result<(), Failure> {
+pub(crate) async fn reaches_with(host: &Host, curl: &str, address: &str, folder: &str) -> Result<()> {
     let output = host.run(Command::read([curl, "-fsSL", "--retry", "3", "--head", address])).await?;
     let Err(failure) = failure::expect(curl, output) else { return Ok(()) };
     let message = format!("{} does not find {address}", host.name);
@@ -165,7 +160,7 @@ pub(crate) async fn reaches_with(
 }
 
 /// Starts the download of binaries. If the step does not run detached, this also installs them.
-pub(crate) async fn fetch(cx: &Context, host: &Host, binaries: &[Binary]) -> Result<Progress, Failure> {
+pub(crate) async fn fetch(cx: &Context, host: &Host, binaries: &[Binary]) -> Result<Progress> {
     match start_download(cx, host, binaries).await? {
         Some(running) => Ok(running),
         None => replace_all(host, binaries).await,
@@ -178,7 +173,7 @@ pub(crate) async fn follow(
     host: &Host,
     handle: &Value,
     binaries: &[Binary],
-) -> Result<Progress, Failure> {
+) -> Result<Progress> {
     match poll_download(cx, host, handle).await? {
         Some(running) => Ok(running),
         None => replace_all(host, binaries).await,
@@ -190,7 +185,7 @@ pub(crate) async fn start_download(
     cx: &Context,
     host: &Host,
     binaries: &[Binary],
-) -> Result<Option<Progress>, Failure> {
+) -> Result<Option<Progress>> {
     if binaries.is_empty() {
         return Ok(None);
     }
@@ -206,11 +201,7 @@ pub(crate) async fn start_download(
 }
 
 /// Returns the progress of a download, unless it has finished.
-pub(crate) async fn poll_download(
-    cx: &Context,
-    host: &Host,
-    handle: &Value,
-) -> Result<Option<Progress>, Failure> {
+pub(crate) async fn poll_download(cx: &Context, host: &Host, handle: &Value) -> Result<Option<Progress>> {
     match background::poll(cx, host, handle, WHAT).await? {
         Unit::Ended(output) => failure::expect("curl", output).map(|_| None),
         unit => Ok(Some(background::pending(cx, handle, host, WHAT, &unit))),
@@ -218,7 +209,7 @@ pub(crate) async fn poll_download(
 }
 
 /// Verifies the hashes of all binaries before it replaces the first one.
-async fn replace_all(host: &Host, binaries: &[Binary]) -> Result<Progress, Failure> {
+async fn replace_all(host: &Host, binaries: &[Binary]) -> Result<Progress> {
     let mut ready = Vec::new();
     for binary in binaries {
         // An earlier attempt may have installed this binary already, without a record of it.
@@ -235,7 +226,7 @@ async fn replace_all(host: &Host, binaries: &[Binary]) -> Result<Progress, Failu
 }
 
 /// Replaces the binary at `path` with one rename, and keeps the old one.
-pub(crate) async fn swap(host: &Host, new: &str, path: &str) -> Result<(), Failure> {
+pub(crate) async fn swap(host: &Host, new: &str, path: &str) -> Result<()> {
     host.change(&["ln", "-f", path, &previous(path)]).await?;
     host.change(&["mv", "-f", new, path]).await?;
     if host.packages() == Some(PackageManager::Dnf) {
@@ -246,7 +237,7 @@ pub(crate) async fn swap(host: &Host, new: &str, path: &str) -> Result<(), Failu
 }
 
 /// Checks that a download has the hash and the version of its release, and makes it executable. Returns its path.
-pub(crate) async fn verify(host: &Host, binary: &Binary) -> Result<String, Failure> {
+pub(crate) async fn verify(host: &Host, binary: &Binary) -> Result<String> {
     let part = part(&binary.path);
     let hashes = host.ask(Command::read(["curl", "-fsSL", "--retry", "3", &binary.hashes])).await?;
     // A file with a single hash has no file name.
@@ -265,7 +256,7 @@ pub(crate) async fn verify(host: &Host, binary: &Binary) -> Result<String, Failu
 
 /// Checks that a download knows the flags in the unit of its program. With `--help`, it parses them and does not start. The
 /// text of the help is no proof, because it hides deprecated flags.
-async fn expect_flags(host: &Host, binary: &Binary, file: &str) -> Result<(), Failure> {
+async fn expect_flags(host: &Host, binary: &Binary, file: &str) -> Result<()> {
     let Some(unit) = host.program(&binary.asset).and_then(|program| program.unit.as_deref()) else {
         return Ok(());
     };
@@ -297,7 +288,7 @@ pub(crate) fn wrong_hash(address: &str, found: &str, listed: &str) -> Failure {
 }
 
 /// Checks that a download reports the version of its release.
-pub(crate) fn expect_version(address: &str, found: &Version, wanted: &Version) -> Result<(), Failure> {
+pub(crate) fn expect_version(address: &str, found: &Version, wanted: &Version) -> Result<()> {
     if found == wanted { Ok(()) } else { Err(Failure::last(format!("{address} reports {found}"))) }
 }
 
@@ -308,7 +299,7 @@ pub(crate) fn not_kept(host: &Host, path: &str, kept: &str, old: &Version) -> Fa
 }
 
 /// Restores the binary that was kept, unless it is already in place.
-pub(crate) async fn swap_back(host: &Host, path: &str, old: &Version) -> Result<(), Failure> {
+pub(crate) async fn swap_back(host: &Host, path: &str, old: &Version) -> Result<()> {
     if version_of(host, path).await? == *old {
         return Ok(());
     }

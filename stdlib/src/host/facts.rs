@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use engine::inventory::Node;
-
 use crate::verb::*;
 
 /// The prefix of a line that starts the output of a command.
@@ -57,7 +55,7 @@ pub(crate) struct Facts {
 
 impl Facts {
     /// Runs the commands as root on a node. A missing file is not a failure.
-    pub(crate) async fn read(cx: &Context, node: &Node, looks: Vec<Look>) -> Result<Facts, Failure> {
+    pub(crate) async fn read(cx: &Context, node: &Node, looks: Vec<Look>) -> Result<Facts> {
         let mut facts = Facts { node: node.clone(), ahead: None, answers: BTreeMap::new() };
         let sent = cx.ports.clock.wall();
         facts.add(cx, looks).await?;
@@ -67,7 +65,7 @@ impl Facts {
     }
 
     /// Runs those of the commands that have not run yet.
-    pub(crate) async fn add(&mut self, cx: &Context, mut looks: Vec<Look>) -> Result<(), Failure> {
+    pub(crate) async fn add(&mut self, cx: &Context, mut looks: Vec<Look>) -> Result<()> {
         looks.retain(|(name, _)| {
             !self.answers.contains_key(name) && self.answers.insert(name.clone(), String::new()).is_none()
         });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dsl::value::LOCAL;
-use engine::inventory::{Node, Program};
+use engine::inventory::Program;
 use engine::reason::Awaited;
 use futures::StreamExt;
 use runtime::port::{Ports, Shell, ShellError};
@@ -42,7 +42,7 @@ pub(crate) struct Host {
 impl Host {
     /// Returns the host in the argument `on` or `node`, or else the step's node. Fails for a
     /// Windows node, because most verbs only support Linux. A plan asks this too, so it is blocked before the first change.
-    pub(crate) fn of(cx: &Context) -> Result<Host, Failure> {
+    pub(crate) fn of(cx: &Context) -> Result<Host> {
         let host = Host::of_any(cx)?;
         if !host.is_windows() {
             return Ok(host);
@@ -63,7 +63,7 @@ impl Host {
     }
 
     /// Returns the host of a step, including Windows nodes.
-    pub(crate) fn of_any(cx: &Context) -> Result<Host, Failure> {
+    pub(crate) fn of_any(cx: &Context) -> Result<Host> {
         let named = args::node(cx, "on").or(args::node(cx, "node"));
         if named == Some(LOCAL) {
             return Ok(Host::here(cx));
@@ -133,7 +133,7 @@ impl Host {
     }
 
     /// Returns the answer of the host, or why the step waits for it if the host is away.
-    pub(crate) fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, Reason>, Failure> {
+    pub(crate) fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, Reason>> {
         match result {
             Ok(answer) => Ok(Ok(answer)),
             Err(error) if is_away(&error) => Ok(Err(self.no_answer())),
@@ -147,39 +147,39 @@ impl Host {
     }
 
     /// Runs a command and returns its output, regardless of the exit code.
-    pub(crate) async fn run(&self, command: Command) -> Result<Output, Failure> {
+    pub(crate) async fn run(&self, command: Command) -> Result<Output> {
         self.shell.run(&command).await.map_err(|error| failure::shell(&error))
     }
 
     /// Runs a command and returns its standard output. Fails if the command fails.
-    pub(crate) async fn ask(&self, command: Command) -> Result<String, Failure> {
+    pub(crate) async fn ask(&self, command: Command) -> Result<String> {
         let output = self.shell.run(&command).await.map_err(|error| failure::shell(&error))?;
         if output.ok() { Ok(output.stdout) } else { Err(failure::classify(&words(&command), &output)) }
     }
 
     /// Runs a command that changes something, as root. Fails if the command fails.
-    pub(crate) async fn change(&self, argv: &[&str]) -> Result<(), Failure> {
+    pub(crate) async fn change(&self, argv: &[&str]) -> Result<()> {
         self.ask(Command::change(argv.iter().copied())).await.map(drop)
     }
 
     /// Creates a folder that only root can read.
-    pub(crate) async fn make_folder(&self, folder: &str) -> Result<(), Failure> {
+    pub(crate) async fn make_folder(&self, folder: &str) -> Result<()> {
         self.change(&["mkdir", "-p", "-m", "0700", folder]).await
     }
 
     /// Writes a file in [`FOLDER`] that only root can read. Creates the folder if necessary.
-    pub(crate) async fn write_private(&self, path: &str, content: &str) -> Result<(), Failure> {
+    pub(crate) async fn write_private(&self, path: &str, content: &str) -> Result<()> {
         self.make_folder(FOLDER).await?;
         self.write(path, content, 0o600).await
     }
 
     /// Returns whether a path exists.
-    pub(crate) async fn exists(&self, path: &str) -> Result<bool, Failure> {
+    pub(crate) async fn exists(&self, path: &str) -> Result<bool> {
         Ok(self.run(Command::read(["test", "-e", path]).as_root()).await?.ok())
     }
 
     /// Adds the proxy variables of a login shell to a command that will run as a systemd unit, because units have a separate environment.
-    pub(crate) async fn with_proxies(&self, command: Command) -> Result<Command, Failure> {
+    pub(crate) async fn with_proxies(&self, command: Command) -> Result<Command> {
         let environment = self.ask(Command::read(["env"])).await?;
         let variables = environment.lines().filter_map(|line| line.split_once('='));
         let proxies = variables.filter(|(name, _)| PROXIES.contains(&name.to_ascii_lowercase().as_str()));
@@ -187,7 +187,7 @@ impl Host {
     }
 
     /// Checks that there is enough free disk space in some folders. For a missing folder, `df` only prints an error.
-    pub(crate) async fn expect_room(&self, folders: &[&str], needs: u64, what: &str) -> Result<(), Failure> {
+    pub(crate) async fn expect_room(&self, folders: &[&str], needs: u64, what: &str) -> Result<()> {
         let df = ["df", "--output=avail", "-B1"].into_iter().chain(folders.iter().copied());
         let output = self.run(Command::read(df)).await?;
         let left = output.stdout.lines().filter_map(|line| line.trim().parse::<u64>().ok()).min();
@@ -198,7 +198,7 @@ impl Host {
     }
 
     /// Lists the files in a folder with `ls` and an option. The list is empty if the folder does not exist.
-    pub(crate) async fn files(&self, option: &str, folder: &str) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn files(&self, option: &str, folder: &str) -> Result<Vec<String>> {
         let output = self.run(Command::read(["ls", option, folder]).as_root()).await?;
         if !output.ok() && output.stderr.contains("No such file or directory") {
             return Ok(Vec::new());
@@ -207,13 +207,13 @@ impl Host {
     }
 
     /// Reads a text file, or returns `None` if it does not exist.
-    pub(crate) async fn read(&self, path: &str) -> Result<Option<String>, Failure> {
+    pub(crate) async fn read(&self, path: &str) -> Result<Option<String>> {
         let bytes = self.shell.read(path).await.map_err(|error| failure::shell(&error))?;
         Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
     /// Replaces the content of a file.
-    pub(crate) async fn write(&self, path: &str, content: &str, mode: u32) -> Result<(), Failure> {
+    pub(crate) async fn write(&self, path: &str, content: &str, mode: u32) -> Result<()> {
         self.shell.write(path, content.as_bytes(), mode).await.map_err(|error| failure::shell(&error))
     }
 }
@@ -227,17 +227,15 @@ pub(crate) async fn together<F: Future>(asks: Vec<F>) -> Vec<F::Output> {
 }
 
 /// Runs many requests at the same time. Returns all results, or the first failure.
-pub(crate) async fn try_together<T, F: Future<Output = Result<T, Failure>>>(
-    asks: Vec<F>,
-) -> Result<Vec<T>, Failure> {
+pub(crate) async fn try_together<T, F: Future<Output = Result<T>>>(asks: Vec<F>) -> Result<Vec<T>> {
     together(asks).await.into_iter().collect()
 }
 
 /// Queries all nodes of the cluster, many at the same time. Returns all results, or the first failure.
-pub(crate) async fn everywhere<T, F: Future<Output = Result<T, Failure>>>(
+pub(crate) async fn everywhere<T, F: Future<Output = Result<T>>>(
     cx: &Context,
     ask: impl Fn(Host) -> F,
-) -> Result<Vec<T>, Failure> {
+) -> Result<Vec<T>> {
     let nodes = cx.inventory.nodes.values().filter(|node| !node.outside_cluster);
     try_together(nodes.map(|node| ask(Host::named(cx, node))).collect()).await
 }

@@ -11,7 +11,7 @@ use crate::verb::*;
 const MOUNTS: &str = "/proc/self/mountinfo";
 
 /// Fails if kup runs in a pod, and the folder is deleted together with the pod.
-pub(crate) async fn must_outlive_pod(cx: &Context, folder: &Path) -> Result<(), Failure> {
+pub(crate) async fn must_outlive_pod(cx: &Context, folder: &Path) -> Result<()> {
     if pod::uid().is_none() {
         return Ok(());
     }

@@ -3,16 +3,14 @@
 
 use std::collections::HashMap;
 
-use dsl::value::{Minor, Version};
-use engine::event::Failure;
-use engine::inventory::{GROUPS, Inventory, Node};
+use engine::inventory::GROUPS;
 use k8s_openapi::api::core::v1 as core;
 
 use super::{cluster, order, roles};
-use crate::api;
 use crate::hosts::Role;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::installer::Installer;
+use crate::verb::*;
 
 /// A cluster, as its API shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +35,7 @@ pub struct ListedNode {
 }
 
 /// Lists the nodes of a cluster.
-pub async fn list(kube: &kube::Client) -> Result<ClusterListing, Failure> {
+pub async fn list(kube: &kube::Client) -> Result<ClusterListing> {
     let (mut inventory, objects) = futures::try_join!(cluster(kube), api::nodes(kube))?;
     inventory.nodes.sort_by(|_, a, _, b| order(a, b));
     let addresses = objects.into_iter().map(|node| {
@@ -64,7 +62,7 @@ pub async fn list(kube: &kube::Client) -> Result<ClusterListing, Failure> {
 
 /// Reads a cluster from its API, with the facts of its hosts that the API suggests: the installer, and control plane hosts
 /// that are not nodes. Their names are `cp1`, `cp2`, ...
-pub async fn guess(kube: &kube::Client) -> Result<Inventory, Failure> {
+pub async fn guess(kube: &kube::Client) -> Result<Inventory> {
     let mut inventory = cluster(kube).await?;
     if inventory.nodes.values().any(|node| node.control_plane) {
         // The user may not be allowed to read it.

@@ -2,10 +2,7 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use engine::event::Failure;
-use engine::inventory::{Inventory, Node};
 use engine::law::is_combined;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{self as core, Namespace};
@@ -16,10 +13,11 @@ use runtime::port::Ports;
 
 use crate::binaries::component::SERVER;
 use crate::etcd::member;
+use crate::health;
 use crate::hosts::{self, Host, Role};
 use crate::inventory::presence::is_deleted;
 use crate::release::RELEASES;
-use crate::{api, health};
+use crate::verb::*;
 
 mod error;
 mod listing;
@@ -174,12 +172,12 @@ struct ApiInventory {
 }
 
 /// Reads the inventory from the Kubernetes API only, without connecting to the nodes.
-pub async fn cluster(kube: &kube::Client) -> Result<Inventory, Failure> {
+pub async fn cluster(kube: &kube::Client) -> Result<Inventory> {
     Ok(read_api(kube).await?.inventory)
 }
 
 /// Reads the current versions of a cluster: those that the API shows, and those of the API servers that are units.
-pub(crate) async fn current(ports: &Ports, known: &Inventory) -> Result<Inventory, Failure> {
+pub(crate) async fn current(ports: &Ports, known: &Inventory) -> Result<Inventory> {
     let mut now = cluster(&api::client(ports)?).await?;
     for server in known.nodes.values().filter(|node| node.programs.contains_key(SERVER)) {
         let node = now.nodes.entry(server.name.clone()).or_insert_with(|| server.clone());
@@ -189,7 +187,7 @@ pub(crate) async fn current(ports: &Ports, known: &Inventory) -> Result<Inventor
     Ok(now)
 }
 
-async fn read_api(kube: &kube::Client) -> Result<ApiInventory, Failure> {
+async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
     let namespaces = Api::<Namespace>::all(kube.clone());
     let (nodes, pods, system, addresses) = futures::try_join!(
         api::nodes(kube),

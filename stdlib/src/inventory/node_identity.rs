@@ -3,9 +3,7 @@
 //! ID is not unique, kup compares the boot ID, which the kernel creates at each boot.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use engine::inventory::{Inventory, Node, PackageManager};
 use futures::future::join_all;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::Node as Object;

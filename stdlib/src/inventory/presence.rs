@@ -2,9 +2,7 @@
 //! out of service.
 
 use std::collections::{BTreeSet, HashMap};
-use std::time::Duration;
 
-use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, LiveServer, has_only_tainted_workers, is_combined};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Ensured, NodePresence};
@@ -13,7 +11,6 @@ use runtime::port::Ports;
 use crate::api::LiveNode;
 use crate::binaries::component;
 use crate::health::probe;
-use crate::host::Host;
 use crate::inventory::cluster_id;
 use crate::inventory::node_identity::{self, HostIdentity};
 use crate::node::cordon::{CordonOwner, cordon_owner};

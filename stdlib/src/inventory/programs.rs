@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::inventory::{Inventory, Node, Program};
+use engine::inventory::Program;
 use engine::law::is_combined;
 use runtime::port::Ports;
 
@@ -46,7 +46,7 @@ pub(super) async fn read(
     Ok(())
 }
 
-async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<(), Failure> {
+async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> {
     let host = Host::on(ports, node);
     if node.outside_cluster {
         let machine = host.run(Command::read(["uname", "-m"])).await?.stdout;
@@ -83,7 +83,7 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<(), 
 }
 
 /// Records the kubelet if it is a file, and the installer that its unit shows.
-async fn read_kubelet(host: &Host, node: &mut Node) -> Result<(), Failure> {
+async fn read_kubelet(host: &Host, node: &mut Node) -> Result<()> {
     let show = ["systemctl", "show", "kubelet", "-p", "ExecStart,FragmentPath,EnvironmentFiles"];
     let shown = host.run(Command::read(show)).await?.stdout;
     let Some(path) = binary::program_in(&shown, "kubelet") else { return Ok(()) };

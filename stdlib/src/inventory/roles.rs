@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::inventory::{GROUPS, Inventory, Node};
+use engine::inventory::GROUPS;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -47,7 +47,7 @@ pub(crate) fn label(node: &Node) -> Option<&'static str> {
 /// Returns the addresses of the apiservers. Each apiserver writes its address to the EndpointSlice of the Service
 /// `kubernetes`. Returns none if this user may not read it.
 /// <https://kubernetes.io/docs/reference/command-line-tools-reference/kube-apiserver/>, `--endpoint-reconciler-type`
-pub(crate) async fn addresses(kube: &kube::Client) -> Result<BTreeSet<String>, Failure> {
+pub(crate) async fn addresses(kube: &kube::Client) -> Result<BTreeSet<String>> {
     let slices = Api::<EndpointSlice>::namespaced(kube.clone(), "default");
     let params = ListParams::default().labels("kubernetes.io/service-name=kubernetes");
     let slices =

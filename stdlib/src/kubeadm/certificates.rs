@@ -55,7 +55,7 @@ impl Certificate {
 
 impl Certificates {
     /// Reads the certificates of a node.
-    pub(crate) async fn of(host: &Host) -> Result<Certificates, Failure> {
+    pub(crate) async fn of(host: &Host) -> Result<Certificates> {
         const ASK: [&str; 3] = ["kubeadm", "certs", "check-expiration"];
         let command = Command::read(ASK.into_iter().chain(["-o", "json"])).as_root();
         let output = host.run(command).await?;

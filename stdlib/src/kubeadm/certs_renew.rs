@@ -23,7 +23,7 @@ pub(crate) struct CertsRenew;
 
 #[async_trait]
 impl Action for CertsRenew {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let left = args::duration(cx, "left")?;
         let found = Certificates::of(&host).await.map_err(|failure| with_other_tool(cx, failure))?;
@@ -38,7 +38,7 @@ impl Action for CertsRenew {
         Ok(needs(first.remaining(), "renewed"))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let left = args::duration(cx, "left")?;
         let old = Certificates::of(&host).await?;
@@ -57,7 +57,7 @@ impl Action for CertsRenew {
         restart(&host, 0).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let (at, was) = manifest::position(handle, COMPONENTS.len())
             .ok_or_else(|| Failure::unknown("the journal's record of this renewal cannot be read"))?;
@@ -93,7 +93,7 @@ fn with_other_tool(cx: &Context, failure: Failure) -> Failure {
 }
 
 /// Restarts the next component that runs on this node, starting with the index `from`.
-async fn restart(host: &Host, from: usize) -> Result<Progress, Failure> {
+async fn restart(host: &Host, from: usize) -> Result<Progress> {
     for (at, component) in COMPONENTS.into_iter().enumerate().skip(from) {
         // With an external etcd, this node runs no etcd container.
         let Some(container) = static_pods::container(host, component).await? else { continue };

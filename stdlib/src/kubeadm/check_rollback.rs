@@ -2,15 +2,13 @@
 //! apiservers, within the limits of the version skew policy. A control plane can only go back by one minor release,
 //! after all kubelets, and only with the manifests that kubeadm has backed up. etcd can never go back.
 
-use engine::inventory::Inventory;
-
 use crate::inventory;
 use crate::kubeadm::{installer, restore_static_pods};
 use crate::preflight::check_version_skew::{apiservers, lag, unknown_apiserver};
 use crate::verb::*;
 
 /// Implements `check rollback`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::version(cx, "to")?.release();
     let cluster = inventory::cluster(&api::client(&cx.ports)?).await?;
     if !args::is(cx, "of", "control_plane") {
@@ -32,7 +30,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Checks that kubelets of a version are compatible with all apiservers.
-fn kubelets(cluster: &Inventory, to: &Version) -> Result<String, Failure> {
+fn kubelets(cluster: &Inventory, to: &Version) -> Result<String> {
     let versions: Vec<Version> = apiservers(cluster).into_iter().map(|(_, version)| version).collect();
     let (oldest, newest) = versions.iter().min().zip(versions.iter().max()).ok_or_else(unknown_apiserver)?;
     if to > oldest {
@@ -48,7 +46,7 @@ fn kubelets(cluster: &Inventory, to: &Version) -> Result<String, Failure> {
 }
 
 /// Checks that the apiservers go back by one minor release at most.
-fn control_plane(cluster: &Inventory, to: &Version) -> Result<(), Failure> {
+fn control_plane(cluster: &Inventory, to: &Version) -> Result<()> {
     for node in cluster.nodes.values() {
         let Some(version) = node.apiserver.as_ref().map(Version::release) else { continue };
         let runs = format!("the kube-apiserver of {} is {version}", node.name);

@@ -24,7 +24,7 @@ struct ControlPlane {
 }
 
 /// Implements `check way back`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<String> {
     let to = args::version(cx, "to")?.release();
     let kube = api::client(&cx.ports)?;
     let servers = emulation::servers(&kube).await?;
@@ -59,7 +59,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
 /// Refuses API servers that serve a beta or alpha API. The controllers of the new version use its successor, which the old
 /// version does not have. Returns a note about feature gates, or nothing.
 /// Source: KEP 4330, "API availability in forward-compatible mode".
-fn unstable_features(to: &Version, servers: &[Flags]) -> Result<String, Failure> {
+fn unstable_features(to: &Version, servers: &[Flags]) -> Result<String> {
     let enabled = |flag: &'static str| {
         servers.iter().flat_map(move |flags| flags::switches(flags, flag)).filter(|(_, on)| *on)
     };
@@ -77,7 +77,7 @@ fn unstable_features(to: &Version, servers: &[Flags]) -> Result<String, Failure>
     Ok(enabled("feature-gates").next().map_or("", |_| note).to_string())
 }
 
-fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String, Failure> {
+fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String> {
     let (old, new) = (emulation::before(to), to.minor());
     if now.servers.is_empty() {
         return refuse("no kube-apiserver runs as a static pod".to_string(), NO_WAY_BACK);
@@ -126,7 +126,7 @@ fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String, Failure>
 }
 
 /// Judges a control plane in which the apiserver `settled` already behaves like the new version.
-fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<String, Failure> {
+fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<String> {
     let (old, new) = (emulation::before(to), to.minor());
     // The programs are replaced first, so the upgrade is on its way if all of them are new.
     if let Some(Server { node, version, .. }) = servers.iter().find(|server| server.version.minor() != new) {
@@ -163,7 +163,7 @@ fn belongs_to_another(server: &Server, run: Option<&str>) -> Failure {
     VERSION_SKEW.failure(text, format!("{back}; {finish}"))
 }
 
-fn refuse(text: String, hint: &str) -> Result<String, Failure> {
+fn refuse(text: String, hint: &str) -> Result<String> {
     Err(VERSION_SKEW.failure(text, hint))
 }
 

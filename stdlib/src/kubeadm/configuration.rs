@@ -14,7 +14,6 @@ use std::fmt;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, Patch, PatchParams};
 
-use crate::document;
 use crate::host::{FOLDER, hash};
 use crate::verb::*;
 
@@ -69,13 +68,13 @@ pub(crate) struct ConfigurationHash {
 }
 
 /// Fails if the cluster was not created by kubeadm. This blocks a plan, because no step can change it.
-pub(crate) async fn refuse_other_clusters(kube: &kube::Client) -> Result<(), Failure> {
+pub(crate) async fn refuse_other_clusters(kube: &kube::Client) -> Result<()> {
     CLUSTER.find(kube).await?.map(drop).ok_or_else(|| CLUSTER.missing().for_certain())
 }
 
 impl ConfigurationKind {
     /// Reads the configuration from the cluster. Fails if the ConfigMap does not exist.
-    pub(crate) async fn read(&self, kube: &kube::Client) -> Result<StoredConfiguration, Failure> {
+    pub(crate) async fn read(&self, kube: &kube::Client) -> Result<StoredConfiguration> {
         self.find(kube).await?.ok_or_else(|| self.missing())
     }
 
@@ -85,7 +84,7 @@ impl ConfigurationKind {
     }
 
     /// Reads the configuration from the cluster, or returns `None` if the ConfigMap does not exist.
-    pub(crate) async fn find(&self, kube: &kube::Client) -> Result<Option<StoredConfiguration>, Failure> {
+    pub(crate) async fn find(&self, kube: &kube::Client) -> Result<Option<StoredConfiguration>> {
         let what = format!("read ConfigMap {}", self.map);
         let Some(map) = api::find(&what, self.maps(kube).get(self.map)).await? else { return Ok(None) };
         let annotated = |key: &str| api::annotation(&map.metadata, key).map(str::to_string);
@@ -106,17 +105,17 @@ impl ConfigurationKind {
         kube: &kube::Client,
         text: &str,
         annotation: Option<&str>,
-    ) -> Result<(), Failure> {
+    ) -> Result<()> {
         let metadata = json!({ "annotations": { REFLECTED: annotation } });
         self.patch(kube, json!({ "metadata": metadata, "data": { self.key: text } })).await
     }
 
     /// Records which run keeps a way back open, or that there is none.
-    pub(crate) async fn set_way_back(&self, kube: &kube::Client, run: Option<&str>) -> Result<(), Failure> {
+    pub(crate) async fn set_way_back(&self, kube: &kube::Client, run: Option<&str>) -> Result<()> {
         self.patch(kube, json!({ "metadata": { "annotations": { WAY_BACK: run } } })).await
     }
 
-    async fn patch(&self, kube: &kube::Client, patch: Json) -> Result<(), Failure> {
+    async fn patch(&self, kube: &kube::Client, patch: Json) -> Result<()> {
         let params = PatchParams { field_manager: Some("kup".to_string()), ..PatchParams::default() };
         let what = format!("change ConfigMap {}", self.map);
         api::call(&what, self.maps(kube).patch(self.map, &params, &Patch::Merge(&patch))).await.map(drop)
@@ -131,12 +130,12 @@ impl ConfigurationKind {
     }
 
     /// Returns the mark of a node: the configuration that the node uses.
-    pub(crate) async fn marked(&self, host: &Host) -> Result<Option<String>, Failure> {
+    pub(crate) async fn marked(&self, host: &Host) -> Result<Option<String>> {
         host.read(&self.mark()).await
     }
 
     /// Sets or removes the mark of a node.
-    pub(crate) async fn set_mark(&self, host: &Host, mark: Option<&str>) -> Result<(), Failure> {
+    pub(crate) async fn set_mark(&self, host: &Host, mark: Option<&str>) -> Result<()> {
         match mark {
             Some(mark) => host.write_private(&self.mark(), mark).await,
             None => host.change(&["rm", "-f", &self.mark()]).await,

@@ -22,7 +22,7 @@ pub(crate) struct DownloadImages;
 
 #[async_trait]
 impl Action for DownloadImages {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;
         // The plan has found missing images, and `start` looks again.
@@ -42,7 +42,7 @@ impl Action for DownloadImages {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;
         if let Some(unit) = background::find_if_long(cx, &host).await? {
@@ -63,7 +63,7 @@ impl Action for DownloadImages {
         ended(host.run(command).await?)
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         match background::poll(cx, &host, handle, WHAT).await? {
             Unit::Ended(output) => ended(output),
@@ -76,7 +76,7 @@ impl Action for DownloadImages {
     }
 }
 
-fn ended(output: Output) -> Result<Progress, Failure> {
+fn ended(output: Output) -> Result<Progress> {
     failure::expect(WHAT, output).map(|_| Progress::Done(Value::None))
 }
 
@@ -103,7 +103,7 @@ enum Missing {
 }
 
 /// Returns the images that a node lacks.
-async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing, Failure> {
+async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing> {
     let output = host.run(Command::read(["crictl", "images", "-o", "json"]).as_root()).await?;
     if failure::is_missing(&output) {
         return Ok(Missing::NoClient);
@@ -119,7 +119,7 @@ async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing
 }
 
 /// Returns the images that a node needs for a version.
-async fn wanted(cx: &Context, host: &Host, version: &Version) -> Result<Vec<String>, Failure> {
+async fn wanted(cx: &Context, host: &Host, version: &Version) -> Result<Vec<String>> {
     let kube = api::client(&cx.ports)?;
     let kept = CLUSTER.read(&kube).await?.value;
     if let Some(node) = host.node.as_ref().filter(|node| node.control_plane) {

@@ -19,7 +19,7 @@ pub(crate) struct DownloadPackages;
 
 #[async_trait]
 impl Action for DownloadPackages {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let version = args::version(cx, "version")?;
         // The plan has found missing packages, and `start` looks again.
         if cx.is_large_run() && cx.attempt == 1 {
@@ -33,7 +33,7 @@ impl Action for DownloadPackages {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let version = args::version(cx, "version")?;
         let host = Host::of(cx)?;
         if let Some(unit) = background::find_if_long(cx, &host).await? {
@@ -69,7 +69,7 @@ impl Action for DownloadPackages {
         ended(&host.run(command).await?)
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         match background::poll(cx, &host, handle, WHAT).await? {
             Unit::Ended(output) => ended(&output),
@@ -79,7 +79,7 @@ impl Action for DownloadPackages {
 }
 
 /// Returns the packages that are neither installed at the version nor in a cache.
-async fn missing(packages: &Packages<'_>, version: &Version) -> Result<Vec<String>, Failure> {
+async fn missing(packages: &Packages<'_>, version: &Version) -> Result<Vec<String>> {
     let names = KUBERNETES.map(str::to_string);
     let installed = packages.installed(&names).await?;
     let is_wanted = |name: &&String| !installed.iter().any(|p| p.name == **name && p.is_at(version));
@@ -105,7 +105,7 @@ async fn missing(packages: &Packages<'_>, version: &Version) -> Result<Vec<Strin
 }
 
 /// Evaluates the output of an ended download.
-fn ended(output: &Output) -> Result<Progress, Failure> {
+fn ended(output: &Output) -> Result<Progress> {
     if output.ok() {
         return Ok(Progress::Done(Value::None));
     }

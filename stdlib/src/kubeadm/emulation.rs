@@ -60,7 +60,7 @@ impl Server {
 }
 
 /// Lists the apiservers that run as static pods.
-pub(crate) async fn servers(kube: &kube::Client) -> Result<Vec<Server>, Failure> {
+pub(crate) async fn servers(kube: &kube::Client) -> Result<Vec<Server>> {
     let pods = upgrade::static_pods(kube).await?.into_iter().filter(|pod| pod.name == "kube-apiserver");
     let server = |pod: Component| {
         Some(Server { node: pod.node?, version: pod.version?.release(), emulates: pod.emulates })
@@ -101,7 +101,7 @@ pub(crate) fn before(version: &Version) -> Minor {
 
 /// Sets the emulated version in the ClusterConfiguration for a run, or removes it. The next `kubeadm upgrade` of each node
 /// puts this into effect.
-pub(crate) async fn configure(kube: &kube::Client, wanted: Option<Minor>, run: &str) -> Result<(), Failure> {
+pub(crate) async fn configure(kube: &kube::Client, wanted: Option<Minor>, run: &str) -> Result<()> {
     let kept = CLUSTER.read(kube).await?;
     // While the configuration has an emulated version, it must be known whose it is.
     if wanted.is_some() && kept.way_back.as_deref() != Some(run) {
@@ -137,11 +137,7 @@ fn with(cluster: &Json, wanted: Option<Minor>) -> Json {
 }
 
 /// Checks that no apiserver emulates a version that is older than `oldest`, which is the oldest one that works with the target.
-pub(crate) async fn check_servers(
-    kube: &kube::Client,
-    target: &Version,
-    oldest: Minor,
-) -> Result<(), Failure> {
+pub(crate) async fn check_servers(kube: &kube::Client, target: &Version, oldest: Minor) -> Result<()> {
     let servers = servers(kube).await?;
     let old = servers.iter().find_map(|server| Some((server, server.emulates.filter(|old| *old < oldest)?)));
     let Some((Server { node, version, .. }, old)) = old else { return Ok(()) };

@@ -9,7 +9,7 @@ pub(crate) struct EtcdRemoveMember;
 
 #[async_trait]
 impl Action for EtcdRemoveMember {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let node = cordon::node_of(cx)?;
         let host = other(cx, node)?;
         let etcd = Etcd::on(&host).await?;
@@ -19,7 +19,7 @@ impl Action for EtcdRemoveMember {
         Ok(needs(format!("{} members", left + 1), format!("{left} members")))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let node = cordon::node_of(cx)?;
         let host = other(cx, node)?;
         let etcd = Etcd::on(&host).await?;
@@ -33,7 +33,7 @@ impl Action for EtcdRemoveMember {
 
 /// Returns the ID of a node's member and the number of remaining members, or `None` if the node has
 /// no member. Fails if the remaining members would have no quorum.
-async fn leaving(etcd: &Etcd<'_>, node: &str) -> Result<Option<(u64, usize)>, Failure> {
+async fn leaving(etcd: &Etcd<'_>, node: &str) -> Result<Option<(u64, usize)>> {
     let members = etcd.members().await?;
     let Some(member) = members.iter().find(|member| member.name == node) else { return Ok(None) };
     let left: Vec<&ListedMember> = members.iter().filter(|other| other.id != member.id).collect();
@@ -58,7 +58,7 @@ async fn leaving(etcd: &Etcd<'_>, node: &str) -> Result<Option<(u64, usize)>, Fa
 }
 
 /// Returns the host of another member.
-fn other(cx: &Context, node: &str) -> Result<Host, Failure> {
+fn other(cx: &Context, node: &str) -> Result<Host> {
     let others = cx.inventory.nodes.values().filter(|other| other.etcd && other.name != node);
     // Prefer a node that was Ready when the plan was made.
     let found = others.max_by_key(|other| other.ready || other.outside_cluster);

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use engine::inventory::Inventory;
 use jiff::civil::Date;
 use k8s_openapi::api::core::v1::ConfigMap;
 
@@ -97,7 +96,7 @@ pub(crate) fn warnings(cluster: &Inventory, to: &Version) -> Vec<String> {
 }
 
 /// Sets the version in the installer's copy of the ClusterConfiguration, if a control plane node has one.
-pub(crate) async fn record_version(cx: &Context, host: &Host, version: &Version) -> Result<(), Failure> {
+pub(crate) async fn record_version(cx: &Context, host: &Host, version: &Version) -> Result<()> {
     let Some(Installer { configuration: path, .. }) = Installer::of(&cx.inventory) else { return Ok(()) };
     let Some(old) = host.read(path).await? else { return Ok(()) };
     let new = with_version(&old, version);
@@ -116,7 +115,7 @@ pub(crate) fn with_version(text: &str, version: &Version) -> String {
 
 /// Returns whether kube-proxy reaches the API through a load balancer on its own node. kubeadm would point it to the
 /// endpoint of the control plane, which can be a single node. <https://github.com/kubernetes-sigs/kubespray/issues/5520>
-pub(crate) async fn has_local_proxy(cx: &Context, kube: &kube::Client) -> Result<bool, Failure> {
+pub(crate) async fn has_local_proxy(cx: &Context, kube: &kube::Client) -> Result<bool> {
     if Installer::of(&cx.inventory).is_none() {
         return Ok(false);
     }

@@ -2,7 +2,6 @@
 //! and the certificate key on another control plane node. They never appear in an argument or in the journal: kubeadm
 //! reads them from a file, which kup deletes when kubeadm has ended.
 
-use engine::inventory::Node;
 use k8s_openapi::api::core::v1 as core;
 
 use crate::host::background::Unit;
@@ -25,7 +24,7 @@ pub(crate) struct JoinNode;
 
 #[async_trait]
 impl Action for JoinNode {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let kube = api::client(&cx.ports)?;
         // A plan asks this too, so it is blocked before a step deletes the old node.
@@ -49,7 +48,7 @@ impl Action for JoinNode {
         }
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         if let Some(handle) = background::find(cx, &host).await? {
             return Ok(background::started(cx, &handle, &host, WHAT));
@@ -67,7 +66,7 @@ impl Action for JoinNode {
         background::start(cx, &host, &command, WHAT).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let unit = background::poll(cx, &host, handle, WHAT).await?;
         let Unit::Ended(output) = unit else {
@@ -95,7 +94,7 @@ impl Action for JoinNode {
 }
 
 /// Restores the labels and taints of a node that has joined. Returns `None` if the join is not complete yet.
-async fn joined(cx: &Context, host: &Host, known: &Node) -> Result<Option<Value>, Failure> {
+async fn joined(cx: &Context, host: &Host, known: &Node) -> Result<Option<Value>> {
     let kube = api::client(&cx.ports)?;
     let found = api::find_node(&kube, &host.name).await?;
     let Some(node) = found.filter(|node| has_joined(known, node)) else { return Ok(None) };
@@ -107,13 +106,13 @@ async fn joined(cx: &Context, host: &Host, known: &Node) -> Result<Option<Value>
 }
 
 /// Returns the node as it was when the plan was made.
-fn known<'a>(cx: &'a Context, host: &Host) -> Result<&'a Node, Failure> {
+fn known<'a>(cx: &'a Context, host: &Host) -> Result<&'a Node> {
     let node = cx.inventory.nodes.get(&host.name);
     node.ok_or_else(|| Failure::last(format!("{} is not in the inventory", host.name)))
 }
 
 /// Creates the token and the certificate key, and returns the configuration for kubeadm.
-async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String, Failure> {
+async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String> {
     let others =
         cx.inventory.nodes.values().filter(|other| other.apiserver.is_some() && other.name != host.name);
     let Some(other) = others.max_by_key(|other| other.ready) else {
@@ -151,7 +150,7 @@ async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String, Failu
 }
 
 /// Creates a token on a control plane node, and returns the part of the configuration with which a node uses it.
-async fn bootstrap_token(host: &Host) -> Result<Json, Failure> {
+async fn bootstrap_token(host: &Host) -> Result<Json> {
     let create = ["kubeadm", "token", "create", "--ttl", "30m", "--print-join-command"];
     let said = host.ask(Command::change(create)).await?;
     let after = |flag: &str| said.split_whitespace().skip_while(|word| *word != flag).nth(1);
@@ -165,7 +164,7 @@ async fn bootstrap_token(host: &Host) -> Result<Json, Failure> {
 }
 
 /// Uploads the certificates of a control plane node, and returns the key that decrypts them.
-async fn certificate_key(host: &Host) -> Result<String, Failure> {
+async fn certificate_key(host: &Host) -> Result<String> {
     let upload = ["kubeadm", "init", "phase", "upload-certs", "--upload-certs"];
     let said = host.ask(Command::change(upload)).await?;
     let is_key = |line: &&str| line.len() == 64 && line.bytes().all(|b| b.is_ascii_hexdigit());
@@ -175,7 +174,7 @@ async fn certificate_key(host: &Host) -> Result<String, Failure> {
 
 /// Returns the socket of the old node's container runtime, if the new machine has it too. Without it, kubeadm stops on a
 /// machine with two runtimes. New releases of kubeadm write no annotation, so the usual socket of the runtime counts too.
-async fn socket(host: &Host, old: &Node) -> Result<Option<String>, Failure> {
+async fn socket(host: &Host, old: &Node) -> Result<Option<String>> {
     let usual = RUNTIMES.iter().find(|(name, ..)| old.runtime.split("://").next() == Some(name));
     for socket in old.cri_socket.as_deref().into_iter().chain(usual.map(|(.., socket)| *socket)) {
         let path = socket.trim_start_matches("unix://");
@@ -219,7 +218,7 @@ mod tests {
     use crate::testing::bench::Bench;
 
     /// Repeats the step on a host where kubeadm has started and its kubelet has registered the node.
-    async fn again(control_plane: bool, labels: Json) -> Result<Progress, Failure> {
+    async fn again(control_plane: bool, labels: Json) -> Result<Progress> {
         let bench = Bench::default().file(KUBELET, "kind: Config\n").says(
             "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus",
             "LoadState=not-found\nActiveState=inactive\nSubState=dead\n",

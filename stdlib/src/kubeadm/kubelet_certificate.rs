@@ -8,7 +8,6 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-use crate::checks::Findings;
 use crate::finding::KUBELET_CERTIFICATE;
 use crate::host::facts::{self, Look};
 use crate::kubeadm::settings::{self, Holds, Kubelet};
@@ -37,7 +36,7 @@ pub(crate) async fn check(
     kubelet: &mut Kubelet,
     left: Duration,
     refuse: bool,
-) -> Result<Findings, Failure> {
+) -> Result<Findings> {
     let path = kubelet.path(Holds::Kubeconfig);
     kubelet.facts.add(cx, vec![look_at(&path)]).await?;
     let is_fixed = |file: &&str| file.starts_with('/') && !file.ends_with(CURRENT);

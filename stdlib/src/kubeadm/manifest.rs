@@ -26,7 +26,7 @@ pub(super) fn position(handle: &Value, count: usize) -> Option<(usize, &str)> {
 }
 
 /// Reads the manifest of a component. Fails if there is none.
-pub(super) async fn read(host: &Host, name: &str) -> Result<String, Failure> {
+pub(super) async fn read(host: &Host, name: &str) -> Result<String> {
     host.read(&path(name)).await?.ok_or_else(|| {
         Failure::last(format!("{} has no manifest of {name}", host.name))
             .with_hint(format!("look into {MANIFESTS} there"))
@@ -34,7 +34,7 @@ pub(super) async fn read(host: &Host, name: &str) -> Result<String, Failure> {
 }
 
 /// Replaces the manifest of a component. Returns whether it was different.
-pub(super) async fn replace(host: &Host, name: &str, text: &str) -> Result<bool, Failure> {
+pub(super) async fn replace(host: &Host, name: &str, text: &str) -> Result<bool> {
     if host.read(&path(name)).await?.as_deref() == Some(text) {
         return Ok(false);
     }
@@ -84,7 +84,7 @@ pub(super) async fn wait(
     name: &str,
     new: &str,
     is_new: impl Fn(&Component) -> bool,
-) -> Result<(), Failure> {
+) -> Result<()> {
     let since = cx.ports.clock.now();
     while let Some(reason) = missing(cx, host, name, new, &is_new).await {
         if cx.ports.clock.now().saturating_sub(since) > START_TIMEOUT {

@@ -62,7 +62,7 @@ pub(crate) struct Options {
 
 impl Options {
     /// Reads the arguments of a step.
-    pub(crate) fn of(cx: &Context) -> Result<Options, Failure> {
+    pub(crate) fn of(cx: &Context) -> Result<Options> {
         let list = |name| match cx.args.get(name) {
             None | Some(Value::None) => Ok(Vec::new()),
             Some(_) => args::words(cx, name),
@@ -102,7 +102,7 @@ impl Options {
 
     /// Returns the command-line options for a release of kubeadm. They only include phases that the
     /// command has. For example, only `upgrade apply` has `bootstrap-token`.
-    pub(crate) fn words(&self, command: Upgrade, release: Minor) -> Result<Vec<String>, Failure> {
+    pub(crate) fn words(&self, command: Upgrade, release: Minor) -> Result<Vec<String>> {
         let mut words: Vec<String> =
             self.patches.iter().map(|folder| format!("--patches={folder}")).collect();
         let mut phases = Vec::new();
@@ -143,7 +143,7 @@ pub(crate) fn note(to: Minor) -> Option<String> {
 }
 
 /// Returns the folder of patches. A relative path is an error, because kubeadm would resolve it from an arbitrary working directory.
-pub(crate) fn patches(cx: &Context) -> Result<Option<&str>, Failure> {
+pub(crate) fn patches(cx: &Context) -> Result<Option<&str>> {
     match args::optional_text(cx, "patches") {
         Some(folder) if !folder.starts_with('/') => {
             Err(Failure::last(format!("the folder of patches `{folder}` is not an absolute path"))
@@ -154,7 +154,7 @@ pub(crate) fn patches(cx: &Context) -> Result<Option<&str>, Failure> {
 }
 
 /// Returns whether a command has a phase. Fails if the phase does not exist, or if it cannot or must not be skipped.
-fn has_phase(command: Upgrade, release: Minor, name: &str) -> Result<bool, Failure> {
+fn has_phase(command: Upgrade, release: Minor, name: &str) -> Result<bool> {
     let Some(phase) = TABLE.phase.iter().find(|phase| phase.name == name) else {
         if release > TABLE.dated.newest {
             return Ok(true);

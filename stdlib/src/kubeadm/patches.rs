@@ -46,7 +46,7 @@ enum Kind {
 }
 
 /// Returns the folder of patches if a node has it. kubeadm stops without it, and most workers have nothing to patch.
-pub(crate) async fn present<'a>(host: &Host, folder: Option<&'a str>) -> Result<Option<&'a str>, Failure> {
+pub(crate) async fn present<'a>(host: &Host, folder: Option<&'a str>) -> Result<Option<&'a str>> {
     let Some(path) = folder.filter(|_| !host.is_windows()) else { return Ok(None) };
     let output = host.run(Command::read(["test", "-d", path]).as_root()).await?;
     match output.code {
@@ -59,7 +59,7 @@ pub(crate) async fn present<'a>(host: &Host, folder: Option<&'a str>) -> Result<
 
 impl Patches {
     /// Reads a folder on a node, or returns `None` if it does not exist.
-    pub(crate) async fn read(host: &Host, folder: &str) -> Result<Option<Patches>, Failure> {
+    pub(crate) async fn read(host: &Host, folder: &str) -> Result<Option<Patches>> {
         let folder = folder.trim_end_matches('/');
         // One command prints all files, with the path in front of each line.
         let output = host.run(Command::read(["grep", "-Ra", "", folder]).as_root()).await?;

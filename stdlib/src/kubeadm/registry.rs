@@ -87,14 +87,14 @@ pub(crate) fn of_control_plane(cluster: &Json, version: &Version, etcd: bool) ->
 
 /// Returns the images that a registry does not have. An image does not count as missing if the
 /// registry does not answer or requires a login.
-pub(crate) async fn lacks(host: &Host, cluster: &Json, to: &Version) -> Result<Vec<String>, Failure> {
+pub(crate) async fn lacks(host: &Host, cluster: &Json, to: &Version) -> Result<Vec<String>> {
     let images = images(cluster, to);
     let missing = try_together(images.iter().map(|image| is_missing(host, image)).collect()).await?;
     let missing = images.iter().zip(missing).filter(|(_, missing)| *missing).map(|(image, _)| image);
     Ok(missing.map(|image| if image.certain { image.to_string() } else { image.name.clone() }).collect())
 }
 
-async fn is_missing(host: &Host, image: &Image) -> Result<bool, Failure> {
+async fn is_missing(host: &Host, image: &Image) -> Result<bool> {
     let Some((registry, path)) = image.name.split_once('/') else { return Ok(false) };
     let place = format!("https://{registry}/v2/{path}");
     if code(host, &format!("{place}/manifests/{}", image.tag)).await? != "404" {
@@ -105,7 +105,7 @@ async fn is_missing(host: &Host, image: &Image) -> Result<bool, Failure> {
 }
 
 /// Returns the HTTP status code of a response. The text is not a valid code if there is no response.
-async fn code(host: &Host, address: &str) -> Result<String, Failure> {
+async fn code(host: &Host, address: &str) -> Result<String> {
     let index = "Accept: application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
                  application/vnd.docker.distribution.manifest.v2+json";
     let curl = ["curl", "--silent", "--location", "--connect-timeout", "3", "--max-time", "10"];

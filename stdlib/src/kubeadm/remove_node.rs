@@ -18,7 +18,7 @@ pub(crate) struct DeleteNode;
 
 #[async_trait]
 impl Action for ResetNode {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         if host.read(KUBELET).await?.is_none() {
             return Ok(done(format!("{} is in no cluster", host.name)));
@@ -27,13 +27,13 @@ impl Action for ResetNode {
         Ok(needs("in the cluster", "reset"))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let command = Command::change(["kubeadm", "reset", "--force"]);
         background::start(cx, &host, &command, WHAT).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         match background::poll(cx, &host, handle, WHAT).await? {
             Unit::Ended(output) => failure::expect(WHAT, output).map(|_| Progress::Done(Value::None)),
@@ -48,7 +48,7 @@ impl Action for ResetNode {
 
 #[async_trait]
 impl Action for DeleteNode {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let name = cordon::node_of(cx)?;
         if api::find_node(&api::client(&cx.ports)?, name).await?.is_none() {
             return Ok(done(format!("the cluster has no node {name}")));
@@ -57,7 +57,7 @@ impl Action for DeleteNode {
         Ok(needs("", "deleted"))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let name = cordon::node_of(cx)?;
         let nodes = Api::<Node>::all(api::client(&cx.ports)?);
         api::find(&format!("delete node {name}"), nodes.delete(name, &DeleteParams::default())).await?;
@@ -66,7 +66,7 @@ impl Action for DeleteNode {
 }
 
 /// Checks that a node is not the only control plane node. The cluster would be lost without it, even with an external etcd.
-fn is_not_the_last(cx: &Context, name: &str) -> Result<(), Failure> {
+fn is_not_the_last(cx: &Context, name: &str) -> Result<()> {
     let nodes = &cx.inventory.nodes;
     let is_plane = nodes.get(name).is_some_and(|node| node.control_plane);
     if is_plane && !nodes.values().any(|other| other.control_plane && other.name != name) {

@@ -14,7 +14,7 @@ pub(crate) struct RestoreKubeletConfiguration;
 
 #[async_trait]
 impl Action for RestoreKubeletConfiguration {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let to = args::version(cx, "to")?.release();
         let host = Host::of(cx)?;
         let replaced = host.read(&aside(cx)).await?;
@@ -32,7 +32,7 @@ impl Action for RestoreKubeletConfiguration {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let now = current(&host).await?;
         let Some(old) = backup(&host, &now).await? else { return Ok(Progress::Done(Value::None)) };
@@ -43,7 +43,7 @@ impl Action for RestoreKubeletConfiguration {
         Ok(Progress::Done(Value::None))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let Some(text) = before.as_text() else { return Ok(()) };
         let host = Host::of(cx)?;
         if current(&host).await? != text {
@@ -61,7 +61,7 @@ fn aside(cx: &Context) -> String {
 
 /// Returns the newest backup that differs from the current configuration. If an upgrade ran twice,
 /// the newest backup may be equal to the current configuration.
-async fn backup(host: &Host, now: &str) -> Result<Option<String>, Failure> {
+async fn backup(host: &Host, now: &str) -> Result<Option<String>> {
     for name in host.files("-At", BACKUPS).await?.iter().filter(|name| name.starts_with(BACKUP)) {
         let text = host.read(&format!("{BACKUPS}/{name}/config.yaml")).await?;
         if text.as_ref().is_some_and(|text| text != now) {

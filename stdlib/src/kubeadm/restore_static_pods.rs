@@ -20,7 +20,7 @@ pub(crate) struct RestoreStaticPods;
 
 #[async_trait]
 impl Action for RestoreStaticPods {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let to = args::version(cx, "to")?.release();
         let host = Host::of(cx)?;
         let mut newer = manifests(&host).await?;
@@ -36,15 +36,15 @@ impl Action for RestoreStaticPods {
         Ok(needs_with(from, to.to_string(), text_fields(newer)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         next(cx, cx.ports.clock.wall()).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         next(cx, Duration::from_secs(read_unsigned(handle.get("since")))).await
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         // This is an upgrade again, so the apiserver comes first.
         let mut order = COMPONENTS;
         order.reverse();
@@ -53,13 +53,13 @@ impl Action for RestoreStaticPods {
 }
 
 /// Returns the current manifests, for the undo of a step that replaces them.
-pub(crate) async fn saved(host: &Host) -> Result<Value, Failure> {
+pub(crate) async fn saved(host: &Host) -> Result<Value> {
     manifests(host).await.map(text_fields)
 }
 
 /// Undoes an upgrade with `emulate=true`: restores the saved manifests, and waits for each pod. Fails if another run has
 /// continued the upgrade, or has finished it, so that an apiserver no longer emulates the old version.
-pub(crate) async fn go_back(cx: &Context, host: &Host, saved: &Value) -> Result<(), Failure> {
+pub(crate) async fn go_back(cx: &Context, host: &Host, saved: &Value) -> Result<()> {
     upgrade::wait_for_end(cx, host).await?;
     let kube = api::client(&cx.ports)?;
     if let Some(run) = CLUSTER.read(&kube).await?.way_back.filter(|run| *run != cx.run_id) {
@@ -79,7 +79,7 @@ pub(crate) async fn go_back(cx: &Context, host: &Host, saved: &Value) -> Result<
     put(cx, host, saved, COMPONENTS).await
 }
 
-async fn put(cx: &Context, host: &Host, saved: &Value, order: [&str; 3]) -> Result<(), Failure> {
+async fn put(cx: &Context, host: &Host, saved: &Value, order: [&str; 3]) -> Result<()> {
     for name in order {
         let Some(text) = saved.get(name).and_then(Value::as_text) else { continue };
         manifest::replace(host, name, text).await?;
@@ -90,7 +90,7 @@ async fn put(cx: &Context, host: &Host, saved: &Value, order: [&str; 3]) -> Resu
 }
 
 /// Restores the next manifest as soon as the previous pod is Ready.
-async fn next(cx: &Context, since: Duration) -> Result<Progress, Failure> {
+async fn next(cx: &Context, since: Duration) -> Result<Progress> {
     let to = args::version(cx, "to")?.release();
     let host = Host::of(cx)?;
     let now = cx.ports.clock.wall();
@@ -120,12 +120,12 @@ async fn next(cx: &Context, since: Duration) -> Result<Progress, Failure> {
 }
 
 /// Returns the newest backup folder that has the manifests of a version. Fails if there is none.
-async fn backup(host: &Host, to: &Version) -> Result<String, Failure> {
+async fn backup(host: &Host, to: &Version) -> Result<String> {
     find_backup(host, to).await?.ok_or_else(|| no_backup(host, to))
 }
 
 /// Returns the newest backup folder that has the manifests of a version, or `None` if there is none.
-pub(crate) async fn find_backup(host: &Host, to: &Version) -> Result<Option<String>, Failure> {
+pub(crate) async fn find_backup(host: &Host, to: &Version) -> Result<Option<String>> {
     // The names end with the time, so the newest folder is last.
     let mut names = host.files("-A", BACKUPS).await?;
     names.retain(|name| name.starts_with(BACKUP));
@@ -152,7 +152,7 @@ pub(crate) fn no_backup(host: &Host, to: &Version) -> Failure {
 }
 
 /// Reads the current manifests, in the order of a downgrade.
-async fn manifests(host: &Host) -> Result<Vec<(&'static str, String)>, Failure> {
+async fn manifests(host: &Host) -> Result<Vec<(&'static str, String)>> {
     let mut all = Vec::new();
     for name in COMPONENTS {
         all.push((name, manifest::read(host, name).await?));
@@ -164,7 +164,7 @@ fn runs(pod: &Component, to: &Version) -> bool {
     pod.version.as_ref().map(Version::release).as_ref() == Some(to)
 }
 
-async fn lacks(cx: &Context, host: &Host, to: &Version) -> Result<Option<String>, Failure> {
+async fn lacks(cx: &Context, host: &Host, to: &Version) -> Result<Option<String>> {
     let pods = upgrade::components(&api::client(&cx.ports)?, &host.name).await?;
     let mut pods = pods.iter().filter(|pod| COMPONENTS.contains(&pod.name.as_str()));
     let late = pods.find(|pod| !pod.ready || pod.version.as_ref() != Some(to));

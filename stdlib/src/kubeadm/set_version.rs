@@ -19,7 +19,7 @@ pub(crate) struct SetClusterVersion;
 
 #[async_trait]
 impl Action for SetProxyVersion {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let to = args::version(cx, "to")?.release();
         let Some(image) = api::proxy_image(&api::client(&cx.ports)?).await? else {
             return Ok(done("there is no kube-proxy: a network plugin replaces it"));
@@ -31,12 +31,12 @@ impl Action for SetProxyVersion {
         Ok(needs_with(now, to.to_string(), Value::Text(image)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let to = args::version(cx, "to")?.release();
         set_proxy(&api::client(&cx.ports)?, &to).await.map(|()| Progress::Done(Value::None))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let Some(image) = before.as_text() else { return Ok(()) };
         write(&api::client(&cx.ports)?, image).await
     }
@@ -44,7 +44,7 @@ impl Action for SetProxyVersion {
 
 #[async_trait]
 impl Action for SetClusterVersion {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let to = args::version(cx, "to")?.release();
         let now = upgrade::configured(&api::client(&cx.ports)?).await?;
         if now == to {
@@ -53,24 +53,24 @@ impl Action for SetClusterVersion {
         Ok(needs_with(now.to_string(), to.to_string(), Value::Version(now)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         set_version(cx, &args::version(cx, "to")?.release()).await.map(|()| Progress::Done(Value::None))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let Value::Version(version) = before else { return Ok(()) };
         set_version(cx, version).await
     }
 }
 
 /// Sets the version of kube-proxy, if the cluster has it.
-pub(super) async fn set_proxy(kube: &kube::Client, to: &Version) -> Result<(), Failure> {
+pub(super) async fn set_proxy(kube: &kube::Client, to: &Version) -> Result<()> {
     let Some(image) = api::proxy_image(kube).await? else { return Ok(()) };
     write(kube, &format!("{}:{to}", registry::without_tag(&image))).await
 }
 
 /// Sets the version in the ClusterConfiguration and in its copies, without changing anything else.
-async fn set_version(cx: &Context, version: &Version) -> Result<(), Failure> {
+async fn set_version(cx: &Context, version: &Version) -> Result<()> {
     for node in facts::control_planes(cx) {
         installer::record_version(cx, &Host::named(cx, node), version).await?;
     }
@@ -79,7 +79,7 @@ async fn set_version(cx: &Context, version: &Version) -> Result<(), Failure> {
     CLUSTER.write(&kube, &installer::with_version(&kept.text, version), kept.annotation.as_deref()).await
 }
 
-async fn write(kube: &kube::Client, image: &str) -> Result<(), Failure> {
+async fn write(kube: &kube::Client, image: &str) -> Result<()> {
     let sets = Api::<DaemonSet>::namespaced(kube.clone(), api::SYSTEM);
     let patch =
         json!({ "spec": { "template": { "spec": { "containers": [{ "name": PROXY, "image": image }] } } } });

@@ -1,11 +1,9 @@
 //! Finds the settings that the components of a node really use. `settings.toml` lists all places. A node that has its
 //! settings in the usual places costs one command.
 
-use engine::inventory::Node;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::ConfigMap;
 
-use crate::document;
 use crate::host::facts::{self, Facts, Look};
 use crate::host::{systemd, try_together};
 use crate::kubeadm::configuration::merge;
@@ -99,11 +97,7 @@ pub(crate) struct Kubelet {
 }
 
 /// Reads the kubelets of many nodes, except on Windows. The first command also runs `looks`.
-pub(crate) async fn kubelets(
-    cx: &Context,
-    nodes: Vec<&Node>,
-    looks: &[Look],
-) -> Result<Vec<Kubelet>, Failure> {
+pub(crate) async fn kubelets(cx: &Context, nodes: Vec<&Node>, looks: &[Look]) -> Result<Vec<Kubelet>> {
     let nodes = nodes.into_iter().filter(|node| !node.windows);
     try_together(nodes.map(|node| Kubelet::read(cx, node, looks.to_vec())).collect()).await
 }
@@ -113,7 +107,7 @@ const UNIT: &str = "unit";
 
 impl Kubelet {
     /// Reads the kubelet of a node. The first command also runs `looks`.
-    pub(crate) async fn read(cx: &Context, node: &Node, mut looks: Vec<Look>) -> Result<Kubelet, Failure> {
+    pub(crate) async fn read(cx: &Context, node: &Node, mut looks: Vec<Look>) -> Result<Kubelet> {
         const PROPERTIES: &str =
             "ExecStart,Environment,EnvironmentFiles,DropInPaths,MainPID,NeedDaemonReload";
         looks.push((UNIT.to_string(), format!("systemctl show {} -p {PROPERTIES}", TABLE.kubelet.unit)));
@@ -318,7 +312,7 @@ pub(crate) fn values<'a>(lines: &'a str, key: &'a str) -> impl Iterator<Item = &
 }
 
 /// Returns the configuration of kube-proxy with its place, or `None` if the cluster has none.
-pub(crate) async fn proxy(kube: &kube::Client) -> Result<Option<(String, Json)>, Failure> {
+pub(crate) async fn proxy(kube: &kube::Client) -> Result<Option<(String, Json)>> {
     let ProxyMap { config_map, key } = &TABLE.proxy;
     let what = format!("read ConfigMap {config_map}");
     let map = api::find_in::<ConfigMap>(&what, kube, api::SYSTEM, config_map).await?;

@@ -35,7 +35,7 @@ pub(crate) struct Component {
 }
 
 /// Returns the static pods of all control plane nodes.
-pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<Component>, Failure> {
+pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<Component>> {
     let component = |pod: &Pod| {
         let name = api::label(&pod.metadata, "component")?;
         Some(Component {
@@ -51,7 +51,7 @@ pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<Component>, F
 }
 
 /// Returns the static pods of a node.
-pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<Component>, Failure> {
+pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<Component>> {
     Ok(static_pods(kube).await?.into_iter().filter(|pod| pod.node.as_deref() == Some(node)).collect())
 }
 
@@ -63,7 +63,7 @@ pub(crate) async fn lacks(
     node: &str,
     target: &Version,
     options: &Options,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>> {
     let components = components(kube, node).await?;
     for name in VERSIONED {
         let lacks = match components.iter().find(|component| component.name == name) {
@@ -94,7 +94,7 @@ pub(crate) async fn lacks(
 }
 
 /// Returns whether the apiservers of all other nodes run the target version.
-async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bool, Failure> {
+async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bool> {
     let is_other_server =
         |pod: &&Component| pod.name == "kube-apiserver" && pod.node.as_deref() != Some(node);
     let is_upgraded = |pod: &Component| {
@@ -110,7 +110,7 @@ pub(crate) async fn prepare(
     host: &Host,
     target: &Version,
     options: &mut Options,
-) -> Result<(), Failure> {
+) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     emulation::configure(&kube, options.emulate.then(|| emulation::before(target)), &cx.run_id).await?;
     // kube-proxy must not be newer than the version that an apiserver emulates, but kubeadm only looks at the images.
@@ -127,7 +127,7 @@ pub(crate) async fn prepare(
 }
 
 /// Does what kubeadm has left out on a control plane node that an installer has set up.
-async fn finish(cx: &Context, host: &Host) -> Result<(), Failure> {
+async fn finish(cx: &Context, host: &Host) -> Result<()> {
     let options = Options::of(cx)?;
     if !host.is_control_plane() || options.emulate || installer::Installer::of(&cx.inventory).is_none() {
         return Ok(());
@@ -142,13 +142,13 @@ async fn finish(cx: &Context, host: &Host) -> Result<(), Failure> {
 }
 
 /// Returns the version in the ClusterConfiguration.
-pub(crate) async fn configured(kube: &kube::Client) -> Result<Version, Failure> {
+pub(crate) async fn configured(kube: &kube::Client) -> Result<Version> {
     let missing = || Failure::last("ConfigMap kube-system/kubeadm-config names no version of Kubernetes");
     CLUSTER.read(kube).await?.version().ok_or_else(missing)
 }
 
 /// Checks that the installed kubeadm can upgrade to the target.
-pub(crate) async fn fits(host: &Host, target: &Version) -> Result<(), Failure> {
+pub(crate) async fn fits(host: &Host, target: &Version) -> Result<()> {
     let said = host.ask(Command::read(["kubeadm", "version", "-o", "short"])).await?;
     let fits = |found: Version| found.minor() == target.minor() && found.release() >= target.release();
     if said.trim().parse().is_ok_and(fits) {
@@ -167,7 +167,7 @@ pub(crate) async fn begin(
     host: &Host,
     upgrade: Upgrade,
     words: Vec<String>,
-) -> Result<Progress, Failure> {
+) -> Result<Progress> {
     let command = Command::change(upgrade.words().split(' ').map(str::to_string).chain(words));
     background::start(cx, host, &command, upgrade.words()).await
 }
@@ -179,7 +179,7 @@ pub(crate) async fn follow(
     handle: &Value,
     upgrade: Upgrade,
     result: Value,
-) -> Result<Progress, Failure> {
+) -> Result<Progress> {
     let (host, what) = (&Host::of(cx)?, upgrade.words());
     match background::poll(cx, host, handle, what).await {
         Ok(Unit::Ended(output)) if output.ok() => finish(cx, host).await.map(|()| Progress::Done(result)),
@@ -199,7 +199,7 @@ pub(crate) async fn follow(
 }
 
 /// Waits until kubeadm has ended on a node. If kup was killed when it started kubeadm, an undo can begin before that.
-pub(crate) async fn wait_for_end(cx: &Context, host: &Host) -> Result<(), Failure> {
+pub(crate) async fn wait_for_end(cx: &Context, host: &Host) -> Result<()> {
     // An undo does not know the number of the attempt.
     let all = Context { attempt: MOST_ATTEMPTS, ..cx.clone() };
     let Some(handle) = background::find(&all, host).await? else { return Ok(()) };

@@ -14,7 +14,7 @@ pub(crate) struct KubeadmApply;
 
 #[async_trait]
 impl Action for KubeadmApply {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let target = args::version(cx, "to")?;
         let kube = api::client(&cx.ports)?;
         let host = Host::of(cx)?;
@@ -39,7 +39,7 @@ impl Action for KubeadmApply {
         Ok(needs_with(now, target.to_string(), before))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let target = args::version(cx, "to")?;
         let host = Host::of(cx)?;
         upgrade::fits(&host, &target).await?;
@@ -50,11 +50,11 @@ impl Action for KubeadmApply {
         upgrade::begin(cx, &host, Upgrade::Apply, words).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         upgrade::follow(cx, handle, Upgrade::Apply, Value::Version(args::version(cx, "to")?)).await
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         restore_static_pods::go_back(cx, &Host::of(cx)?, before).await?;
         let text = |name: &str| before.get(name).and_then(Value::as_text);
         let Some(old) = text(CONFIGURATION) else { return Ok(()) };

@@ -15,7 +15,7 @@ pub(crate) struct KubeadmNode;
 
 #[async_trait]
 impl Action for KubeadmNode {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let kube = api::client(&cx.ports)?;
         let host = Host::of_any(cx)?;
         let target = upgrade::configured(&kube).await?;
@@ -40,7 +40,7 @@ impl Action for KubeadmNode {
         Ok(needs_with(running, target.to_string(), saved))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let host = Host::of_any(cx)?;
         let target = upgrade::configured(&kube).await?;
@@ -59,7 +59,7 @@ impl Action for KubeadmNode {
         upgrade::begin(cx, &host, Upgrade::Node, options).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         upgrade::follow(cx, handle, Upgrade::Node, Value::None).await
     }
 
@@ -67,7 +67,7 @@ impl Action for KubeadmNode {
         background::clean(cx).await;
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of_any(cx)?;
         if host.is_control_plane() {
             if !matches!(before, Value::Record(_)) {

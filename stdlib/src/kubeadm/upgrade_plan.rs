@@ -10,11 +10,11 @@ pub(crate) struct KubeadmPlan;
 
 #[async_trait]
 impl Action for KubeadmPlan {
-    async fn check(&self, _: &Context) -> Result<Check, Failure> {
+    async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let to = args::version(cx, "to")?.to_string();
         let host = Host::of(cx)?;
         let argv = ["kubeadm", "upgrade", "plan", &to, "-o", "json"].map(str::to_string);
@@ -25,7 +25,7 @@ impl Action for KubeadmPlan {
 }
 
 /// Converts the output of kubeadm to a summary. Fails if the user must upgrade a configuration manually.
-fn judge(said: &str) -> Result<String, Failure> {
+fn judge(said: &str) -> Result<String> {
     // Warnings may come before the JSON object.
     let json = said.find('{').map_or("", |start| &said[start..]);
     let first = serde_json::Deserializer::from_str(json).into_iter::<UpgradePlan>().next();

@@ -1,7 +1,6 @@
 //! `upload cluster configuration` and `upload kubelet configuration`: change the configuration in
 //! kubeadm's ConfigMap. This has no immediate effect on the nodes. Separate steps apply it to each node.
 
-use crate::document;
 use crate::kubeadm::configuration::{
     CLUSTER, ConfigurationKind, KUBELET, StoredConfiguration, differences, merge, yaml,
 };
@@ -33,7 +32,7 @@ pub(crate) struct Upload(pub(crate) &'static ConfigurationKind);
 
 #[async_trait]
 impl Action for Upload {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let kind = self.0;
         let kube = api::client(&cx.ports)?;
         let kept = kind.read(&kube).await?;
@@ -49,7 +48,7 @@ impl Action for Upload {
         Ok(needs_with("", paths.join(", "), before))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kind = self.0;
         let kube = api::client(&cx.ports)?;
         let kept = kind.read(&kube).await?;
@@ -61,7 +60,7 @@ impl Action for Upload {
         Ok(Progress::Done(Value::None))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let Some(text) = before.get("text").and_then(Value::as_text) else { return Ok(()) };
         let kube = api::client(&cx.ports)?;
         self.0.write(&kube, text, before.get("reflected").and_then(Value::as_text)).await
@@ -74,7 +73,7 @@ pub(crate) async fn next(
     cx: &Context,
     kind: &ConfigurationKind,
     kept: &StoredConfiguration,
-) -> Result<Option<Json>, Failure> {
+) -> Result<Option<Json>> {
     match cx.args.get("from") {
         None | Some(Value::None) => Ok(None),
         Some(_) => Ok(Some(wanted(cx, kind, kept).await?.unwrap_or_else(|| kept.value.clone()))),
@@ -82,11 +81,7 @@ pub(crate) async fn next(
 }
 
 /// Returns the new configuration, or `None` if the file does not contain this kind.
-async fn wanted(
-    cx: &Context,
-    kind: &ConfigurationKind,
-    kept: &StoredConfiguration,
-) -> Result<Option<Json>, Failure> {
+async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfiguration) -> Result<Option<Json>> {
     let path = args::path(cx, "from")?.display().to_string();
     let hint = "name a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both";
     let documents = document::of_file(cx, &path).await?.ok_or_else(|| document::missing(&path, hint))?;

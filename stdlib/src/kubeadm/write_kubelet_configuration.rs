@@ -10,7 +10,7 @@ use crate::verb::*;
 pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
 
 /// Reads this file. Fails if the node does not have it.
-pub(super) async fn current(host: &Host) -> Result<String, Failure> {
+pub(super) async fn current(host: &Host) -> Result<String> {
     let hint = "its kubelet was not set up by kubeadm; keep the node out of this step";
     let missing = || Failure::last(format!("{} has no {CONFIG}", host.name)).with_hint(hint);
     host.read(CONFIG).await?.ok_or_else(missing)
@@ -20,7 +20,7 @@ pub(crate) struct WriteKubeletConfiguration;
 
 #[async_trait]
 impl Action for WriteKubeletConfiguration {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let kube = api::client(&cx.ports)?;
         let host = Host::of(cx)?;
         let kept = KUBELET.read(&kube).await?;
@@ -33,7 +33,7 @@ impl Action for WriteKubeletConfiguration {
         Ok(needs_with("", "as the configuration says", before))
     }
 
-    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let mut argv = vec!["kubeadm", "upgrade", "node", "phase", "kubelet-config"];
         if let Some(folder) = patches::present(&host, options::patches(cx)?).await? {
@@ -43,7 +43,7 @@ impl Action for WriteKubeletConfiguration {
         RestartKubelet.start(cx, before).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let progress = RestartKubelet.poll(cx, handle).await?;
         if let Progress::Done(_) | Progress::Noted(_) = progress {
             let kept = KUBELET.read(&api::client(&cx.ports)?).await?;
@@ -52,7 +52,7 @@ impl Action for WriteKubeletConfiguration {
         Ok(progress)
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let Some(text) = before.get("text").and_then(Value::as_text) else { return Ok(()) };
         let host = Host::of(cx)?;
         if host.read(CONFIG).await?.as_deref() != Some(text) {

@@ -26,7 +26,7 @@ pub(crate) struct WriteStaticPods;
 
 #[async_trait]
 impl Action for WriteStaticPods {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let kube = api::client(&cx.ports)?;
         let host = Host::of(cx)?;
         let kept = CLUSTER.read(&kube).await?;
@@ -47,11 +47,11 @@ impl Action for WriteStaticPods {
         Ok(needs_with("", named.join(", "), Value::Record(before)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         next(cx, 0).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let (at, was) = manifest::position(handle, COMPONENTS.len())
             .ok_or_else(|| Failure::last("the handle of `write static pods` is not one of kup's"))?;
@@ -77,7 +77,7 @@ impl Action for WriteStaticPods {
         }
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let Value::Record(before) = before else { return Ok(()) };
         let host = Host::of(cx)?;
         for (name, _) in COMPONENTS {
@@ -110,7 +110,7 @@ fn outdated(host: &Host, kept: &StoredConfiguration, mark: Option<&str>) -> Vec<
 }
 
 /// Writes the next outdated manifest, starting with the component at the index `from`. If there is none, marks the node as up to date.
-async fn next(cx: &Context, from: usize) -> Result<Progress, Failure> {
+async fn next(cx: &Context, from: usize) -> Result<Progress> {
     let kube = api::client(&cx.ports)?;
     let host = Host::of(cx)?;
     let kept = CLUSTER.read(&kube).await?;
@@ -135,7 +135,7 @@ async fn next(cx: &Context, from: usize) -> Result<Progress, Failure> {
 
 /// Returns the configuration for kubeadm: the ClusterConfiguration, and the settings of this node. Otherwise
 /// kubeadm would guess the node's address from the default route, and its name from the host name.
-async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) -> Result<String, Failure> {
+async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) -> Result<String> {
     let manifest = manifest::read(host, "kube-apiserver").await?;
     let flag = |name: &str| {
         let line = manifest.lines().find_map(|line| line.trim().strip_prefix("- ")?.strip_prefix(name));

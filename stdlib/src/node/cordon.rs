@@ -44,13 +44,13 @@ pub(crate) fn cordon_owner(node: &LiveNode) -> CordonOwner {
 }
 
 /// Returns the node of a step: its argument `node`, or the node of its lane.
-pub(crate) fn node_of(cx: &Context) -> Result<&str, Failure> {
+pub(crate) fn node_of(cx: &Context) -> Result<&str> {
     let named = args::node(cx, "node").or(cx.node.as_ref().map(|node| node.name.as_str()));
     named.ok_or_else(|| Failure::last("the step has no node").with_hint("give it `node=NAME`"))
 }
 
 /// Cordons a node, unless it is already cordoned. Returns whether this call cordoned it.
-pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result<bool, Failure> {
+pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result<bool> {
     change(kube, name, |node| {
         let mut patch = json!({
             "metadata": { "annotations": { CORDONED: run } },
@@ -67,14 +67,14 @@ pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result
 
 /// Uncordons a node if kup cordoned it. Returns whether it changed the node. If a user has already uncordoned
 /// the node, this still removes the annotation. Otherwise a later cordon by someone else would look like kup's.
-pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool, Failure> {
+pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool> {
     let patch =
         json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
     change(kube, name, |node| node.cordoned_by.is_some().then(|| patch.clone())).await
 }
 
 /// Uncordons the node of a step if kup cordoned it.
-pub(crate) async fn uncordon_step(cx: &Context) -> Result<(), Failure> {
+pub(crate) async fn uncordon_step(cx: &Context) -> Result<()> {
     uncordon(&api::client(&cx.ports)?, node_of(cx)?).await.map(drop)
 }
 
@@ -84,7 +84,7 @@ pub(crate) async fn change(
     kube: &kube::Client,
     name: &str,
     wanted: impl Fn(&LiveNode) -> Option<serde_json::Value>,
-) -> Result<bool, Failure> {
+) -> Result<bool> {
     let what = format!("patch node {name}");
     for _ in 0..TRIES {
         let node = api::live_node(kube, name).await?;
@@ -99,7 +99,7 @@ pub(crate) async fn change(
 
 #[async_trait]
 impl Action for Cordon {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let node = api::live_node(&api::client(&cx.ports)?, node_of(cx)?).await?;
         Ok(match cordon_owner(&node) {
             CordonOwner::None => needs("schedulable", "cordoned"),
@@ -108,12 +108,12 @@ impl Action for Cordon {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         cordon(&api::client(&cx.ports)?, node_of(cx)?, &cx.run_id).await?;
         Ok(Progress::Done(Value::None))
     }
 
-    async fn undo(&self, cx: &Context, _: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         uncordon_step(cx).await
     }
 }

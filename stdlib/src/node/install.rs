@@ -15,7 +15,7 @@ pub(crate) struct Install;
 
 #[async_trait]
 impl Action for Install {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let version = args::version(cx, "version")?;
         let names = names(cx)?;
         let host = Host::of(cx)?;
@@ -46,7 +46,7 @@ impl Action for Install {
         Ok(needs_with(now.join(", "), version.to_string(), before))
     }
 
-    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let version = args::version(cx, "version")?;
         let names = names(cx)?;
         let host = Host::of(cx)?;
@@ -84,7 +84,7 @@ impl Action for Install {
         }
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let held = read_texts(handle.get("held"));
         match background::poll(cx, &host, handle, WHAT).await {
@@ -100,7 +100,7 @@ impl Action for Install {
         }
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let mut packages = Packages::of(&host).await?;
         let old = from_value(before.get("packages"));
@@ -147,11 +147,7 @@ pub(crate) fn newer(host: &Host, what: &str, version: &Version) -> Failure {
 }
 
 /// Finds the packages of a version in the repository of a host.
-async fn resolve(
-    packages: &Packages<'_>,
-    names: &[String],
-    version: &Version,
-) -> Result<Vec<Package>, Failure> {
+async fn resolve(packages: &Packages<'_>, names: &[String], version: &Version) -> Result<Vec<Package>> {
     if let Some(exact) = packages.resolve(names, version).await? {
         return Ok(exact);
     }
@@ -176,7 +172,7 @@ async fn ended(
     exact: &[Package],
     held: &[String],
     output: &Output,
-) -> Result<Progress, Failure> {
+) -> Result<Progress> {
     let packages = Packages::of(host).await?;
     if !output.ok() {
         let failure = packages.failed(WHAT, output).await?;
@@ -194,7 +190,7 @@ async fn ended(
 }
 
 /// Restores the holds, and deletes the file on the node.
-async fn hold_again(cx: &Context, packages: &Packages<'_>, held: &[String]) -> Result<(), Failure> {
+async fn hold_again(cx: &Context, packages: &Packages<'_>, held: &[String]) -> Result<()> {
     if held.is_empty() {
         return Ok(());
     }
@@ -207,7 +203,7 @@ fn held_file(cx: &Context) -> String {
     format!("{FOLDER}/{}", background::step_file(cx, "held"))
 }
 
-fn names(cx: &Context) -> Result<Vec<String>, Failure> {
+fn names(cx: &Context) -> Result<Vec<String>> {
     args::words(cx, "packages")?.iter().map(|name| checked_name(name)).collect()
 }
 

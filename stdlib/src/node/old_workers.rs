@@ -50,7 +50,7 @@ fn wanting(nodes: &[LiveNode], patch: PatchOf) -> Vec<String> {
 }
 
 /// Patches nodes. A node that has left the cluster needs no patch.
-async fn change(kube: &kube::Client, names: Vec<String>, patch: PatchOf) -> Result<(), Failure> {
+async fn change(kube: &kube::Client, names: Vec<String>, patch: PatchOf) -> Result<()> {
     let changes = names.into_iter().map(|name| async move {
         match cordon::change(kube, &name, patch).await {
             Err(failure) if api::find_live_node(kube, &name).await?.is_some() => Err(failure),
@@ -61,14 +61,14 @@ async fn change(kube: &kube::Client, names: Vec<String>, patch: PatchOf) -> Resu
 }
 
 /// Removes all marks from the nodes of a cluster.
-async fn unmark_workers(ports: &Ports) -> Result<(), Failure> {
+async fn unmark_workers(ports: &Ports) -> Result<()> {
     let kube = api::client(ports)?;
     let marked = wanting(&api::live_nodes(&kube).await?, unmark);
     change(&kube, marked, unmark).await
 }
 
 /// Returns the workers of the run that are older than its target.
-async fn old_workers(cx: &Context, kube: &kube::Client) -> Result<Vec<LiveNode>, Failure> {
+async fn old_workers(cx: &Context, kube: &kube::Client) -> Result<Vec<LiveNode>> {
     let to = args::version(cx, "to")?;
     let mut nodes = Arc::unwrap_or_clone(api::live_nodes(kube).await?);
     nodes.retain(|node| {
@@ -90,7 +90,7 @@ fn open_control_plane(cx: &Context) -> Option<&str> {
 
 #[async_trait]
 impl Action for MarkOldWorkers {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         if let Some(node) = open_control_plane(cx) {
             return Ok(done(format!("no marks, because {node} would take most of the evicted pods")));
         }
@@ -101,14 +101,14 @@ impl Action for MarkOldWorkers {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let unmarked = wanting(&old_workers(cx, &kube).await?, mark);
         change(&kube, unmarked, mark).await?;
         Ok(Progress::Done(Value::None))
     }
 
-    async fn undo(&self, cx: &Context, _: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         unmark_workers(&cx.ports).await
     }
 }
@@ -116,7 +116,7 @@ impl Action for MarkOldWorkers {
 /// Its undo changes nothing, because a rollback needs no marks.
 #[async_trait]
 impl Action for UnmarkWorkers {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let nodes = api::live_nodes(&api::client(&cx.ports)?).await?;
         Ok(match wanting(&nodes, unmark).len() {
             0 => done("no worker is marked"),
@@ -124,7 +124,7 @@ impl Action for UnmarkWorkers {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         unmark_workers(&cx.ports).await?;
         Ok(Progress::Done(Value::None))
     }

@@ -15,7 +15,7 @@ pub(crate) struct PackageRepository;
 
 #[async_trait]
 impl Action for PackageRepository {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let minor = args::minor(cx, "minor")?;
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
@@ -29,7 +29,7 @@ impl Action for PackageRepository {
         Ok(needs_with(now, minor.to_string(), file.into_value()))
     }
 
-    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         let old = Repository::from_value(before)?;
@@ -41,7 +41,7 @@ impl Action for PackageRepository {
         Err(failure.with_hint(format!("write {} back on {}: {}", old.path, host.name, also.message)))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         Repository::from_value(before)?.write(&host).await?;
         Packages::of(&host).await?.update().await
@@ -49,7 +49,7 @@ impl Action for PackageRepository {
 }
 
 /// Writes the repository that the step wants instead of the old one, and checks that it has packages.
-async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Result<(), Failure> {
+async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Result<()> {
     let (host, minor) = (packages.host, args::minor(cx, "minor")?);
     let new = old.pointed_at(minor, base(cx)?);
     if fetches(cx) {
@@ -69,7 +69,7 @@ async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Resu
 }
 
 /// Returns the part of the mirror's URL before `/v1.34/`, or `None` if no mirror is set.
-pub(crate) fn base(cx: &Context) -> Result<Option<&str>, Failure> {
+pub(crate) fn base(cx: &Context) -> Result<Option<&str>> {
     let Some(base) = args::optional_text(cx, "base") else { return Ok(None) };
     let plain = base.split_once("://").is_some_and(|(scheme, rest)| {
         matches!(scheme, "http" | "https" | "file") && !rest.is_empty() && !base.contains(char::is_whitespace)
@@ -88,13 +88,13 @@ pub(crate) fn fetches(cx: &Context) -> bool {
 }
 
 /// Reads a keyring. Returns `None` if the file does not exist or cannot be parsed.
-pub(crate) async fn keyring(host: &Host, path: &str) -> Result<Option<Keyring>, Failure> {
+pub(crate) async fn keyring(host: &Host, path: &str) -> Result<Option<Keyring>> {
     let bytes = host.shell.read(path).await.map_err(|error| failure::shell(&error))?;
     Ok(bytes.as_deref().and_then(Keyring::read))
 }
 
 /// Returns whether the index has packages of a minor release.
-async fn has(packages: &Packages<'_>, minor: Minor) -> Result<bool, Failure> {
+async fn has(packages: &Packages<'_>, minor: Minor) -> Result<bool> {
     let available = packages.available(&KUBERNETES.map(str::to_string)).await?;
     Ok(available.iter().any(|package| kubernetes(&package.version).is_some_and(|v| v.minor() == minor)))
 }
@@ -102,7 +102,7 @@ async fn has(packages: &Packages<'_>, minor: Minor) -> Result<bool, Failure> {
 /// Methods for the signing key of the repository.
 impl Repository {
     /// Returns whether the keyring is missing, or whether all its keys expire soon.
-    pub(crate) async fn has_old_key(&self, cx: &Context, host: &Host) -> Result<bool, Failure> {
+    pub(crate) async fn has_old_key(&self, cx: &Context, host: &Host) -> Result<bool> {
         let Some(path) = self.keyring() else { return Ok(false) };
         let ends = keyring(host, path).await?.map(|keyring| keyring.ends());
         Ok(ends.is_none_or(|ends| ends.is_some_and(|ends| ends < cx.ports.clock.wall() + SOON)))
@@ -110,7 +110,7 @@ impl Repository {
 
     /// Downloads the signing key of the repository and adds it to the keyring. If the download does
     /// not use TLS, the node must already have the same key, for example with an earlier expiry date.
-    pub(crate) async fn fetch_key(&self, cx: &Context, host: &Host) -> Result<(), Failure> {
+    pub(crate) async fn fetch_key(&self, cx: &Context, host: &Host) -> Result<()> {
         // dnf itself downloads the key that its repository file names.
         let Some((path, (base, minor))) = self.keyring().zip(self.address()) else { return Ok(()) };
         let url = format!("{base}/{minor}/deb/Release.key");

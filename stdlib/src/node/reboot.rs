@@ -27,7 +27,7 @@ pub(crate) struct Reboot;
 
 #[async_trait]
 impl Action for Reboot {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let boot = boot_id(&host).await?;
         let asked = host.read(&marker(cx)).await?;
@@ -42,7 +42,7 @@ impl Action for Reboot {
         Ok(needs_with(now, "a new boot", Value::Text(boot)))
     }
 
-    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let boot = before.as_text().unwrap_or_default();
         host.write_private(&marker(cx), &format!("{boot}\n")).await?;
@@ -56,7 +56,7 @@ impl Action for Reboot {
         Ok(pending(&handle, format!("{} goes down", host.name), POLL_INTERVAL))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let boot = match host.answered(host.shell.read(BOOT_ID).await)? {
             Ok(Some(bytes)) => String::from_utf8_lossy(&bytes).trim().to_string(),
@@ -83,7 +83,7 @@ impl Action for Reboot {
 }
 
 /// Returns whether the installed packages need a reboot.
-pub(crate) async fn is_wanted(host: &Host) -> Result<bool, Failure> {
+pub(crate) async fn is_wanted(host: &Host) -> Result<bool> {
     if host.packages() != Some(PackageManager::Dnf) {
         let asks = host.run(Command::read(["test", "-e", REBOOT_REQUIRED])).await?.ok();
         return Ok(asks || has_newer_kernel(host, |_, _| true).await?);
@@ -118,7 +118,7 @@ fn is_same_series(one: &str, other: &str) -> bool {
 
 /// Returns whether /boot has a newer kernel than the running one. Debian packages themselves do not
 /// report this: only unattended-upgrades and Ubuntu's notifier do. `replaces` says whether a kernel replaces another one.
-async fn has_newer_kernel(host: &Host, replaces: fn(&str, &str) -> bool) -> Result<bool, Failure> {
+async fn has_newer_kernel(host: &Host, replaces: fn(&str, &str) -> bool) -> Result<bool> {
     let running = host.read(RELEASE).await?.unwrap_or_default();
     let boot = host.run(Command::read(["ls", "-A", "/boot"])).await?.stdout;
     let mut kernels = boot.lines().filter_map(|file| file.strip_prefix("vmlinuz-"));
@@ -128,7 +128,7 @@ async fn has_newer_kernel(host: &Host, replaces: fn(&str, &str) -> bool) -> Resu
     Ok(is_its_own && kernels.any(is_newer))
 }
 
-async fn boot_id(host: &Host) -> Result<String, Failure> {
+async fn boot_id(host: &Host) -> Result<String> {
     let text = host.read(BOOT_ID).await?;
     text.map(|text| text.trim().to_string())
         .ok_or_else(|| Failure::last(format!("{} has no {BOOT_ID}", host.name)))
@@ -203,7 +203,7 @@ mod tests {
         assert!(matches!(Reboot.check(&cx).await, Ok(Check::Needs { .. })));
     }
 
-    async fn with_dnf(bench: Bench) -> Result<bool, Failure> {
+    async fn with_dnf(bench: Bench) -> Result<bool> {
         let mut cx = bench.step(&[]);
         bench::node(&mut cx).packages = Some(PackageManager::Dnf);
         Ok(matches!(Reboot.check(&cx).await?, Check::Needs { .. }))

@@ -34,7 +34,7 @@ pub(crate) struct RestartKubelet;
 
 #[async_trait]
 impl Action for RestartKubelet {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let installed = installed(&host).await?;
         // Without an API, the version of the running process is unknown.
@@ -45,7 +45,7 @@ impl Action for RestartKubelet {
         Ok(compare(cx, running, &installed, format!("kubelet is {installed}")))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let installed = installed(&host).await?;
         let before = before_restart(cx, &host, installed).await?;
@@ -54,7 +54,7 @@ impl Action for RestartKubelet {
         before.after(cx, &host, KUBELET).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         follow(cx, &Host::of(cx)?, handle, KUBELET).await
     }
 }
@@ -70,7 +70,7 @@ pub(crate) fn compare(cx: &Context, running: Option<Version>, installed: &Versio
 }
 
 /// Restarts the kubelet after an undo has restored its old version. The next steps of the rollback expect the old kubelet.
-pub(crate) async fn go_back(cx: &Context, host: &Host, version: Option<Version>) -> Result<(), Failure> {
+pub(crate) async fn go_back(cx: &Context, host: &Host, version: Option<Version>) -> Result<()> {
     host.change(&["systemctl", "daemon-reload"]).await?;
     host.change(&["systemctl", "restart", KUBELET]).await?;
     wait_for_version(cx, host, version).await;
@@ -107,17 +107,13 @@ pub(crate) struct KubeletState {
 }
 
 /// Reads the state before a restart. `installed` is the version that the kubelet will have.
-pub(crate) async fn before_restart(
-    cx: &Context,
-    host: &Host,
-    installed: Version,
-) -> Result<KubeletState, Failure> {
+pub(crate) async fn before_restart(cx: &Context, host: &Host, installed: Version) -> Result<KubeletState> {
     Ok(KubeletState { installed, lease: renewed(cx, &host.name).await? })
 }
 
 impl KubeletState {
     /// Reads the state right after the restart, and starts to follow the new process.
-    pub(crate) async fn after(self, cx: &Context, host: &Host, unit: &str) -> Result<Progress, Failure> {
+    pub(crate) async fn after(self, cx: &Context, host: &Host, unit: &str) -> Result<Progress> {
         let restarts = Unit::of(host, unit).await?.restarts;
         Ok(self.follows(cx, host, restarts).await)
     }
@@ -136,23 +132,18 @@ impl KubeletState {
 }
 
 /// Checks twice, with a pause in between, whether the new kubelet of a unit works.
-pub(crate) async fn follow(
-    cx: &Context,
-    host: &Host,
-    handle: &Value,
-    unit: &str,
-) -> Result<Progress, Failure> {
+pub(crate) async fn follow(cx: &Context, host: &Host, handle: &Value, unit: &str) -> Result<Progress> {
     let pause = if host.is_control_plane() { SETTLE_STATIC_PODS } else { SETTLE };
     settle(cx, handle, pause, || waits_for(cx, host, handle, unit)).await
 }
 
 /// Ends the step if a check of the new kubelet finds no problem before a pause and after it.
-pub(crate) async fn settle<F: Future<Output = Result<Problem, Failure>>>(
+pub(crate) async fn settle<F: Future<Output = Result<Problem>>>(
     cx: &Context,
     handle: &Value,
     pause: Duration,
     check: impl Fn() -> F,
-) -> Result<Progress, Failure> {
+) -> Result<Progress> {
     let mut problem = check().await?;
     if problem.is_none() {
         cx.ports.clock.sleep(pause).await;
@@ -165,7 +156,7 @@ pub(crate) async fn settle<F: Future<Output = Result<Problem, Failure>>>(
 }
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
-async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Problem, Failure> {
+async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Problem> {
     let base = read_unsigned(handle.get("restarts"));
     let is_active = Command::read(["systemctl", "is-active", name]);
     let active = match host.answered(host.shell.run(&is_active).await)? {
@@ -205,7 +196,7 @@ pub(crate) async fn reports(cx: &Context, host: &Host, handle: &Value) -> Proble
     report.unwrap_or_else(|failure| Some(failure.reason()))
 }
 
-async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Problem, Failure> {
+async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Problem> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let node = api::live_node(kube, name).await?;
     let running = running_version(&node).map(Value::Version);
@@ -232,7 +223,7 @@ pub(crate) struct Service {
 
 impl Service {
     /// Reads the state of a unit that runs a kubelet.
-    pub(crate) async fn of(host: &Host, unit: &str) -> Result<Service, Failure> {
+    pub(crate) async fn of(host: &Host, unit: &str) -> Result<Service> {
         let look = format!(
             "date +%s; cat /proc/uptime; systemctl show {unit} -p \
              LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic"
@@ -287,7 +278,7 @@ struct Unit {
 }
 
 impl Unit {
-    async fn of(host: &Host, unit: &str) -> Result<Unit, Failure> {
+    async fn of(host: &Host, unit: &str) -> Result<Unit> {
         let wanted = "ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestamp";
         let output = host.ask(Command::read(["systemctl", "show", unit, "-p", wanted])).await?;
         let mut state = systemd::state(&output);
@@ -302,7 +293,7 @@ impl Unit {
 
 /// Returns the version of the file that the unit runs. Packages install /usr/bin/kubelet. If the
 /// unit runs another file, this fails, because the new package would have no effect.
-async fn installed(host: &Host) -> Result<Version, Failure> {
+async fn installed(host: &Host) -> Result<Version> {
     const PACKAGED: &str = "/usr/bin/kubelet";
     let Ok(path) = of_unit(host, KUBELET, KUBELET).await else { return version_of(host, KUBELET).await };
     let version = version_of(host, &path).await?;
@@ -320,7 +311,7 @@ async fn installed(host: &Host) -> Result<Version, Failure> {
 }
 
 /// Returns when the kubelet of a node has renewed its lease last. Returns `None` if there is no lease, or no API.
-async fn renewed(cx: &Context, node: &str) -> Result<Option<Timestamp>, Failure> {
+async fn renewed(cx: &Context, node: &str) -> Result<Option<Timestamp>> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let lease = api::find_in::<Lease>(&format!("read the lease of {node}"), kube, LEASES, node).await?;
     Ok(lease.and_then(|lease| lease.spec?.renew_time).map(|time| time.0))

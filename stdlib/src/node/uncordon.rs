@@ -7,7 +7,7 @@ pub(crate) struct Uncordon;
 
 #[async_trait]
 impl Action for Uncordon {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let node = api::live_node(&api::client(&cx.ports)?, cordon::node_of(cx)?).await?;
         let claimed = node.cordoned_by.is_some();
         Ok(match cordon::cordon_owner(&node) {
@@ -18,7 +18,7 @@ impl Action for Uncordon {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         cordon::uncordon_step(cx).await?;
         Ok(Progress::Done(Value::None))
     }

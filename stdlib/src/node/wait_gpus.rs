@@ -25,17 +25,17 @@ pub(crate) struct WaitGpus;
 
 #[async_trait]
 impl Action for WaitGpus {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let wanted = wanted(cx)?;
         Ok(if wanted == 0 { done("it had no GPU") } else { needs("", count(wanted, "GPU")) })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let reason = format!("checking the GPUs of {}", cordon::node_of(cx)?);
         Ok(pending(&Value::Number(0), reason, Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress> {
         let wanted = wanted(cx)?;
         let gpus = count(wanted, "GPU");
         Ok(steady(passes, missing(cx, wanted).await?, &format!("{gpus} are there"), &gpus, POLL_INTERVAL))
@@ -43,12 +43,12 @@ impl Action for WaitGpus {
 }
 
 /// Returns how many GPUs the node offered when the plan was made.
-fn wanted(cx: &Context) -> Result<u64, Failure> {
+fn wanted(cx: &Context) -> Result<u64> {
     Ok(cx.inventory.nodes.get(cordon::node_of(cx)?).map_or(0, |node| node.gpu))
 }
 
 /// Returns what the step still waits for, or `None` if all GPUs are available.
-async fn missing(cx: &Context, wanted: u64) -> Result<Problem, Failure> {
+async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
     let kube = api::client(&cx.ports)?;
     let name = cordon::node_of(cx)?;
     let pods = api::pods_of(&kube, name, Source::Cache);
@@ -70,7 +70,7 @@ async fn missing(cx: &Context, wanted: u64) -> Result<Problem, Failure> {
 }
 
 /// Returns the state of a driver upgrade by the operator, or `None` if there is none. Fails if the upgrade has failed.
-pub(crate) fn driver(node: &Node) -> Result<Option<String>, Failure> {
+pub(crate) fn driver(node: &Node) -> Result<Option<String>> {
     let name = api::name(&node.metadata);
     match api::label(&node.metadata, UPGRADE) {
         None | Some("" | "upgrade-done") => Ok(None),

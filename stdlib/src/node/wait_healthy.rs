@@ -4,8 +4,6 @@
 //! kup does not know what a command, a script or a file of the user does. After one on a control plane node or an etcd host,
 //! the checks are stricter and last longer.
 
-use engine::inventory::Node;
-
 use crate::api::Source;
 use crate::etcd::cluster;
 use crate::health::cluster::Rollouts;
@@ -39,7 +37,7 @@ enum Scope {
 }
 
 impl Scope {
-    fn of(cx: &Context) -> Result<Scope, Failure> {
+    fn of(cx: &Context) -> Result<Scope> {
         match args::optional_text(cx, "scope") {
             None | Some("node") => Ok(match &cx.node {
                 Some(node) if node.outside_cluster && node.control_plane => Scope::ControlPlane,
@@ -77,7 +75,7 @@ impl Scope {
         })
     }
 
-    fn name(self, cx: &Context) -> Result<String, Failure> {
+    fn name(self, cx: &Context) -> Result<String> {
         Ok(match self {
             Scope::Node => format!("node {}", cordon::node_of(cx)?),
             Scope::Host => format!("host {}", cordon::node_of(cx)?),
@@ -90,7 +88,7 @@ impl Scope {
 
 #[async_trait]
 impl Action for WaitHealthy {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let scope = Scope::of(cx)?;
         if !matches!(scope, Scope::Etcd | Scope::Host) {
             api::client(&cx.ports)?;
@@ -98,12 +96,12 @@ impl Action for WaitHealthy {
         Ok(needs("", format!("{} healthy", scope.name(cx)?)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let reason = format!("checking the {}", Scope::of(cx)?.name(cx)?);
         Ok(pending(&History::default().to_value(), reason, Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let scope = Scope::of(cx)?;
         let name = scope.name(cx)?;
         let mut history = History::from_value(handle);
@@ -126,12 +124,7 @@ impl Action for WaitHealthy {
 }
 
 /// Checks a scope once. `is_last` says whether the step ends if this check finds no problem.
-async fn check_once(
-    cx: &Context,
-    scope: Scope,
-    is_last: bool,
-    history: &mut History,
-) -> Result<Problem, Failure> {
+async fn check_once(cx: &Context, scope: Scope, is_last: bool, history: &mut History) -> Result<Problem> {
     if let Some(problem) = check_changed(cx, scope, &mut history.starts).await? {
         return Ok(Some(problem));
     }
@@ -155,7 +148,7 @@ async fn check_once(
 }
 
 /// Returns the result of the step. For the cluster, it warns about the rollouts that left-out nodes hold up.
-async fn conclude(cx: &Context, scope: Scope, text: String) -> Result<Progress, Failure> {
+async fn conclude(cx: &Context, scope: Scope, text: String) -> Result<Progress> {
     let held_up = if scope == Scope::Cluster { health::cluster::held_up(cx).await? } else { Vec::new() };
     if held_up.is_empty() {
         return Ok(Progress::Done(Value::Text(text)));
@@ -164,7 +157,7 @@ async fn conclude(cx: &Context, scope: Scope, text: String) -> Result<Progress, 
 }
 
 /// Checks the control plane nodes that a step of the user may have changed. etcd is asked without the API.
-async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Result<Problem, Failure> {
+async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Result<Problem> {
     let Some(kube) = cx.ports.kube.as_ref().filter(|_| scope != Scope::Etcd) else { return Ok(None) };
     let mut found = Ok(None);
     // An error of the API on one node must not hide its cause on another one.
@@ -179,7 +172,7 @@ async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Re
 }
 
 /// Checks that a host without a cluster answers, and that its kubelet runs if it has one.
-async fn check_host(cx: &Context) -> Result<Problem, Failure> {
+async fn check_host(cx: &Context) -> Result<Problem> {
     let host = Host::of(cx)?;
     Ok(Service::of(&host, rancher::kubelet_unit(&host)).await?.problem)
 }
@@ -187,7 +180,7 @@ async fn check_host(cx: &Context) -> Result<Problem, Failure> {
 /// Checks a node. If kup logs in to it, the last check also reads the service of its kubelet, because the API can show the
 /// state of a process that has ended. If the service has a problem, `is_down` becomes true, and the next check begins with the
 /// service, because the API shows the problem only after 40 seconds, and without its cause.
-async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem, Failure> {
+async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem> {
     let kube = api::client(&cx.ports)?;
     let (name, host) = (cordon::node_of(cx)?, Host::of_any(cx)?);
     let unit = rancher::kubelet_unit(&host);

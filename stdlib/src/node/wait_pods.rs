@@ -28,11 +28,11 @@ type PodsByNamespace = BTreeMap<String, Vec<Pod>>;
 
 #[async_trait]
 impl Action for NotePods {
-    async fn check(&self, _: &Context) -> Result<Check, Failure> {
+    async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let here = api::pods_of(&kube, cordon::node_of(cx)?, Source::Etcd).await?;
         let there: BTreeSet<Owner> = here.iter().filter_map(comes_back).collect();
@@ -48,7 +48,7 @@ impl Action for NotePods {
 
 #[async_trait]
 impl Action for WaitPods {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let owners = owners(cx)?;
         if owners.is_empty() {
             return Ok(done("there was no pod that would be recreated"));
@@ -56,12 +56,12 @@ impl Action for WaitPods {
         Ok(needs("", ready(owners.len())))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let reason = format!("checking {}", count(owners(cx)?.len(), "workload"));
         Ok(pending(&Value::Number(0), reason, Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress> {
         let owners = owners(cx)?;
         let kube = api::client(&cx.ports)?;
         let missing = match of_namespaces(&kube, &owners).await {
@@ -92,7 +92,7 @@ fn owner(pod: &Pod) -> Option<Owner> {
     Some((namespace, owner.kind.clone(), owner.name.clone()))
 }
 
-fn owners(cx: &Context) -> Result<BTreeSet<Owner>, Failure> {
+fn owners(cx: &Context) -> Result<BTreeSet<Owner>> {
     let read = |text: &String| {
         let mut parts = text.splitn(3, '/').map(str::to_string);
         match (parts.next(), parts.next(), parts.next()) {
@@ -105,7 +105,7 @@ fn owners(cx: &Context) -> Result<BTreeSet<Owner>, Failure> {
 }
 
 /// Lists the pods in the namespaces of the controllers.
-async fn of_namespaces(kube: &kube::Client, owners: &BTreeSet<Owner>) -> Result<PodsByNamespace, Failure> {
+async fn of_namespaces(kube: &kube::Client, owners: &BTreeSet<Owner>) -> Result<PodsByNamespace> {
     let namespaces: BTreeSet<&String> = owners.iter().map(|(namespace, ..)| namespace).collect();
     let mut all = BTreeMap::new();
     for namespace in namespaces {

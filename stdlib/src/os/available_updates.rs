@@ -1,9 +1,6 @@
 //! Lists the available updates for the operating system of a node. It lists Kubernetes packages
 //! separately, because only `install` may change their version.
 
-use engine::finding::Finding;
-
-use crate::checks::nameless;
 use crate::packages::{KUBERNETES, Packages, is_rancher, numbers, words_of};
 use crate::verb::*;
 
@@ -18,7 +15,7 @@ fn is_locked(host: &Host) -> bool {
 }
 
 /// Returns the package manager of a node. On Amazon Linux, it uses the release that the step names.
-pub(super) async fn packages<'a>(cx: &Context, host: &'a Host) -> Result<Packages<'a>, Failure> {
+pub(super) async fn packages<'a>(cx: &Context, host: &'a Host) -> Result<Packages<'a>> {
     let mut packages = Packages::of(host).await?;
     let release = args::optional_text(cx, "release").filter(|_| is_locked(host));
     packages.options.extend(release.map(|release| format!("--releasever={release}")));
@@ -26,7 +23,7 @@ pub(super) async fn packages<'a>(cx: &Context, host: &'a Host) -> Result<Package
 }
 
 /// Returns a warning if a newer release of Amazon Linux exists, and the step does not name one.
-pub(super) async fn newer_release(cx: &Context, host: &Host) -> Result<Option<Finding>, Failure> {
+pub(super) async fn newer_release(cx: &Context, host: &Host) -> Result<Option<Finding>> {
     if !is_locked(host) || args::optional_text(cx, "release").is_some() {
         return Ok(None);
     }
@@ -54,7 +51,7 @@ pub(crate) struct Updates {
 
 impl Updates {
     /// Lists the available updates, according to the node's package index.
-    pub(crate) async fn of(packages: &Packages<'_>) -> Result<Updates, Failure> {
+    pub(crate) async fn of(packages: &Packages<'_>) -> Result<Updates> {
         let host = packages.host;
         let mut names: Vec<String> = match packages.manager {
             // The same options as in `os upgrade`: it may install new packages, such as a kernel, but never removes any.

@@ -1,10 +1,8 @@
 //! `check containerd`: checks that the package manager can install the release on every node with another one. Without this check,
 //! a node would be drained before the upgrade fails. k3s and RKE2 contain their own containerd.
 
-use engine::inventory::Node;
 use indexmap::IndexMap;
 
-use crate::checks::{Findings, nameless};
 use crate::host::rancher;
 use crate::host::try_together;
 use crate::packages::{Package, Packages};
@@ -24,7 +22,7 @@ enum Obstacle {
 }
 
 /// Implements `check containerd`.
-pub(super) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(super) async fn check(cx: &Context) -> Result<Note> {
     let (release, package) = (args::text(cx, "release")?, args::text(cx, "package")?);
     let wanted = format!("containerd://{release}");
     let mut old: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.runtime != wanted).collect();
@@ -78,7 +76,7 @@ fn release_of(package: &Package) -> &str {
     package.version.rsplit_once('-').map_or(&package.version, |(release, _revision)| release)
 }
 
-async fn obstacle(host: Host, package: &str, release: &str) -> Result<Option<Obstacle>, Failure> {
+async fn obstacle(host: Host, package: &str, release: &str) -> Result<Option<Obstacle>> {
     let (mut packages, names) = (Packages::of(&host).await?, [package.to_string()]);
     let Some(installed) = packages.installed(&names).await?.pop() else {
         return Ok(Some(Obstacle::NoPackage));

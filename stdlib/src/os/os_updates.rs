@@ -8,11 +8,11 @@ pub(crate) struct OsUpdates;
 
 #[async_trait]
 impl Action for OsUpdates {
-    async fn check(&self, _: &Context) -> Result<Check, Failure> {
+    async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let packages = available_updates::packages(cx, &host).await?;
         packages.update_all().await?;

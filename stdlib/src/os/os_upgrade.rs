@@ -1,6 +1,5 @@
 //! `os upgrade`: upgrades all operating system packages of a node, but no Kubernetes packages.
 
-use crate::checks::Findings;
 use crate::commands::run_script;
 use crate::host::background::Unit;
 use crate::node::reboot;
@@ -14,7 +13,7 @@ pub(crate) struct OsUpgrade;
 
 #[async_trait]
 impl Action for OsUpgrade {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let updates = Updates::of(&available_updates::packages(cx, &host).await?).await?;
         let locked = available_updates::newer_release(cx, &host).await?;
@@ -33,7 +32,7 @@ impl Action for OsUpgrade {
         Ok(needs_with(count(updates.own.len(), "old package"), desired, updates.record()))
     }
 
-    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let packages = available_updates::packages(cx, &host).await?;
         if let Some(unit) = background::find_if_long(cx, &host).await? {
@@ -59,7 +58,7 @@ impl Action for OsUpgrade {
         ended(&packages, before, &host.run(command).await?).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         match background::poll(cx, &host, handle, WHAT).await? {
             Unit::Ended(output) => {
@@ -76,7 +75,7 @@ impl Action for OsUpgrade {
 }
 
 /// Implements `check os script`.
-pub(super) async fn check_script(cx: &Context) -> Result<String, Failure> {
+pub(super) async fn check_script(cx: &Context) -> Result<String> {
     match args::optional_text(cx, "file") {
         Some(_) => run_script::read(cx, "file").await.map(|(file, _)| format!("found {file}")),
         None => Ok("the updates need no script".to_string()),
@@ -84,7 +83,7 @@ pub(super) async fn check_script(cx: &Context) -> Result<String, Failure> {
 }
 
 /// Evaluates an upgrade that has ended.
-async fn ended(packages: &Packages<'_>, before: &Value, output: &Output) -> Result<Progress, Failure> {
+async fn ended(packages: &Packages<'_>, before: &Value, output: &Output) -> Result<Progress> {
     if !output.ok() {
         return Err(packages.failed(WHAT, output).await?);
     }

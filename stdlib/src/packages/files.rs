@@ -34,19 +34,19 @@ impl<P: Action, F: Action> BySource<P, F> {
 
 #[async_trait]
 impl<P: Action, F: Action> Action for BySource<P, F> {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         self.of(cx).check(cx).await
     }
 
-    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         self.of(cx).start(cx, before).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         self.of(cx).poll(cx, handle).await
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         self.of(cx).undo(cx, before).await
     }
 
@@ -56,7 +56,7 @@ impl<P: Action, F: Action> Action for BySource<P, F> {
 }
 
 /// Returns the address that the step names. A path is a folder on each node.
-fn given(cx: &Context) -> Result<Option<String>, Failure> {
+fn given(cx: &Context) -> Result<Option<String>> {
     let Some(base) = args::optional_text(cx, "base") else { return Ok(None) };
     let address = if base.starts_with('/') { format!("file://{base}") } else { base.to_string() };
     // The node keeps the address, and later runs print it.
@@ -75,12 +75,12 @@ fn given(cx: &Context) -> Result<Option<String>, Failure> {
 }
 
 /// Returns the address that a host has stored.
-async fn stored(host: &Host) -> Result<Option<String>, Failure> {
+async fn stored(host: &Host) -> Result<Option<String>> {
     Ok(host.read(SOURCE).await?.map(|text| text.trim().to_string()))
 }
 
 /// Returns the programs of the step that a host has in another version, each with this version.
-async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>, Failure> {
+async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>> {
     let version = args::version(cx, "version")?;
     let from = given(cx)?.or(stored(host).await?).unwrap_or_else(|| RELEASES.to_string());
     let names = args::words(cx, "packages").unwrap_or_else(|_| KUBERNETES.map(String::from).to_vec());
@@ -111,7 +111,7 @@ async fn kept(host: &Host, binary: &Binary) -> Option<String> {
 }
 
 /// Returns the programs of the step that a host must download.
-async fn missing(cx: &Context, host: &Host) -> Result<Vec<Binary>, Failure> {
+async fn missing(cx: &Context, host: &Host) -> Result<Vec<Binary>> {
     let mut found = Vec::new();
     for (binary, _) in outdated(cx, host).await? {
         if kept(host, &binary).await.is_none() {
@@ -122,7 +122,7 @@ async fn missing(cx: &Context, host: &Host) -> Result<Vec<Binary>, Failure> {
 }
 
 /// Checks that a host can download what it lacks, for `check packages`.
-pub(crate) async fn check(cx: &Context, host: &Host) -> Result<(), Failure> {
+pub(crate) async fn check(cx: &Context, host: &Host) -> Result<()> {
     let hint = "name another version, or a mirror or a folder on each node: `--set mirror=https://mirror.example/release`";
     for binary in missing(cx, host).await? {
         binary::unowned(host, &binary.path).await?;
@@ -138,7 +138,7 @@ pub(crate) struct SetSource;
 
 #[async_trait]
 impl Action for SetSource {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let stored = stored(&host).await?;
         let now = stored.clone().unwrap_or_else(|| RELEASES.to_string());
@@ -148,16 +148,16 @@ impl Action for SetSource {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         store(&Host::of(cx)?, given(cx)?.as_deref()).await.map(|()| Progress::Done(Value::None))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         store(&Host::of(cx)?, before.as_text()).await
     }
 }
 
-async fn store(host: &Host, address: Option<&str>) -> Result<(), Failure> {
+async fn store(host: &Host, address: Option<&str>) -> Result<()> {
     let Some(address) = address else { return host.change(&["rm", "-f", SOURCE]).await };
     host.write_private(SOURCE, &format!("{address}\n")).await
 }
@@ -167,7 +167,7 @@ pub(crate) struct Download;
 
 #[async_trait]
 impl Action for Download {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let (host, version) = (Host::of(cx)?, args::version(cx, "version")?);
         Ok(match missing(cx, &host).await?.is_empty() {
             true => done(format!("{} has the programs of {version}", host.name)),
@@ -175,17 +175,17 @@ impl Action for Download {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         download(cx, &Host::of(cx)?, None).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         download(cx, &Host::of(cx)?, Some(handle)).await
     }
 }
 
 /// Starts the download of the missing programs, or follows the one with this handle. At its end, verifies them.
-async fn download(cx: &Context, host: &Host, handle: Option<&Value>) -> Result<Progress, Failure> {
+async fn download(cx: &Context, host: &Host, handle: Option<&Value>) -> Result<Progress> {
     let running = match handle {
         Some(handle) => binary::poll_download(cx, host, handle).await?,
         None => binary::start_download(cx, host, &missing(cx, host).await?).await?,
@@ -205,7 +205,7 @@ pub(crate) struct Install;
 
 #[async_trait]
 impl Action for Install {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let (host, version) = (Host::of(cx)?, args::version(cx, "version")?);
         let outdated = outdated(cx, &host).await?;
         let Some(newest) = outdated.iter().map(|(_, now)| now).max() else {
@@ -218,15 +218,15 @@ impl Action for Install {
         Ok(needs_with(newest.to_string(), version.to_string(), Value::Record(before.collect())))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         install(cx, None).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         install(cx, Some(handle)).await
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let old = |name: &str| match before.get(name) {
             Some(Value::Version(old)) => Some((host.program(name)?, old)),
@@ -247,7 +247,7 @@ impl Action for Install {
 }
 
 /// Downloads what is missing, and then replaces the programs.
-async fn install(cx: &Context, handle: Option<&Value>) -> Result<Progress, Failure> {
+async fn install(cx: &Context, handle: Option<&Value>) -> Result<Progress> {
     let host = Host::of(cx)?;
     if let running @ Progress::Pending { .. } = download(cx, &host, handle).await? {
         return Ok(running);

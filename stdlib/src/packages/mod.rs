@@ -67,7 +67,7 @@ const APT_OPTIONS: &str = "-o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force
 
 impl<'a> Packages<'a> {
     /// Detects the package manager of a node.
-    pub(crate) async fn of(host: &'a Host) -> Result<Packages<'a>, Failure> {
+    pub(crate) async fn of(host: &'a Host) -> Result<Packages<'a>> {
         if let Some(manager) = host.packages() {
             return Ok(Packages { host, manager, options: Vec::new() });
         }
@@ -87,7 +87,7 @@ impl<'a> Packages<'a> {
 
     /// Uses the repository of a minor release from now on, or that of a mirror, without changing the
     /// node's files. If this differs from the node's repository, reads the index and returns `true`.
-    pub(crate) async fn use_other(&mut self, minor: Minor, base: Option<&str>) -> Result<bool, Failure> {
+    pub(crate) async fn use_other(&mut self, minor: Minor, base: Option<&str>) -> Result<bool> {
         let own = Repository::expect(self.host, self.manager).await?;
         let other = own.pointed_at(minor, base);
         if other == own {
@@ -119,7 +119,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Returns the installed packages among `names`, in the same order.
-    pub(crate) async fn installed(&self, names: &[String]) -> Result<Vec<Package>, Failure> {
+    pub(crate) async fn installed(&self, names: &[String]) -> Result<Vec<Package>> {
         let query: &[&str] = match self.manager {
             PackageManager::Apt => &["dpkg-query", "-W", r"-f=${Package} ${Version} ${db:Status-Status}\n"],
             PackageManager::Dnf => &["rpm", "-q", "--qf", r"%{NAME} %{VERSION}-%{RELEASE}\n"],
@@ -133,7 +133,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Runs a command that reads. It may fail with one of the `expected` messages.
-    async fn query(&self, command: Command, expected: [&str; 2]) -> Result<Output, Failure> {
+    async fn query(&self, command: Command, expected: [&str; 2]) -> Result<Output> {
         let output = self.host.run(command.clone()).await?;
         let is_expected =
             expected.iter().any(|words| output.stdout.contains(words) || output.stderr.contains(words));
@@ -141,7 +141,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Returns all versions of the packages in the repository's index, the newest first.
-    pub(crate) async fn available(&self, names: &[String]) -> Result<Vec<Package>, Failure> {
+    pub(crate) async fn available(&self, names: &[String]) -> Result<Vec<Package>> {
         let wanted = [names, &self.options].concat();
         let command = match self.manager {
             PackageManager::Apt => Command::read([words_of("apt-cache madison"), wanted].concat()),
@@ -161,11 +161,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Finds the exact package versions for a Kubernetes version. Returns `None` if a package does not have it.
-    pub(crate) async fn resolve(
-        &self,
-        names: &[String],
-        version: &Version,
-    ) -> Result<Option<Vec<Package>>, Failure> {
+    pub(crate) async fn resolve(&self, names: &[String], version: &Version) -> Result<Option<Vec<Package>>> {
         let available = self.available(names).await?;
         let of = |name: &String| available.iter().find(|p| p.name == *name && p.is_at(version)).cloned();
         Ok(names.iter().map(of).collect())
@@ -179,7 +175,7 @@ impl<'a> Packages<'a> {
 
     /// Runs a command that needs the package lock. The failure names the process that holds the
     /// lock. dpkg only reports its ID, so kup looks up the name.
-    async fn ask(&self, command: Command) -> Result<String, Failure> {
+    async fn ask(&self, command: Command) -> Result<String> {
         let output = self.host.run(command.clone()).await?;
         if output.ok() {
             return Ok(output.stdout);
@@ -197,7 +193,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Updates the index of the Kubernetes repository.
-    pub(crate) async fn update(&self) -> Result<(), Failure> {
+    pub(crate) async fn update(&self) -> Result<()> {
         if self.manager == PackageManager::Apt {
             return self.update_all().await;
         }
@@ -209,7 +205,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Updates the indexes of all repositories.
-    pub(crate) async fn update_all(&self) -> Result<(), Failure> {
+    pub(crate) async fn update_all(&self) -> Result<()> {
         match self.manager {
             PackageManager::Apt => self.change(APT_UPDATE, &self.options).await,
             PackageManager::Dnf => self.change(DNF_UPDATE, &self.options).await,
@@ -228,7 +224,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Returns the failure of an installation. If dpkg was interrupted, completes its operation, so that the next attempt can succeed.
-    pub(crate) async fn failed(&self, what: &str, output: &Output) -> Result<Failure, Failure> {
+    pub(crate) async fn failed(&self, what: &str, output: &Output) -> Result<Failure> {
         if failure::known(&failure::said(output)).is_some_and(|known| known.name == "dpkg-interrupted") {
             self.ask(Command::change(["dpkg", "--configure", "-a"])).await?;
         }
@@ -237,7 +233,7 @@ impl<'a> Packages<'a> {
 
     /// Returns the held packages among `names`. For dnf, these are the packages in versionlock. Packages that the
     /// repository file excludes do not count as held: kup disables this for single commands, so it is never lost.
-    pub(crate) async fn held(&self, names: &[String]) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn held(&self, names: &[String]) -> Result<Vec<String>> {
         let held: Vec<String> = match self.manager {
             PackageManager::Apt => {
                 let held = self.host.ask(Command::read(["apt-mark", "showhold"])).await?;
@@ -249,7 +245,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Holds packages.
-    pub(crate) async fn hold(&self, names: &[String]) -> Result<(), Failure> {
+    pub(crate) async fn hold(&self, names: &[String]) -> Result<()> {
         match self.manager {
             _ if names.is_empty() => Ok(()),
             PackageManager::Apt => self.change("apt-mark hold", names).await,
@@ -265,7 +261,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Removes the holds of packages.
-    pub(crate) async fn unhold(&self, names: &[String]) -> Result<(), Failure> {
+    pub(crate) async fn unhold(&self, names: &[String]) -> Result<()> {
         match self.manager {
             _ if names.is_empty() => Ok(()),
             PackageManager::Apt => self.change("apt-mark unhold", names).await,
@@ -278,18 +274,18 @@ impl<'a> Packages<'a> {
         }
     }
 
-    async fn versionlock(&self, verb: &str, mut entries: Vec<String>) -> Result<(), Failure> {
+    async fn versionlock(&self, verb: &str, mut entries: Vec<String>) -> Result<()> {
         entries.push(NO_REPOSITORY.to_string());
         self.change(&format!("dnf -q versionlock {verb}"), &entries).await
     }
 
     /// Runs a command that consists of the words of `line`, and more words.
-    async fn change(&self, line: &str, more: &[String]) -> Result<(), Failure> {
+    async fn change(&self, line: &str, more: &[String]) -> Result<()> {
         self.ask(Command::change([&words_of(line), more].concat())).await.map(drop)
     }
 
     /// Returns the locks in dnf's versionlock; empty if the plugin is not installed.
-    pub(crate) async fn locks(&self) -> Result<Vec<Lock>, Failure> {
+    pub(crate) async fn locks(&self) -> Result<Vec<Lock>> {
         let command = Command::read(["dnf", "-q", "versionlock", "list", NO_REPOSITORY]).as_root();
         // The first message is from dnf, the second from dnf5.
         let output = self.query(command, ["No such command", "Unknown argument"]).await?;
@@ -297,7 +293,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Returns the command that installs packages.
-    pub(crate) async fn install(&self, packages: &[Package], way: InstallMode) -> Result<Command, Failure> {
+    pub(crate) async fn install(&self, packages: &[Package], way: InstallMode) -> Result<Command> {
         let exact = |sign: char| packages.iter().map(|p| format!("{}{sign}{}", p.name, p.version)).collect();
         if self.manager == PackageManager::Apt {
             let mode = match way {
@@ -324,7 +320,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Returns the Kubernetes repository, if there is one.
-    async fn repository(&self) -> Result<Option<Repository>, Failure> {
+    async fn repository(&self) -> Result<Option<Repository>> {
         Repository::find(self.host, self.manager).await
     }
 }
@@ -421,7 +417,7 @@ fn is_version(text: &str) -> bool {
 }
 
 /// Returns the name if it is a package that kup installs; otherwise fails.
-pub(crate) fn checked_name(name: &str) -> Result<String, Failure> {
+pub(crate) fn checked_name(name: &str) -> Result<String> {
     if KUBERNETES.contains(&name) {
         return Ok(name.to_string());
     }

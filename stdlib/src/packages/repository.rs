@@ -20,7 +20,7 @@ pub(crate) struct Repository {
 impl Repository {
     /// Finds the Kubernetes repository that a node uses, or returns `None` if there is none. Fails
     /// if several are enabled, because the next version could come from any of them.
-    pub(crate) async fn find(host: &Host, manager: PackageManager) -> Result<Option<Repository>, Failure> {
+    pub(crate) async fn find(host: &Host, manager: PackageManager) -> Result<Option<Repository>> {
         let files = files(host, manager).await?;
         let places = |wanted: fn(&Entry) -> bool| -> Vec<String> {
             files.iter().flat_map(|file| file.places(wanted)).collect()
@@ -48,7 +48,7 @@ impl Repository {
     }
 
     /// Finds the repository. Fails if there is none.
-    pub(crate) async fn expect(host: &Host, manager: PackageManager) -> Result<Repository, Failure> {
+    pub(crate) async fn expect(host: &Host, manager: PackageManager) -> Result<Repository> {
         let Some(found) = Repository::find(host, manager).await? else {
             let folder = folder(manager);
             let text = format!("{} has no package repository of Kubernetes in {folder}", host.name);
@@ -65,7 +65,7 @@ impl Repository {
     }
 
     /// Writes the file to a node.
-    pub(crate) async fn write(&self, host: &Host) -> Result<(), Failure> {
+    pub(crate) async fn write(&self, host: &Host) -> Result<()> {
         host.write(&self.path, &self.content, 0o644).await
     }
 
@@ -130,7 +130,7 @@ impl Repository {
     }
 
     /// Reads the file from a value in the journal.
-    pub(crate) fn from_value(value: &Value) -> Result<Repository, Failure> {
+    pub(crate) fn from_value(value: &Value) -> Result<Repository> {
         let field = |name: &str| value.get(name).and_then(Value::as_text).map(str::to_string);
         match (field("path"), field("content")) {
             (Some(path), Some(content)) => Ok(Repository { path, content }),
@@ -242,7 +242,7 @@ fn folder(manager: PackageManager) -> &'static str {
 }
 
 /// Reads all repository files of a package manager, in the order in which it reads them.
-async fn files(host: &Host, manager: PackageManager) -> Result<Vec<Repository>, Failure> {
+async fn files(host: &Host, manager: PackageManager) -> Result<Vec<Repository>> {
     let folder = folder(manager);
     let (first, endings): (&[&str], &[&str]) = match manager {
         PackageManager::Apt => (&["/etc/apt/sources.list"], &[".list", ".sources"]),
@@ -310,7 +310,7 @@ mod tests {
     const DEBIAN: &str = "deb http://mirror.example/debian bookworm main\n";
     const CRIO: &str = "deb http://x/isv:/cri-o:/stable:/v1.33/deb/ /\n";
 
-    async fn found(files: &[(&str, &str)], manager: PackageManager) -> Result<Option<Repository>, Failure> {
+    async fn found(files: &[(&str, &str)], manager: PackageManager) -> Result<Option<Repository>> {
         let bench = files.iter().fold(Bench::default(), |bench, (path, content)| bench.file(path, content));
         let mut cx = bench.step(&[]);
         bench::node(&mut cx).packages = Some(manager);

@@ -3,14 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use dsl::value::Minor;
-use engine::finding::Finding;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use kube::api::ObjectMeta;
-use serde::Deserialize;
 
-use crate::checks::Findings;
 use crate::finding::ADDON;
 use crate::host::rancher::RKE2;
 use crate::kubeadm::registry::without_tag;
@@ -72,7 +68,7 @@ struct TestedRange {
 pub(crate) static TABLE: DatedTable<Table> = table!("addons.toml");
 
 /// Implements `check addons`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let refuse = args::is(cx, "untested", "refuse");
     let kube = api::client(&cx.ports)?;

@@ -5,12 +5,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use dsl::value::Minor;
 use runtime::file;
-use serde_json::Value as Json;
 
-use crate::checks::Findings;
-use crate::document;
 use crate::finding::REMOVED_API;
 use crate::preflight::removed_apis::{self, TABLE};
 use crate::verb::*;
@@ -36,7 +32,7 @@ pub struct Manifest {
 }
 
 /// Implements `check apis`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (path, to) = (args::path(cx, "manifests")?, args::minor(cx, "to")?);
     let unreadable = |path: &Path, error| Failure::last(format!("cannot read {}: {error}", path.display()));
     let (mut findings, mut objects) = (Findings::default(), 0);

@@ -1,9 +1,5 @@
 //! `check bad releases`: checks that the target is not a release with known serious bugs.
 
-use dsl::value::Version;
-use serde::Deserialize;
-
-use crate::checks::Findings;
 use crate::finding::BAD_RELEASE;
 use crate::release::{Dated, Weight};
 use crate::tables::{DatedTable, table};
@@ -29,7 +25,7 @@ struct BadRelease {
 pub(crate) static TABLE: DatedTable<Table> = table!("bad_releases.toml");
 
 /// Implements `check bad releases`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     judge(&args::version(cx, "to")?)
 }
 
@@ -43,7 +39,7 @@ fn bugs_of(version: &Version) -> impl Iterator<Item = &'static BadRelease> {
     TABLE.release.iter().filter(move |bad| bad.from <= release && release < bad.fixed)
 }
 
-fn judge(to: &Version) -> Result<Note, Failure> {
+fn judge(to: &Version) -> Result<Note> {
     let mut findings = Findings::default();
     for bad in bugs_of(to) {
         let text = format!("{to}: {}, until {}; see {}", bad.what, bad.fixed, bad.source);

@@ -1,6 +1,5 @@
 //! `check certificate requests`: checks that no certificate signing request, for example of a kubelet, waits for approval.
 
-use engine::event::Class;
 use jiff::SignedDuration;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 
@@ -11,7 +10,7 @@ use crate::verb::*;
 const APPROVAL_TIME: SignedDuration = SignedDuration::from_secs(60);
 
 /// Implements `check certificate requests`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<String> {
     let kube = api::client(&cx.ports)?;
     let now = timestamp(cx.ports.clock.wall());
     let mut waiting = Vec::new();

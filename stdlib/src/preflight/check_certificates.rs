@@ -1,11 +1,6 @@
 //! `check certificates`: checks that the certificates of every control plane node, and their CAs,
 //! are valid for long enough. An upgrade renews the certificates, but never the CAs and kubelet.conf.
 
-use std::time::Duration;
-
-use engine::inventory::Node;
-
-use crate::checks::{Findings, nameless};
 use crate::host::{facts, try_together};
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate;
@@ -16,7 +11,7 @@ const AUTHORITY: &str = "an authority is never renewed by kubeadm: https://kuber
 const OTHERS: &str = "renew the certificates: `kup run std/certs-renew`";
 
 /// Implements `check certificates`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let left = args::duration(cx, "left")?;
     let renewing = args::is_true(cx, "renewing");
     let mut findings = Findings::default();
@@ -62,7 +57,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
     findings.conclude(String::new(), "")
 }
 
-async fn of_kubelet(cx: &Context, node: &Node, left: Duration, refuse: bool) -> Result<Findings, Failure> {
+async fn of_kubelet(cx: &Context, node: &Node, left: Duration, refuse: bool) -> Result<Findings> {
     let mut kubelet = Kubelet::read(cx, node, vec![kubelet_certificate::look()]).await?;
     kubelet_certificate::check(cx, &mut kubelet, left, refuse).await
 }
@@ -91,11 +86,11 @@ mod tests {
         )
     }
 
-    async fn judge(leaf: i64, authority: i64) -> Result<String, Failure> {
+    async fn judge(leaf: i64, authority: i64) -> Result<String> {
         on(Bench::default().says(ASK, &said(leaf, authority)), false).await
     }
 
-    async fn on(bench: Bench, renewing: bool) -> Result<String, Failure> {
+    async fn on(bench: Bench, renewing: bool) -> Result<String> {
         let mut cx =
             bench.step(&[("left", Value::Duration(7 * 86_400_000)), ("renewing", Value::Bool(renewing))]);
         let mut inventory = (*cx.inventory).clone();

@@ -9,7 +9,7 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::{Api, ListParams};
 
-use crate::checks::{Findings, MOST_NAMED};
+use crate::checks::MOST_NAMED;
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::health::is_left_out;
 use crate::preflight::budget_operators;
@@ -20,7 +20,7 @@ use crate::verb::*;
 const AT_ONCE: usize = 4;
 
 /// Implements `check disruption budgets`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let mut spaces: BTreeMap<String, Vec<PodDisruptionBudget>> = BTreeMap::new();
     for budget in api::all::<PodDisruptionBudget>("list the disruption budgets", &kube).await? {
@@ -83,7 +83,7 @@ async fn check_namespace(
     nodes: &[Node],
     namespace: String,
     budgets: Vec<PodDisruptionBudget>,
-) -> Result<(Findings, Vec<String>), Failure> {
+) -> Result<(Findings, Vec<String>)> {
     let (mut findings, mut short) = (Findings::default(), Vec::new());
     let mut pods = vec![Pods::default(); budgets.len()];
     let mut shared = Vec::new();

@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 
 use dsl::value::{Batch, BatchSize};
-use engine::inventory::{Inventory, Node};
 use engine::plan;
 use futures::{StreamExt, TryStreamExt};
 use indexmap::{IndexMap, IndexSet};
 
-use crate::checks::{Findings, MOST_NAMED, nameless};
+use crate::checks::MOST_NAMED;
 use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
 use crate::node::drain;
 use crate::verb::*;
@@ -25,7 +24,7 @@ const TIMEOUT: u64 = 15 * 60_000;
 const GPU_TIMEOUT: u64 = 3 * 3_600_000;
 
 /// Implements `check evictions`.
-pub(crate) async fn evictions(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let (nodes, own) = (drained(cx), runtime::pod::uid());
     let sort = |node: &&Node| {
@@ -44,7 +43,7 @@ pub(crate) async fn evictions(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Implements `check drains`.
-pub(crate) async fn drains(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn drains(cx: &Context) -> Result<Note> {
     let (cluster, unknown) = drain_forecast::read(&cx.ports).await?;
     let turns = turns(cx);
     let drains = cluster.clone().forecast(&turns);

@@ -1,10 +1,6 @@
 //! `check etcd`: checks that kup knows the host of every etcd member, that etcd is healthy, and that its release can be upgraded
 //! without losing data. Without this check, a missing member or an unknown etcd would only be noticed during the upgrade.
 
-use engine::event::Class;
-use engine::inventory::Node;
-
-use crate::checks::Findings;
 use crate::etcd::cluster::Etcd;
 use crate::etcd::releases::{self, Upgrade};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
@@ -13,7 +9,7 @@ use crate::kubeadm::configuration::CLUSTER;
 use crate::verb::*;
 
 /// Implements `check etcd`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let embedded = embedded_etcd::members(&cx.inventory);
     if let Some(first) = embedded.first() {
         if args::is(cx, "embedded", "refuse") {

@@ -1,14 +1,8 @@
 //! `check flags`: checks that no component uses a flag, a feature gate, a plugin or a version of a configuration that
 //! the target no longer accepts. The component would exit immediately after the upgrade.
 
-use dsl::value::Minor;
-use engine::inventory::Node;
 use indexmap::IndexMap;
-use serde::Deserialize;
-use serde_json::Value as Json;
 
-use crate::checks::Findings;
-use crate::document;
 use crate::finding::REMOVED_FLAG;
 use crate::host::facts::{self, Facts};
 use crate::host::try_together;
@@ -75,7 +69,7 @@ struct Removed {
 pub(crate) static TABLE: DatedTable<Table> = table!("removed_flags.toml");
 
 /// Implements `check flags`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let kube = api::client(&cx.ports)?;
     let nodes = cx.inventory.nodes.values().filter(|node| !node.outside_cluster && !node.windows);
@@ -111,7 +105,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Reads the settings of the kubelet and of the static pods of a node.
-async fn read(cx: &Context, node: &Node) -> Result<Kubelet, Failure> {
+async fn read(cx: &Context, node: &Node) -> Result<Kubelet> {
     let manifests = if node.control_plane { facts::looks(&MANIFESTS) } else { Vec::new() };
     let mut kubelet = Kubelet::read(cx, node, manifests).await?;
     let files =

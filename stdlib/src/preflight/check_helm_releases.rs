@@ -6,10 +6,7 @@ use std::io::Read;
 use base64::Engine;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams};
-use serde_json::Value as Json;
 
-use crate::checks::Findings;
-use crate::document;
 use crate::finding::HELM_RELEASE;
 use crate::preflight::removed_apis;
 use crate::verb::*;
@@ -18,7 +15,7 @@ use crate::verb::*;
 const MOST_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Implements `check helm releases`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let secrets = Api::<Secret>::all(api::client(&cx.ports)?);
     let mut findings = Findings::default();

@@ -3,11 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use dsl::value::Minor;
-use serde::Deserialize;
-use serde_json::Value as Json;
-
-use crate::checks::Findings;
 use crate::finding::IMAGE_REGISTRY;
 use crate::host::facts;
 use crate::kubeadm::configuration::CLUSTER;
@@ -37,7 +32,7 @@ struct RetiredRegistry {
 pub(crate) static TABLE: DatedTable<Table> = table!("registries.toml");
 
 /// Implements `check images`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let wanted = args::optional_text(cx, "registry").map(|registry| registry.trim_end_matches('/'));
     let kept = CLUSTER.read(&api::client(&cx.ports)?).await?.value;

@@ -1,15 +1,11 @@
 //! `check kubeadm options`: checks that the target's kubeadm supports the options of the upgrade, does
 //! not reinstall or overwrite an add-on of the user, accepts the nodes, and talks to the same container runtime as the kubelet.
 
-use dsl::value::Version;
-use engine::finding::Finding;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
-use serde_json::Value as Json;
 
 use crate::api::LiveNode;
-use crate::checks::{Findings, nameless};
 use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::facts;
 use crate::kubeadm::addons;
@@ -39,7 +35,7 @@ const DNS_PATCH: (&str, u32) = ("corednsdeployment", 31);
 const SYSTEM: &str = "SystemVerification";
 
 /// Implements `check kubeadm options`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::version(cx, "to")?;
     // The upgrade refuses the same options.
     let options = Options::of(cx).map_err(Failure::for_certain)?;
@@ -74,11 +70,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 
 /// Reads the pod template of an add-on, or returns `None` if the cluster does not have the add-on. The template only
 /// leads to a warning, so one that kup cannot read counts as empty.
-async fn pods_of(
-    kube: &kube::Client,
-    kind: ApiResource,
-    name: &str,
-) -> Result<Option<PodTemplateSpec>, Failure> {
+async fn pods_of(kube: &kube::Client, kind: ApiResource, name: &str) -> Result<Option<PodTemplateSpec>> {
     let objects = Api::<DynamicObject>::namespaced_with(kube.clone(), api::SYSTEM, &kind);
     let what = format!("read the {} {name}", kind.kind);
     let found = match api::find(&what, objects.get(name)).await {
@@ -136,7 +128,7 @@ fn judge(
     cluster: &Json,
     addons: &[Addon],
     against: Vec<Finding>,
-) -> Result<Note, Failure> {
+) -> Result<Note> {
     let mut findings = Findings { named: against, ..Findings::default() };
     // Up to v1.32.0 kubeadm did not read `disabled`: https://github.com/kubernetes/kubeadm/issues/3137
     let release = (to.major, to.minor, to.patch);
@@ -249,7 +241,7 @@ mod tests {
     }
 
     /// Checks a cluster whose CoreDNS has more memory, on a control plane node with a version of cgroups.
-    async fn on(cgroup: &str, to: &str, more: &[(&str, Value)]) -> Result<String, Failure> {
+    async fn on(cgroup: &str, to: &str, more: &[(&str, Value)]) -> Result<String> {
         let patch = "/p/corednsdeployment.yaml:spec: { template: { spec: { containers: [{ name: coredns, resources: \
                      { limits: { memory: 1Gi } } }] } } }\n";
         let bench = Bench::default().says("grep -Ra  /p", patch);

@@ -1,10 +1,6 @@
 //! `check kubelet configuration`: checks that kubeadm would write the same configuration for each kubelet as the node has now.
 //! kubeadm builds it from the configuration stored in the cluster and a folder of patches. An upgrade loses manual changes on a node.
 
-use engine::inventory::Node;
-use serde_json::Value as Json;
-
-use crate::checks::Findings;
 use crate::finding::{DANGEROUS_LOSS, LOST_FLAG};
 use crate::host::{facts, try_together};
 use crate::kubeadm::configuration::{KUBELET, refuse_other_clusters};
@@ -25,7 +21,7 @@ const KEEP: &str = "keep this setting: in the configuration of the cluster (`kup
     in a patch `kubeletconfiguration.yaml` on the node (`--set patches=FOLDER`)";
 
 /// Implements `check kubelet configuration`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let refuse = !args::is(cx, "lost", "allow");
     let folder = options::patches(cx).map_err(Failure::for_certain)?;
     let kube = api::client(&cx.ports)?;
@@ -89,7 +85,7 @@ fn compare(kubelet: &Kubelet, wanted: &Json, before: Option<&Json>, refuse: bool
 }
 
 /// Returns the configuration that kubeadm would write on a node. The node may not have the folder of patches.
-async fn wanted(cx: &Context, node: &Node, folder: Option<&str>, kept: &Json) -> Result<Json, Failure> {
+async fn wanted(cx: &Context, node: &Node, folder: Option<&str>, kept: &Json) -> Result<Json> {
     let mut wanted = kept.clone();
     if let Some(folder) = folder
         && let Some(patches) = Patches::read(&Host::named(cx, node), folder).await?

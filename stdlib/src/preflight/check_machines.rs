@@ -4,12 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use dsl::value::Minor;
-use engine::inventory::Node;
-use serde::Deserialize;
-
-use crate::checks::Findings;
-use crate::document;
 use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, RUNTIME, SWAP};
 use crate::host::facts::{self, Facts, Look, NamedCommand, TIME};
 use crate::host::try_together;
@@ -115,7 +109,7 @@ struct Kernel {
 pub(crate) static TABLE: DatedTable<Table> = table!("machines.toml");
 
 /// Implements `check machines`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let nodes = cx.inventory.nodes.values().filter(|node| !node.outside_cluster && !node.windows);
     let (mut all, mut findings) = (Vec::new(), Findings::default());
@@ -147,7 +141,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Reads the settings of a node, measures its folders, and checks the certificate of its kubelet.
-async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings), Failure> {
+async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)> {
     let mut looks = facts::looks(&[TIME, SWAPS]);
     looks.extend(facts::looks(&MANIFESTS).into_iter().filter(|(name, _)| name == "etcd" && node.stacked()));
     looks.extend(settings::Runtime::of(node).map(|runtime| facts::file(&runtime.file)));

@@ -2,12 +2,8 @@
 //! now. kubeadm builds them from its ClusterConfiguration and a folder of patches, so an upgrade loses all other
 //! settings. Also reports copies of manifests in the folder, because the kubelet may run a copy instead.
 
-use engine::inventory::Node;
 use indexmap::{IndexMap, IndexSet};
-use serde_json::Value as Json;
 
-use crate::checks::Findings;
-use crate::document;
 use crate::finding::{DANGEROUS_LOSS, ETCD_FILES, LOST_FLAG, PATCHES, STRAY_MANIFEST};
 use crate::host::facts::{self, Facts, NamedCommand};
 use crate::host::try_together;
@@ -33,7 +29,7 @@ const KEEP: &str = "keep this setting: in the ClusterConfiguration (`kup run std
 const USUAL: &str = "/etc/kubernetes/patches";
 
 /// Implements `check manifests`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let refuse = !args::is(cx, "lost", "allow");
     let folder = options::patches(cx).map_err(Failure::for_certain)?;
     let only = args::node(cx, "node");
@@ -83,7 +79,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Reads all files in the folder of manifests, and the files that the flags of the API server name.
-async fn read(cx: &Context, node: &Node) -> Result<Facts, Failure> {
+async fn read(cx: &Context, node: &Node) -> Result<Facts> {
     let looks = [&MANIFESTS[..], &[FOLDER, (USUAL, "ls -A /etc/kubernetes/patches")]].concat();
     let mut facts = Facts::read(cx, node, facts::looks(&looks)).await?;
     let mut more: Vec<_> = other_files(&facts).iter().map(|path| facts::file(path)).collect();
@@ -94,7 +90,7 @@ async fn read(cx: &Context, node: &Node) -> Result<Facts, Failure> {
 }
 
 /// Reads the patches of a node. Without a folder there are no patches. Returns `None` if the folder does not exist on the node.
-async fn read_patches(cx: &Context, node: &Node, folder: Option<&str>) -> Result<Option<Patches>, Failure> {
+async fn read_patches(cx: &Context, node: &Node, folder: Option<&str>) -> Result<Option<Patches>> {
     match folder {
         Some(folder) => Patches::read(&Host::named(cx, node), folder).await,
         None => Ok(Some(Patches::default())),
@@ -104,7 +100,7 @@ async fn read_patches(cx: &Context, node: &Node, folder: Option<&str>) -> Result
 /// Returns the certificate files for an external etcd that are missing on a node. A file may exist on one node only,
 /// for example if its name contains the node's name. The apiservers of the other nodes would then exit:
 /// <https://github.com/kubernetes-sigs/kubespray/issues/11500>.
-async fn missing_files(host: &Host, cluster: &Json) -> Result<Vec<String>, Failure> {
+async fn missing_files(host: &Host, cluster: &Json) -> Result<Vec<String>> {
     let mut missing = Vec::new();
     let paths = ["caFile", "certFile", "keyFile"].map(|key| cluster["etcd"]["external"][key].as_str());
     for path in paths.into_iter().flatten().filter(|path| !path.is_empty()) {
@@ -326,11 +322,7 @@ mod tests {
         with_configuration(bench, CONFIG, args).await.map_err(|failure| failure.message)
     }
 
-    async fn with_configuration(
-        bench: Bench,
-        config: &str,
-        args: &[(&str, Value)],
-    ) -> Result<String, Failure> {
+    async fn with_configuration(bench: Bench, config: &str, args: &[(&str, Value)]) -> Result<String> {
         let bench = bench.ends("test -d /etc/kubernetes/patches", 1, "", "");
         let map =
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": config } });
@@ -347,7 +339,7 @@ mod tests {
     }
 
     /// Checks files in the folder of manifests with `lost=allow`.
-    async fn allowed(bench: Bench, config: &str, files: &[(&str, &str)]) -> Result<String, Failure> {
+    async fn allowed(bench: Bench, config: &str, files: &[(&str, &str)]) -> Result<String> {
         let put = |bench: Bench, (name, text): &(&str, &str)| {
             bench.file(&format!("/etc/kubernetes/manifests/{name}"), text)
         };

@@ -1,13 +1,11 @@
 //! `check nodes ready`: checks that every node is Ready and has no resource pressure.
 
-use engine::event::Class;
-
 use crate::finding::NODE_NOT_READY;
 use crate::health;
 use crate::verb::*;
 
 /// Implements `check nodes ready`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<String> {
     let kube = api::client(&cx.ports)?;
     let (mut nodes, left_out) = (0, &cx.inventory.excluded);
     let mut unfit = Vec::new();

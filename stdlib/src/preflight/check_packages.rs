@@ -6,14 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use dsl::value::Version;
-use engine::event::Class;
-use engine::finding::Finding;
-use engine::inventory::{Inventory, Node, PackageManager};
-
-use crate::checks::Findings;
 use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
-use crate::host::{binary, failure, rancher, together};
+use crate::host::{binary, rancher, together};
 use crate::node::package_repository::{self, SOON};
 use crate::packages::repository::Repository;
 use crate::packages::{KUBERNETES, Packages, files, lifted, madison, offered, words_of};
@@ -29,7 +23,7 @@ const OTHER_TOOL: &str = "upgrade these nodes with the tool that set them up; ku
      folder, and no package `kubelet` is installed";
 
 /// Implements `check packages`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let version = args::version(cx, "version")?;
     let has_files = cx.inventory.nodes.values().any(|node| node.programs.contains_key("kubeadm"));
     let base = if has_files { None } else { package_repository::base(cx)? };
@@ -89,7 +83,7 @@ fn package(text: &str) -> Option<Version> {
 type Verdict = Option<(Weight, Finding)>;
 
 /// Checks one node.
-async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -> Result<Verdict, Failure> {
+async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -> Result<Verdict> {
     let host = Host::named(cx, node);
     if host.has_kubeadm_files() {
         return files::check(cx, &host).await.map(|()| None);
@@ -113,12 +107,7 @@ async fn unpackaged(host: &Host) -> Option<String> {
 }
 
 /// Checks that the repository of a node has the version, and that its key is valid.
-async fn of_repository(
-    cx: &Context,
-    host: &Host,
-    version: &Version,
-    base: Option<&str>,
-) -> Result<Verdict, Failure> {
+async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Option<&str>) -> Result<Verdict> {
     let missing = |why: String| Some((Weight::Refuse, NO_PACKAGES.on(&host.name, why)));
     let Some(manager) = host.packages() else {
         let os = host.node.as_ref().map_or("", |node| &node.os);
@@ -138,7 +127,7 @@ async fn of_repository(
 }
 
 /// Checks when the signing keys expire that apt uses for the repository. Ignores a keyring that cannot be read.
-async fn key(cx: &Context, host: &Host, repository: Option<&Repository>) -> Result<Verdict, Failure> {
+async fn key(cx: &Context, host: &Host, repository: Option<&Repository>) -> Result<Verdict> {
     let Some(path) = repository.and_then(Repository::keyring) else { return Ok(None) };
     let ends = package_repository::keyring(host, path).await?.and_then(|keyring| keyring.ends());
     let now = cx.ports.clock.wall();
@@ -189,7 +178,7 @@ async fn apt(
     repository: Option<&Repository>,
     version: &Version,
     base: Option<&str>,
-) -> Result<OfferedVersions, Failure> {
+) -> Result<OfferedVersions> {
     if let Some(base) = base {
         return index(host, base, version).await;
     }
@@ -207,7 +196,7 @@ async fn apt(
 }
 
 /// Reads the index of a repository without adding the repository to the node.
-async fn index(host: &Host, base: &str, version: &Version) -> Result<OfferedVersions, Failure> {
+async fn index(host: &Host, base: &str, version: &Version) -> Result<OfferedVersions> {
     let file = format!("/tmp/kup-packages-{}", version.minor());
     let from = format!("{base}/{}/deb/Packages", version.minor());
     let helper = ["/usr/lib/apt/apt-helper", "download-file", &from, &file];
@@ -237,7 +226,7 @@ async fn dnf(
     repository: Option<&Repository>,
     version: &Version,
     base: Option<&str>,
-) -> Result<OfferedVersions, Failure> {
+) -> Result<OfferedVersions> {
     let other = repository.and_then(Repository::address).filter(|(_, minor)| *minor != version.minor());
     let mut argv = words_of("dnf -q list --showduplicates");
     match base.or(other.map(|(base, _)| base)) {
@@ -257,7 +246,7 @@ async fn dnf(
     dnf_list(host, [argv, vec!["--refresh".to_string()]].concat()).await
 }
 
-async fn dnf_list(host: &Host, argv: Vec<String>) -> Result<OfferedVersions, Failure> {
+async fn dnf_list(host: &Host, argv: Vec<String>) -> Result<OfferedVersions> {
     let output = host.run(Command::read(argv).as_root()).await?;
     if output.ok() {
         // The version may start with an epoch: `1:1.34.4`.

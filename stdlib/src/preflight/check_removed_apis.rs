@@ -5,13 +5,9 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use dsl::value::Minor;
-use engine::inventory::Node;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
 
-use crate::checks::Findings;
-use crate::document;
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
 use crate::host::facts::{self, Facts, NamedCommand};
 use crate::host::try_together;
@@ -40,7 +36,7 @@ const STORE_AGAIN: &str = "add the version to the CRD again (`served: false`), w
     objects to a new stored version` in the documentation of CRDs";
 
 /// Implements `check removed apis`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let refuse = !args::is(cx, "used", "allow");
     let unseen = refuse && !args::is(cx, "unseen", "note");
@@ -64,7 +60,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Reads the metrics of the apiserver of a node. Its manifest can name another address and port than the usual ones.
-async fn metrics(cx: &Context, node: &Node) -> Result<Facts, Failure> {
+async fn metrics(cx: &Context, node: &Node) -> Result<Facts> {
     let mut facts = Facts::read(cx, node, facts::looks(&MANIFESTS[1..2])).await?;
     let (component, _) = MANIFESTS[1];
     let pod = document::object(facts.of(component)).unwrap_or_default();
@@ -121,12 +117,7 @@ fn deprecated(line: &str) -> Option<DeprecatedRequest> {
 }
 
 /// Lists the objects of the kinds that lose a version, and reports those that were written or applied in that version.
-async fn written(
-    kube: &kube::Client,
-    gone: &Removed,
-    refuse: bool,
-    findings: &mut Findings,
-) -> Result<(), Failure> {
+async fn written(kube: &kube::Client, gone: &Removed, refuse: bool, findings: &mut Findings) -> Result<()> {
     let Some(instead) = &gone.instead else { return Ok(()) };
     let (group, version) = instead.split_once('/').unwrap_or(("", instead));
     for kind in &gone.kinds {
@@ -176,7 +167,7 @@ fn applied(object: &DynamicObject) -> Option<String> {
 
 /// Reports CRDs that dropped a version in which objects are still stored. The objects must be stored in another version first.
 /// <https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definition-versioning/#upgrade-existing-objects-to-a-new-stored-version>
-async fn stored(kube: &kube::Client, findings: &mut Findings) -> Result<(), Failure> {
+async fn stored(kube: &kube::Client, findings: &mut Findings) -> Result<()> {
     api::each("list the CRDs", kube, |crd: CustomResourceDefinition| {
         let stored = crd.status.iter().flat_map(|status| status.stored_versions.iter().flatten());
         let is_gone = |stored: &&String| crd.spec.versions.iter().all(|version| version.name != **stored);

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
 
-use crate::checks::{Findings, MOST_NAMED};
+use crate::checks::MOST_NAMED;
 use crate::preflight::check_disruption_budgets::evictable;
 use crate::verb::*;
 
 /// Implements `check requests`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (mut total, mut lacking, mut workloads) = (0, 0, BTreeSet::new());
     api::each("list the pods", &api::client(&cx.ports)?, |pod: Pod| {
         total += usize::from(evictable(&pod));

@@ -3,12 +3,12 @@
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::checks::{Findings, MOST_NAMED};
+use crate::checks::MOST_NAMED;
 use crate::finding::SINGLE_POINT;
 use crate::verb::*;
 
 /// Implements `check single points`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let refuse = args::is(cx, "single", "refuse");
     let kube = api::client(&cx.ports)?;
     let mut findings = Findings::default();

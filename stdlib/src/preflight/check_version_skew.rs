@@ -1,9 +1,6 @@
 //! `check version skew`: checks that the cluster can be upgraded to the target. An upgrade goes up by one minor
 //! release at most and never down, and all components must stay within the limits of Kubernetes' version skew policy.
 
-use dsl::value::{Minor, Version};
-use engine::finding::Finding;
-use engine::inventory::{Inventory, Node};
 use engine::law::is_combined;
 use jiff::civil::Date;
 
@@ -15,7 +12,7 @@ use crate::release::RELEASES;
 use crate::verb::*;
 
 /// Implements `check version skew`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let target = args::version(cx, "to")?;
     let candidates = args::is(cx, "candidates", "allow");
     // Reads the current versions, because the run may have been paused for a day.
@@ -52,11 +49,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 /// Compares the version in kubeadm's configuration with the apiservers. Another tool may have upgraded only them. Fails if
 /// the kubeadm of the target refuses the configuration, and otherwise returns a warning or nothing.
 /// <https://github.com/kubernetes-sigs/kubespray/issues/12880>
-fn old_configuration(
-    cluster: &Inventory,
-    configured: &Version,
-    target: &Version,
-) -> Result<Option<String>, Failure> {
+fn old_configuration(cluster: &Inventory, configured: &Version, target: &Version) -> Result<Option<String>> {
     let oldest = apiservers(cluster).into_iter().map(|(_, version)| version).min();
     let Some(runs) = oldest.filter(|runs| configured.minor() < runs.minor()) else { return Ok(None) };
     let text =
@@ -77,7 +70,7 @@ fn unacceptable(failure: Failure) -> Failure {
 }
 
 /// Checks that the target has the same minor release as every apiserver.
-fn same_minor(cluster: &Inventory, target: &Version) -> Result<(), Failure> {
+fn same_minor(cluster: &Inventory, target: &Version) -> Result<()> {
     let other = apiservers(cluster).into_iter().find(|(_, version)| version.minor() != target.minor());
     let Some((node, version)) = other else { return Ok(()) };
     let text =
@@ -86,12 +79,7 @@ fn same_minor(cluster: &Inventory, target: &Version) -> Result<(), Failure> {
         .with_hint(format!("for another minor: `kup run std/kubeadm-minor --set target={target}`")))
 }
 
-fn judge(
-    cluster: &Inventory,
-    target: &Version,
-    candidates: bool,
-    today: Option<Date>,
-) -> Result<Note, Failure> {
+fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<Date>) -> Result<Note> {
     // Vendor suffixes do not count in comparisons.
     let to = target.release();
     let (apiservers, kubelets) = (apiservers(cluster), versions(cluster, |node| node.kubelet.as_ref()));
@@ -151,7 +139,7 @@ pub(crate) fn apiservers(cluster: &Inventory) -> Vec<(&str, Version)> {
 }
 
 /// Checks that no node has a newer version of a component than the target.
-fn not_newer(cluster: &Inventory, what: &str, all: &[(&str, Version)], to: &Version) -> Result<(), Failure> {
+fn not_newer(cluster: &Inventory, what: &str, all: &[(&str, Version)], to: &Version) -> Result<()> {
     let Some((node, version)) = all.iter().find(|(_, version)| *version > to.release()) else {
         return Ok(());
     };
@@ -161,7 +149,7 @@ fn not_newer(cluster: &Inventory, what: &str, all: &[(&str, Version)], to: &Vers
 }
 
 /// Checks that the apiservers are at most one minor release apart.
-fn apart((first, low): &(&str, Version), (last, high): &(&str, Version)) -> Result<(), Failure> {
+fn apart((first, low): &(&str, Version), (last, high): &(&str, Version)) -> Result<()> {
     if high.major == low.major && high.minor - low.minor <= 1 {
         return Ok(());
     }
@@ -179,7 +167,7 @@ fn unfinished(apiservers: &[(&str, Version)], newest: &Version) -> String {
 }
 
 /// Checks that each apiserver goes up by one minor release at most.
-fn upward(low: &Version, unfinished: &str, to: &Version) -> Result<(), Failure> {
+fn upward(low: &Version, unfinished: &str, to: &Version) -> Result<()> {
     if to.major != low.major {
         return Err(Failure::last(format!("{low} to {to} is not a supported upgrade")));
     }
@@ -211,7 +199,7 @@ fn too_old(node: &str, kubelet: &Version, to: &Version) -> Option<String> {
 }
 
 /// Checks that no kubelet is too old for the target. `newest` is the version of the newest apiserver.
-fn not_too_old(cluster: &Inventory, newest: &Version, to: &Version) -> Result<(), Failure> {
+fn not_too_old(cluster: &Inventory, newest: &Version, to: &Version) -> Result<()> {
     let kubelets = versions(cluster, |node| node.kubelet.as_ref());
     let old_for = |version: &Version| -> (Vec<&str>, Vec<String>) {
         kubelets.iter().filter_map(|(node, kubelet)| Some((*node, too_old(node, kubelet, version)?))).unzip()
@@ -298,7 +286,7 @@ mod tests {
     use crate::testing::{Cluster, context};
 
     /// Judges nodes that are written as `name apiserver kubelet`, with `-` for no apiserver.
-    fn judged(nodes: &[&str], to: &str, candidates: bool) -> Result<String, Failure> {
+    fn judged(nodes: &[&str], to: &str, candidates: bool) -> Result<String> {
         let mut cluster = Inventory::default();
         for node in nodes {
             let words: Vec<&str> = node.split_whitespace().collect();

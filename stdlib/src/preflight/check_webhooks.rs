@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use engine::event::Class;
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, RuleWithOperations, ServiceReference, ValidatingWebhookConfiguration,
 };
@@ -11,7 +10,6 @@ use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams};
 
-use crate::checks::Findings;
 use crate::finding::WEBHOOK;
 use crate::preflight::scheduling::selects;
 use crate::verb::*;
@@ -45,7 +43,7 @@ impl Webhook {
 const EXCLUDE: &str = "exclude kube-system from it (namespaceSelector), or let it fail open during the upgrade (failurePolicy: Ignore)";
 
 /// Implements `check webhooks`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let webhooks = all(&kube).await?;
     let mut findings = Findings::default();
@@ -72,7 +70,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Returns all webhooks.
-pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>, Failure> {
+pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
     // The API has a type for each of both kinds, with the same fields.
     macro_rules! read {
         ($webhook:expr) => {{
@@ -109,7 +107,7 @@ fn is_for_pods(rules: Option<&[RuleWithOperations]>) -> bool {
 pub(crate) async fn ready_endpoints(
     kube: &kube::Client,
     service: &ServiceReference,
-) -> Result<Vec<Endpoint>, Failure> {
+) -> Result<Vec<Endpoint>> {
     let slices = Api::<EndpointSlice>::namespaced(kube.clone(), &service.namespace);
     let of_it = ListParams::default().labels(&format!("kubernetes.io/service-name={}", service.name));
     let slices = api::list(&format!("list the endpoints of {}", service.name), &slices, of_it).await?;

@@ -4,14 +4,10 @@
 //! the reference of the commands: <https://learn.microsoft.com/en-us/cli/azure/aks#az-aks-upgrade>,
 //! <https://learn.microsoft.com/en-us/cli/azure/aks/nodepool>
 
-use dsl::value::Version;
-use engine::finding::Finding;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
-use serde_json::Value as Json;
 
-use crate::checks::{Findings, nameless};
 use crate::preflight::check_version_skew::lag;
 use crate::preflight::scheduling::selects;
 use crate::providers::managed::{
@@ -39,12 +35,12 @@ const BY_STATE: &str = "by its state";
 /// The handle of any other operation, such as the weekly update of the node image.
 const OTHER: &str = "another one";
 
-async fn show(cx: &Context) -> Result<Json, Failure> {
+async fn show(cx: &Context) -> Result<Json> {
     ask(cx, "az aks show --resource-group {group} --name {cluster} --output json", &[]).await
 }
 
 /// `check aks`: checks that the cluster is healthy and can be upgraded to a version.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (to, _) = target(cx)?;
     let cluster = show(cx).await?;
     let (name, state) = (text(&cluster, "/name"), text(&cluster, "/provisioningState"));
@@ -218,7 +214,7 @@ impl Part {
     }
 
     /// Returns what AKS shows of this part.
-    async fn show(self, cx: &Context) -> Result<Json, Failure> {
+    async fn show(self, cx: &Context) -> Result<Json> {
         match self {
             Part::ControlPlane => show(cx).await,
             Part::NodePool => {
@@ -231,7 +227,7 @@ impl Part {
 
 #[async_trait]
 impl Managed for Part {
-    async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure> {
+    async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let field = match self {
             Part::ControlPlane => "/currentKubernetesVersion",
             Part::NodePool => POOL_VERSION,
@@ -239,7 +235,7 @@ impl Managed for Part {
         Ok(seen(&self.show(cx).await?, field, target(cx)?.1))
     }
 
-    async fn running(&self, cx: &Context) -> Result<Option<String>, Failure> {
+    async fn running(&self, cx: &Context) -> Result<Option<String>> {
         let shown = self.show(cx).await?;
         if text(&shown, "/provisioningState") == "Upgrading" {
             return Ok(Some(BY_STATE.to_string()));
@@ -248,7 +244,7 @@ impl Managed for Part {
         Ok(self.other_operation(cx, &cluster).map(|_| OTHER.to_string()))
     }
 
-    async fn begin(&self, cx: &Context) -> Result<String, Failure> {
+    async fn begin(&self, cx: &Context) -> Result<String> {
         let line = match self {
             Part::ControlPlane => {
                 "az aks upgrade --resource-group {group} --name {cluster} --kubernetes-version {} --control-plane-only --yes --no-wait --output json"
@@ -261,7 +257,7 @@ impl Managed for Part {
         Ok(BY_STATE.to_string())
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation, Failure> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
         if id == OTHER {
             return Ok(self.other_operation(cx, &show(cx).await?).map_or(Operation::Done, Operation::Runs));
         }
@@ -318,7 +314,7 @@ impl NodeGroups for Part {
         ))
     }
 
-    async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>, Failure> {
+    async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
         let (cluster, (_, wanted)) = (show(cx).await?, target(cx)?);
         let seen = |pool| (text(pool, "/name").to_string(), seen(pool, POOL_VERSION, wanted.clone()));
         Ok(items(&cluster, "/agentPoolProfiles").map(seen).collect())

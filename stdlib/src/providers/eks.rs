@@ -5,12 +5,6 @@
 //! With `way_back`, the undo returns a control plane to the previous minor release, as long as its node groups have the old one:
 //! <https://docs.aws.amazon.com/eks/latest/userguide/rollback-cluster.html>
 
-use dsl::value::Minor;
-use engine::inventory::Node;
-use serde_json::Value as Json;
-
-use crate::checks::{Findings, nameless};
-use crate::host::background;
 use crate::packages::numbers;
 use crate::preflight::check_version_skew::lag;
 use crate::providers::managed::{
@@ -33,7 +27,7 @@ pub(crate) enum Part {
 }
 
 /// Returns the target. EKS only has minor releases, in the format `1.34`.
-fn target(cx: &Context) -> Result<(Minor, String), Failure> {
+fn target(cx: &Context) -> Result<(Minor, String)> {
     let minor = args::minor(cx, "to")?;
     Ok((minor, format!("{}.{}", minor.major, minor.minor)))
 }
@@ -47,12 +41,12 @@ fn token(cx: &Context) -> String {
     format!("kup-{}-{}-{}", cx.run_id, background::step_hash(cx), cx.attempt)
 }
 
-async fn describe(cx: &Context) -> Result<Json, Failure> {
+async fn describe(cx: &Context) -> Result<Json> {
     ask(cx, "aws eks describe-cluster --name {cluster} --output json", &[]).await
 }
 
 /// Returns all node groups with their names. `aws` reads all pages itself.
-async fn groups(cx: &Context) -> Result<Vec<(String, Json)>, Failure> {
+async fn groups(cx: &Context) -> Result<Vec<(String, Json)>> {
     let answer = ask(cx, "aws eks list-nodegroups --cluster-name {cluster} --output json", &[]).await?;
     let mut groups = Vec::new();
     for name in items(&answer, "/nodegroups").filter_map(Json::as_str) {
@@ -61,14 +55,14 @@ async fn groups(cx: &Context) -> Result<Vec<(String, Json)>, Failure> {
     Ok(groups)
 }
 
-async fn group(cx: &Context, name: &str) -> Result<Json, Failure> {
+async fn group(cx: &Context, name: &str) -> Result<Json> {
     const LINE: &str =
         "aws eks describe-nodegroup --cluster-name {cluster} --nodegroup-name {} --output json";
     Ok(ask(cx, LINE, &[name]).await?.get("nodegroup").cloned().unwrap_or_default())
 }
 
 /// `check eks`: checks that the cluster and its node groups are healthy and can be upgraded to a minor release.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (name, (to, wanted)) = (args::text(cx, "cluster")?, target(cx)?);
     let answer = describe(cx).await?;
     let mut findings = Findings::default();
@@ -114,7 +108,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Returns the errors and the warnings among the insights of EKS. Each one says whether it is an error.
-async fn insights(cx: &Context, filter: &str) -> Result<Vec<(bool, String)>, Failure> {
+async fn insights(cx: &Context, filter: &str) -> Result<Vec<(bool, String)>> {
     const LINE: &str = "aws eks list-insights --cluster-name {cluster} --filter {} --output json";
     let found = |insight: &Json| {
         let status = text(insight, "/insightStatus/status");
@@ -225,7 +219,7 @@ impl Part {
         }
     }
 
-    async fn update(self, cx: &Context, id: &str) -> Result<Json, Failure> {
+    async fn update(self, cx: &Context, id: &str) -> Result<Json> {
         let option = self.option();
         let line =
             format!("aws eks describe-update --name {{cluster}} --update-id {{}}{option} --output json");
@@ -233,7 +227,7 @@ impl Part {
     }
 
     /// Starts an update to an older or newer version, and returns its ID.
-    async fn start_update(self, cx: &Context, version: &str, token: &str) -> Result<String, Failure> {
+    async fn start_update(self, cx: &Context, version: &str, token: &str) -> Result<String> {
         let line = match self {
             Part::ControlPlane => {
                 "aws eks update-cluster-version --name {cluster} --kubernetes-version {} --client-request-token {} --output json"
@@ -260,7 +254,7 @@ impl Part {
 
 #[async_trait]
 impl Managed for Part {
-    async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure> {
+    async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let now = match self {
             Part::ControlPlane => text(&describe(cx).await?, "/cluster/version").to_string(),
             Part::NodeGroup => text(&group(cx, args::text(cx, "group")?).await?, "/version").to_string(),
@@ -269,7 +263,7 @@ impl Managed for Part {
         Ok(PartVersions::new(&now, &target(cx)?.1, ""))
     }
 
-    async fn running(&self, cx: &Context) -> Result<Option<String>, Failure> {
+    async fn running(&self, cx: &Context) -> Result<Option<String>> {
         let line = format!("aws eks list-updates --name {{cluster}}{} --output json", self.option());
         let updates = ask(cx, &line, &[]).await?;
         // The order of the list is not documented, so kup checks every update. The list is short.
@@ -281,7 +275,7 @@ impl Managed for Part {
         Ok(None)
     }
 
-    async fn begin(&self, cx: &Context) -> Result<String, Failure> {
+    async fn begin(&self, cx: &Context) -> Result<String> {
         let (minor, to) = target(cx)?;
         let version = match self {
             Part::ControlPlane => to,
@@ -298,14 +292,14 @@ impl Managed for Part {
         self.start_update(cx, &version, &token(cx)).await
     }
 
-    async fn go_back(&self, cx: &Context, old: &str) -> Result<String, Failure> {
+    async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
         match self.start_update(cx, old, &format!("{}-back", token(cx))).await {
             Err(failure) if *self == Part::ControlPlane => Err(explain_refusal(cx, failure).await),
             other => other,
         }
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation, Failure> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
         let answer = self.update(cx, id).await?;
         // An unknown state counts as running.
         Ok(match text(&answer, "/update/status") {
@@ -322,14 +316,14 @@ impl NodeGroups for Part {
     const ARGUMENT: &'static str = "group";
     const LABEL: &'static str = "eks.amazonaws.com/nodegroup";
 
-    async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>, Failure> {
+    async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
         let (_, wanted) = target(cx)?;
         let seen = |group: &Json| PartVersions::new(text(group, "/version"), &wanted, "");
         Ok(groups(cx).await?.into_iter().map(|(name, group)| (name, seen(&group))).collect())
     }
 }
 
-async fn addon_versions(cx: &Context) -> Result<PartVersions, Failure> {
+async fn addon_versions(cx: &Context) -> Result<PartVersions> {
     let addon = args::text(cx, "addon")?;
     let list = ask(cx, "aws eks list-addons --cluster-name {cluster} --output json", &[]).await?;
     if !items(&list, "/addons").any(|one| one == addon) {
@@ -348,7 +342,7 @@ async fn addon_versions(cx: &Context) -> Result<PartVersions, Failure> {
 }
 
 /// Returns the version of an add-on that EKS installs by default with the target.
-async fn default_version(cx: &Context) -> Result<String, Failure> {
+async fn default_version(cx: &Context) -> Result<String> {
     let (_, to) = target(cx)?;
     const LINE: &str =
         "aws eks describe-addon-versions --addon-name {addon} --kubernetes-version {} --output json";

@@ -5,10 +5,6 @@
 //! With `emulate=true`, GKE upgrades the control plane in two steps. After the first one, it behaves like the old minor version, and
 //! the undo can restore the old version. The next upgrade without `emulate` is the second step. After 7 days, GKE does it itself.
 
-use dsl::value::{Minor, Version};
-use serde_json::Value as Json;
-
-use crate::checks::Findings;
 use crate::providers::managed::{
     self, Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text,
     too_old, version, way_back,
@@ -26,13 +22,13 @@ pub(crate) enum Part {
     NodePool,
 }
 
-async fn describe(cx: &Context) -> Result<Json, Failure> {
+async fn describe(cx: &Context) -> Result<Json> {
     const LINE: &str = "gcloud container clusters describe {cluster} --location {location} --format=json";
     ask(cx, LINE, &[]).await
 }
 
 /// Returns the target. GKE would choose a suffix for a version without one, and kup could not tell when the upgrade is done.
-fn target(cx: &Context) -> Result<(Version, String), Failure> {
+fn target(cx: &Context) -> Result<(Version, String)> {
     let (version, text) = managed::target(cx)?;
     if version.vendor.starts_with("-gke.") {
         return Ok((version, text));
@@ -77,13 +73,13 @@ fn is_autopilot(cluster: &Json) -> bool {
 /// The result for the nodes of such a cluster.
 const AUTOPILOT: &str = "GKE upgrades the nodes of an Autopilot cluster by itself";
 
-fn pool<'a>(cluster: &'a Json, name: &str) -> Result<&'a Json, Failure> {
+fn pool<'a>(cluster: &'a Json, name: &str) -> Result<&'a Json> {
     let found = items(cluster, "/nodePools").find(|pool| text(pool, "/name") == name);
     found.ok_or_else(|| Failure::last(format!("the cluster has no node pool {name}")))
 }
 
 /// `check gke`: checks that the cluster is healthy and can be upgraded to a version.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (to, _) = target(cx)?;
     let cluster = describe(cx).await?;
     let (name, status) = (text(&cluster, "/name"), text(&cluster, "/status"));
@@ -147,7 +143,7 @@ fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut Findin
 }
 
 /// Finds the running upgrade of the control plane or of a node pool.
-async fn running(cx: &Context, pool: Option<&str>) -> Result<Option<String>, Failure> {
+async fn running(cx: &Context, pool: Option<&str>) -> Result<Option<String>> {
     const LINE: &str =
         "gcloud container operations list --location {location} --filter=status!=DONE --format=json";
     let (name, operations) = (args::text(cx, "cluster")?, ask(cx, LINE, &[]).await?);
@@ -165,7 +161,7 @@ async fn running(cx: &Context, pool: Option<&str>) -> Result<Option<String>, Fai
 }
 
 /// Starts an upgrade and returns its operation. With `--async`, the command does not print the operation, so kup finds it in the list.
-async fn begin(cx: &Context, pool: Option<&str>, to: &str, emulate: bool) -> Result<String, Failure> {
+async fn begin(cx: &Context, pool: Option<&str>, to: &str, emulate: bool) -> Result<String> {
     let part = match pool {
         Some(_) => "--node-pool {pool}",
         // kup itself waits for a shorter time.
@@ -180,14 +176,14 @@ async fn begin(cx: &Context, pool: Option<&str>, to: &str, emulate: bool) -> Res
 }
 
 /// Returns the operation of an upgrade that was just `started` or `finished`.
-async fn operation(cx: &Context, pool: Option<&str>, what: &str) -> Result<String, Failure> {
+async fn operation(cx: &Context, pool: Option<&str>, what: &str) -> Result<String> {
     let text = format!("the upgrade was {what}, but its operation is not in the list");
     let hint = "see `gcloud container operations list`; a second attempt checks the version first";
     running(cx, pool).await?.ok_or_else(|| Failure::unknown(text).with_hint(hint))
 }
 
 /// Starts the second step of an upgrade and returns its operation.
-async fn finish(cx: &Context) -> Result<String, Failure> {
+async fn finish(cx: &Context) -> Result<String> {
     const LINE: &str = "gcloud container clusters complete-control-plane-upgrade {cluster} --location {location} --quiet --format=json";
     let answer = change(cx, LINE, &[]).await?;
     match text(&answer, "/operationType") {
@@ -198,7 +194,7 @@ async fn finish(cx: &Context) -> Result<String, Failure> {
 
 impl Part {
     /// Returns the name of the node pool, or `None` for the control plane.
-    fn pool(self, cx: &Context) -> Result<Option<&str>, Failure> {
+    fn pool(self, cx: &Context) -> Result<Option<&str>> {
         match self {
             Part::ControlPlane => Ok(None),
             Part::NodePool => args::text(cx, "pool").map(Some),
@@ -208,7 +204,7 @@ impl Part {
 
 #[async_trait]
 impl Managed for Part {
-    async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure> {
+    async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let cluster = describe(cx).await?;
         let part = self.pool(cx)?;
         if part.is_some() && is_autopilot(&cluster) {
@@ -228,11 +224,11 @@ impl Managed for Part {
         Ok(PartVersions::new(now, &wanted, if is_running { status } else { unfinished(status) }))
     }
 
-    async fn running(&self, cx: &Context) -> Result<Option<String>, Failure> {
+    async fn running(&self, cx: &Context) -> Result<Option<String>> {
         running(cx, self.pool(cx)?).await
     }
 
-    async fn begin(&self, cx: &Context) -> Result<String, Failure> {
+    async fn begin(&self, cx: &Context) -> Result<String> {
         let (pool, emulate) = (self.pool(cx)?, emulates(cx));
         if pool.is_none() && !emulate && emulated(&describe(cx).await?).is_some() {
             return finish(cx).await;
@@ -240,7 +236,7 @@ impl Managed for Part {
         begin(cx, pool, &target(cx)?.1, emulate).await
     }
 
-    async fn go_back(&self, cx: &Context, old: &str) -> Result<String, Failure> {
+    async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
         if emulated(&describe(cx).await?).is_none() {
             return Err(Failure::last("GKE has finished the upgrade, so the control plane cannot go back")
                 .with_hint("GKE does this itself after 7 days; keep the new version, and fix what does not work with it"));
@@ -248,7 +244,7 @@ impl Managed for Part {
         begin(cx, None, old, false).await
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation, Failure> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
         let line = "gcloud container operations describe {} --location {location} --format=json";
         let answer = ask(cx, line, &[id]).await?;
         let error = text(&answer, "/error/message");
@@ -273,7 +269,7 @@ impl NodeGroups for Part {
     const ARGUMENT: &'static str = "pool";
     const LABEL: &'static str = "cloud.google.com/gke-nodepool";
 
-    async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>, Failure> {
+    async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
         let (cluster, (_, wanted)) = (describe(cx).await?, target(cx)?);
         if is_autopilot(&cluster) {
             return Ok(Vec::new());

@@ -8,13 +8,7 @@
 
 use std::fmt::Display;
 use std::str::FromStr;
-use std::time::Duration;
 
-use dsl::value::Version;
-use serde_json::Value as Json;
-
-use crate::checks::Findings;
-use crate::host::failure;
 use crate::verb::*;
 
 /// How often an operation is polled. It takes minutes, and providers limit the rate of requests.
@@ -30,20 +24,20 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(15 * 60);
 #[async_trait]
 pub(crate) trait Managed: Send + Sync {
     /// Returns the current version, in the provider's format, and the target version.
-    async fn versions(&self, cx: &Context) -> Result<PartVersions, Failure>;
+    async fn versions(&self, cx: &Context) -> Result<PartVersions>;
 
     /// Returns the ID of a running upgrade, or of another operation that must end before one can start.
-    async fn running(&self, cx: &Context) -> Result<Option<String>, Failure>;
+    async fn running(&self, cx: &Context) -> Result<Option<String>>;
 
     /// Starts the upgrade and returns its ID.
-    async fn begin(&self, cx: &Context) -> Result<String, Failure>;
+    async fn begin(&self, cx: &Context) -> Result<String>;
 
     /// Returns the state of an upgrade.
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation, Failure>;
+    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation>;
 
     /// Starts to return the part to its old version, and returns the ID of this operation. It is called only for verbs
     /// whose header says `undo itself`.
-    async fn go_back(&self, cx: &Context, old: &str) -> Result<String, Failure> {
+    async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
         Err(Failure::last(format!("{}: cannot go back to {old}", cx.key)))
     }
 }
@@ -101,7 +95,7 @@ pub(crate) struct Upgrade<M>(pub(crate) M);
 
 #[async_trait]
 impl<M: Managed> Action for Upgrade<M> {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let seen = self.0.versions(cx).await?;
         Ok(match seen.done() {
             Some(why) => done(why),
@@ -109,7 +103,7 @@ impl<M: Managed> Action for Upgrade<M> {
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         // The provider performs one operation at a time. A running one can be the upgrade that an earlier kup process has started.
         Ok(match self.0.running(cx).await? {
             Some(id) => following(&id, true, "the provider is already at work"),
@@ -117,7 +111,7 @@ impl<M: Managed> Action for Upgrade<M> {
         })
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let id = read_text(handle.get("operation"));
         let was_found = handle.get(FOUND).is_some();
         let has_ended = was_found && id.is_empty();
@@ -140,7 +134,7 @@ impl<M: Managed> Action for Upgrade<M> {
         }
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let old = before.as_text().ok_or_else(|| Failure::last("the journal has no old version"))?;
         // The provider performs one operation at a time. It does not matter how this one ends, because the version shows it.
         while let Some(id) = self.0.running(cx).await? {
@@ -156,7 +150,7 @@ impl<M: Managed> Action for Upgrade<M> {
 
 impl<M: Managed> Upgrade<M> {
     /// Waits until an operation has succeeded.
-    async fn wait(&self, cx: &Context, id: &str) -> Result<(), Failure> {
+    async fn wait(&self, cx: &Context, id: &str) -> Result<()> {
         let mut handle = Value::None;
         loop {
             handle = match self.0.follow(cx, id).await {
@@ -181,13 +175,13 @@ fn following(id: &str, was_found: bool, reason: &str) -> Progress {
 
 /// Continues to wait although the provider did not answer. An upgrade takes hours, so short network errors
 /// must not stop it, and the user can renew an expired login.
-fn unanswered(cx: &Context, handle: &Value, failure: Failure) -> Result<Progress, Failure> {
+fn unanswered(cx: &Context, handle: &Value, failure: Failure) -> Result<Progress> {
     let reason = format!("the provider could not be asked: {}", failure.message);
     Ok(pending(&note_silence(cx, handle, failure)?, reason, POLL_INTERVAL))
 }
 
 /// Returns the handle with the time at which the errors started, or the failure if they last too long.
-fn note_silence(cx: &Context, handle: &Value, failure: Failure) -> Result<Value, Failure> {
+fn note_silence(cx: &Context, handle: &Value, failure: Failure) -> Result<Value> {
     const SINCE: &str = "unanswered";
     let now = i64::try_from(cx.ports.clock.wall().as_secs()).unwrap_or(i64::MAX);
     let since = handle.get(SINCE).map_or(now, |since| read_number(Some(since)));
@@ -216,22 +210,22 @@ pub(crate) fn too_old(what: &str, name: &str, version: impl Display, to: impl Di
 }
 
 /// Parses the version of a cluster.
-pub(crate) fn cluster_version<V: FromStr>(name: &str, text: &str) -> Result<V, Failure> {
+pub(crate) fn cluster_version<V: FromStr>(name: &str, text: &str) -> Result<V> {
     format!("v{text}").parse().map_err(|_| Failure::last(format!("cluster {name} has the version `{text}`")))
 }
 
 /// Runs a read-only provider command on the local machine and parses its JSON output. In the line, `{cluster}` is an argument of the
 /// step, and `{}` is the next text of `more`.
-pub(crate) async fn ask(cx: &Context, line: &str, more: &[&str]) -> Result<Json, Failure> {
+pub(crate) async fn ask(cx: &Context, line: &str, more: &[&str]) -> Result<Json> {
     run(cx, Command::read(words(cx, line, more)?)).await
 }
 
 /// Runs a provider command that changes something on the local machine, and parses its JSON output. Returns `null` if it prints nothing.
-pub(crate) async fn change(cx: &Context, line: &str, more: &[&str]) -> Result<Json, Failure> {
+pub(crate) async fn change(cx: &Context, line: &str, more: &[&str]) -> Result<Json> {
     run(cx, Command::change(words(cx, line, more)?)).await
 }
 
-fn words(cx: &Context, line: &str, more: &[&str]) -> Result<Vec<String>, Failure> {
+fn words(cx: &Context, line: &str, more: &[&str]) -> Result<Vec<String>> {
     let mut more = more.iter();
     let word = |word: &str| match word.strip_prefix('{').and_then(|word| word.strip_suffix('}')) {
         None => Ok(word.to_string()),
@@ -241,7 +235,7 @@ fn words(cx: &Context, line: &str, more: &[&str]) -> Result<Vec<String>, Failure
     line.split(' ').map(word).collect()
 }
 
-async fn run(cx: &Context, command: Command) -> Result<Json, Failure> {
+async fn run(cx: &Context, command: Command) -> Result<Json> {
     let what = command.argv.iter().take(3).cloned().collect::<Vec<_>>().join(" ");
     let output = Host::here(cx).run(command).await?;
     if output.code == 127 {
@@ -259,7 +253,7 @@ async fn run(cx: &Context, command: Command) -> Result<Json, Failure> {
 }
 
 /// Returns the target version of a step, also in the format of GKE and AKS, without `v`: `1.34.2-gke.1036000`.
-pub(crate) fn target(cx: &Context) -> Result<(Version, String), Failure> {
+pub(crate) fn target(cx: &Context) -> Result<(Version, String)> {
     let version = args::version(cx, "to")?;
     Ok((version.clone(), version.bare()))
 }

@@ -4,11 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use dsl::value::Version;
-use engine::finding::Finding;
 use k8s_openapi::api::core::v1::Node;
 
-use crate::checks::Findings;
 use crate::providers::managed::{Managed, PartVersions, Upgrade};
 use crate::verb::*;
 
@@ -25,7 +22,7 @@ pub(crate) trait NodeGroups: Managed + Copy {
     const LABEL: &'static str;
 
     /// Lists all groups of the cluster.
-    async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>, Failure>;
+    async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>>;
 
     /// Returns a finding for an old node that the provider does not try to upgrade again.
     async fn given_up(&self, _: &Context, _: &Node) -> Option<Finding> {
@@ -34,7 +31,7 @@ pub(crate) trait NodeGroups: Managed + Copy {
 }
 
 /// Returns the groups that the run leaves out: those that the playbook names, and those whose nodes the user has all left out.
-pub(crate) async fn left_out<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<String>, Failure> {
+pub(crate) async fn left_out<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<String>> {
     // Plans that an older version of kup saved do not have this argument.
     let named = if cx.args.contains_key("leave") { args::words(cx, "leave")? } else { Vec::new() };
     let inventory = &cx.inventory;
@@ -69,7 +66,7 @@ pub(crate) struct EmptyGroups<G>(pub(crate) G);
 
 impl<G: NodeGroups> EmptyGroups<G> {
     /// Returns the groups that still need an upgrade.
-    async fn left(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>, Failure> {
+    async fn left(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
         let with_nodes: BTreeSet<&String> =
             cx.inventory.nodes.values().filter_map(|node| node.labels.get(G::LABEL)).collect();
         let left_out = left_out::<G>(cx).await?;
@@ -103,7 +100,7 @@ fn named(group: &str, progress: Progress) -> Progress {
 
 #[async_trait]
 impl<G: NodeGroups> Action for EmptyGroups<G> {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let left = self.left(cx).await?;
         let Some((_, first)) = left.first() else {
             return Ok(done(format!("no {} without nodes needs an upgrade", G::WHAT)));
@@ -113,7 +110,7 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
     }
 
     /// Starts the upgrade of the next group.
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let Some((group, _)) = self.left(cx).await?.into_iter().next() else {
             return Ok(Progress::Done(Value::None));
         };
@@ -121,7 +118,7 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
         Ok(named(&group, started))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let group = read_text(handle.get("group"));
         let upgrade = handle.get("upgrade").unwrap_or(&Value::None);
         match Upgrade(self.0).poll(&Self::of(cx, group), upgrade).await? {
@@ -132,7 +129,7 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
 }
 
 /// Checks that every group has the target version, including groups without nodes, and that the nodes report this version.
-pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> {
     let (left, mut groups) = (left_out::<G>(cx).await?, part.list(cx).await?);
     groups.retain(|(name, _)| !left.contains(name));
     let mut findings = Findings::default();

@@ -10,10 +10,8 @@
 use std::collections::BTreeSet;
 
 use base64::Engine;
-use dsl::value::Minor;
 use k8s_openapi::api::core::v1::ConfigMap;
 
-use crate::checks::Findings;
 use crate::finding::{OTHER_CLUSTER, UNPROVEN_CLUSTER};
 use crate::verb::*;
 
@@ -44,7 +42,7 @@ pub(crate) async fn compare(
     cx: &Context,
     provided: &ProviderCluster<'_>,
     findings: &mut Findings,
-) -> Result<String, Failure> {
+) -> Result<String> {
     let Some(kube) = &cx.ports.kube else { return Ok(String::new()) };
     let (ProviderCluster { name, login, .. }, known) = (provided, host(&cx.ports.server));
     let at = if known.is_empty() { String::new() } else { format!(" at {known}") };
@@ -71,11 +69,7 @@ enum Evidence {
 }
 
 /// Looks for evidence, the strongest first.
-async fn evidence(
-    cx: &Context,
-    kube: &kube::Client,
-    provided: &ProviderCluster<'_>,
-) -> Result<Evidence, Failure> {
+async fn evidence(cx: &Context, kube: &kube::Client, provided: &ProviderCluster<'_>) -> Result<Evidence> {
     if provided.hosts().any(|endpoint| endpoint.eq_ignore_ascii_case(host(&cx.ports.server))) {
         return Ok(Evidence::Same);
     }

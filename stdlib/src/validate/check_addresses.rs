@@ -10,7 +10,7 @@ pub(crate) struct CheckAddresses;
 
 #[async_trait]
 impl Action for CheckAddresses {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         for url in args::words(cx, "url")? {
             let uri = url.parse::<Uri>().unwrap_or_default();
             let message = if uri.authority().is_some_and(|host| host.as_str().contains('@')) {
@@ -26,7 +26,7 @@ impl Action for CheckAddresses {
         Ok(needs("", ""))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let urls = args::words(cx, "url")?;
         let Some(http) = &cx.ports.http else {
             return Ok(Progress::Noted(format!("simulated, so not sent: GET {}", urls.join(", ")).into()));

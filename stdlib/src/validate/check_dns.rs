@@ -4,12 +4,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use engine::event::Class;
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::api::{Api, ListParams};
 
-use crate::checks::Findings;
-use crate::host::{everywhere, failure};
+use crate::host::everywhere;
 use crate::verb::*;
 
 /// Sends `$2` as one datagram to port 53 of `$1`, and prints the response as hexadecimal digits. Prints nothing if there is no
@@ -28,7 +26,7 @@ const DOMAIN: &str = "cluster.local";
 const LABEL: &str = "k8s-app=kube-dns";
 
 /// Implements `check dns`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let Some(server) = server(&kube).await? else {
         let text =
@@ -58,7 +56,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
 }
 
 /// Returns the address of the cluster's DNS Service.
-async fn server(kube: &kube::Client) -> Result<Option<IpAddr>, Failure> {
+async fn server(kube: &kube::Client) -> Result<Option<IpAddr>> {
     let services = Api::<Service>::namespaced(kube.clone(), api::SYSTEM);
     let of_dns = ListParams::default().labels(LABEL);
     let services = api::list("list the Services of the cluster's DNS", &services, of_dns).await?;
@@ -66,7 +64,7 @@ async fn server(kube: &kube::Client) -> Result<Option<IpAddr>, Failure> {
 }
 
 /// Returns the cluster's domain from the kubelet configuration that kubeadm stores.
-async fn domain(kube: &kube::Client) -> Result<String, Failure> {
+async fn domain(kube: &kube::Client) -> Result<String> {
     let maps = Api::<ConfigMap>::namespaced(kube.clone(), api::SYSTEM);
     let map = api::find("read the ConfigMap kubelet-config", maps.get("kubelet-config")).await?;
     let text = map.and_then(|map| map.data?.remove("kubelet")).unwrap_or_default();
@@ -85,7 +83,7 @@ enum Answer {
     NoAddress(String),
 }
 
-async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer, Failure> {
+async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer> {
     let words = ["bash", "-c", ASK, "kup-dns", &server.to_string(), &query.escaped()];
     let output = host.run(Command::read(words)).await?;
     if output.code == 127 {

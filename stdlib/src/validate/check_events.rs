@@ -1,14 +1,11 @@
 //! `check events`: reports the Warning events that are new since a time. They never fail a step, because an event does not
 //! show whether its problem still exists.
 
-use std::time::Duration;
-
 use indexmap::{IndexMap, IndexSet};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
 
-use crate::checks::{Findings, nameless};
 use crate::validate::workloads;
 use crate::verb::*;
 
@@ -27,7 +24,7 @@ const MOST_CHARACTERS: usize = 200;
 const LOOK: &str = "kubectl get events --all-namespaces --field-selector type=Warning";
 
 /// Implements `check events`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let now = cx.ports.clock.wall();
     let start = match args::optional_text(cx, "before") {
         Some(_) => workloads::saved_at(cx, &args::path(cx, "before")?).await?,

@@ -1,10 +1,8 @@
 //! `check gpus`: checks that every node with GPUs offers all of them, and that the GPU vendor's pods are healthy.
 //! If the device plugin or the driver did not come back, the node is Ready but accepts no GPU workloads.
 
-use engine::event::Class;
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::checks::Findings;
 use crate::health::is_left_out;
 use crate::health::pod::not_ready_anywhere;
 use crate::inventory;
@@ -15,7 +13,7 @@ use crate::verb::*;
 const PRESENT: &str = "nvidia.com/gpu.present";
 
 /// Implements `check gpus`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let nodes = api::nodes(&kube).await?;
     let (mut findings, mut offered) = (Findings::default(), 0);

@@ -6,7 +6,7 @@ use crate::health::PodStarts;
 use crate::verb::*;
 
 /// Implements `check health`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<String> {
     let kube = api::client(&cx.ports)?;
     let (mut starts, mut rollouts) = (PodStarts::new(), health::cluster::Rollouts::default());
     match health::cluster::check(cx, &kube, &mut starts, &mut rollouts).await? {

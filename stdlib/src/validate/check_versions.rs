@@ -1,6 +1,5 @@
 //! `check versions`: checks that every kubelet, every control plane component and kube-proxy run the version.
 
-use dsl::value::Version;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::api::LiveNode;
@@ -11,7 +10,7 @@ use crate::verb::*;
 const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// Implements `check versions`.
-pub(crate) async fn check(cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let target = args::version(cx, "are")?;
     let kube = api::client(&cx.ports)?;
     let (nodes, pods, proxy) =

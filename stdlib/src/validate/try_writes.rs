@@ -7,7 +7,6 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{Api, DeleteParams, PostParams};
 
-use crate::host::background;
 use crate::verb::*;
 
 pub(crate) struct TryWrites;
@@ -17,12 +16,12 @@ const RUN: &str = "kup.dev/run";
 
 #[async_trait]
 impl Action for TryWrites {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let then = format!("a ConfigMap in {} can be written", args::text(cx, "namespace")?);
         Ok(needs("", then))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let (maps, name) = config_map(cx)?;
         let written = write(&maps, &name, &cx.run_id).await;
         // Always delete the ConfigMap. If both operations fail, the error of the write is more important.
@@ -33,13 +32,13 @@ impl Action for TryWrites {
         Ok(Progress::Done(Value::Text(format!("a ConfigMap in {namespace} was written, read and deleted"))))
     }
 
-    async fn undo(&self, cx: &Context, _: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         let (maps, name) = config_map(cx)?;
         remove(&maps, &name).await
     }
 }
 
-fn config_map(cx: &Context) -> Result<(Api<ConfigMap>, String), Failure> {
+fn config_map(cx: &Context) -> Result<(Api<ConfigMap>, String)> {
     let kube = api::client(&cx.ports)?;
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let run: String = cx.run_id.chars().map(plain).collect();
@@ -47,7 +46,7 @@ fn config_map(cx: &Context) -> Result<(Api<ConfigMap>, String), Failure> {
     Ok((Api::namespaced(kube, args::text(cx, "namespace")?), name))
 }
 
-async fn write(maps: &Api<ConfigMap>, name: &str, run: &str) -> Result<(), Failure> {
+async fn write(maps: &Api<ConfigMap>, name: &str, run: &str) -> Result<()> {
     let data = BTreeMap::from([("run".to_string(), run.to_string())]);
     let metadata = ObjectMeta {
         name: Some(name.to_string()),
@@ -68,7 +67,7 @@ async fn write(maps: &Api<ConfigMap>, name: &str, run: &str) -> Result<(), Failu
 }
 
 /// Deletes the ConfigMap, if it exists.
-async fn remove(maps: &Api<ConfigMap>, name: &str) -> Result<(), Failure> {
+async fn remove(maps: &Api<ConfigMap>, name: &str) -> Result<()> {
     let what = format!("delete the ConfigMap {name}");
     api::find(&what, maps.delete(name, &DeleteParams::default())).await?;
     match api::find(&what, maps.get(name)).await? {

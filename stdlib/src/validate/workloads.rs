@@ -9,20 +9,16 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use engine::event::Class;
-use engine::inventory::Inventory;
 use engine::plan;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::checks::{Findings, MOST_NAMED};
+use crate::checks::MOST_NAMED;
 use crate::etcd::snapshot::unprivileged;
-use crate::health::Problem;
 use crate::health::pod::{find_not_ready, not_ready_anywhere};
 use crate::host::pod_volume::must_outlive_pod;
 use crate::validate::check_events;
@@ -50,7 +46,7 @@ struct Baseline {
 }
 
 impl Baseline {
-    fn time(&self) -> Result<Timestamp, Failure> {
+    fn time(&self) -> Result<Timestamp> {
         self.at.parse().map_err(|_| Failure::last("`at` in the file of the workloads is not a time"))
     }
 }
@@ -86,7 +82,7 @@ impl Workload {
 
 #[async_trait]
 impl Action for SaveWorkloads {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         if matches!(cx.args.get("into"), None | Some(Value::None)) {
             return Ok(done("no folder is named for it"));
         }
@@ -99,7 +95,7 @@ impl Action for SaveWorkloads {
         Ok(needs("", path))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let path = file_of_run(cx, "into")?;
         let here = Host::here(cx);
         if let Some(folder) = path.parent() {
@@ -123,16 +119,16 @@ impl Action for SaveWorkloads {
 
 #[async_trait]
 impl Action for WaitWorkloads {
-    async fn check(&self, _: &Context) -> Result<Check, Failure> {
+    async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", AS_BEFORE))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         read(cx, &file_of_run(cx, "noted")?).await?;
         Ok(pending(&Value::Number(0), "checking the workloads", Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress> {
         let before = read(cx, &file_of_run(cx, "noted")?).await?;
         let kube = api::client(&cx.ports)?;
         let now = match list(&kube).await {
@@ -162,7 +158,7 @@ impl Action for WaitWorkloads {
 }
 
 /// Implements `check workloads`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<String> {
     let before = match cx.args.get("before") {
         None | Some(Value::None) => None,
         Some(_) => Some(read(cx, &args::path(cx, "before")?).await?),
@@ -207,17 +203,17 @@ fn summary(before: &Baseline, notes: Vec<String>) -> String {
 }
 
 /// Returns the path of this run's file.
-fn file_of_run(cx: &Context, folder: &str) -> Result<PathBuf, Failure> {
+fn file_of_run(cx: &Context, folder: &str) -> Result<PathBuf> {
     let file = format!("{}-{}-workloads.json", cx.inventory.cluster, cx.run_id);
     Ok(args::path(cx, folder)?.join(file))
 }
 
 /// Returns when a file was saved.
-pub(super) async fn saved_at(cx: &Context, path: &Path) -> Result<Timestamp, Failure> {
+pub(super) async fn saved_at(cx: &Context, path: &Path) -> Result<Timestamp> {
     read(cx, path).await?.time()
 }
 
-async fn read(cx: &Context, path: &Path) -> Result<Baseline, Failure> {
+async fn read(cx: &Context, path: &Path) -> Result<Baseline> {
     let shown = path.display().to_string();
     let text = Host::here(cx).read(&shown).await?.ok_or_else(|| {
         Failure::last(format!("there is no {shown}"))
@@ -232,7 +228,7 @@ async fn read(cx: &Context, path: &Path) -> Result<Baseline, Failure> {
     Ok(baseline)
 }
 
-async fn list(kube: &kube::Client) -> Result<Vec<Workload>, Failure> {
+async fn list(kube: &kube::Client) -> Result<Vec<Workload>> {
     let (deployments, daemons, sets) = futures::try_join!(
         api::all::<Deployment>("list the Deployments", kube),
         api::all::<DaemonSet>("list the DaemonSets", kube),

@@ -1,6 +1,5 @@
 //! The etcd that k3s and RKE2 contain. They install no `etcdctl`, so kup reads the state of the members from their nodes.
 
-use engine::inventory::{Inventory, Node};
 use engine::law::is_combined;
 
 use crate::host::rancher::{distribution, kubelet_unit};
@@ -17,7 +16,7 @@ pub(crate) fn members(inventory: &Inventory) -> Vec<&Node> {
 
 /// Refuses a node of k3s or RKE2 for the verbs that need `etcdctl` and the certificates of kubeadm. This blocks a plan,
 /// because no step can change it.
-pub(crate) fn refuse(host: &Host) -> Result<(), Failure> {
+pub(crate) fn refuse(host: &Host) -> Result<()> {
     let Some(distribution) = host.node.as_deref().and_then(distribution) else { return Ok(()) };
     let name = distribution.name;
     Err(Failure::last(format!("{} belongs to {name}, and kup can only save its etcd", host.name))
@@ -26,7 +25,7 @@ pub(crate) fn refuse(host: &Host) -> Result<(), Failure> {
 }
 
 /// Checks that all members vote and their nodes are Ready. Returns a summary with the names of the nodes.
-pub(crate) async fn check(cx: &Context, members: &[&Node]) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context, members: &[&Node]) -> Result<String> {
     for node in api::nodes(&api::client(&cx.ports)?).await? {
         let name = node.metadata.name.as_deref().unwrap_or_default();
         let Some(member) = members.iter().find(|member| member.name == name) else { continue };

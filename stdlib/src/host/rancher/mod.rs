@@ -1,7 +1,5 @@
 //! Hosts with k3s or RKE2. On both, a single binary contains all components of a node and runs as a systemd unit.
 
-use engine::inventory::Node;
-
 use crate::host::binary;
 use crate::verb::*;
 
@@ -58,7 +56,7 @@ pub(crate) struct Release {
 
 impl Distribution {
     /// Returns the version in an argument. Fails if it is not a version of this distribution, such as `v1.34.2+k3s1`.
-    pub(crate) fn version(&self, cx: &Context, name: &str) -> Result<Version, Failure> {
+    pub(crate) fn version(&self, cx: &Context, name: &str) -> Result<Version> {
         let version = args::version(cx, name)?;
         let number = version.vendor.strip_prefix(self.mark);
         if number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit())) {
@@ -79,7 +77,7 @@ impl Distribution {
     }
 
     /// Returns the path of the binary on a node. Installers use /usr/local/bin, and packages use /usr/bin.
-    pub(crate) async fn binary(&self, host: &Host) -> Result<String, Failure> {
+    pub(crate) async fn binary(&self, host: &Host) -> Result<String> {
         binary::of_unit(host, self.unit(host), self.name).await
     }
 

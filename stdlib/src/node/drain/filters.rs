@@ -86,7 +86,7 @@ impl SortedPods {
     }
 
     /// Fails if a single pod must not be evicted. The drain then evicts none at all.
-    pub(crate) fn whole(self) -> Result<SortedPods, Failure> {
+    pub(crate) fn whole(self) -> Result<SortedPods> {
         if self.refused.is_empty() {
             return Ok(self);
         }

@@ -18,7 +18,7 @@ pub(super) async fn problem(
     pods: &[DrainedPod],
     work: &mut DrainState,
     now: Duration,
-) -> Result<Problem, Failure> {
+) -> Result<Problem> {
     let name = node.map_or("", |node| node.name.as_str());
     let was_ready = cx.inventory.nodes.get(name).is_some_and(|known| known.ready);
     let Some(why) = node.filter(|_| was_ready).and_then(|node| judge(node, pods, now)) else {

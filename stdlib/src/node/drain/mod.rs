@@ -46,7 +46,7 @@ pub(crate) struct Drain;
 
 #[async_trait]
 impl Action for Drain {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let kube = api::client(&cx.ports)?;
         let name = cordon::node_of(cx)?;
         // The plan has shown what to evict, and `start` lists the pods anyway.
@@ -72,7 +72,7 @@ impl Action for Drain {
         Ok(needs(now, "empty"))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let name = cordon::node_of(cx)?;
         let ours = cordon::cordon(&kube, name, &cx.run_id).await?;
@@ -90,7 +90,7 @@ impl Action for Drain {
         Ok(pending(&work.to_value(), evictions(work.total), Duration::ZERO))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let name = cordon::node_of(cx)?;
         let mut work = DrainState::from_value(handle)?;
@@ -108,7 +108,7 @@ impl Action for Drain {
         read_texts(handle.get(work::BLOCKED_BY))
     }
 
-    async fn undo(&self, cx: &Context, _: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         cordon::uncordon_step(cx).await
     }
 }
@@ -121,7 +121,7 @@ async fn step(
     node: &str,
     work: &mut DrainState,
     own: Option<&str>,
-) -> Result<Problem, Failure> {
+) -> Result<Problem> {
     let now = cx.ports.clock.wall();
     let listed = async {
         match cx.is_large_run() && work.is_new() {
@@ -168,7 +168,7 @@ async fn note_answers(
     pods: &[DrainedPod],
     answers: Vec<(usize, EvictionResult)>,
     now: Duration,
-) -> Result<(), Failure> {
+) -> Result<()> {
     // kup looks up the cause for the first blocked pod only, because only this one is shown.
     let first = work.pods.iter().position(|victim| victim.is_kept(pods));
     if first.is_none_or(|first| answers.iter().any(|(at, _)| *at == first)) {
@@ -219,7 +219,7 @@ async fn delay_own_pod(
     pods: &[DrainedPod],
     own: &DrainedPod,
     now: Duration,
-) -> Result<(), Failure> {
+) -> Result<()> {
     let has_others =
         work.pods.iter().any(|victim| victim.target != own.target && victim.find(pods).is_some());
     let Some(victim) = work.pods.iter_mut().find(|victim| victim.target == own.target) else { return Ok(()) };
@@ -275,7 +275,7 @@ async fn wait_for_volumes(
     node: &str,
     work: &mut DrainState,
     now: Duration,
-) -> Result<Problem, Failure> {
+) -> Result<Problem> {
     if work.volumes.is_empty() || now.saturating_sub(*work.gone.get_or_insert(now)) > DETACH_TIMEOUT {
         return Ok(None);
     }
@@ -306,7 +306,7 @@ pub(crate) async fn sort_pods(
     source: Source,
     allow: AllowedEvictions,
     own: Option<&str>,
-) -> Result<SortedPods, Failure> {
+) -> Result<SortedPods> {
     let (pods, daemon_sets) = futures::try_join!(pods_on(kube, node, source), daemon_sets(kube))?;
     let mut pods = Arc::unwrap_or_clone(pods);
     // kup itself loses nothing with an emptyDir, because the pod that replaces it restores the run.
@@ -318,7 +318,7 @@ pub(crate) async fn sort_pods(
 
 /// Returns the persistent volumes that only the pods to evict use. Reading claims needs a right
 /// that kubectl's drain does not need. Without this right, the drain does not wait for volumes.
-async fn volumes(kube: &kube::Client, sorted: &SortedPods) -> Result<Vec<String>, Failure> {
+async fn volumes(kube: &kube::Client, sorted: &SortedPods) -> Result<Vec<String>> {
     let stay: BTreeSet<_> = sorted.stay.iter().flat_map(claims).collect();
     let leave: BTreeSet<_> =
         sorted.evict.iter().flat_map(claims).filter(|claim| !stay.contains(claim)).collect();

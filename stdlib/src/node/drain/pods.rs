@@ -41,12 +41,12 @@ pub(crate) async fn pods_on(
     kube: &kube::Client,
     node: &str,
     source: api::Source,
-) -> Result<Arc<Vec<DrainedPod>>, Failure> {
+) -> Result<Arc<Vec<DrainedPod>>> {
     api::list_pods(kube, node, source, &PODS).await
 }
 
 /// Returns the `namespace/name` of all DaemonSets.
-pub(crate) async fn daemon_sets(kube: &kube::Client) -> Result<BTreeSet<String>, Failure> {
+pub(crate) async fn daemon_sets(kube: &kube::Client) -> Result<BTreeSet<String>> {
     let params = ListParams::default().limit(api::PAGE);
     let sets =
         api::list_again::<DaemonSet, _>("list the DaemonSets", kube, None, params, &DAEMON_SETS).await?;

@@ -18,7 +18,7 @@ pub(crate) struct RemainingPods;
 
 #[async_trait]
 impl DrainCheck for RemainingPods {
-    async fn expect_drained(&self, node: &str, ports: &Ports) -> Result<(), Failure> {
+    async fn expect_drained(&self, node: &str, ports: &Ports) -> Result<()> {
         let Some(kube) = &ports.kube else { return Ok(()) };
         let pods = api::pods_of(kube, node, Source::Etcd);
         let (pods, sets) = match futures::try_join!(pods, daemon_sets(kube)) {

@@ -3,12 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::value::Version;
-use engine::finding::Finding;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
 
-use crate::checks::{Findings, nameless};
 use crate::etcd::releases;
 use crate::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
 use crate::host::{binary, everywhere};
@@ -17,7 +14,7 @@ use crate::providers::rancher::ingress;
 use crate::verb::*;
 
 /// Implements `check k3s` and `check rke2`.
-pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> Result<Note, Failure> {
+pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> Result<Note> {
     let version = &distribution.version(cx, "version").map_err(Failure::for_certain)?;
     let from = args::text(cx, "from")?;
     plans(cx, distribution).await?;
@@ -48,7 +45,7 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
 }
 
 /// Returns whether a unit is `active`, or `enabled` so that it starts with the next boot. Returns `None` if it is neither.
-async fn in_use(host: &Host, unit: &str) -> Result<Option<&'static str>, Failure> {
+async fn in_use(host: &Host, unit: &str) -> Result<Option<&'static str>> {
     let said =
         host.ask(Command::read(["systemctl", "show", unit, "-p", "ActiveState,UnitFileState"])).await?;
     let is = |line: &str| said.lines().any(|said| said.trim() == line);
@@ -57,7 +54,7 @@ async fn in_use(host: &Host, unit: &str) -> Result<Option<&'static str>, Failure
 
 /// Finds units of k3s and RKE2 that a node uses besides its own. They need the same ports and files.
 /// <https://github.com/k3s-io/k3s-ansible/issues/476>
-async fn other_units(host: &Host, distribution: &Distribution) -> Result<Vec<Finding>, Failure> {
+async fn other_units(host: &Host, distribution: &Distribution) -> Result<Vec<Finding>> {
     let (name, own) = (&host.name, distribution.unit(host));
     let mut found = Vec::new();
     for unit in [K3S.server, K3S.agent, RKE2.server, RKE2.agent].into_iter().filter(|unit| *unit != own) {
@@ -72,7 +69,7 @@ async fn other_units(host: &Host, distribution: &Distribution) -> Result<Vec<Fin
 
 /// Rejects a node of a cluster that Rancher manages. Rancher stores the version separately and
 /// would downgrade the node again later. <https://github.com/rancher/rancher/issues/46246>
-async fn agent(host: &Host) -> Result<(), Failure> {
+async fn agent(host: &Host) -> Result<()> {
     let Some(state) = in_use(host, "rancher-system-agent").await? else { return Ok(()) };
     Err(Failure::last(format!("Rancher manages {}: its unit rancher-system-agent is {state}", host.name))
         .with_hint(
@@ -81,7 +78,7 @@ async fn agent(host: &Host) -> Result<(), Failure> {
 }
 
 /// Rejects nodes that the system-upgrade-controller also upgrades: <https://docs.k3s.io/upgrades/automated>
-async fn plans(cx: &Context, distribution: &Distribution) -> Result<(), Failure> {
+async fn plans(cx: &Context, distribution: &Distribution) -> Result<()> {
     let kind = GroupVersionKind::gvk("upgrade.cattle.io", "v1", "Plan");
     let resource = ApiResource::from_gvk_with_plural(&kind, "plans");
     let plans = Api::<DynamicObject>::all_with(api::client(&cx.ports)?, &resource);
@@ -114,7 +111,7 @@ async fn images(
     distribution: &Distribution,
     release: &Release,
     version: &Version,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>> {
     let folder = format!("/var/lib/rancher/{}/agent/images", distribution.name);
     let listed = host.run(Command::read(["ls", "-A", &folder]).as_root()).await?;
     let archives: BTreeSet<&str> = listed.stdout.lines().filter(|name| name.contains(".tar")).collect();
@@ -144,7 +141,7 @@ async fn datastore(
     distribution: &Distribution,
     to: &Version,
     findings: &mut Findings,
-) -> Result<String, Failure> {
+) -> Result<String> {
     let members = embedded_etcd::members(&cx.inventory);
     if members.is_empty() {
         if args::is(cx, "unsaved", "allow") {

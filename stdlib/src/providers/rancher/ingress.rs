@@ -1,10 +1,5 @@
 //! Checks that an RKE2 cluster with ingress-nginx keeps its ingress. RKE2 replaces it by Traefik in two releases.
 
-use dsl::value::Version;
-use serde_json::Value as Json;
-
-use crate::checks::Findings;
-use crate::document;
 use crate::finding::ADDON;
 use crate::host::everywhere;
 use crate::verb::*;
@@ -22,7 +17,7 @@ const CONFIG: &str = "/etc/rancher/rke2/config.yaml";
 const MIGRATE: &str = "move to Traefik first: https://docs.rke2.io/reference/ingress_migration";
 
 /// Adds the findings about the ingress of an upgrade to `to`.
-pub(super) async fn check(cx: &Context, to: &Version, findings: &mut Findings) -> Result<(), Failure> {
+pub(super) async fn check(cx: &Context, to: &Version, findings: &mut Findings) -> Result<()> {
     let sets = api::daemon_sets(&api::client(&cx.ports)?).await?;
     let runs = |name: &str| sets.iter().any(|set| api::full_name(&set.metadata) == name);
     let has_nginx = runs("kube-system/rke2-ingress-nginx-controller");
@@ -68,7 +63,7 @@ pub(super) async fn check(cx: &Context, to: &Version, findings: &mut Findings) -
 
 /// Returns the ingress controllers in the configuration of a server, and the last file that has the setting. A later file
 /// replaces the value, or adds to it with `+`. <https://docs.rke2.io/install/configuration#multiple-config-files>
-async fn selected(host: &Host) -> Result<(Vec<String>, String), Failure> {
+async fn selected(host: &Host) -> Result<(Vec<String>, String)> {
     let mut names = host.files("-A", &format!("{CONFIG}.d")).await?;
     names.retain(|name| name.ends_with(".yaml") || name.ends_with(".yml"));
     names.sort();

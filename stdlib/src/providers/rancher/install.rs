@@ -1,7 +1,6 @@
 //! `k3s install` and `rke2 install`: replace the binary with that of a release, and verify its hash.
 //! The systemd unit and its settings do not change. The official installer would overwrite them.
 
-use crate::host::background;
 use crate::host::binary::{self, Binary, version_of};
 use crate::host::rancher::{Distribution, Release};
 use crate::node::restart_kubelet::wait_for_version;
@@ -12,7 +11,7 @@ pub(crate) struct Install(pub(crate) &'static Distribution);
 
 #[async_trait]
 impl Action for Install {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let wanted = self.0.version(cx, "version")?;
         let host = Host::of(cx)?;
         let now = version_of(&host, &self.0.binary(&host).await?).await?;
@@ -28,12 +27,12 @@ impl Action for Install {
         Ok(needs_with(now.to_string(), wanted.to_string(), before))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         binary::fetch(cx, &host, &[self.wanted(cx, &host).await?]).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         binary::follow(cx, &host, handle, &[self.wanted(cx, &host).await?]).await
     }
@@ -42,7 +41,7 @@ impl Action for Install {
         background::clean(cx).await;
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let path = self.0.binary(&host).await?;
         let Some(Value::Version(old)) = before.get("version") else { return Ok(()) };
@@ -55,7 +54,7 @@ impl Action for Install {
 }
 
 impl Install {
-    async fn wanted(&self, cx: &Context, host: &Host) -> Result<Binary, Failure> {
+    async fn wanted(&self, cx: &Context, host: &Host) -> Result<Binary> {
         let version = self.0.version(cx, "version")?;
         let Release { binary: address, hashes, asset } =
             self.0.release(args::text(cx, "from")?, &version, host);

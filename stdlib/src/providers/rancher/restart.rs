@@ -12,14 +12,14 @@ pub(crate) struct Restart(pub(crate) &'static Distribution);
 
 #[async_trait]
 impl Action for Restart {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let installed = version_of(&host, &self.0.binary(&host).await?).await?;
         let node = api::live_node(&api::client(&cx.ports)?, &host.name).await?;
         Ok(compare(cx, running_version(&node), &installed, format!("{} {installed} runs", self.0.name)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let unit = self.0.unit(&host);
         let installed = version_of(&host, &self.0.binary(&host).await?).await?;
@@ -29,7 +29,7 @@ impl Action for Restart {
         before.after(cx, &host, unit).await
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let progress = follow(cx, &host, handle, self.0.unit(&host)).await?;
         if matches!(progress, Progress::Done(_))

@@ -2,7 +2,6 @@
 //! machine, and compare the hashes. The server's token is also copied, because a snapshot cannot be restored without it.
 
 use crate::etcd::snapshot::{copy, is_copied, target};
-use crate::host::failure;
 use crate::host::rancher::Distribution;
 use crate::verb::*;
 
@@ -11,7 +10,7 @@ pub(crate) struct Snapshot(pub(crate) &'static Distribution);
 
 #[async_trait]
 impl Action for Snapshot {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let path = target(cx)?.display().to_string();
         if is_copied(&Host::here(cx), &path).await? {
             return Ok(done(format!("{path} is verified")));
@@ -19,7 +18,7 @@ impl Action for Snapshot {
         Ok(needs("", path))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let folder = format!("/var/lib/rancher/{}/server", self.0.name);
         let base = format!("kup-{}", cx.run_id);
@@ -43,7 +42,7 @@ impl Action for Snapshot {
 }
 
 /// Finds the saved file. The server adds the node's name and the time to the file name, and `.zip` if it is compressed.
-async fn newest(host: &Host, folder: &str, base: &str) -> Result<String, Failure> {
+async fn newest(host: &Host, folder: &str, base: &str) -> Result<String> {
     let listed = host.ask(Command::read(["ls", "-A", folder]).as_root()).await?;
     // All times in the names have the same number of digits, so the last name is the newest one.
     let newest = listed.lines().filter(|name| name.starts_with(base)).max();

@@ -1,8 +1,6 @@
 //! `check windows nodes`: checks every Windows worker before an upgrade. Its programs must be in the expected place, its kubelet
 //! must run as a service without flags that the target has removed, and the node must be able to download the target release.
 
-use dsl::value::Minor;
-
 use crate::host::{binary, try_together};
 use crate::kubeadm::flags;
 use crate::preflight::check_flags::of_component;
@@ -10,7 +8,7 @@ use crate::providers::windows::{self, Program};
 use crate::verb::*;
 
 /// Implements `check windows nodes`.
-pub(crate) async fn check(cx: &Context) -> Result<String, Failure> {
+pub(crate) async fn check(cx: &Context) -> Result<String> {
     let version = args::version(cx, "version")?;
     let behind =
         cx.inventory.nodes.values().filter(|node| node.windows && node.kubelet.as_ref() != Some(&version));
@@ -45,7 +43,7 @@ const START_SCRIPT: &str = "StartKubelet.ps1";
 const KUBEADM_FLAGS: &str = r"C:\var\lib\kubelet\kubeadm-flags.env";
 
 /// Returns the flags of a node's kubelet that the target has removed. The kubelet would exit immediately with them.
-async fn removed_flags(host: &Host, kubelet: &Program, to: Minor) -> Result<Vec<String>, Failure> {
+async fn removed_flags(host: &Host, kubelet: &Program, to: Minor) -> Result<Vec<String>> {
     let script = kubelet.beside(START_SCRIPT);
     let own = flags::of_script(&host.read(&script).await?.unwrap_or_default());
     let kubeadms = flags::of_environment(&host.read(KUBEADM_FLAGS).await?.unwrap_or_default());

@@ -7,7 +7,7 @@ pub(crate) struct InstallKubeadm;
 
 #[async_trait]
 impl Action for InstallKubeadm {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of_any(cx)?;
         let program = Program::of(cx, &host, "kubeadm").await?;
         let now = program.installed(&host).await?;
@@ -18,7 +18,7 @@ impl Action for InstallKubeadm {
         Ok(needs_with(text, then, Value::Version(now)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of_any(cx)?;
         let program = Program::of(cx, &host, "kubeadm").await?;
         // An earlier attempt may have installed the file already, without a record of it.
@@ -29,7 +29,7 @@ impl Action for InstallKubeadm {
         Ok(Progress::Done(Value::Version(program.version)))
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of_any(cx)?;
         let Value::Version(old) = before else { return Ok(()) };
         let program = Program::of(cx, &host, "kubeadm").await?;

@@ -9,11 +9,9 @@
 //!
 //! <https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/upgrading-windows-nodes/>
 
-use dsl::value::Version;
-
 use crate::checks;
+use crate::host::binary;
 use crate::host::windows::{KUBELET, path_of, version_of};
-use crate::host::{binary, failure};
 use crate::verb::*;
 
 mod check;
@@ -43,7 +41,7 @@ pub(crate) struct Program {
 impl Program {
     /// Returns the program to install, according to the step's arguments. Its URL is `FROM/v1.34.2/bin/windows/amd64/kubelet.exe`,
     /// and the URL of its hash ends with `.sha256`. <https://kubernetes.io/releases/download/>
-    pub(crate) async fn of(cx: &Context, host: &Host, name: &str) -> Result<Program, Failure> {
+    pub(crate) async fn of(cx: &Context, host: &Host, name: &str) -> Result<Program> {
         let version = args::version(cx, "version")?;
         let from = args::text(cx, "from")?.trim_end_matches('/');
         if !from.split_once("://").is_some_and(|(scheme, _)| ["https", "http", "file"].contains(&scheme)) {
@@ -66,12 +64,12 @@ impl Program {
     }
 
     /// Returns the installed version.
-    pub(crate) async fn installed(&self, host: &Host) -> Result<Version, Failure> {
+    pub(crate) async fn installed(&self, host: &Host) -> Result<Version> {
         version_of(host, &self.path).await
     }
 
     /// Downloads the new file to the same folder, and verifies its hash and version.
-    pub(crate) async fn fetch(&self, host: &Host) -> Result<(), Failure> {
+    pub(crate) async fn fetch(&self, host: &Host) -> Result<()> {
         let part = self.named("kup");
         host.change(&["curl.exe", "-fsSL", "--retry", "3", "--output", &part, &self.address]).await?;
         let hashes = format!("{}.sha256", self.address);
@@ -86,12 +84,12 @@ impl Program {
     }
 
     /// Replaces the program with the downloaded file, and keeps the old one.
-    pub(crate) async fn swap(&self, host: &Host) -> Result<(), Failure> {
+    pub(crate) async fn swap(&self, host: &Host) -> Result<()> {
         host.change(&["[IO.File]::Replace", &self.named("kup"), &self.path, &self.named("previous")]).await
     }
 
     /// Checks that the kept file has the old version.
-    pub(crate) async fn kept(&self, host: &Host, old: &Version) -> Result<(), Failure> {
+    pub(crate) async fn kept(&self, host: &Host, old: &Version) -> Result<()> {
         let kept = self.named("previous");
         match version_of(host, &kept).await? == *old {
             true => Ok(()),
@@ -100,7 +98,7 @@ impl Program {
     }
 
     /// Restores the old file.
-    pub(crate) async fn swap_back(&self, host: &Host) -> Result<(), Failure> {
+    pub(crate) async fn swap_back(&self, host: &Host) -> Result<()> {
         host.change(&["[IO.File]::Replace", &self.named("previous"), &self.path, &self.named("kup")]).await
     }
 }
@@ -122,11 +120,11 @@ pub(crate) fn read_status(said: &str) -> String {
 }
 
 /// Returns the state of the service.
-pub(crate) async fn status(host: &Host) -> Result<String, Failure> {
+pub(crate) async fn status(host: &Host) -> Result<String> {
     Ok(read_status(&host.ask(ask_status()).await?))
 }
 
 /// Stops the service, because the file of a running program cannot be overwritten.
-pub(crate) async fn stop(host: &Host) -> Result<(), Failure> {
+pub(crate) async fn stop(host: &Host) -> Result<()> {
     host.change(&["Stop-Service", "-Name", KUBELET]).await
 }

@@ -1,9 +1,6 @@
 //! `windows upgrade kubelet`: stops the kubelet's service, replaces kubelet.exe with that of a release,
 //! and starts the service again. Then it waits until the new kubelet works, as `restart kubelet` does.
 
-use dsl::value::Version;
-
-use crate::health::Problem;
 use crate::host::windows::restart;
 use crate::node::restart_kubelet::{
     SETTLE, before_restart, reports, running_version, settle, wait_for_version,
@@ -15,7 +12,7 @@ pub(crate) struct UpgradeKubelet;
 
 #[async_trait]
 impl Action for UpgradeKubelet {
-    async fn check(&self, cx: &Context) -> Result<Check, Failure> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of_any(cx)?;
         let program = Program::of(cx, &host, "kubelet").await?;
         let installed = program.installed(&host).await?;
@@ -28,7 +25,7 @@ impl Action for UpgradeKubelet {
         Ok(needs_with(now, program.version.to_string(), Value::Version(installed)))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of_any(cx)?;
         let program = Program::of(cx, &host, "kubelet").await?;
         let before = before_restart(cx, &host, program.version.clone()).await?;
@@ -45,12 +42,12 @@ impl Action for UpgradeKubelet {
         Ok(before.follows(cx, &host, 0).await)
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress, Failure> {
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of_any(cx)?;
         settle(cx, handle, SETTLE, || waits_for(cx, &host, handle)).await
     }
 
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<(), Failure> {
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of_any(cx)?;
         let Value::Version(old) = before else { return Ok(()) };
         let program = Program::of(cx, &host, "kubelet").await?;
@@ -66,7 +63,7 @@ impl Action for UpgradeKubelet {
 }
 
 /// Restarts the service, unless it already runs the restored version.
-async fn restart_old(cx: &Context, host: &Host, old: &Version) -> Result<(), Failure> {
+async fn restart_old(cx: &Context, host: &Host, old: &Version) -> Result<()> {
     let running = running_version(&api::live_node(&api::client(&cx.ports)?, &host.name).await?);
     match windows::status(host).await?.as_str() {
         "Running" if running.as_ref() == Some(old) => Ok(()),
@@ -75,7 +72,7 @@ async fn restart_old(cx: &Context, host: &Host, old: &Version) -> Result<(), Fai
 }
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
-async fn waits_for(cx: &Context, host: &Host, handle: &Value) -> Result<Problem, Failure> {
+async fn waits_for(cx: &Context, host: &Host, handle: &Value) -> Result<Problem> {
     let status = match host.answered(host.shell.run(&windows::ask_status()).await)? {
         Ok(output) => windows::read_status(&output.stdout),
         Err(reason) => return Ok(Some(reason)),
