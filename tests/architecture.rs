@@ -162,7 +162,7 @@ fn code(place: &str) -> Vec<(String, usize, String)> {
     let mut found = Vec::new();
     for file in rust_files(&path).iter().filter(|file| !is_test(file)) {
         let text = fs::read_to_string(file).unwrap();
-        let lines = text.lines().enumerate().take_while(|(_, line)| line.trim() != "#[cfg(test)]");
+        let lines = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().lines().enumerate();
         found.extend(
             lines.map(|(i, line)| {
                 (short(file), i + 1, line.split("//").next().unwrap_or_default().to_string())
