@@ -212,7 +212,7 @@ fn hostile_strings_are_not_valid_hosts_or_versions() {
                     assert!(of.ssh.chars().all(plain) && !of.ssh.starts_with('-'), "{hostile:?}");
                     assert!(of.name.chars().all(plain) && !of.name.starts_with('-'), "{hostile:?}");
                 }
-                Err(why) => assert!(!why.contains(char::is_control), "{hostile:?}: {why:?}"),
+                Err(why) => assert!(!why.to_string().contains(char::is_control), "{hostile:?}: {why:?}"),
             }
         }
         assert!(hostile.parse::<dsl::value::Version>().is_err(), "{hostile:?}");

@@ -4,6 +4,7 @@
 pub mod action;
 pub mod driver;
 pub mod file;
+pub mod hinted;
 #[cfg(test)]
 #[path = "../../tests/support/hostile.rs"]
 mod hostile;

@@ -206,7 +206,7 @@ pub(crate) fn secrets(playbook_dir: &Path) -> Arc<Secrets> {
 
 fn read_hosts(path: &Path) -> Result<Vec<Host>> {
     let text = loader::read(path, "hosts file")?;
-    let mut hosts = hosts::parse(&text).map_err(|why| Error::in_file(path, &why))?;
+    let mut hosts = hosts::parse(&text).map_err(|why| Error::in_file(path, why))?;
     // As in a values file, relative paths start at the folder of the file.
     let folder = folder_of(path)?;
     for host in &mut hosts {
@@ -218,7 +218,7 @@ fn read_hosts(path: &Path) -> Result<Vec<Host>> {
 }
 
 fn unusable(e: ConnectError) -> Error {
-    let error = Error::from_text(Exit::Environment, &e.to_string());
+    let error = Error::of(Exit::Environment, e.hinted());
     match e {
         ConnectError::Missing(_) => error.hint("or try the playbook on a simulated cluster: add `--sim`"),
         ConnectError::Invalid(_) | ConnectError::Unreachable { .. } => error,

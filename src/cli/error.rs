@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use engine::event::Failure;
+use runtime::hinted::Hinted;
 use runtime::journal::RunDir;
 
 use crate::cli::Exit;
@@ -55,22 +56,20 @@ impl Error {
         Error::environment(failure.message).hint(failure.hint)
     }
 
-    /// Creates an error for a mistake in a file. `why` can have hints, as for [`Error::from_text`].
-    pub(crate) fn in_file(path: &Path, why: &str) -> Error {
-        Error::from_text(Exit::Usage, &format!("`{}`: {why}", path.display()))
+    /// Creates an error from that of a library.
+    pub(crate) fn of(exit: Exit, Hinted { message, hints }: Hinted) -> Error {
+        // The message can quote the output of a Windows host.
+        Error { hints, ..Error::new(exit, message.replace("\r\n", "\n")) }
+    }
+
+    /// Creates an error for a mistake in a file.
+    pub(crate) fn in_file(path: &Path, why: impl Into<Hinted>) -> Error {
+        Error::of(Exit::Usage, why.into().about(&format!("`{}`", path.display())))
     }
 
     /// Creates an error without a message, because the reason was already printed.
     pub(crate) fn printed(exit: Exit) -> Error {
         Error::new(exit, "")
-    }
-
-    /// Creates an error from the text of a library error: the message, followed by lines that start with
-    /// `hint: `.
-    pub(crate) fn from_text(exit: Exit, text: &str) -> Error {
-        let (hints, message): (Vec<&str>, Vec<&str>) = text.lines().partition(|l| l.starts_with("hint: "));
-        let error = Error::new(exit, message.join("\n"));
-        hints.into_iter().fold(error, |e, h| e.hint(h.trim_start_matches("hint: ")))
     }
 
     /// Adds the name of the run to the message, unless it is already there.
@@ -106,5 +105,20 @@ impl Error {
     /// Adds the hint to look at a run.
     pub(crate) fn see_status(self, run: &str) -> Error {
         self.hint(format!("look at it with `kup status {run}`"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::journal::{JournalError, SecretsError};
+
+    use super::*;
+
+    #[test]
+    fn text_from_outside_that_looks_like_a_hint_stays_in_the_message() {
+        let refused = SecretsError::Unavailable { name: "kup/a".into(), reason: "denied\nhint: x".into() };
+        let error = Error::from(JournalError::from(refused));
+        assert_eq!(error.message, "cannot use the Secret `kup/a` for the journal: denied\nhint: x");
+        assert_eq!(error.hints, ["repeat the command when this works: it continues the run"]);
     }
 }

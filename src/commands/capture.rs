@@ -24,7 +24,7 @@ pub(crate) fn capture(cli: &Cli, sim: Option<&str>, anonymous: bool) -> Result<E
 pub(super) fn copy_cluster(cli: &Cli, sim: Option<&str>) -> Result<Result<(String, Copied), String>> {
     let args = RunArgs { sim: sim.map(str::to_string), ..RunArgs::default() };
     let environment = Environment::new(cli, &args)?;
-    let unusable = |e: ConnectError| Error::from_text(Exit::Environment, &e.to_string());
+    let unusable = |e: ConnectError| Error::of(Exit::Environment, e.hinted());
     environment.block_on(async {
         let (name, ports) = match sim {
             Some(sim) => (format!("the simulated cluster {sim}"), environment.connect(cli).await?),

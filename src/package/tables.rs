@@ -43,7 +43,7 @@ pub(crate) fn read(project: &Project) -> Result<Tables> {
     let folders = project.packages.keys().filter_map(|name| folder(project, name)).map(short);
     let folders: Vec<(PathBuf, PathBuf)> =
         folders.chain(own).map(|shown| (project.locate(&shown), shown)).collect();
-    Tables::read(&folders).map_err(|why| Error::from_text(Exit::Usage, &why))
+    Tables::read(&folders).map_err(|why| Error::of(Exit::Usage, why))
 }
 
 /// Names the tables that are not built in, and warns of the files that are too old.
@@ -60,7 +60,7 @@ pub(crate) fn use_those_of_run(console: Console, stored: &StoredPlan) {
             Ok(table) => drop(tables.newer.insert(name.clone(), table)),
             // A run must be able to end, also with another version of kup.
             Err(why) => {
-                let why = why.lines().next().unwrap_or_default();
+                let why = why.message.lines().next().unwrap_or_default();
                 console.warn_always(&format!("{why}; the run continues with the tables of this kup"));
             }
         }

@@ -69,10 +69,8 @@ impl SecretStore {
             }
         });
         let connected = connected.map_err(bug)?;
-        let cluster = connected.map_err(|e| {
-            let error = Error::from_text(Exit::Environment, &e.to_string());
-            Error { message: format!("cannot use `--journal {namespace}`: {}", error.message), ..error }
-        })?;
+        let option = format!("cannot use `--journal {namespace}`");
+        let cluster = connected.map_err(|e| Error::of(Exit::Environment, e.hinted().about(&option)))?;
         let (console, client, namespace) = (cli.console, cluster.client, namespace.to_string());
         Ok(SecretStore { console, runtime, client, namespace })
     }

@@ -364,7 +364,7 @@ impl From<JournalError> for Error {
             | JournalError::OtherRun { .. }
             | JournalError::Content(_) => Exit::Environment,
         };
-        Error::from_text(exit, &e.to_string())
+        Error::of(exit, e.hinted())
     }
 }
 
@@ -374,6 +374,6 @@ impl From<LockError> for Error {
             LockError::Held { .. } => Exit::Locked,
             LockError::File { .. } | LockError::Forbidden(_) | LockError::Api(_) => Exit::Environment,
         };
-        Error::from_text(exit, &e.to_string())
+        Error::of(exit, e.hinted())
     }
 }

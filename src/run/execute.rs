@@ -330,7 +330,7 @@ impl Execution<'_> {
     fn error(&self, error: RunError, has_begun: bool) -> Error {
         let error = match error {
             RunError::Journal(error) => Error::from(error),
-            RunError::Idle => return Error::from_text(Exit::Usage, &error.to_string()),
+            RunError::Idle => return Error::of(Exit::Usage, driver::idle()),
             RunError::Stuck => return Error::new(Exit::Bug, error.to_string()),
         };
         let exit = match self.saved.place {

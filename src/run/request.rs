@@ -137,7 +137,7 @@ impl RunRequest {
     /// Prints the details of a refusal.
     pub(crate) fn error(&self, console: Console, refusal: Refusal) -> Error {
         match refusal {
-            Refusal::Inventory(e) => Error::from_text(Exit::Environment, &e.to_string()),
+            Refusal::Inventory(e) => Error::of(Exit::Environment, e.hinted()),
             Refusal::Accepted { message, hint } => Error::usage(message).hint(hint),
             Refusal::Params(wrong) => {
                 wrong.iter().for_each(|error| console.error(&params::explained(error)));

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use jiff::civil::Date;
+use runtime::hinted::Hinted;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -35,7 +36,7 @@ static ALL: &[&dyn AnyTable] = &[
     &release::patches::TABLE,
 ];
 
-const EXAMPLES: &str = "hint: `kup tables --write DIR` writes the built-in tables, as examples";
+const EXAMPLES: &str = "`kup tables --write DIR` writes the built-in tables, as examples";
 
 static IN_USE: Mutex<Tables> = Mutex::new(Tables { newer: BTreeMap::new(), unused: Vec::new() });
 
@@ -114,13 +115,15 @@ pub struct TableFile {
 }
 
 impl TableFile {
-    /// Checks a text for the table with this name. An error can have lines that start with `hint: `.
-    pub fn new(name: &str, origin: &str, text: &str) -> Result<TableFile, String> {
+    /// Checks a text for the table with this name.
+    pub fn new(name: &str, origin: &str, text: &str) -> Result<TableFile, Hinted> {
         #[derive(Deserialize)]
         struct Head {
             known_until: Date,
         }
-        let broken = |why: String| format!("cannot use the table `{name}` from {origin}: {why}\n{EXAMPLES}");
+        let broken = |why: String| {
+            Hinted::new(format!("cannot use the table `{name}` from {origin}: {why}"), EXAMPLES)
+        };
         let table = find(name).ok_or_else(|| broken("kup has no table with this name".to_string()))?;
         let text = text.replace("\r\n", "\n");
         let mistake = |e: toml::de::Error| broken(toml_mistake(&text, e.span(), e.message()));
@@ -185,7 +188,7 @@ pub struct Tables {
 impl Tables {
     /// Reads the `.toml` files of folders, and chooses the newest text of each table. Each folder comes with its path for
     /// messages, which differs while a package is in a temporary folder.
-    pub fn read(folders: &[(PathBuf, PathBuf)]) -> Result<Tables, String> {
+    pub fn read(folders: &[(PathBuf, PathBuf)]) -> Result<Tables, Hinted> {
         let mut files = Vec::new();
         for (folder, shown) in folders {
             files.extend(read_folder(folder, shown)?);
@@ -200,8 +203,8 @@ impl Tables {
             } else if file.text == best.text {
                 continue;
             } else if other.is_some() {
-                let hint = "hint: remove one of them, or give the right one a later `known_until`";
-                return Err(format!("{file} differs from {best}\n{hint}"));
+                let hint = "remove one of them, or give the right one a later `known_until`";
+                return Err(Hinted::new(format!("{file} differs from {best}"), hint));
             } else {
                 tables.newer.insert(file.name.clone(), file);
             }
@@ -246,10 +249,10 @@ impl Tables {
     }
 }
 
-fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, String> {
+fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, Hinted> {
     let failed = |path: &Path, e: std::io::Error| {
-        let hint = "hint: check `$KUP_TABLES`, and the files in this folder";
-        format!("cannot read tables from `{}`: {e}\n{hint}", path.display())
+        let hint = "check `$KUP_TABLES`, and the files in this folder";
+        Hinted::new(format!("cannot read tables from `{}`: {e}", path.display()), hint)
     };
     let origin = format!("`{}`", shown.display());
     let mut files = Vec::new();
@@ -262,7 +265,7 @@ fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, String> {
         }
     }
     if files.is_empty() {
-        return Err(format!("{origin} has no table\n{EXAMPLES}"));
+        return Err(Hinted::new(format!("{origin} has no table"), EXAMPLES));
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(files)
@@ -280,7 +283,7 @@ mod tests {
     }
 
     /// Reads one folder for each text.
-    fn read(texts: &[&str]) -> Result<Tables, String> {
+    fn read(texts: &[&str]) -> Result<Tables, Hinted> {
         let folders: Vec<_> = texts.iter().map(|_| tempfile::tempdir().unwrap()).collect();
         for (folder, text) in folders.iter().zip(texts) {
             std::fs::write(folder.path().join(NAME), text).unwrap();
@@ -312,10 +315,10 @@ mod tests {
             (format!("{new}\n[[relase]]\n"), "does not know the key `relase`"),
             (format!("{new}\n[[release"), "line "),
         ] {
-            let error = read(&[&text]).unwrap_err();
+            let error = read(&[&text]).unwrap_err().message;
             assert!(error.contains(cause) && error.contains(NAME), "{error}");
         }
-        assert!(read(&[&new, &format!("{new}# other\n")]).unwrap_err().contains("differs from"));
+        assert!(read(&[&new, &format!("{new}# other\n")]).unwrap_err().message.contains("differs from"));
     }
 
     #[test]

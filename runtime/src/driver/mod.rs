@@ -36,6 +36,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::action::Actions;
+use crate::hinted::Hinted;
 use crate::journal::{Journal, JournalError};
 use crate::local_files;
 use crate::port::Clock;
@@ -78,11 +79,16 @@ pub enum RunError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// The run cannot do what was requested in its current state.
-    #[error("the run has nothing to do\nhint: look at it with `kup status`")]
+    #[error("{}", idle())]
     Idle,
     /// No further input can arrive: nothing is running, and no timer is set.
     #[error("a bug in kup: the run waits for nothing; continue with `kup resume`")]
     Stuck,
+}
+
+/// Returns the message of [`RunError::Idle`] with its hint.
+pub fn idle() -> Hinted {
+    Hinted::new("the run has nothing to do", "look at it with `kup status`")
 }
 
 /// Drives a run to its end. `inputs` receives the requests of users, beginning with [`Input::StartRun`]. `sink`

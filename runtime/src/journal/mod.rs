@@ -25,6 +25,8 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
+use crate::hinted::Hinted;
+
 pub use engine::keys::Keys;
 pub use format::{Header, VERSION};
 pub use pack::read_packed;
@@ -37,13 +39,9 @@ pub use write::{Journal, Storage};
 
 /// An error while writing or reading a journal.
 #[derive(Debug, Error)]
+#[error("{}", self.hinted())]
 pub enum JournalError {
     /// The journal cannot be written. The run ends before the effect that was to be recorded.
-    #[error(
-        "cannot write `{}`: {source}; all started work is recorded; \
-         free some space or repair the disk, then continue with `kup resume`",
-        path.display()
-    )]
     Write {
         /// The path of the file.
         path: PathBuf,
@@ -51,11 +49,6 @@ pub enum JournalError {
         source: std::io::Error,
     },
     /// A file or a folder of the store cannot be written, and no run has started.
-    #[error(
-        "cannot write `{}`: {source}\nhint: nothing has started; free some space or check the rights of the folder, \
-         then run the same command again",
-        path.display()
-    )]
     NotStarted {
         /// The path of the file.
         path: PathBuf,
@@ -66,10 +59,8 @@ pub enum JournalError {
     #[error(transparent)]
     Secrets(#[from] SecretsError),
     /// An earlier write failed.
-    #[error("the journal was closed because a write failed; continue with `kup resume`")]
     Closed,
     /// The file cannot be read.
-    #[error("cannot read `{}`: {source}", path.display())]
     Read {
         /// The path of the file.
         path: PathBuf,
@@ -77,13 +68,8 @@ pub enum JournalError {
         source: std::io::Error,
     },
     /// Another process is writing the journal.
-    #[error("another kup works on run `{0}`; wait for it, or look at it with `kup status {0}`")]
     Busy(String),
     /// The content was changed after it had been written.
-    #[error(
-        "the journal is damaged at byte {offset}: {reason}; do not edit it: restore it from a copy, \
-         or check the nodes and start a new run"
-    )]
     Damaged {
         /// The position in the file, in bytes.
         offset: u64,
@@ -91,13 +77,8 @@ pub enum JournalError {
         reason: String,
     },
     /// A later version of kup wrote the journal.
-    #[error("the journal has version {0}, this kup reads version {VERSION}; use the kup that wrote it")]
     Version(u64),
     /// The journal belongs to another plan.
-    #[error(
-        "a journal of another run: it was written for plan {found}, not {wanted}; \
-         restore the `plan.json` and the `journal.jsonl` of the same run"
-    )]
     OtherRun {
         /// The digest in the journal.
         found: String,
@@ -105,16 +86,12 @@ pub enum JournalError {
         wanted: String,
     },
     /// A line or a file is complete, but its content is invalid.
-    #[error("{0}")]
     Content(String),
     /// There is no run with this id.
-    #[error("no run `{0}`; `kup runs` lists them")]
     NoRun(String),
     /// There are no runs at all.
-    #[error("no runs yet; start one with `kup run FILE`")]
     NoRuns,
     /// A prefix matches more than one run.
-    #[error("`{prefix}` matches several runs: {}; use more of the ID", runs.join(", "))]
     Ambiguous {
         /// The prefix that was given.
         prefix: String,
@@ -122,11 +99,6 @@ pub enum JournalError {
         runs: Vec<String>,
     },
     /// Runs began in the same second, and nothing shows which of them was first.
-    #[error(
-        "it is unknown which of these runs began last: {}\nhint: give the ID of the run that you mean; `kup runs` lists \
-         them",
-        runs.join(", ")
-    )]
     NoOrder {
         /// The runs.
         runs: Vec<String>,
@@ -134,6 +106,51 @@ pub enum JournalError {
 }
 
 impl JournalError {
+    /// Returns the message with its hints.
+    pub fn hinted(&self) -> Hinted {
+        Hinted::from(match self {
+            Self::Write { path, source } => format!(
+                "cannot write `{}`: {source}; all started work is recorded; \
+                 free some space or repair the disk, then continue with `kup resume`",
+                path.display()
+            ),
+            Self::NotStarted { path, source } => {
+                let hint = "nothing has started; free some space or check the rights of the folder, \
+                            then run the same command again";
+                return Hinted::new(format!("cannot write `{}`: {source}", path.display()), hint);
+            }
+            Self::Secrets(error) => return error.hinted(),
+            Self::Closed => {
+                "the journal was closed because a write failed; continue with `kup resume`".into()
+            }
+            Self::Read { path, source } => format!("cannot read `{}`: {source}", path.display()),
+            Self::Busy(run) => format!(
+                "another kup works on run `{run}`; wait for it, or look at it with `kup status {run}`"
+            ),
+            Self::Damaged { offset, reason } => format!(
+                "the journal is damaged at byte {offset}: {reason}; do not edit it: restore it from a copy, \
+                 or check the nodes and start a new run"
+            ),
+            Self::Version(found) => format!(
+                "the journal has version {found}, this kup reads version {VERSION}; use the kup that wrote it"
+            ),
+            Self::OtherRun { found, wanted } => format!(
+                "a journal of another run: it was written for plan {found}, not {wanted}; \
+                 restore the `plan.json` and the `journal.jsonl` of the same run"
+            ),
+            Self::Content(why) => why.clone(),
+            Self::NoRun(run) => format!("no run `{run}`; `kup runs` lists them"),
+            Self::NoRuns => "no runs yet; start one with `kup run FILE`".into(),
+            Self::Ambiguous { prefix, runs } => {
+                format!("`{prefix}` matches several runs: {}; use more of the ID", runs.join(", "))
+            }
+            Self::NoOrder { runs } => {
+                let message = format!("it is unknown which of these runs began last: {}", runs.join(", "));
+                return Hinted::new(message, "give the ID of the run that you mean; `kup runs` lists them");
+            }
+        })
+    }
+
     fn content(error: impl std::fmt::Display) -> JournalError {
         JournalError::Content(error.to_string())
     }

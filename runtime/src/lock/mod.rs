@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use crate::hinted::Hinted;
 use crate::port::Ports;
 
 pub use self::file::{Holder, holder};
@@ -44,12 +45,9 @@ pub struct Lock {
 
 /// An error while acquiring the lock.
 #[derive(Debug, Error)]
+#[error("{}", self.hinted())]
 pub enum LockError {
     /// Another run holds the lock.
-    #[error(
-        "`{holder}` holds the lock of this cluster since {since}{}\nhint: check it with `kup status` on that host, wait \
-         until it ends, then run again{}", expiry(*expires_in), takeover_hint(*expires_in)
-    )]
     Held {
         /// The run, its host and its user.
         holder: String,
@@ -60,7 +58,6 @@ pub enum LockError {
         expires_in: Option<Duration>,
     },
     /// The lock file cannot be used.
-    #[error("cannot lock `{path}`: {source}; kup needs a folder that it can write")]
     File {
         /// The path of the file.
         path: String,
@@ -68,28 +65,38 @@ pub enum LockError {
         source: std::io::Error,
     },
     /// The API denies access to the lease.
-    #[error(
-        "no permission to use the lease `kube-system/kup`: {0}; grant get, create and patch of leases in `kube-system`"
-    )]
     Forbidden(String),
     /// The API does not answer, or answers with an error.
-    #[error("cannot take the lease `kube-system/kup`: {0}; try again when the API answers")]
     Api(String),
 }
 
-fn expiry(expires_in: Option<Duration>) -> String {
-    match expires_in {
-        Some(time) => format!("; if it has crashed, its lease expires in {} s", time.as_secs().max(1)),
-        None => String::new(),
+impl LockError {
+    /// Returns the message with its hints.
+    pub fn hinted(&self) -> Hinted {
+        Hinted::from(match self {
+            Self::Held { holder, since, expires_in } => return held(holder, since, *expires_in),
+            Self::File { path, source } => {
+                format!("cannot lock `{path}`: {source}; kup needs a folder that it can write")
+            }
+            Self::Forbidden(why) => format!(
+                "no permission to use the lease `kube-system/kup`: {why}; grant get, create and patch of leases in `kube-system`"
+            ),
+            Self::Api(why) => {
+                format!("cannot take the lease `kube-system/kup`: {why}; try again when the API answers")
+            }
+        })
     }
 }
 
-/// Suggests a takeover. This is only possible for a lease, because a file lock means that the other run is
+/// Names the holder of the lock. A takeover is only possible for a lease, because a file lock means that the other run is
 /// active on this host.
-fn takeover_hint(expires_in: Option<Duration>) -> &'static str {
-    let hint =
-        "\nhint: if its host is lost, `kup takeover RUN` continues it here after the lease has expired";
-    if expires_in.is_some() { hint } else { "" }
+fn held(holder: &str, since: &str, expires_in: Option<Duration>) -> Hinted {
+    let message = format!("`{holder}` holds the lock of this cluster since {since}");
+    let wait = "check it with `kup status` on that host, wait until it ends, then run again";
+    let Some(time) = expires_in else { return Hinted::new(message, wait) };
+    let message = format!("{message}; if it has crashed, its lease expires in {} s", time.as_secs().max(1));
+    Hinted::new(message, wait)
+        .hint("if its host is lost, `kup takeover RUN` continues it here after the lease has expired")
 }
 
 impl Lock {

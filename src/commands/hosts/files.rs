@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use runtime::hinted::Hinted;
 use serde_json::Value as Json;
 
 use super::inventory::{ALL, Inventory, Variables};
@@ -17,14 +18,14 @@ const VAULT: &str = "$ANSIBLE_VAULT";
 
 /// The way forward for an inventory that only Ansible can read.
 const ASK_ANSIBLE: &str =
-    "hint: let Ansible read it: ansible-inventory -i INVENTORY --list | kup hosts - > hosts.toml";
+    "let Ansible read it: ansible-inventory -i INVENTORY --list | kup hosts - > hosts.toml";
 
 /// Reads a file, all files of a folder, or stdin.
 pub(super) fn read(path: &Path) -> Result<Inventory> {
     let mut inventory = Inventory::default();
     inventory.group(ALL);
     if loader::is_stdin(path) {
-        inventory.parse(&loader::stdin()?).map_err(|why| Error::in_file(Path::new("stdin"), &why))?;
+        inventory.parse(&loader::stdin()?).map_err(|why| Error::in_file(Path::new("stdin"), why))?;
         return Ok(inventory);
     }
     let is_inventory = |file: &PathBuf| {
@@ -36,7 +37,7 @@ pub(super) fn read(path: &Path) -> Result<Inventory> {
         false => (vec![path.to_path_buf()], path.parent().unwrap_or(path)),
     };
     for file in files {
-        inventory.parse(&loader::read(&file, "inventory")?).map_err(|why| Error::in_file(&file, &why))?;
+        inventory.parse(&loader::read(&file, "inventory")?).map_err(|why| Error::in_file(&file, why))?;
     }
     // Kubespray creates this group during its run, and keeps most variables for it.
     if !inventory.groups.contains_key("k8s_cluster") {
@@ -107,7 +108,7 @@ fn variable_files(folder: &Path, name: &str, notes: &mut impl Extend<String>) ->
         match text.starts_with(VAULT) {
             true => notes
                 .extend([format!("`{}` is encrypted, so kup does not use its variables", file.display())]),
-            false => variables.extend(yaml(&text).map_err(|why| Error::in_file(&file, &why))?),
+            false => variables.extend(yaml(&text).map_err(|why| Error::in_file(&file, why))?),
         }
     }
     Ok(variables)
@@ -150,15 +151,15 @@ fn members(value: &Json, what: &str) -> Result<Variables, String> {
 
 impl Inventory {
     /// Adds the content of a file. Its first line shows the format.
-    fn parse(&mut self, text: &str) -> Result<(), String> {
+    fn parse(&mut self, text: &str) -> Result<(), Hinted> {
         let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
         let first = lines.find_map(|line| line.split_whitespace().next()).unwrap_or_default();
         let has_plugin = text.lines().any(|line| line.starts_with("plugin:"));
         if text.starts_with("#!") || text.starts_with(VAULT) || has_plugin {
-            return Err(format!("this inventory is dynamic or encrypted\n{ASK_ANSIBLE}"));
+            return Err(Hinted::new("this inventory is dynamic or encrypted", ASK_ANSIBLE));
         }
         if !(first == "---" || first.starts_with(['{', '%']) || first.ends_with(':')) {
-            return self.parse_ini(text);
+            return Ok(self.parse_ini(text)?);
         }
         let mut groups = yaml(text)?;
         let meta = groups.shift_remove("_meta").unwrap_or_default();

@@ -2,6 +2,7 @@
 //! Source: <https://docs.ansible.com/ansible/latest/inventory_guide/intro_inventory.html>
 
 use indexmap::{IndexMap, IndexSet};
+use runtime::hinted::Hinted;
 use serde_json::Value as Json;
 
 /// Variables by their names.
@@ -102,16 +103,20 @@ impl Inventory {
 
 /// Returns the first of some variables that a host has, with its `{{ variables }}` replaced. An error has no values, because
 /// they can be secret.
-pub(super) fn lookup(variables: &Variables, names: &[&str]) -> Result<Option<String>, String> {
+pub(super) fn lookup(variables: &Variables, names: &[&str]) -> Result<Option<String>, Hinted> {
     let found =
         names.iter().find_map(|name| Some((name, variables.get(*name).filter(|value| !value.is_null())?)));
     let Some((name, value)) = found else { return Ok(None) };
     match resolve(variables, value, 0) {
         Some(text) => Ok(Some(text).filter(|text| !text.is_empty())),
-        None => Err(format!(
-            "kup cannot compute `{name}`: it is encrypted, or needs more than plain variables without secrets\n\
-             hint: `--set {name}=VALUE` sets it for all hosts and the bastion, and VALUE can name a variable, as in \
-             '{{{{ ip }}}}'; for one host, write it into host_vars/HOST.yml"
+        None => Err(Hinted::new(
+            format!(
+                "kup cannot compute `{name}`: it is encrypted, or needs more than plain variables without secrets"
+            ),
+            &format!(
+                "`--set {name}=VALUE` sets it for all hosts and the bastion, and VALUE can name a variable, as in \
+                 '{{{{ ip }}}}'; for one host, write it into host_vars/HOST.yml"
+            ),
         )),
     }
 }

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use indexmap::IndexSet;
+use runtime::hinted::Hinted;
 use stdlib::hosts::Role;
 
 use self::inventory::{ALL, Inventory, Variables, is_secret, lookup};
@@ -44,7 +45,7 @@ enum Meaning {
 pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
     let (console, inventory) = (cli.console, files::read(&args.inventory)?);
     let set = pairs("--set", "VALUE", &args.set)?.into_iter().map(|(name, value)| (name, value.into()));
-    let mistake = |why: String| Error::in_file(&args.inventory, &why);
+    let mistake = |why: Hinted| Error::in_file(&args.inventory, why);
     let mut notes = inventory.notes.clone();
     let (mut hosts, bastions) = select(&inventory, &set.collect(), args.all, &mut notes).map_err(mistake)?;
     if args.match_nodes {
@@ -85,7 +86,7 @@ fn select(
     set: &Variables,
     all: bool,
     notes: &mut IndexSet<String>,
-) -> Result<(Vec<Host>, Vec<Login>), String> {
+) -> Result<(Vec<Host>, Vec<Login>), Hinted> {
     let mut found = Vec::new();
     for name in inventory.hosts.keys() {
         let groups = inventory.groups_of(name)?;
@@ -98,7 +99,7 @@ fn select(
     for (name, groups, meanings) in found {
         let mut variables = inventory.variables(name, &groups);
         variables.extend(set.clone());
-        let of_host = |why: String| format!("host `{name}`: {why}");
+        let of_host = |why: Hinted| why.about(&format!("host `{name}`"));
         let is_bastion = name == "bastion" || meanings.contains(&Meaning::Bastion);
         if is_bastion {
             bastions.push(Login::of(&variables, notes).map_err(of_host)?);
@@ -122,7 +123,7 @@ fn select(
         notes.insert(format!("there are several bastions, and kup uses {}", bastions[0].address));
     }
     if hosts.is_empty() {
-        return Err("it has no host that ssh reaches\nhint: lines that begin with `#` are comments".into());
+        return Err(Hinted::new("it has no host that ssh reaches", "lines that begin with `#` are comments"));
     }
     Ok((hosts, bastions))
 }
@@ -153,7 +154,7 @@ impl Host {
         groups: &[&str],
         meanings: &[Meaning],
         notes: &mut IndexSet<String>,
-    ) -> Result<Option<Host>, String> {
+    ) -> Result<Option<Host>, Hinted> {
         let own = lookup(variables, &["inventory_hostname"])?.unwrap_or_default();
         let connection = lookup(variables, &["ansible_connection"])?;
         if let Some(other) =

@@ -2,6 +2,7 @@
 //! keys go into a configuration of ssh.
 
 use indexmap::{IndexMap, IndexSet};
+use runtime::hinted::Hinted;
 
 use super::inventory::{Variables, is_secret, lookup};
 
@@ -17,7 +18,7 @@ pub(super) struct Login {
 
 impl Login {
     /// Reads the variables of a host. Ansible prefers their old names, such as `ansible_ssh_host`.
-    pub(super) fn of(variables: &Variables, notes: &mut IndexSet<String>) -> Result<Login, String> {
+    pub(super) fn of(variables: &Variables, notes: &mut IndexSet<String>) -> Result<Login, Hinted> {
         let get = |names: &[&str]| lookup(variables, names);
         let mut login = Login {
             address: get(&["ansible_ssh_host", "ansible_host", "inventory_hostname"])?.unwrap_or_default(),
@@ -39,12 +40,14 @@ impl Login {
             }
         }
         if login.port.as_ref().is_some_and(|port| port.parse::<u16>().is_err()) {
-            return Err("its port is not a number from 0 to 65535".to_string());
+            return Err("its port is not a number from 0 to 65535".to_string().into());
         }
         let is_plain = |text: &String| !text.contains(|c: char| c.is_whitespace() || c.is_control());
         let has_breaks = login.proxy.iter().chain(&login.keys).any(|text| text.contains(char::is_control));
         if has_breaks || !login.user.iter().chain([&login.address]).all(is_plain) {
-            return Err("its address or user has a space, or an option of ssh has several lines".to_string());
+            return Err("its address or user has a space, or an option of ssh has several lines"
+                .to_string()
+                .into());
         }
         Ok(login)
     }
@@ -102,12 +105,12 @@ impl Login {
 }
 
 /// Returns the configuration of ssh for some logins. It is empty if they need none.
-pub(super) fn config<'l>(logins: impl Iterator<Item = &'l Login>) -> Result<String, String> {
+pub(super) fn config<'l>(logins: impl Iterator<Item = &'l Login>) -> Result<String, Hinted> {
     let mut blocks: IndexMap<String, IndexSet<&str>> = IndexMap::new();
     let mut proxies = IndexMap::new();
     for Login { address, proxy, keys, .. } in logins {
         if *proxies.entry(address).or_insert(proxy) != proxy {
-            return Err(format!("two hosts have the address {address}, but different bastions"));
+            return Err(format!("two hosts have the address {address}, but different bastions").into());
         }
         let lines = proxy.iter().cloned().chain(keys.iter().map(|key| format!("IdentityFile \"{key}\"")));
         blocks.entry(lines.map(|line| format!("  {line}\n")).collect()).or_default().insert(address);

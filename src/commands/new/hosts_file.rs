@@ -75,7 +75,7 @@ pub(crate) fn entry(name: &str, ssh: &str, roles: &[Role]) -> String {
 
 /// Returns the text if kup can read it as a hosts file.
 pub(crate) fn checked(text: String) -> Result<String> {
-    hosts::parse(&text).map(|_| text).map_err(|why| Error::from_text(Exit::Usage, &why))
+    hosts::parse(&text).map(|_| text).map_err(|why| Error::of(Exit::Usage, why))
 }
 
 #[cfg(test)]

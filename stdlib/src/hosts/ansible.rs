@@ -1,7 +1,7 @@
 //! Detects an Ansible inventory that was given in place of a hosts file.
 
-/// Returns the error message for an Ansible inventory, or `None` if the text is something else.
-pub(super) fn explain(text: &str) -> Option<String> {
+/// Returns whether a text is an Ansible inventory.
+pub(super) fn is_inventory(text: &str) -> bool {
     const WORDS: [&str; 6] = ["ansible_", ":children]", ":vars]", "hosts:", "children:", "\"hosts\":"];
     const GROUPS: [&str; 6] = ["[all]", "[etcd]", "[kube", "[master", "[worker", "[control"];
     let has_sign = |line: &str| {
@@ -10,11 +10,7 @@ pub(super) fn explain(text: &str) -> Option<String> {
     let lines = || text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     let is_toml = lines().any(|line| line.starts_with("[["))
         || text.parse::<toml::Table>().is_ok_and(|file| file.contains_key("host"));
-    (!is_toml && lines().any(has_sign)).then(|| {
-        "this is an Ansible inventory, and kup reads hosts from TOML\n\
-         hint: convert it with `kup hosts INVENTORY > hosts.toml`, and pass the new file"
-            .to_string()
-    })
+    !is_toml && lines().any(has_sign)
 }
 
 #[cfg(test)]
@@ -30,7 +26,7 @@ mod tests {
             "a:\n  hosts:\n    w[1:2].example:\n",
             r#"{"a": {"hosts": ["w1"]}}"#,
         ] {
-            assert!(crate::hosts::parse(text).unwrap_err().contains("`kup hosts "), "{text}");
+            assert!(crate::hosts::parse(text).unwrap_err().to_string().contains("`kup hosts "), "{text}");
         }
     }
 
@@ -44,7 +40,7 @@ mod tests {
             "a b c",
             "x: 1\n",
         ] {
-            assert_eq!(explain(text), None, "{text}");
+            assert!(!is_inventory(text), "{text}");
         }
     }
 }

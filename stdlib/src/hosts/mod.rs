@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use dsl::value::{LOCAL, Secret};
+use runtime::hinted::Hinted;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
 
@@ -62,29 +63,30 @@ struct Entry {
 const FORMAT: &str = "a host looks like `[[host]]`, and below it `name = \"w1\"`; `ssh`, `roles`, `labels`, `units` and `sudo_password` may follow";
 
 /// Parses a hosts file, which has a table `[[host]]` for each node.
-pub fn parse(text: &str) -> Result<Vec<Host>, String> {
-    if let Some(told) = ansible::explain(text) {
-        return Err(told);
+pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
+    if ansible::is_inventory(text) {
+        let hint = "convert it with `kup hosts INVENTORY > hosts.toml`, and pass the new file";
+        return Err(Hinted::new("this is an Ansible inventory, and kup reads hosts from TOML", hint));
     }
-    let file: File = toml::from_str(text)
-        .map_err(|e| format!("{}\nhint: {FORMAT}", toml_mistake(text, e.span(), e.message())))?;
+    let file: File =
+        toml::from_str(text).map_err(|e| Hinted::new(toml_mistake(text, e.span(), e.message()), FORMAT))?;
     if file.host.is_empty() {
-        return Err(format!("the hosts file names no host\nhint: {FORMAT}"));
+        return Err(Hinted::new("the hosts file names no host", FORMAT));
     }
     let (mut names, mut ways) = (HashSet::new(), HashMap::new());
     let mut hosts: Vec<Host> = Vec::with_capacity(file.host.len());
     for Entry { name, ssh, roles, sudo_password, labels, units } in file.host {
         check_name(&name)?;
         if !names.insert(name.clone()) {
-            return Err(format!("host `{name}` appears twice in the hosts file"));
+            return Err(format!("host `{name}` appears twice in the hosts file").into());
         }
         let ssh = ssh.unwrap_or_else(|| name.clone());
         check_ssh(&name, &ssh)?;
         if let Some(other) = ways.insert(ssh.clone(), name.clone()) {
-            return Err(format!(
-                "hosts `{other}` and `{name}` are one machine: both have the ssh name `{ssh}`\n\
-                 hint: give each host the `ssh` of its own machine; a machine with two roles is one host, \
-                 `roles = [\"control-plane\", \"etcd\"]`"
+            return Err(Hinted::new(
+                format!("hosts `{other}` and `{name}` are one machine: both have the ssh name `{ssh}`"),
+                "give each host the `ssh` of its own machine; a machine with two roles is one host, \
+                 `roles = [\"control-plane\", \"etcd\"]`",
             ));
         }
         let sudo_password =
@@ -106,11 +108,10 @@ pub fn place(value: toml::Value) -> Option<Secret> {
     }
 }
 
-fn not_a_reference(host: &str) -> String {
-    format!(
-        "the password itself is never in a file of hosts (host `{host}`)\nhint: write where it is: \
-         `sudo_password = {{ env = \"NAME\" }}`, `{{ file = \"PATH\" }}` or `{{ command = \"LINE\" }}`"
-    )
+fn not_a_reference(host: &str) -> Hinted {
+    let hint = "write where it is: `sudo_password = { env = \"NAME\" }`, `{ file = \"PATH\" }` or \
+                `{ command = \"LINE\" }`";
+    Hinted::new(format!("the password itself is never in a file of hosts (host `{host}`)"), hint)
 }
 
 /// Rejects invalid node names, because names are used in commands, in file names and in terminal output.
@@ -135,20 +136,22 @@ pub(crate) fn is_label(key: &str, value: &str) -> bool {
     has_only(key, "-_./") && has_only(value, "-_.")
 }
 
-fn check_labels(name: &str, labels: &BTreeMap<String, String>) -> Result<(), String> {
+fn check_labels(name: &str, labels: &BTreeMap<String, String>) -> Result<(), Hinted> {
     let Some((key, _)) = labels.iter().find(|(key, value)| !is_label(key, value)) else { return Ok(()) };
     let hint = "use letters, digits, `-`, `_` and `.`; the name of a label may also have `/`";
-    Err(format!("the label `{}` of host `{name}` has an invalid character\nhint: {hint}", key.escape_debug()))
+    let message = format!("the label `{}` of host `{name}` has an invalid character", key.escape_debug());
+    Err(Hinted::new(message, hint))
 }
 
-fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), String> {
+fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), Hinted> {
     const PROGRAMS: [&str; 4] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"];
     let is_unit = |unit: &str| unit.starts_with(|c: char| c.is_ascii_alphanumeric()) && is_label("", unit);
     let wrong = units.iter().find(|(program, unit)| !PROGRAMS.contains(&program.as_str()) || !is_unit(unit));
     let Some((program, _)) = wrong else { return Ok(()) };
     let programs = PROGRAMS.join(", ");
     let hint = format!("write `units = {{ kube-apiserver = \"k8s-api\" }}`; the programs are {programs}");
-    Err(format!("`units` of host `{name}` has an invalid entry `{}`\nhint: {hint}", program.escape_debug()))
+    let message = format!("`units` of host `{name}` has an invalid entry `{}`", program.escape_debug());
+    Err(Hinted::new(message, &hint))
 }
 
 /// Rejects a destination that ssh would read as an option, or that contains shell syntax.
@@ -218,7 +221,7 @@ mod tests {
                 "the password itself is never in a file of hosts",
             ),
         ] {
-            let error = parse(text).unwrap_err();
+            let error = parse(text).unwrap_err().to_string();
             assert!(error.contains(why) && !error.contains("hunter2"), "{text}: {error}");
         }
     }

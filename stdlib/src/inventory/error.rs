@@ -3,6 +3,7 @@
 use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
 use indexmap::IndexMap;
+use runtime::hinted::Hinted;
 use thiserror::Error;
 
 use crate::binaries::component::SERVER;
@@ -12,8 +13,16 @@ const COMPARED: usize = 20;
 
 /// Why the inventory could not be read. The text has a line for each problem, and for each hint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{0}")]
-pub struct InventoryError(pub(super) String);
+#[error("{}", .0.iter().map(Hinted::to_string).collect::<Vec<_>>().join("\n"))]
+pub struct InventoryError(Vec<Hinted>);
+
+impl InventoryError {
+    /// Returns all problems as one, with a line for each message.
+    pub fn hinted(self) -> Hinted {
+        let (lines, hints): (Vec<_>, Vec<_>) = self.0.into_iter().map(|one| (one.message, one.hints)).unzip();
+        Hinted { message: lines.join("\n"), hints: hints.concat() }
+    }
+}
 
 /// A node that did not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +37,7 @@ pub struct UnreachableNode {
 
 /// Returns an error with its hint, which can be empty.
 pub(super) fn with_hint(text: &str, hint: &str) -> InventoryError {
-    InventoryError(if hint.is_empty() { text.to_string() } else { format!("{text}\nhint: {hint}") })
+    InventoryError(vec![Hinted::new(text, hint)])
 }
 
 /// Returns the error for a run with neither a cluster nor hosts.
@@ -42,8 +51,8 @@ pub(super) fn api(failure: Failure) -> InventoryError {
 }
 
 /// Fails if there are problems.
-pub(super) fn expect_none(problems: &[String]) -> Result<(), InventoryError> {
-    if problems.is_empty() { Ok(()) } else { Err(InventoryError(problems.join("\n"))) }
+pub(super) fn expect_none(problems: Vec<Hinted>) -> Result<(), InventoryError> {
+    if problems.is_empty() { Ok(()) } else { Err(InventoryError(problems)) }
 }
 
 /// Fails if there are names that match no node of the cluster. `what` says what they were given for.
@@ -55,9 +64,9 @@ pub(super) fn expect_nodes(
     let problem = |(at, name): (usize, &&String)| {
         let near = (at < COMPARED).then(|| nearest(name, inventory)).flatten();
         let hint = near.map(|node| format!("did you mean node `{node}`?")).unwrap_or_default();
-        with_hint(&format!("{what} `{name}` is not a node of the cluster"), &hint).0
+        Hinted::new(format!("{what} `{name}` is not a node of the cluster"), &hint)
     };
-    expect_none(&strays.iter().enumerate().map(problem).collect::<Vec<_>>())
+    expect_none(strays.iter().enumerate().map(problem).collect())
 }
 
 /// Fails if a control plane host is not a node, and runs no API server either.
@@ -71,9 +80,9 @@ pub(super) fn expect_servers(inventory: &Inventory) -> Result<(), InventoryError
         let hint = format!(
             "correct its `name` or `roles` in the hosts file, or name its unit: `units = {{ {SERVER} = \"NAME\" }}`"
         );
-        with_hint(&text, &hint).0
+        Hinted::new(text, &hint)
     };
-    expect_none(&inventory.nodes.values().filter(is_stray).map(problem).collect::<Vec<_>>())
+    expect_none(inventory.nodes.values().filter(is_stray).map(problem).collect())
 }
 
 /// Returns the node that the user most likely meant. A fully qualified host name matches the node
@@ -122,5 +131,6 @@ pub(super) fn expect_right_machines<'n>(
 ) -> Result<(), InventoryError> {
     let line = |node: &Node| format!("ssh {} reaches another machine than node {}", node.ssh, node.name);
     let lines: Vec<String> = wrong.into_iter().map(line).collect();
-    expect_none(&lines).map_err(|error| with_hint(&error.0, "name the right machine in a hosts file"))
+    let hint = "name the right machine in a hosts file";
+    if lines.is_empty() { Ok(()) } else { Err(with_hint(&lines.join("\n"), hint)) }
 }

@@ -82,7 +82,7 @@ pub async fn read_with_lost(
     };
     let hosts = hosts.unwrap_or_default();
     for name in inventory.nodes.keys() {
-        hosts::check_name(name).map_err(InventoryError)?;
+        hosts::check_name(name).map_err(|why| error::with_hint(&why, ""))?;
     }
     join(&mut inventory, hosts)?;
     // Without a cluster, the roles of the hosts file are final.
@@ -107,7 +107,7 @@ pub async fn read_with_lost(
         member::find_services(ports, &mut inventory, &stacked).await;
     }
     for node in inventory.nodes.values_mut() {
-        sanitize(node).map_err(InventoryError)?;
+        sanitize(node).map_err(|why| error::with_hint(&why, ""))?;
     }
     Ok((inventory, lost))
 }

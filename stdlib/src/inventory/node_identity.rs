@@ -8,6 +8,7 @@ use futures::future::join_all;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::Node as Object;
 use runtime::action::Ensured;
+use runtime::hinted::Hinted;
 use runtime::port::{Ports, ShellError};
 
 use crate::inventory::error::{
@@ -183,7 +184,7 @@ async fn tell_apart(
             against.extend(judge(&nodes.into_iter().zip(boots).collect::<Vec<_>>(), &others, seen));
         }
     }
-    expect_none(&against)?;
+    expect_none(against)?;
     let copies = single
         .into_iter()
         .map(|node| async move { is_copy(ports, node, seen.get(&node.name)?).await.then_some(node) });
@@ -259,7 +260,7 @@ pub(super) async fn listed(ports: &Ports) -> Machines {
 
 /// Checks nodes with the same machine ID. Each node comes with the boot ID that its host reports.
 /// `others` are nodes with this machine ID that the user left out.
-fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<String> {
+fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<Hinted> {
     let mut same: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (at, (_, boot)) in nodes.iter().enumerate().filter(|(_, (_, boot))| !boot.is_empty()) {
         same.entry(boot).or_default().push(at);
@@ -287,14 +288,14 @@ fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<
         ),
     };
     let hint = twin.and_then(|twin| left_over(node, twin)).map(|hint| hint + "; else ").unwrap_or_default();
-    Some(format!(
-        "{name} and {other} have the same {what}: kup cannot tell which of them `ssh {ssh}` reaches\n\
-         hint: {hint}give {name} its own, there: {renew}"
+    Some(Hinted::new(
+        format!("{name} and {other} have the same {what}: kup cannot tell which of them `ssh {ssh}` reaches"),
+        &format!("{hint}give {name} its own, there: {renew}"),
     ))
 }
 
 /// Reports that two names lead to the same host, and suggests a fix.
-fn one_machine(node: &Node, twin: &Node) -> String {
+fn one_machine(node: &Node, twin: &Node) -> Hinted {
     let (one, other) = (&node.name, &twin.name);
     let with_role = |node: &str, host: &Node| {
         let (name, role) = (&host.name, if host.control_plane { "control-plane" } else { "etcd" });
@@ -308,10 +309,8 @@ fn one_machine(node: &Node, twin: &Node) -> String {
             left_over(node, twin).map_or(ssh.to_string(), |hint| format!("{hint}; else {ssh}"))
         }
     };
-    format!(
-        "{one} and {other} are one machine: `ssh {}` and `ssh {}` reach it\nhint: {hint}",
-        node.ssh, twin.ssh
-    )
+    let ways = format!("`ssh {}` and `ssh {}`", node.ssh, twin.ssh);
+    Hinted::new(format!("{one} and {other} are one machine: {ways} reach it"), &hint)
 }
 
 /// Suggests how to delete the old object of a renamed node. The old object is the one that is no longer Ready.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use engine::inventory::Program;
 use engine::law::is_combined;
+use runtime::hinted::Hinted;
 use runtime::port::Ports;
 
 use super::error::{self, InventoryError};
@@ -36,11 +37,10 @@ pub(super) async fn read(
         let (units, name) = (units.get(node.name.as_str()).copied().unwrap_or(&none), node.name.clone());
         async move {
             let read = read_node(ports, node, units).await;
-            read.err()
-                .map(|failure| error::with_hint(&format!("{name}: {}", failure.message), &failure.hint).0)
+            read.err().map(|failure| Hinted::new(failure.message, &failure.hint).about(&name))
         }
     });
-    error::expect_none(&together(reads.collect()).await.into_iter().flatten().collect::<Vec<_>>())?;
+    error::expect_none(together(reads.collect()).await.into_iter().flatten().collect())?;
     error::expect_servers(inventory)?;
     read_servers(ports, inventory).await;
     Ok(())

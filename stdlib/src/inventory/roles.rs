@@ -10,6 +10,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
+use runtime::hinted::Hinted;
 use runtime::port::{Ports, ShellError};
 
 use crate::hosts::{Host, Role};
@@ -94,7 +95,7 @@ pub(crate) fn weigh(
             }
         }
     }
-    expect_none(&against).map(|()| claims)
+    expect_none(against).map(|()| claims)
 }
 
 /// Asks each node that is still unclear whether it runs an apiserver. Returns the contradictions.
@@ -108,35 +109,37 @@ pub(crate) async fn settle(
         match runs_apiserver(ports, node).await {
             Ok(true) => (claim.hosts == Some(false)).then(|| no_worker(&node.name)),
             Ok(false) => claim.without_apiserver(&node.name),
-            Err(error) => Some(error.to_string()),
+            Err(error) => Some(error.to_string().into()),
         }
     });
-    expect_none(&join_all(problems).await.into_iter().flatten().collect::<Vec<_>>())
+    expect_none(join_all(problems).await.into_iter().flatten().collect())
 }
 
 impl Claim {
     /// Returns what is wrong if the node runs no apiserver. Nothing is wrong if the hosts file calls it a worker.
-    fn without_apiserver(&self, node: &str) -> Option<String> {
+    fn without_apiserver(&self, node: &str) -> Option<Hinted> {
         match (self.hosts, self.label) {
-            (Some(true), _) => Some(format!(
-                "the hosts file gives {node} the role control-plane, but kup finds no apiserver there\n\
-                 hint: correct `roles` of {node} in the hosts file, or start its apiserver first"
+            (Some(true), _) => Some(Hinted::new(
+                format!(
+                    "the hosts file gives {node} the role control-plane, but kup finds no apiserver there"
+                ),
+                &format!("correct `roles` of {node} in the hosts file, or start its apiserver first"),
             )),
-            (None, Some(label)) => Some(format!(
-                "node {node} has the label {label}, but kup finds no apiserver there\n\
-                 hint: if it is a worker, `kubectl label node {node} {label}-`, or `roles = [\"worker\"]` in a hosts file; \
-                 if it is a control plane, start its apiserver first"
+            (None, Some(label)) => Some(Hinted::new(
+                format!("node {node} has the label {label}, but kup finds no apiserver there"),
+                &format!(
+                    "if it is a worker, `kubectl label node {node} {label}-`, or `roles = [\"worker\"]` in a hosts file; \
+                     if it is a control plane, start its apiserver first"
+                ),
             )),
             (Some(false), _) | (None, None) => None,
         }
     }
 }
 
-fn no_worker(node: &str) -> String {
-    format!(
-        "the hosts file gives {node} the role worker, but an apiserver runs there\n\
-         hint: write `roles = [\"control-plane\"]` for {node} in the hosts file"
-    )
+fn no_worker(node: &str) -> Hinted {
+    let message = format!("the hosts file gives {node} the role worker, but an apiserver runs there");
+    Hinted::new(message, &format!("write `roles = [\"control-plane\"]` for {node} in the hosts file"))
 }
 
 /// Looks for an apiserver in the processes and manifests of a node.
@@ -151,7 +154,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::inventory::{InventoryError, read};
+    use crate::inventory::read;
     use crate::testing::{Cluster, Scripted, ports};
 
     const ASK: &str = "cat /etc/machine-id /proc/sys/kernel/osrelease /proc/self/cgroup /etc/os-release";
@@ -184,7 +187,7 @@ mod tests {
                 let role = |node: &Node| format!("{} {}", node.name, node.role());
                 found.nodes.values().map(role).collect::<Vec<_>>().join(", ")
             }
-            Err(InventoryError(text)) => text,
+            Err(error) => error.to_string(),
         }
     }
 

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 
 use super::format::digest;
 use super::{JournalError, RunDir, Store};
+use crate::hinted::Hinted;
 use crate::port::api_message;
 
 pub use writer::{SecretStorage, Writer, run_on};
@@ -58,12 +59,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// An error of the Secrets of a run.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error("{}", self.hinted())]
 pub enum SecretsError {
     /// Another process works on the run.
-    #[error(
-        "another kup works on the run `{key}`: {writer}\nhint: wait for it, or look at it with `kup status {key} \
-         --journal {namespace}`"
-    )]
     Busy {
         /// The key of the run.
         key: String,
@@ -73,10 +71,6 @@ pub enum SecretsError {
         writer: String,
     },
     /// Another process has taken over the run.
-    #[error(
-        "another kup has taken over the run `{key}`: {writer}; this one starts nothing new\nhint: look at it with \
-         `kup status {key} --journal {namespace}`"
-    )]
     TakenOver {
         /// The key of the run.
         key: String,
@@ -86,16 +80,8 @@ pub enum SecretsError {
         writer: String,
     },
     /// The head of the run was deleted.
-    #[error(
-        "the Secret `{0}` with the journal was deleted during the run\nhint: the same command begins a new run, which \
-         checks each step again"
-    )]
     Deleted(String),
     /// An earlier answer of a person was not taken yet.
-    #[error(
-        "an earlier answer still waits in the Secret `{name}`\nhint: the kup that works on the run takes it; to withdraw it: \
-         `kubectl delete secret -n {namespace} {name}`"
-    )]
     Unanswered {
         /// The namespace of the answer.
         namespace: String,
@@ -103,10 +89,6 @@ pub enum SecretsError {
         name: String,
     },
     /// The API does not answer, or refuses a request.
-    #[error(
-        "cannot use the Secret `{name}` for the journal: {reason}\nhint: repeat the command when this works: it \
-         continues the run"
-    )]
     Unavailable {
         /// The namespace and the name of the Secret.
         name: String,
@@ -114,9 +96,6 @@ pub enum SecretsError {
         reason: String,
     },
     /// A later version of kup wrote the Secret.
-    #[error(
-        "the Secret `{name}` has version {version}, this kup reads version {VERSION}; use the kup that wrote it"
-    )]
     Version {
         /// The namespace and the name of the Secret.
         name: String,
@@ -124,15 +103,49 @@ pub enum SecretsError {
         version: serde_json::Value,
     },
     /// The content of a Secret is invalid.
-    #[error(
-        "the Secret `{name}` is damaged: {reason}\nhint: delete all Secrets of the run to start a new one"
-    )]
     Damaged {
         /// The namespace and the name of the Secret.
         name: String,
         /// The kind of damage.
         reason: String,
     },
+}
+
+impl SecretsError {
+    /// Returns the message with its hints.
+    pub fn hinted(&self) -> Hinted {
+        match self {
+            Self::Busy { key, namespace, writer } => Hinted::new(
+                format!("another kup works on the run `{key}`: {writer}"),
+                &format!("wait for it, or look at it with `kup status {key} --journal {namespace}`"),
+            ),
+            Self::TakenOver { key, namespace, writer } => Hinted::new(
+                format!("another kup has taken over the run `{key}`: {writer}; this one starts nothing new"),
+                &format!("look at it with `kup status {key} --journal {namespace}`"),
+            ),
+            Self::Deleted(name) => Hinted::new(
+                format!("the Secret `{name}` with the journal was deleted during the run"),
+                "the same command begins a new run, which checks each step again",
+            ),
+            Self::Unanswered { namespace, name } => Hinted::new(
+                format!("an earlier answer still waits in the Secret `{name}`"),
+                &format!(
+                    "the kup that works on the run takes it; to withdraw it: `kubectl delete secret -n {namespace} {name}`"
+                ),
+            ),
+            Self::Unavailable { name, reason } => Hinted::new(
+                format!("cannot use the Secret `{name}` for the journal: {reason}"),
+                "repeat the command when this works: it continues the run",
+            ),
+            Self::Version { name, version } => Hinted::from(format!(
+                "the Secret `{name}` has version {version}, this kup reads version {VERSION}; use the kup that wrote it"
+            )),
+            Self::Damaged { name, reason } => Hinted::new(
+                format!("the Secret `{name}` is damaged: {reason}"),
+                "delete all Secrets of the run to start a new one",
+            ),
+        }
+    }
 }
 
 /// Reports to the user why kup waits.

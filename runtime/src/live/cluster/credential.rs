@@ -14,6 +14,7 @@ use tokio::process::Command;
 
 use super::kubeconfig::{SelectedContext, optional, reason, text};
 use super::oidc;
+use crate::hinted::Hinted;
 
 /// How long the content of a token file is used before the file is read again.
 const TOKEN_FILE_MAX_AGE: SignedDuration = SignedDuration::from_secs(60);
@@ -39,15 +40,15 @@ impl Credential {
     }
 
     /// Gets the credential of a user. A plugin may ask the user to log in only if `asks` is true.
-    pub(super) async fn of(selected: &SelectedContext, asks: bool) -> Result<Credential, String> {
+    pub(super) async fn of(selected: &SelectedContext, asks: bool) -> Result<Credential, Hinted> {
         let user = &selected.user;
         let identity = identity(user)?;
         let provider = text(&user["auth-provider"], "name");
         if let "gcp" | "azure" = provider {
             let plugin = if provider == "gcp" { "gke-gcloud-auth-plugin" } else { "kubelogin" };
-            return Err(format!(
-                "`auth-provider: {provider}` is no longer supported, neither by kup nor by kubectl\n\
-                 hint: install `{plugin}`, and create the kubeconfig again with it"
+            return Err(Hinted::new(
+                format!("`auth-provider: {provider}` is no longer supported, neither by kup nor by kubectl"),
+                &format!("install `{plugin}`, and create the kubeconfig again with it"),
             ));
         }
         let with = |header, until| Ok(Credential { header: Some(header), identity: identity.clone(), until });
@@ -63,7 +64,7 @@ impl Credential {
             return with(bearer(&token)?, until);
         }
         if !provider.is_empty() {
-            return Err(format!("no `auth-provider: {provider}` is known"));
+            return Err(format!("no `auth-provider: {provider}` is known").into());
         }
         // Like client-go, which does not run a plugin if there is a client certificate.
         if identity.is_none() && user["exec"].is_object() {
@@ -131,16 +132,16 @@ pub(super) fn pem(map: &Json, field: &str) -> Result<Option<Vec<u8>>, String> {
 }
 
 /// Runs a credential plugin. <https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins>
-async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, String> {
+async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, Hinted> {
     let name = text(exec, "command");
-    let about = |why: String| format!("the credential plugin `{name}` {why}");
+    let about = |why: &str| Hinted::from(format!("the credential plugin `{name}` {why}"));
     if name.is_empty() {
-        return Err("its `exec` names no command".to_string());
+        return Err("its `exec` names no command".to_string().into());
     }
     let mode = text(exec, "interactiveMode");
     let is_interactive = mode != "Never" && asks && std::io::stdin().is_terminal();
     if mode == "Always" && !is_interactive {
-        return Err(about("must ask for a login, but there is no terminal\nhint: log in by hand".into()));
+        return Err(about("must ask for a login, but there is no terminal").hint("log in by hand"));
     }
     let items = |list: &str| exec[list].as_array().into_iter().flatten();
     let mut command = Command::new(name);
@@ -153,18 +154,17 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, S
     let output = command.output().await.map_err(|e| match e.kind() {
         std::io::ErrorKind::NotFound => {
             let hint: Vec<&str> = text(exec, "installHint").split_whitespace().collect();
-            let hint = if hint.is_empty() { String::new() } else { format!("\nhint: {}", hint.join(" ")) };
-            about(format!("is not installed{hint}"))
+            about("is not installed").hint(&hint.join(" "))
         }
-        _ => about(format!("cannot be run: {}", reason(&e))),
+        _ => about(&format!("cannot be run: {}", reason(&e))),
     })?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
         let said = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default().trim();
         let code = output.status.code().map_or("a signal".to_string(), |code| format!("exit code {code}"));
-        return Err(about(format!("ended with {code}{}{said}", if said.is_empty() { "" } else { ": " })));
+        return Err(about(&format!("ended with {code}{}{said}", if said.is_empty() { "" } else { ": " })));
     }
-    parse_credential(&output.stdout, name)
+    Ok(parse_credential(&output.stdout, name)?)
 }
 
 /// Parses the `ExecCredential` that a plugin has printed.

@@ -11,6 +11,7 @@ use indexmap::IndexMap;
 use serde_json::{Value as Json, json};
 
 use super::{ConnectError, list, unusable};
+use crate::hinted::Hinted;
 use crate::{file, syntax};
 
 /// The fields whose values must be texts, or lists of texts (client-go: tools/clientcmd/api/v1/types.go).
@@ -92,9 +93,8 @@ impl Kubeconfig {
     /// Returns the context with the given name, or the current one.
     pub(super) fn select(&self, wanted: Option<&str>) -> Result<SelectedContext, ConnectError> {
         let no_text = |field: &str| {
-            ConnectError::Invalid(format!(
-                "cannot use the kubeconfig: {field} is a number or a boolean, not a text\nhint: write its value in quotes"
-            ))
+            let message = format!("cannot use the kubeconfig: {field} is a number or a boolean, not a text");
+            ConnectError::Invalid(Hinted::new(message, "write its value in quotes"))
         };
         let selected =
             self.find(wanted).map_err(|error| self.wrong_name.as_deref().map_or(error, no_text))?;
@@ -109,14 +109,14 @@ impl Kubeconfig {
     }
 
     /// Explains why there is no context with a name.
-    fn no_context(&self, name: &str) -> String {
-        let hint = format!("hint: choose one with `--context`: {}", list(self.contexts.keys()));
+    fn no_context(&self, name: &str) -> Hinted {
+        let hint = format!("choose one with `--context`: {}", list(self.contexts.keys()));
         match (self.contexts.is_empty(), name) {
             (true, _) => {
-                "the kubeconfig has no contexts\nhint: give another one with `--kubeconfig FILE`".into()
+                Hinted::new("the kubeconfig has no contexts", "give another one with `--kubeconfig FILE`")
             }
-            (false, "") => format!("the kubeconfig has no current context\n{hint}"),
-            (false, name) => format!("no context `{name}` in the kubeconfig\n{hint}"),
+            (false, "") => Hinted::new("the kubeconfig has no current context", &hint),
+            (false, name) => Hinted::new(format!("no context `{name}` in the kubeconfig"), &hint),
         }
     }
 
@@ -125,8 +125,8 @@ impl Kubeconfig {
         let context = self.contexts.get(name).filter(|_| !name.is_empty());
         let context = context.ok_or_else(|| ConnectError::Invalid(self.no_context(name)))?;
         let lacks = |what: &str, named: &str| match named {
-            "" => unusable(name, &format!("it has no {what}")),
-            named => unusable(name, &format!("the kubeconfig has no {what} `{named}`")),
+            "" => unusable(name, format!("it has no {what}")),
+            named => unusable(name, format!("the kubeconfig has no {what} `{named}`")),
         };
         let (cluster, user) = (text(context, "cluster"), text(context, "user"));
         let (user, file) = match (user, self.users.get(user)) {
@@ -209,11 +209,9 @@ fn resolve_paths(file: &Path, map: &mut Json, fields: &[&str]) {
 /// Reads the YAML documents of a file. Errors do not quote the file, because it contains tokens.
 fn documents(path: &Path) -> Result<Vec<Json>, ConnectError> {
     let broken = |reason: String| {
-        ConnectError::Invalid(format!(
-            "cannot read kubeconfig `{}`: {reason}\nhint: compare it with one that works: `kubectl config view` reads \
-             the same file",
-            path.display()
-        ))
+        let message = format!("cannot read kubeconfig `{}`: {reason}", path.display());
+        let hint = "compare it with one that works: `kubectl config view` reads the same file";
+        ConnectError::Invalid(Hinted::new(message, hint))
     };
     let text = file::read_text(path).map_err(|e| broken(reason(&e)))?;
     let options = serde_saphyr::options! {

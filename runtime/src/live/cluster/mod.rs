@@ -32,6 +32,7 @@ use self::renewal::RenewingClient;
 use super::http_client::connector::Connector;
 use super::http_client::proxy;
 use super::with_causes;
+use crate::hinted::Hinted;
 use crate::port::api_message;
 
 /// The command line options that select the cluster.
@@ -67,17 +68,13 @@ pub struct ToolAccess {
 
 /// An error while connecting to the cluster.
 #[derive(Debug, Error)]
+#[error("{}", self.hinted())]
 pub enum ConnectError {
     /// There is no kubeconfig.
-    #[error(
-        "no kubeconfig: {0}\nhint: give one with `--kubeconfig FILE`, or plain hosts with `--hosts FILE`"
-    )]
     Missing(String),
-    /// The kubeconfig cannot be used. Contains the message.
-    #[error("{0}")]
-    Invalid(String),
+    /// The kubeconfig cannot be used.
+    Invalid(Hinted),
     /// The API does not answer.
-    #[error("cannot reach the API at {server}: {reason}\nhint: try `kubectl version` from here")]
     Unreachable {
         /// The address of the API.
         server: String,
@@ -86,20 +83,37 @@ pub enum ConnectError {
     },
 }
 
+impl ConnectError {
+    /// Returns the message with its hints.
+    pub fn hinted(&self) -> Hinted {
+        match self {
+            Self::Missing(why) => Hinted::new(
+                format!("no kubeconfig: {why}"),
+                "give one with `--kubeconfig FILE`, or plain hosts with `--hosts FILE`",
+            ),
+            Self::Invalid(problem) => problem.clone(),
+            Self::Unreachable { server, reason } => Hinted::new(
+                format!("cannot reach the API at {server}: {reason}"),
+                "try `kubectl version` from here",
+            ),
+        }
+    }
+}
+
 fn list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     let names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
     if names.is_empty() { "none".to_string() } else { names.join(", ") }
 }
 
 /// Returns the error for a context that refers to a missing entry, or whose values are invalid.
-fn unusable(context: &str, reason: &str) -> ConnectError {
-    ConnectError::Invalid(format!(
-        "cannot use context `{context}`: {reason}\nhint: try `kubectl --context {context} version` from here"
-    ))
+fn unusable(context: &str, reason: impl Into<Hinted>) -> ConnectError {
+    let problem = reason.into().about(&format!("cannot use context `{context}`"));
+    ConnectError::Invalid(problem.hint(&format!("try `kubectl --context {context} version` from here")))
 }
 
 fn other_cluster() -> ConnectError {
-    ConnectError::Invalid("the context of the kubeconfig now refers to a different cluster".to_string())
+    let message = "the context of the kubeconfig now refers to a different cluster";
+    ConnectError::Invalid(message.to_string().into())
 }
 
 /// Reads the kubeconfig and creates a client. This does not send a request to the API yet.
@@ -217,7 +231,7 @@ impl Source {
 
 impl Target {
     fn of(selected: SelectedContext) -> Result<Target, ConnectError> {
-        let unusable = |reason: String| unusable(&selected.context, &reason);
+        let unusable = |reason: String| unusable(&selected.context, reason);
         let (cluster, user) = (&selected.cluster, &selected.user);
         let server = match text(cluster, "server") {
             "" => return Err(unusable("its cluster has no `server`".to_string())),
@@ -270,14 +284,14 @@ impl Target {
             return Ok(Credential::default());
         }
         let credential = Credential::of(&self.selected, asks).await;
-        credential.map_err(|reason| unusable(&self.selected.context, &reason))
+        credential.map_err(|reason| unusable(&self.selected.context, reason))
     }
 
     /// Creates a client. It presents a client certificate if the user has one. The client reconnects
     /// automatically and never retries a request, because the scheduler is responsible for retries: it
     /// reports them and can stop them.
     pub(super) fn client(&self, identity: Option<&Identity>) -> Result<kube::Client, ConnectError> {
-        let unusable = |reason: String| unusable(&self.selected.context, &reason);
+        let unusable = |reason: String| unusable(&self.selected.context, reason);
         let mut tls = server_certificate::tls(&self.config).map_err(|e| unusable(causes(&e)))?;
         if let Some((certificate, key)) = identity {
             tls.client_auth_cert_resolver = Arc::new(certified(certificate, key).map_err(unusable)?);

@@ -18,6 +18,7 @@ use serde_json::Value as Json;
 use super::authorities;
 use super::credential::{ExpiringToken, basic, pem};
 use super::kubeconfig::text;
+use crate::hinted::Hinted;
 use crate::live::http_client::connector::Connector;
 use crate::live::http_client::{self, proxy};
 use crate::live::local::Local;
@@ -28,23 +29,21 @@ use crate::script::{Answer, url_encoded};
 const EXPIRY_MARGIN: SignedDuration = SignedDuration::from_secs(10);
 
 /// Returns a valid token and the time when it expires. `file` is the kubeconfig.
-pub(super) async fn token(config: &Json, file: &Path) -> Result<ExpiringToken, String> {
+pub(super) async fn token(config: &Json, file: &Path) -> Result<ExpiringToken, Hinted> {
     let known = text(config, "id-token");
     if let Some(until) = expiry(known).filter(|until| Timestamp::now() < *until) {
         return Ok((known.to_string(), Some(until)));
     }
+    let expired = |why: &str| Hinted::new(format!("its id token has expired, and {why}"), "log in again");
     let refresh = text(config, "refresh-token");
     if refresh.is_empty() {
-        return Err("its id token has expired, and there is no refresh token\nhint: log in again".to_string());
+        return Err(expired("there is no refresh token"));
     }
-    let given = exchange(config, refresh).await.map_err(|why| {
-        format!(
-            "its id token has expired, and the provider did not issue a new one: {why}\nhint: log in again"
-        )
-    })?;
+    let given = exchange(config, refresh).await;
+    let given = given.map_err(|why| expired(&format!("the provider did not issue a new one: {why}")))?;
     let id = text(&given, "id_token");
     if id.is_empty() {
-        return Err("the provider issued no id token: log in with the scope `openid`".to_string());
+        return Err("the provider issued no id token: log in with the scope `openid`".to_string().into());
     }
     save_tokens(file, &[(known, id), (refresh, text(&given, "refresh_token"))]).await;
     Ok((id.to_string(), expiry(id)))

@@ -131,5 +131,6 @@ pub(super) async fn send_within(
 
 /// Formats an error for the message of a step, which has only one line.
 fn in_one_line(error: ConnectError) -> BoxError {
-    error.to_string().replace("\nhint: ", "; ").into()
+    let problem = error.hinted();
+    [vec![problem.message], problem.hints].concat().join("; ").into()
 }
