@@ -130,6 +130,8 @@ pub struct ParamError {
     pub message: String,
     /// A hint for the user.
     pub hint: String,
+    /// The name of the parameter, if the error is that it needs a value and has none.
+    pub missing: Option<String>,
 }
 
 /// Returns the values of all parameters, in the order of the playbook.
@@ -152,6 +154,7 @@ pub fn resolve(
                 Err(ParamError {
                     message: format!("`{}` is empty", param.name),
                     hint: format!("write a window, or `--set {}=none` to start at once", param.name),
+                    missing: None,
                 })
             }
             (Some(given), _) => {
@@ -165,13 +168,14 @@ pub fn resolve(
                 known.and_then(|()| eval(default, &env)).map_err(|wrong| ParamError {
                     message: format!("the default of `{}` has no value here: {}", param.name, wrong.message),
                     hint: format!("give one with `--set {}=VALUE`", param.name),
+                    missing: None,
                 })
             }
             (None, None) if matches!(param.ty, Type::Optional(_)) => Ok(Value::None),
             (None, None) => {
                 let doc = if param.doc.is_empty() { String::new() } else { format!(": {}", param.doc) };
                 let message = format!("`{}` has no value; it is a {}{doc}", param.name, param.ty);
-                Err(ParamError { message, hint: set(param) })
+                Err(ParamError { message, hint: set(param), missing: Some(param.name.clone()) })
             }
         };
         let value = value.and_then(|value| misuse(program, param, &value).map_or(Ok(value), Err));
@@ -205,7 +209,7 @@ fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError>
         }
         _ => return None,
     };
-    Some(ParamError { message: format!("`{name}`: {why}"), hint })
+    Some(ParamError { message: format!("`{name}`: {why}"), hint, missing: None })
 }
 
 /// Returns the error for a parameter that the playbook does not have.
@@ -223,7 +227,7 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
         },
     };
     let file = if let Origin::Values(file) = &given.origin { format!("{file}: ") } else { String::new() };
-    ParamError { message: format!("{file}there is no parameter `{name}`"), hint }
+    ParamError { message: format!("{file}there is no parameter `{name}`"), hint, missing: None }
 }
 
 /// Returns the error for a value that does not match the type of its parameter.
@@ -238,7 +242,7 @@ fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
         // No example here: text must be quoted in a values file, and its parser already explains this.
         origin @ Origin::Values(file) => (format!(" ({origin})"), format!("look at `{name}` in {file}")),
     };
-    ParamError { message: format!("`{name}`{origin}: {why}"), hint }
+    ParamError { message: format!("`{name}`{origin}: {why}"), hint, missing: None }
 }
 
 /// Returns a hint with a `--set` option. An example with braces is quoted for the shell.

@@ -221,6 +221,7 @@ fn unusable(e: ConnectError) -> Error {
     let error = Error::of(Exit::Environment, e.hinted());
     match e {
         ConnectError::Missing(_) => error.hint("or try the playbook on a simulated cluster: add `--sim`"),
+        ConnectError::NoContext { known, .. } => Error { known_contexts: known, ..error },
         ConnectError::Invalid(_) | ConnectError::Unreachable { .. } => error,
     }
 }

@@ -23,12 +23,14 @@ pub(crate) struct Error {
     pub(crate) message: String,
     /// Suggestions, each a sentence fragment.
     pub(crate) hints: Vec<String>,
+    /// The contexts of the kubeconfig, if the error is that it does not have the wanted one.
+    pub(crate) known_contexts: Vec<String>,
 }
 
 impl Error {
     /// Creates an error with an exit code.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Error {
-        Error { exit, message: message.into(), hints: Vec::new() }
+        Error { exit, message: message.into(), hints: Vec::new(), known_contexts: Vec::new() }
     }
 
     /// Creates an error for a mistake in the command line or the playbook.

@@ -196,11 +196,11 @@ fn settled(cluster: &Cluster) -> Option<PlanLine> {
 
 /// Returns the message of an error. If the kubeconfig has no context for a cluster, says what to write into the file.
 fn with_context(cluster: &Cluster, error: Error) -> String {
-    let Error { message, hints, .. } = error;
-    let Some(known) = hints.iter().find_map(|hint| hint.strip_prefix("choose one with `--context`: ")) else {
+    let Error { message, known_contexts, .. } = error;
+    if known_contexts.is_empty() {
         return message;
-    };
-    let known = known.split(", ").map(|name| name.trim_matches('`'));
+    }
+    let known = known_contexts.iter().map(String::as_str);
     let (name, near) = (&cluster.name, dsl::nearest(&cluster.name, known).unwrap_or("..."));
     format!("{message}; write under `[cluster.{name}]`: `context = \"{near}\"`")
 }

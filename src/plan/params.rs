@@ -168,7 +168,7 @@ fn data(value: toml::Value) -> Result<Data, &'static str> {
 /// Converts an error in the values of the parameters, with its hint.
 pub(crate) fn explained(wrong: &params::ParamError) -> Error {
     let error = Error::usage(wrong.message.clone()).hint(wrong.hint.clone());
-    match wrong.message.starts_with("`target` has no value") {
+    match wrong.missing.as_deref() == Some("target") {
         true => error.hint("`kup upgrade` lists the versions that this cluster can reach"),
         false => error,
     }

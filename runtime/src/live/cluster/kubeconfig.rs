@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use indexmap::IndexMap;
 use serde_json::{Value as Json, json};
 
-use super::{ConnectError, list, unusable};
+use super::{ConnectError, unusable};
 use crate::hinted::Hinted;
 use crate::{file, syntax};
 
@@ -108,22 +108,11 @@ impl Kubeconfig {
         Ok(selected)
     }
 
-    /// Explains why there is no context with a name.
-    fn no_context(&self, name: &str) -> Hinted {
-        let hint = format!("choose one with `--context`: {}", list(self.contexts.keys()));
-        match (self.contexts.is_empty(), name) {
-            (true, _) => {
-                Hinted::new("the kubeconfig has no contexts", "give another one with `--kubeconfig FILE`")
-            }
-            (false, "") => Hinted::new("the kubeconfig has no current context", &hint),
-            (false, name) => Hinted::new(format!("no context `{name}` in the kubeconfig"), &hint),
-        }
-    }
-
     fn find(&self, wanted: Option<&str>) -> Result<SelectedContext, ConnectError> {
         let name = wanted.unwrap_or(&self.current);
         let context = self.contexts.get(name).filter(|_| !name.is_empty());
-        let context = context.ok_or_else(|| ConnectError::Invalid(self.no_context(name)))?;
+        let known = || self.contexts.keys().cloned().collect();
+        let context = context.ok_or_else(|| ConnectError::NoContext { name: name.into(), known: known() })?;
         let lacks = |what: &str, named: &str| match named {
             "" => unusable(name, format!("it has no {what}")),
             named => unusable(name, format!("the kubeconfig has no {what} `{named}`")),

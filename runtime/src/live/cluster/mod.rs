@@ -74,6 +74,13 @@ pub enum ConnectError {
     Missing(String),
     /// The kubeconfig cannot be used.
     Invalid(Hinted),
+    /// The kubeconfig does not have the context.
+    NoContext {
+        /// The name of the context; empty if none is chosen.
+        name: String,
+        /// The contexts that the kubeconfig has.
+        known: Vec<String>,
+    },
     /// The API does not answer.
     Unreachable {
         /// The address of the API.
@@ -92,6 +99,7 @@ impl ConnectError {
                 "give one with `--kubeconfig FILE`, or plain hosts with `--hosts FILE`",
             ),
             Self::Invalid(problem) => problem.clone(),
+            Self::NoContext { name, known } => no_context(name, known),
             Self::Unreachable { server, reason } => Hinted::new(
                 format!("cannot reach the API at {server}: {reason}"),
                 "try `kubectl version` from here",
@@ -103,6 +111,16 @@ impl ConnectError {
 fn list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     let names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
     if names.is_empty() { "none".to_string() } else { names.join(", ") }
+}
+
+/// Explains why there is no context with a name.
+fn no_context(name: &str, known: &[String]) -> Hinted {
+    let hint = format!("choose one with `--context`: {}", list(known));
+    match (known, name) {
+        ([], _) => Hinted::new("the kubeconfig has no contexts", "give another one with `--kubeconfig FILE`"),
+        (_, "") => Hinted::new("the kubeconfig has no current context", &hint),
+        (_, name) => Hinted::new(format!("no context `{name}` in the kubeconfig"), &hint),
+    }
 }
 
 /// Returns the error for a context that refers to a missing entry, or whose values are invalid.
