@@ -88,7 +88,12 @@ impl Cluster {
 
     /// Returns a sentence for each fault that has not occurred, with the reason or what the fault does.
     pub fn missed_faults(&self) -> Vec<String> {
-        faults::missed::missed(&lock(&self.world))
+        faults::missed::missed(&lock(&self.world), |_| true)
+    }
+
+    /// Returns the sentences of [`Cluster::missed_faults`] only for these faults.
+    pub fn missed_faults_among(&self, wanted: &[Fault]) -> Vec<String> {
+        faults::missed::missed(&lock(&self.world), |fault| wanted.contains(fault))
     }
 
     /// Lets fault F42 occur at the first change of its node. Without this, the seed chooses the change, or none.

@@ -185,9 +185,8 @@ impl Simulation {
 
     /// Warns of each fault of this run that has not occurred.
     pub(crate) fn warn_of_missed_faults(&self, console: Console) {
-        let missed = self.started().map(sim::Cluster::missed_faults).unwrap_or_default();
-        let is_own = |text: &&String| self.faults.iter().any(|fault| text.contains(&format!(" {fault} ")));
-        missed.iter().filter(is_own).for_each(|text| console.warn(text));
+        let missed = self.started().map(|cluster| cluster.missed_faults_among(&self.faults));
+        missed.iter().flatten().for_each(|text| console.warn(text));
     }
 
     /// Returns the cluster of the run, after its start.

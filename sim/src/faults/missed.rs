@@ -1,12 +1,12 @@
 //! The faults that have not occurred, and why.
 
-use super::{FaultKind, Place, setups};
+use super::{Fault, FaultKind, Place, setups};
 use crate::world::World;
 
-/// Returns a sentence for each fault that has not occurred. It contains the reason, or describes the fault.
-pub(crate) fn missed(world: &World) -> Vec<String> {
+/// Returns a sentence for each wanted fault that has not occurred. It contains the reason, or describes the fault.
+pub(crate) fn missed(world: &World, is_wanted: impl Fn(&Fault) -> bool) -> Vec<String> {
     let mut missed = Vec::new();
-    for fault in &world.faults {
+    for fault in world.faults.iter().filter(|fault| is_wanted(fault)) {
         let (kind, name) = (fault.kind, &fault.node);
         let Some(node) = world.nodes.get(name) else { continue };
         // A node that was replaced has no faults.
