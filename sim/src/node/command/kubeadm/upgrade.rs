@@ -8,7 +8,6 @@ use super::{PREFLIGHT, Run, addon_image, checks_failed, configure, control_plane
 use super::{fail_in_phase, parse_version, preflight, running};
 use crate::cli::text;
 use crate::faults::{FaultKind, image_pull};
-
 use crate::node::process::{Killed, Process};
 use crate::node::{KUBELET_CONFIG, Node, Release, UNKNOWN_PLUGIN, image, kubelet, manifest_path, power};
 use crate::pod;
