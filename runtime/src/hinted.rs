@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// What is wrong, and what the user can do about it.
+/// A message about a problem, with hints for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hinted {
     /// A lowercase fragment with the user's words in backticks.

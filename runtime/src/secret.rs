@@ -282,7 +282,7 @@ fn collect<'v>(value: &'v Value, found: &mut IndexSet<&'v Secret>) {
     }
 }
 
-/// Texts with their replacements. The time of a search hardly depends on their number.
+/// Texts with their replacements. The time of a search grows only slowly with their number.
 struct Replacements {
     all: BTreeMap<String, String>,
     /// Whether a text begins with this byte.

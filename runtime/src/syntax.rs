@@ -68,7 +68,7 @@ pub fn toml_mistake(text: &str, span: Option<Range<usize>>, message: &str) -> St
     format!("line {line}, column {column}: {why}")
 }
 
-/// Finds a character that word processors and web pages insert. It is no mistake in a string or a comment.
+/// Finds a character that word processors and web pages insert. It is allowed in a string or a comment.
 fn pasted_character(line: &str) -> Option<(usize, &'static str)> {
     const QUOTES: &str = "these are typographic quotes; write plain quotes: `\"`";
     let (mut open, mut is_escaped, mut last_quote) = (None, false, None);

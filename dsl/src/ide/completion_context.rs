@@ -7,7 +7,7 @@ use crate::vocabulary::{CLAIMS, CLAUSES, EACH_OPTIONS, LAWS};
 /// The first words of the top-level items.
 const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native task", "on failure", "test"];
 
-/// What can follow the set of an `each`.
+/// The words that can follow the set of an `each`.
 const AFTER_SET: [&str; 5] = ["where", "order by", "batch=", "canary=", "soak="];
 
 /// The first words of the lines of policy.

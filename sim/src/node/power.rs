@@ -55,7 +55,7 @@ pub(crate) fn replace_lost_host(world: &mut World, name: &str) {
     world.nodes_changed();
 }
 
-/// Reboots or powers off a node after some minutes, because a command of the user says so. The command ends before.
+/// Reboots or powers off a node after some minutes, for a command of the user. The command ends first.
 pub(super) fn shut_down(process: &Process, reboots: bool, minutes: u16) -> CommandResult {
     let delay = Duration::from_mins(minutes.into()).clamp(EARLIEST_SHUTDOWN, LATEST_SHUTDOWN);
     let at = process.now() + delay;
