@@ -185,13 +185,27 @@ fn broken(mut error: EvalAltResult, took: Duration) -> String {
 }
 
 /// Returns whether a script calls one of these functions. Outside strings and comments, a call is a name
-/// followed by `(`.
+/// followed by `(`. The text inside `${...}` of a string in backquotes is code, too.
 pub(super) fn calls(text: &str, functions: &[&str]) -> bool {
     let mut rest = text;
     let mut word_before = false;
+    // For each open brace, whether a string continues after its end.
+    let mut braces = Vec::new();
     while let Some(c) = rest.chars().next() {
+        let continues_string = c == '}' && braces.pop() == Some(true);
         let skipped = match c {
-            '"' | '`' | '\'' => quoted(rest, c),
+            _ if c == '`' || continues_string => {
+                let length = quoted(rest, '`');
+                if rest[..length].ends_with("${") {
+                    braces.push(true);
+                }
+                length
+            }
+            '{' => {
+                braces.push(false);
+                1
+            }
+            '"' | '\'' => quoted(rest, c),
             '/' if rest.starts_with("//") => rest.find('\n').unwrap_or(rest.len()),
             '/' if rest.starts_with("/*") => rest.find("*/").map_or(rest.len(), |end| end + 2),
             _ if c.is_alphabetic() || c == '_' => {
@@ -210,13 +224,14 @@ pub(super) fn calls(text: &str, functions: &[&str]) -> bool {
     false
 }
 
-/// Returns the length of the quoted string at the start of `text`.
+/// Returns the length of the quoted string at the start of `text`. In backquotes, the next `${` also ends it.
 fn quoted(text: &str, mark: char) -> usize {
     let mut escaped = false;
     for (i, c) in text.char_indices().skip(1) {
         match c {
             _ if escaped => escaped = false,
             '\\' if mark != '`' => escaped = true,
+            '{' if mark == '`' && text[..i].ends_with('$') && !text[..i].ends_with("\\$") => return i + 1,
             c if c == mark => return i + c.len_utf8(),
             _ => {}
         }

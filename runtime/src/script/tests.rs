@@ -128,6 +128,30 @@ fn who_waits_or_stops_is_a_gate() {
 }
 
 #[test]
+fn a_call_in_the_code_of_a_string_makes_a_gate() {
+    let gates = [
+        r#"`a ${stop("no")}`"#,
+        r#"`${1} and ${if true { 1 } else { 2 }; wait("x")}`"#,
+        r#"`${`inner ${stop("no")}`}`"#,
+        r#"`${"}"; stop("no")}`"#,
+        r#"if true { say(`${"`"}`) } stop("no")"#,
+    ];
+    for script in gates {
+        assert!(is_gate(script), "{script}");
+    }
+    let others = [
+        r#"`stop(1) ${2} stop(3)`"#,
+        r#"`${if true { 1 } else { 2 }} stop(3)`"#,
+        r#"`${"stop(1)"}`"#,
+        r#"`\${stop(1)}`"#,
+        r#""${stop(1)}""#,
+    ];
+    for script in others {
+        assert!(!is_gate(script), "{script}");
+    }
+}
+
+#[test]
 fn a_script_that_would_ask_a_person_is_told_what_does() {
     told(
         "let yes = ask(\"is it well?\"); yes",
