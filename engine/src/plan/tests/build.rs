@@ -188,6 +188,24 @@ fn a_node_that_does_not_exist_is_found_once_for_all_lanes() {
 }
 
 #[test]
+fn the_report_of_an_outdated_fact_names_the_same_node_each_time() {
+    let is_ready = expr(ExprKind::Fact(Box::new(expr(ExprKind::It, Type::Node)), "ready".into()), Type::Bool);
+    let ready = expr(ExprKind::Where(Box::new(set(Set::Workers)), Box::new(is_ready)), Type::Nodes);
+    let restart = |nodes| vec![Stmt::Each(Box::new(each(nodes, vec![call(RESTART, vec![here()])])))];
+    let stages = vec![stage("a", &[], restart(set(Set::Workers))), stage("b", &[0], restart(ready))];
+    let mut program = program(stages);
+    program.tasks[RESTART as usize].header.ensures.push(claim("ready", local(0)));
+    // A hash set would have another order for each plan.
+    for _ in 0..10 {
+        let findings = crate::plan::build(&program, &inventory(1, 9), &[version("v1.34.2")])
+            .expect_err("an outdated fact");
+        let found: Vec<_> = findings.iter().map(|finding| (finding.code, finding.message.as_str())).collect();
+        let message = "this reads the `ready` of w1, but `restart kubelet` changes it earlier in the plan";
+        assert_eq!(found, [("K0605", message)]);
+    }
+}
+
+#[test]
 fn a_command_cannot_contain_a_fact_that_its_node_does_not_have() {
     let built = |fact: &str| {
         let fact = expr(ExprKind::Fact(Box::new(here()), fact.into()), Type::Version);
