@@ -42,8 +42,8 @@ struct Part {
     sha256: String,
 }
 
-/// Reads a packed run for [`Store::unpack`]. A file of another kind may have no end, so this reads hardly more than the
-/// first line announces.
+/// Reads a packed run for [`Store::unpack`]. A file of another kind may have no end, so this reads only the size that
+/// the first line announces, and one more byte.
 pub fn read_packed(path: &Path) -> io::Result<Vec<u8>> {
     const MAX_HEAD: u64 = 1 << 16;
     let (mut file, mut packed) = (BufReader::new(File::open(path)?), Vec::new());

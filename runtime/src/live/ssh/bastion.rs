@@ -1,5 +1,5 @@
 //! The bastions in the user's ssh configuration, and the meaning of errors when connecting through them. All nodes
-//! behind a bastion of `ProxyJump` share one connection to it.
+//! with the same bastion in `ProxyJump` share one connection to it.
 
 use std::collections::HashMap;
 use std::fs;
