@@ -36,7 +36,7 @@ use self::decide::{ActiveRun, WindowState};
 pub use self::state::{Mode, OpenHook, Phase, ScopeRecord, State, StepRecord, StepState};
 
 /// The scheduler of one plan. The driver must make all events durable before it performs the operations.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Scheduler {
     plan: Arc<Plan>,
     seed: u64,
@@ -71,21 +71,14 @@ impl Scheduler {
     pub fn new(plan: Arc<Plan>, seed: u64) -> Scheduler {
         Scheduler {
             seed,
-            now: 0,
             state: State::new(&plan),
-            events: VecDeque::new(),
-            operations: VecDeque::new(),
-            run: ActiveRun::default(),
-            attended: false,
-            stays: false,
-            guard: None,
             approvals: plan.needed_approvals(),
             deferred_approvals: plan.deferred_approvals(),
             windows: plan.needed_windows(),
             drains: law::drains(&plan),
             restarts: restarts_after_changes(&plan),
-            window_states: BTreeMap::new(),
             plan,
+            ..Scheduler::default()
         }
     }
 
