@@ -90,6 +90,7 @@ impl Executor {
     /// Sends a result to the scheduler, with masked secrets. If the run is over, the result is dropped.
     pub(super) fn send(&self, input: Input) {
         let secrets = &self.session.secrets;
+        let mask_failure = |why| secrets.mask_failure(why);
         let masked = match input {
             Input::Probed(step, attempt, check) => Input::Probed(step, attempt, secrets.mask_check(check)),
             Input::WorkStarted(step, attempt, handle) => {
@@ -99,14 +100,10 @@ impl Executor {
                 Input::Waiting(step, attempt, why.map(|_, part| secrets.mask(part.to_string())))
             }
             Input::Done(step, attempt, end) => Input::Done(step, attempt, secrets.mask_returned(end)),
-            Input::Failed(step, attempt, why) => Input::Failed(step, attempt, secrets.mask_failure(why)),
-            Input::NodeGone(step, attempt, why) => Input::NodeGone(step, attempt, secrets.mask_failure(why)),
-            Input::Undone(step, attempt, how) => {
-                Input::Undone(step, attempt, how.map_err(|why| secrets.mask_failure(why)))
-            }
-            Input::LaneAnswered(lane, answer) => {
-                Input::LaneAnswered(lane, answer.map_err(|why| secrets.mask_failure(why)))
-            }
+            Input::Failed(step, attempt, why) => Input::Failed(step, attempt, mask_failure(why)),
+            Input::NodeGone(step, attempt, why) => Input::NodeGone(step, attempt, mask_failure(why)),
+            Input::Undone(step, attempt, how) => Input::Undone(step, attempt, how.map_err(mask_failure)),
+            Input::LaneAnswered(lane, answer) => Input::LaneAnswered(lane, answer.map_err(mask_failure)),
             Input::HookWaiting(fired, why) => Input::HookWaiting(fired, secrets.mask(why)),
             Input::HookEnded(fired, end) => {
                 let end = match end {
@@ -183,27 +180,12 @@ impl Executor {
     /// steps may wait at the same time.
     pub(super) fn perform(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
         match operation {
-            Operation::Probe(step, attempt) => {
-                let claimed = calls.as_ref().ok().and_then(|calls| calls.first()?.claimed_drained.clone());
-                let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else {
-                    return nothing();
-                };
-                Box::pin(async move {
-                    let check = self.check_with_pods(job, claimed).await;
-                    self.answer(step, attempt, check.map(|check| Input::Probed(step, attempt, check))).await;
-                })
-            }
+            Operation::Probe(step, attempt) => Box::pin(self.find_work(step, attempt, calls)),
             Operation::Start { step, attempt, before } => {
-                let Some((job, before)) = self.prepare(step, attempt, calls, before) else {
-                    return nothing();
-                };
-                Box::pin(async move { self.start_work(step, attempt, &job, &before).await })
+                Box::pin(self.start_work(step, attempt, calls, before))
             }
             Operation::Follow { step, attempt, handle } => {
-                let Some((job, handle)) = self.prepare(step, attempt, calls, handle) else {
-                    return nothing();
-                };
-                Box::pin(async move { self.follow_work(step, attempt, &job, handle).await })
+                Box::pin(self.follow_work(step, attempt, calls, handle))
             }
             Operation::DrainAgain { step, attempt, drain } => Box::pin(async move {
                 let drained =
@@ -227,12 +209,9 @@ impl Executor {
             Operation::Hook { fired, reason, output } => Box::pin(async move {
                 self.send(Input::HookEnded(fired, self.hook(fired, &reason, &output).await));
             }),
-            Operation::Clean { step, attempt, undo } => match calls {
-                Ok(calls) => Box::pin(async move { self.clean(step, attempt, undo, calls).await }),
-                Err(_) => nothing(),
-            },
+            Operation::Clean { step, attempt, undo } => Box::pin(self.clean(step, attempt, undo, calls)),
             // `Tasks::start` has already aborted the task.
-            Operation::Cancel(..) => nothing(),
+            Operation::Cancel(..) => Box::pin(std::future::ready(())),
         }
     }
 
@@ -241,6 +220,14 @@ impl Executor {
         let job = calls.and_then(|calls| self.step(step, attempt, calls));
         let prepared = job.and_then(|job| Ok((job, self.session.secrets.restore_state(state)?)));
         prepared.map_err(|failure| self.send(Input::Failed(step, attempt, failure))).ok()
+    }
+
+    /// Finds out whether an attempt has work.
+    async fn find_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls) {
+        let claimed = calls.as_ref().ok().and_then(|calls| calls.first()?.claimed_drained.clone());
+        let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
+        let check = self.check_with_pods(job, claimed).await;
+        self.answer(step, attempt, check.map(|check| Input::Probed(step, attempt, check))).await;
     }
 
     /// Checks a step. If it has work, the node that a user has `claimed` to be drained must have no pods.
@@ -253,9 +240,10 @@ impl Executor {
     }
 
     /// Starts the work of an attempt. The scheduler continues with `Follow` once its handle is on disk.
-    async fn start_work(&self, step: StepId, attempt: u32, job: &Job, before: &Value) {
+    async fn start_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls, before: Value) {
+        let Some((job, before)) = self.prepare(step, attempt, calls, before) else { return };
         self.announce(step).await;
-        let input = job.start(before).await.map(|progress| match progress {
+        let input = job.start(&before).await.map(|progress| match progress {
             Progress::Done(value) => self.done(step, attempt, value.into()),
             Progress::Noted(note) => self.done(step, attempt, note.into()),
             Progress::Pending { handle, reason, again } => {
@@ -271,7 +259,8 @@ impl Executor {
     }
 
     /// Follows the work of an attempt to its end.
-    async fn follow_work(&self, step: StepId, attempt: u32, job: &Job, handle: Value) {
+    async fn follow_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls, handle: Value) {
+        let Some((job, handle)) = self.prepare(step, attempt, calls, handle) else { return };
         let first = self.first_polls().remove(&step);
         if let Some(wait) = first {
             self.session.ports.clock.sleep(wait).await;
@@ -283,7 +272,7 @@ impl Executor {
                 self.send(Input::WaitsLong(step, attempt));
             }
         };
-        let end = self.follow(job, handle, &waiting).await;
+        let end = self.follow(&job, handle, &waiting).await;
         self.answer(step, attempt, end.map(|returned| self.done(step, attempt, returned))).await;
     }
 
@@ -452,7 +441,8 @@ impl Executor {
     }
 
     /// Removes what a step and the steps of its undo left on their nodes, within a time limit.
-    async fn clean(&self, step: StepId, attempt: u32, undo: u32, calls: Vec<Call>) {
+    async fn clean(self: Arc<Self>, step: StepId, attempt: u32, undo: u32, calls: Calls) {
+        let Ok(calls) = calls else { return };
         let what = self.plan.step(step);
         let mut calls = calls.into_iter();
         let mut left = Vec::new();
@@ -605,10 +595,6 @@ impl Executor {
             }
         }
     }
-}
-
-fn nothing() -> BoxFuture<'static, ()> {
-    Box::pin(std::future::ready(()))
 }
 
 /// Returns the failure of a step that has not answered within `limit` milliseconds.
