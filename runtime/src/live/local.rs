@@ -6,13 +6,11 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::process::Stdio;
-use std::task::{Context, Poll};
 
 use async_trait::async_trait;
 use tokio::fs::{self, File, OpenOptions};
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use super::ssh::quote;
 use crate::file;
@@ -73,7 +71,7 @@ impl Shell for Local {
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
         let mut part = Part::create(Path::new(path), None).await?;
-        part.write_all(content).await.map_err(refused("write", &part.path))?;
+        part.file.write_all(content).await.map_err(refused("write", &part.path))?;
         part.commit(mode).await.map(drop)
     }
 
@@ -83,9 +81,9 @@ impl Shell for Local {
         into: &Path,
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
-        let mut from = File::open(path).await.map_err(refused("read", Path::new(path)))?;
+        let from = File::open(path).await.map_err(refused("read", Path::new(path)))?;
         let mut part = Part::create(into, encryption).await?;
-        tokio::io::copy(&mut from, &mut part).await.map_err(refused("write", into))?;
+        part.copy(from).await.map_err(refused("write", into))?;
         part.commit(0o600).await
     }
 }
@@ -114,6 +112,19 @@ impl Part {
         Ok(part)
     }
 
+    /// Appends a stream to the file.
+    pub(super) async fn copy(&mut self, mut from: impl AsyncRead + Unpin) -> io::Result<()> {
+        let Some(encrypted) = &mut self.encrypted else {
+            return tokio::io::copy(&mut from, &mut self.file).await.map(drop);
+        };
+        let mut piece = vec![0; 8 << 10];
+        while let length @ 1.. = from.read(&mut piece).await? {
+            // Each write is only a few kilobytes, so blocking causes no noticeable delay.
+            encrypted.write_all(&piece[..length])?;
+        }
+        Ok(())
+    }
+
     /// Syncs the file to disk and renames it to its destination. Returns its size.
     pub(super) async fn commit(mut self, mode: u32) -> Result<u64, ShellError> {
         let committed = async {
@@ -137,25 +148,6 @@ impl Drop for Part {
     fn drop(&mut self) {
         // If the caller has given up, no incomplete file must remain. After `commit`, the file has another name.
         let _ = std::fs::remove_file(&self.part);
-    }
-}
-
-impl AsyncWrite for Part {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, piece: &[u8]) -> Poll<io::Result<usize>> {
-        let Part { file, encrypted, .. } = self.get_mut();
-        match encrypted {
-            // Each write is only a few kilobytes, so blocking causes no noticeable delay.
-            Some(encrypted) => Poll::Ready(encrypted.write(piece)),
-            None => Pin::new(file).poll_write(cx, piece),
-        }
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.file).poll_flush(cx)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_flush(cx)
     }
 }
 

@@ -207,7 +207,7 @@ async fn finish(mut child: Channel, stdin: &[u8], mut errors: Vec<u8>, file: Opt
     };
     let read_output = async {
         match (stdout, file) {
-            (Some(mut stdout), Some(file)) => tokio::io::copy(&mut stdout, file).await.map(drop),
+            (Some(stdout), Some(file)) => file.copy(stdout).await,
             (Some(stdout), None) => stdout.take(MAX_OUTPUT).read_to_end(&mut output).await.map(drop),
             (None, _) => Ok(()),
         }
