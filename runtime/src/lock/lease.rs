@@ -29,9 +29,13 @@ pub(super) struct Lease {
     clock: Arc<dyn Clock>,
     /// The run, its host and its user: `RUN@HOST (USER)`.
     holder: String,
-    /// Whether this process is the only one that can continue the run.
-    owns_run: bool,
+    on_conflict: OnConflict,
+    /// The last value of `leaseTransitions` with which the lease belonged to this run, or 0.
+    fencing: Arc<AtomicI32>,
 }
+
+/// Reports to the user why kup waits.
+type Report<'r> = &'r mut (dyn FnMut(&str) + Send);
 
 /// The reaction to a lease that another run holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,30 +80,31 @@ fn timestamp(wall: Duration) -> Timestamp {
 }
 
 impl Lease {
-    pub(super) fn new(kube: kube::Client, clock: Arc<dyn Clock>, holder: String, owns_run: bool) -> Lease {
-        Lease { api: Api::namespaced(kube, NAMESPACE), clock, holder, owns_run }
+    pub(super) fn new(
+        kube: kube::Client,
+        clock: Arc<dyn Clock>,
+        holder: String,
+        on_conflict: OnConflict,
+    ) -> Lease {
+        Lease { api: Api::namespaced(kube, NAMESPACE), clock, holder, on_conflict, fencing: Arc::default() }
     }
 
     /// Acquires the lease.
-    pub(super) async fn acquire(
-        &self,
-        on_conflict: OnConflict,
-        report: &mut (dyn FnMut(&str) + Send),
-    ) -> Result<Acquired, LockError> {
+    pub(super) async fn acquire(&self, report: Report<'_>) -> Result<Acquired, LockError> {
         let mut from = None;
         // A lost round means that another client was faster. This does not happen many times in a row.
         for _ in 0..8 {
             let taken = match self.read().await? {
                 None => self.create(1).await?,
                 Some(seen) if self.may_take(&seen) => self.take(&seen).await?,
-                Some(seen) if on_conflict == OnConflict::TakeOver => {
+                Some(seen) if self.on_conflict == OnConflict::TakeOver => {
                     report(&format!("taking the lock of `{}`", seen.holder));
                     from = Some(seen.holder.clone());
                     self.take(&seen).await?
                 }
                 Some(seen) => {
                     from = Some(seen.holder.clone());
-                    self.take_if_abandoned(&seen, on_conflict, report).await?
+                    self.take_if_abandoned(&seen, report).await?
                 }
             };
             if let Some(transitions) = taken {
@@ -113,12 +118,11 @@ impl Lease {
     async fn take_if_abandoned(
         &self,
         seen: &LeaseState,
-        on_conflict: OnConflict,
-        report: &mut (dyn FnMut(&str) + Send),
+        report: Report<'_>,
     ) -> Result<Option<i32>, LockError> {
         let LeaseState { holder, lasts, .. } = seen;
         if let Some(left) = self.time_left(seen) {
-            if on_conflict == OnConflict::Fail {
+            if self.on_conflict == OnConflict::Fail {
                 return Err(held(seen, left));
             }
             report(&format!("the lock of `{holder}` expires in {} s", left.as_secs().max(1)));
@@ -141,7 +145,7 @@ impl Lease {
     /// to take, because the lock file proves that no other kup is running here. If this process owns the run, the host
     /// does not matter.
     fn may_take(&self, seen: &LeaseState) -> bool {
-        let end = if self.owns_run { "@" } else { " (" };
+        let end = if self.on_conflict == OnConflict::TakeOwn { "@" } else { " (" };
         let of = |holder: &str| holder.split(end).next().map(str::to_string);
         seen.holder.is_empty() || of(&seen.holder) == of(&self.holder)
     }
@@ -300,7 +304,6 @@ fn error(error: kube::Error) -> LockError {
 /// Renews a lease until it is dropped.
 pub(super) struct Keeper {
     lease: Lease,
-    number: Arc<AtomicI32>,
     taken: watch::Receiver<Option<String>>,
     task: JoinHandle<()>,
 }
@@ -308,14 +311,14 @@ pub(super) struct Keeper {
 impl Keeper {
     /// Starts to renew the lease. Without a number, the lease must first be acquired when the API is available again.
     pub(super) fn start(lease: Lease, held: Option<i32>) -> Keeper {
-        let number = Arc::new(AtomicI32::new(held.unwrap_or_default()));
+        lease.fencing.store(held.unwrap_or_default(), Ordering::Relaxed);
         let (report, taken) = watch::channel(None);
-        let task = tokio::spawn(keep(lease.clone(), held, number.clone(), report));
-        Keeper { lease, number, taken, task }
+        let task = tokio::spawn(keep(lease.clone(), held, report));
+        Keeper { lease, taken, task }
     }
 
     pub(super) fn fencing(&self) -> i32 {
-        self.number.load(Ordering::Relaxed)
+        self.lease.fencing.load(Ordering::Relaxed)
     }
 
     /// Waits until another run takes the lease, and returns its holder. Returns `None` if the task that renews the lease
@@ -343,12 +346,7 @@ impl Drop for Keeper {
     }
 }
 
-async fn keep(
-    lease: Lease,
-    mut held: Option<i32>,
-    number: Arc<AtomicI32>,
-    report: watch::Sender<Option<String>>,
-) {
+async fn keep(lease: Lease, mut held: Option<i32>, report: watch::Sender<Option<String>>) {
     let mut watched = None;
     loop {
         lease.clock.sleep(RENEW_INTERVAL).await;
@@ -364,7 +362,7 @@ async fn keep(
         match recovered {
             Ok(Recovered::Ours(Some(n))) => {
                 (held, watched) = (Some(n), None);
-                number.store(n, Ordering::Relaxed);
+                lease.fencing.store(n, Ordering::Relaxed);
             }
             Ok(Recovered::Ours(None)) => {}
             Ok(Recovered::Taken(who)) => {

@@ -129,8 +129,8 @@ impl Lock {
         };
         let owns_run = on_conflict == OnConflict::TakeOwn;
         let holder = format!("{run}@{} ({})", who.host, who.user);
-        let lease = Lease::new(client.clone(), ports.clock.clone(), holder, owns_run);
-        let (held, from) = match lease.acquire(on_conflict, report).await {
+        let lease = Lease::new(client.clone(), ports.clock.clone(), holder, on_conflict);
+        let (held, from) = match lease.acquire(report).await {
             Ok(taken) => (Some(taken.transitions), taken.from),
             // A run that broke the only API server must be able to repair it. The lock file or the journal shows that
             // this run held the lock before. So it continues, and acquires the lease as soon as the API answers.
