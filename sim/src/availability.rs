@@ -98,8 +98,8 @@ impl Observed {
         for change in world.store.unread(self.revision) {
             let is_deleted = change.kind == ChangeKind::Deleted;
             match change.resource.as_str() {
-                "nodes" => self.node_changed(&change.object, is_deleted),
-                "deployments" | "statefulsets" => self.replicas_changed(&change.object, is_deleted),
+                "nodes" => self.node_changed(change.object(), is_deleted),
+                "deployments" | "statefulsets" => self.replicas_changed(change.object(), is_deleted),
                 _ => {}
             }
         }

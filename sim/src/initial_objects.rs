@@ -64,7 +64,7 @@ fn run_until_stable(world: &mut World, controllers: &mut Controllers) {
         let new = changes.filter(|change| change.resource == "pods" && change.kind == ChangeKind::Added);
         let new = new.filter(|change| !controllers.has_created(change));
         let pending: BTreeSet<Key> = new
-            .map(|change| change.read().object.clone())
+            .map(|change| change.read().object().clone())
             .filter(|p| !pod::node(p).is_empty() && pod::phase(p) == "Pending")
             .map(|p| pod::key(&p))
             .collect();

@@ -394,7 +394,7 @@ pub(crate) async fn watch_pods(shared: Shared) {
             if change.resource != "pods" || change.kind == ChangeKind::Deleted {
                 continue;
             }
-            let (object, before) = (&change.object, change.before);
+            let (object, before) = (change.object(), change.before);
             let begins = !pod::terminating(object);
             let is_due = match begins {
                 true => pod::phase(object) == "Pending" && before.is_none_or(|b| !b.had_node),

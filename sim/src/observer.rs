@@ -163,7 +163,7 @@ impl Findings {
         self.now = world.now();
         let (mut nodes, mut budgets) = (BTreeSet::new(), Vec::new());
         for change in world.store.unread(self.revision) {
-            let object = &change.object;
+            let object = change.object();
             match change.resource.as_str() {
                 "nodes" if changes_spec(&change) => _ = nodes.insert(pod::name(object).to_string()),
                 "pods" if pod::name(object).starts_with("kube-proxy") => {

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use tokio::sync::watch;
 
 use super::pod_index::PodIndex;
 use super::store::Store;
-use super::version::{Tree, Version};
+use super::version::Version;
 use crate::clock::Clock;
 use crate::pod;
 
@@ -43,8 +42,7 @@ pub(super) struct Changes {
     pub(super) pods: PodIndex,
 }
 
-/// An entry of the log. It has the field of [`Tree`] too: the object after the change. After a deletion, this is its last state
-/// with the new version.
+/// An entry of the log.
 #[derive(Clone, Debug)]
 pub struct Change {
     /// The kind of the change.
@@ -93,14 +91,6 @@ enum Old {
     Version(Version),
     /// The phase. Selectors can see no other difference.
     Phase(String),
-}
-
-impl Deref for Change {
-    type Target = Tree;
-
-    fn deref(&self) -> &Tree {
-        self.new.parsed()
-    }
 }
 
 impl Before {
@@ -273,6 +263,11 @@ impl Changes {
 }
 
 impl Change {
+    /// Returns the object after the change. After a deletion, this is its last state with the new version.
+    pub fn object(&self) -> &Arc<Value> {
+        self.new.tree()
+    }
+
     /// Returns this change for a reader that can be late. The log would keep what an old change must parse, and a new cluster can
     /// have hundreds of thousands of changes.
     pub(crate) fn read(&self) -> Cow<'_, Change> {
@@ -284,11 +279,11 @@ impl Change {
         match &self.old {
             Some(Old::Version(old)) => Some(old.read()),
             Some(Old::Phase(phase)) => {
-                let mut object = self.object.clone();
+                let mut object = self.object().clone();
                 Arc::make_mut(&mut object)["status"]["phase"] = Value::String(phase.clone());
                 Some(object)
             }
-            None => (self.kind == ChangeKind::Deleted).then(|| self.object.clone()),
+            None => (self.kind == ChangeKind::Deleted).then(|| self.object().clone()),
         }
     }
 
@@ -394,7 +389,7 @@ mod tests {
             };
             assert_eq!(change(&mut store, delete), started);
             let deleted = store.unread(revision).next().unwrap().into_owned();
-            assert!(pod::terminating(&deleted.object));
+            assert!(pod::terminating(deleted.object()));
             let before =
                 Before { had_same_labels: true, had_same_spec: true, had_node: true, was_terminating: false };
             assert_eq!(deleted.before, Some(before));

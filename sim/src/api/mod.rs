@@ -42,7 +42,6 @@ pub(crate) use evict::{delete_pod, remove_stopped_pod};
 pub(crate) use selector::{required_labels, selects};
 pub(crate) use server_side_apply::{applied_by_kubectl, set_manager};
 pub use store::{Key, Snapshot, Store};
-pub use version::Tree;
 
 use self::error::ApiError;
 use crate::cli::{object, text};

@@ -548,7 +548,7 @@ mod tests {
             assert!(!rests(&store, 0) && rests(&store, MANY_PODS));
             let first = store.changes_after(start).unwrap().next().unwrap();
             assert!(first.new.is_at_rest());
-            assert_eq!((&first.object, store.unread(start).count()), (&pods[0], pods.len()));
+            assert_eq!((first.object(), store.unread(start).count()), (&pods[0], pods.len()));
 
             store.mark_read();
             store.begin_log();
@@ -558,8 +558,8 @@ mod tests {
             store.update("pods", "shop", "1", |pod| pod["spec"]["nodeName"] = json!("w2"));
             assert!(!rests(&store, 0) && rests(&store, 1));
             let moved = store.unread(start).next().unwrap().into_owned();
-            assert_eq!((pod::node(&moved.object), moved.old().as_ref()), ("w2", Some(&pods[1])));
-            assert_eq!(store.pods_on("w2").collect::<Vec<_>>(), [&moved.object]);
+            assert_eq!((pod::node(moved.object()), moved.old().as_ref()), ("w2", Some(&pods[1])));
+            assert_eq!(store.pods_on("w2").collect::<Vec<_>>(), [moved.object()]);
 
             // The pod on w2 was read first, so it rests again after many others were read.
             for (number, pod) in pods.iter().enumerate().skip(2).take(MAX_IN_USE) {

@@ -131,9 +131,9 @@ fn two_budgets_on_a_pod_are_500_and_a_dry_run_changes_nothing() {
 fn changes(cluster: &Cluster, after: u64, uid: &str) -> Vec<(ChangeKind, bool, bool, Option<u64>)> {
     let world = lock(&cluster.world);
     let changes = world.store.changes_after(after).unwrap();
-    let changes = changes.filter(|change| change.resource == "pods" && pod::uid(&change.object) == uid);
+    let changes = changes.filter(|change| change.resource == "pods" && pod::uid(change.object()) == uid);
     let states = changes.map(|change| {
-        let object = &change.object;
+        let object = change.object();
         let grace = object["metadata"]["deletionGracePeriodSeconds"].as_u64();
         (change.kind, pod::condition(object, "DisruptionTarget"), pod::ready(object), grace)
     });

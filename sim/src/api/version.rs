@@ -11,21 +11,14 @@ use super::text::Text;
 /// A version of an object. At least one of its parts is there. Copies share the text, so it is written only once.
 #[derive(Clone, Debug)]
 pub(super) struct Version {
-    tree: OnceCell<Tree>,
+    tree: OnceCell<Arc<Value>>,
     text: Arc<OnceLock<Text>>,
-}
-
-/// The JSON tree of a version. Changes in the log have this field too.
-#[derive(Clone, Debug)]
-pub struct Tree {
-    /// The object.
-    pub object: Arc<Value>,
 }
 
 impl Version {
     /// Creates a version from a tree.
     pub(super) fn new(object: impl Into<Arc<Value>>) -> Version {
-        Version { tree: Tree { object: object.into() }.into(), text: Arc::default() }
+        Version { tree: OnceCell::from(object.into()), text: Arc::default() }
     }
 
     /// Returns whether this is the same version, and not only an equal one.
@@ -38,19 +31,14 @@ impl Version {
         self.tree.get().is_none()
     }
 
-    /// Returns the tree. Keeps it if it was missing.
-    pub(super) fn parsed(&self) -> &Tree {
-        self.tree.get_or_init(|| Tree { object: self.parse() })
-    }
-
     /// Returns the object. Keeps its tree if it was missing.
     pub(super) fn tree(&self) -> &Arc<Value> {
-        &self.parsed().object
+        self.tree.get_or_init(|| self.parse())
     }
 
     /// Returns the object. Does not keep its tree if it was missing.
     pub(super) fn read(&self) -> Arc<Value> {
-        self.tree.get().map_or_else(|| self.parse(), |tree| tree.object.clone())
+        self.tree.get().cloned().unwrap_or_else(|| self.parse())
     }
 
     fn parse(&self) -> Arc<Value> {
@@ -59,12 +47,12 @@ impl Version {
 
     /// Takes the tree out. The version must be replaced afterwards.
     pub(super) fn take(&mut self) -> Arc<Value> {
-        self.tree.take().map_or_else(|| self.parse(), |tree| tree.object)
+        self.tree.take().unwrap_or_else(|| self.parse())
     }
 
     /// Returns a copy that has this tree of the object.
     pub(super) fn with_tree(&self, object: Arc<Value>) -> Version {
-        Version { tree: Tree { object }.into(), text: self.text.clone() }
+        Version { tree: OnceCell::from(object), text: self.text.clone() }
     }
 
     /// Returns a copy that has the tree.

@@ -111,7 +111,7 @@ impl Watch {
     /// is a deletion.
     fn event_of(&self, world: &World, change: &Change) -> Option<io::Result<String>> {
         let change = (change.resource == self.target.kind.resource).then(|| change.read())?;
-        let now = change.kind != ChangeKind::Deleted && self.wants(&change.object);
+        let now = change.kind != ChangeKind::Deleted && self.wants(change.object());
         let before = change.old().is_some_and(|object| self.wants(&object));
         let name = match (before, now) {
             (false, true) => "ADDED",

@@ -43,7 +43,7 @@ struct Member {
 impl BudgetIndex {
     /// Applies a change of a pod. If the change matters, adds the budgets that select the pod to `queue`.
     pub(super) fn pod_changed(&mut self, change: &Change, matters: bool, queue: &mut BTreeSet<Key>) {
-        let (object, namespace) = (&change.object, pod::namespace(&change.object));
+        let (object, namespace) = (change.object(), pod::namespace(change.object()));
         let has_new_labels = change.before.is_none_or(|before| !before.had_same_labels);
         let Some(budgets) = self.0.get_mut(namespace).filter(|_| matters || has_new_labels) else { return };
         let candidates = match has_new_labels && change.before.is_some() {
@@ -77,9 +77,9 @@ impl BudgetIndex {
     /// Applies a change of a budget. The stored pods can be newer than this change. That is safe, because
     /// counting them again later gives the same result.
     pub(super) fn budget_changed(&mut self, store: &Store, change: &Change) {
-        let (namespace, name) = pod::key(&change.object);
+        let (namespace, name) = pod::key(change.object());
         let exists = change.kind != ChangeKind::Deleted;
-        let selector = if exists { &change.object["spec"]["selector"] } else { &Value::Null };
+        let selector = if exists { &change.object()["spec"]["selector"] } else { &Value::Null };
         let budgets = self.0.entry(namespace.clone()).or_default();
         let entry = budgets.by_name.entry(name);
         let (index, selected) = (entry.index(), entry.or_default());

@@ -129,7 +129,7 @@ impl Resources {
 impl Cache {
     /// Applies a change of a pod. Returns the index of its owner if its summary has changed.
     pub(super) fn pod_changed(&mut self, change: &Change) -> Option<usize> {
-        let object = &change.object;
+        let object = change.object();
         let new = (change.kind != ChangeKind::Deleted).then(|| {
             let node = Some(pod::node(object)).filter(|node| !node.is_empty());
             Pod::of(object, node.map(|node| self.index_of_node(node)), self.index_of_controller(object))
@@ -243,18 +243,18 @@ impl Cache {
 
     /// Applies a change of a ReplicaSet. It gets an index before it has pods, because the scheduler needs it for the first ones.
     pub(super) fn replica_set_changed(&mut self, change: &Change) {
-        let key = pod::key(&change.object);
+        let key = pod::key(change.object());
         let new = OwnedPods { resource: Some("replicasets"), key: key.clone(), ..OwnedPods::default() };
-        self.owned.entry(pod::uid(&change.object).to_string()).or_insert(new);
-        let Some(owner) = pod::controller(&change.object) else { return };
+        self.owned.entry(pod::uid(change.object()).to_string()).or_insert(new);
+        let Some(owner) = pod::controller(change.object()) else { return };
         let sets = self.replica_sets.entry(pod::text(owner, "uid").to_string()).or_default();
         set_member(sets, &key, change.kind != ChangeKind::Deleted);
     }
 
     /// Applies a change of a node. Returns its index if the change can affect a controller.
     pub(super) fn node_changed(&mut self, change: &Change) -> Option<usize> {
-        let name = pod::name(&change.object);
-        let new = (change.kind != ChangeKind::Deleted).then(|| Node::of(&change.object));
+        let name = pod::name(change.object());
+        let new = (change.kind != ChangeKind::Deleted).then(|| Node::of(change.object()));
         let index = self.index_of_node(name);
         if self.nodes[index] == new {
             return None;

@@ -50,7 +50,7 @@ struct Counts {
 impl DaemonSets {
     /// Applies a change of a pod of a DaemonSet.
     pub(super) fn pod_changed(&mut self, change: &Change) {
-        let object = &change.object;
+        let object = change.object();
         let Some(owner) = pod::controller(object) else { return };
         let daemon_set = self.0.entry(pod::text(owner, "uid").to_string()).or_default();
         let (node, key) = (pod::node(object).to_string(), pod::key(object));

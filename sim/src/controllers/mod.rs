@@ -159,12 +159,12 @@ impl Controllers {
                 "replicasets" => self.replica_set_changed(&change),
                 "deployments" | "daemonsets" if self.is_own_status(&change) => (),
                 "deployments" | "daemonsets" | "statefulsets" => {
-                    self.cache.workload_changed(&change.object);
-                    self.queue.workloads.insert((change.resource.clone(), pod::key(&change.object)));
+                    self.cache.workload_changed(change.object());
+                    self.queue.workloads.insert((change.resource.clone(), pod::key(change.object())));
                 }
                 "poddisruptionbudgets" => {
                     self.budget_index.budget_changed(&world.store, &change);
-                    self.queue.budgets.insert(pod::key(&change.object));
+                    self.queue.budgets.insert(pod::key(change.object()));
                 }
                 _ => (),
             }
@@ -176,7 +176,7 @@ impl Controllers {
 
     fn node_changed(&mut self, world: &World, change: &Change) {
         let Some(index) = self.cache.node_changed(change) else { return };
-        let name = pod::name(&change.object);
+        let name = pod::name(change.object());
         self.placements.node_changed(index);
         self.daemon_sets.node_changed(name);
         self.deleted_nodes.extend((change.kind == ChangeKind::Deleted).then(|| name.to_string()));
@@ -186,13 +186,13 @@ impl Controllers {
     }
 
     fn replica_set_changed(&mut self, change: &Change) {
-        if let Some(owner) = pod::controller(&change.object) {
-            let key = (pod::namespace(&change.object).to_string(), pod::text(owner, "name").to_string());
+        if let Some(owner) = pod::controller(change.object()) {
+            let key = (pod::namespace(change.object()).to_string(), pod::text(owner, "name").to_string());
             self.queue.workloads.insert(("deployments".to_string(), key));
         }
         if !self.is_own_status(change) {
             self.cache.replica_set_changed(change);
-            self.queue.workloads.insert((change.resource.clone(), pod::key(&change.object)));
+            self.queue.workloads.insert((change.resource.clone(), pod::key(change.object())));
         }
     }
 

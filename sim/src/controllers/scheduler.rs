@@ -245,7 +245,7 @@ fn count_pods(world: &World, cache: &Cache, revision: u64) -> Vec<i64> {
     let mut pods = cache.on_nodes.clone();
     let changes = world.store.changes_after(revision).into_iter().flatten();
     for change in changes.filter(|change| change.resource == "pods") {
-        let Some(index) = cache.nodes.get_index_of(pod::node(&change.object)) else { continue };
+        let Some(index) = cache.nodes.get_index_of(pod::node(change.object())) else { continue };
         pods[index] += match change.kind {
             ChangeKind::Added => 1,
             ChangeKind::Modified => 0,

@@ -58,7 +58,7 @@ fn a_new_pod_of_a_large_cluster_has_a_node_from_the_start() {
             let world = lock(&cluster.world);
             let changes = world.store.changes_after(start).unwrap();
             let new = changes.filter(|change| change.resource == "pods" && change.kind == ChangeKind::Added);
-            new.map(|change| pod::node(&change.object).to_string()).collect()
+            new.map(|change| pod::node(change.object()).to_string()).collect()
         };
         let on = |name: &str| nodes.iter().filter(|node| *node == name).count();
         assert_eq!((on("w1"), on("w2"), nodes.len()), (20, 20, 40));
