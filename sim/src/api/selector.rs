@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::error::ApiError;
+use super::kind::FIELDS;
 use crate::pod;
 
 /// The selectors of a list or watch request.
@@ -11,19 +12,6 @@ pub(super) struct Selector {
     labels: Vec<Label>,
     fields: Vec<(String, bool, String)>,
 }
-
-/// The fields that a selector can compare.
-const FIELDS: [&str; 9] = [
-    "metadata.name",
-    "metadata.namespace",
-    "spec.nodeName",
-    "spec.unschedulable",
-    "status.phase",
-    "involvedObject.name",
-    "involvedObject.namespace",
-    "involvedObject.kind",
-    "type",
-];
 
 /// A requirement for a label.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,7 +142,7 @@ fn equality(text: &str) -> Option<(&str, bool, &str)> {
 fn field(text: &str) -> Result<(String, bool, String), ApiError> {
     let wrong = || ApiError::bad_request(format!("invalid selector: '{text}'; can't understand '{text}'"));
     let (path, equal, value) = equality(text).ok_or_else(wrong)?;
-    if !FIELDS.contains(&path) {
+    if !FIELDS.selectable.iter().any(|known| known == path) {
         return Err(ApiError::bad_request(format!("field label not supported: {path}")));
     }
     Ok((path.to_string(), equal, value.to_string()))

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use super::error::ApiError;
-use super::kind::Kind;
+use super::kind::{FIELDS, Kind};
 use super::params::Params;
 use crate::pod;
 
@@ -28,21 +28,6 @@ const ITEM: &str = ".";
 
 /// The owner of all fields that were set before the first apply.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
-
-/// The parts of an object that no manager owns. The status belongs to another endpoint.
-const UNOWNED: [&str; 3] = ["apiVersion", "kind", "status"];
-
-/// Metadata fields that no manager owns, because they identify the object or the server sets them.
-const UNOWNED_METADATA: [&str; 8] = [
-    "name",
-    "namespace",
-    "creationTimestamp",
-    "resourceVersion",
-    "uid",
-    "generation",
-    "managedFields",
-    "selfLink",
-];
 
 /// An entry of `managedFields`: a manager and the fields that it owns.
 struct Manager {
@@ -226,9 +211,9 @@ impl Schema {
     /// Returns the fields that an object sets.
     fn fields(self, object: &Value) -> Fields {
         let mut all = Fields::new();
-        for (name, value) in pod::fields(object).filter(|(name, _)| !UNOWNED.contains(&name.as_str())) {
+        for (name, value) in pod::fields(object).filter(|(name, _)| !FIELDS.unowned.contains(name)) {
             if name == "metadata" {
-                let owned = pod::fields(value).filter(|(name, _)| !UNOWNED_METADATA.contains(&name.as_str()));
+                let owned = pod::fields(value).filter(|(name, _)| !FIELDS.unowned_metadata.contains(name));
                 owned.for_each(|(name, value)| self.add(&["f:metadata".to_string()], name, value, &mut all));
             } else {
                 self.add(&[], name, value, &mut all);
@@ -295,22 +280,11 @@ fn is_atomic(field: &str) -> bool {
     field == "nodeSelector" || field.eq_ignore_ascii_case("selector") || field.ends_with("Selector")
 }
 
-/// Returns the keys that identify a list item (`x-kubernetes-list-map-keys`), with their values.
+/// Returns the keys that identify a list item, with their values.
 fn keys(field: &str, item: &Value) -> Option<Value> {
-    let names: &[&str] = match field {
-        "containers" | "initContainers" | "ephemeralContainers" | "env" => &["name"],
-        "volumes" | "imagePullSecrets" | "webhooks" | "secrets" => &["name"],
-        "volumeMounts" => &["mountPath"],
-        "volumeDevices" => &["devicePath"],
-        "conditions" => &["type"],
-        "ownerReferences" => &["uid"],
-        "hostAliases" => &["ip"],
-        "topologySpreadConstraints" => &["topologyKey", "whenUnsatisfiable"],
-        "ports" if !item["containerPort"].is_null() => &["containerPort", "protocol"],
-        "ports" => &["port", "protocol"],
-        _ => return None,
-    };
-    names.iter().map(|name| Some((*name, key_value(item, name)?))).collect()
+    let is_container_port = field == "ports" && !item["containerPort"].is_null();
+    let names = FIELDS.list_keys.get(if is_container_port { "ports of a container" } else { field })?;
+    names.iter().map(|name| Some((name, key_value(item, name)?))).collect()
 }
 
 /// Returns the value of a key in a list item, or its default.

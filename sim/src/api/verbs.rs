@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::kind::{self, KINDS, Kind, Target};
+use super::kind::{self, FIELDS, KINDS, Kind, Target};
 use super::params::Params;
 use super::selector::Selector;
 use super::store::Listed;
@@ -22,10 +22,6 @@ use crate::world::{Shared, World, lock};
 
 /// How long an apiserver takes until it serves the kind of a new CustomResourceDefinition.
 const ESTABLISH_TIME: Duration = Duration::from_secs(2);
-
-/// The fields of `metadata` that an update cannot change.
-const FIXED_METADATA: [&str; 7] =
-    ["name", "namespace", "uid", "creationTimestamp", "generation", "deletionTimestamp", "resourceVersion"];
 
 /// Answers a request for objects.
 pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
@@ -265,7 +261,7 @@ fn check_update(target: &Target, before: &Value, object: &mut Value) -> Result<(
         let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {stored}");
         return Err(ApiError::conflict(kind, name, &why));
     }
-    for field in FIXED_METADATA {
+    for field in &FIELDS.fixed_metadata {
         restore(&mut object["metadata"], &before["metadata"], field);
     }
     restore(object, before, "kind");
