@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use serde_json::{Value, json};
 
 use crate::api::{self, ChangeKind, Key};
+use crate::cli::texts::fill_value;
 use crate::cli::{lines, object, text};
 use crate::clock::micro_stamp;
 use crate::controllers::Controllers;
@@ -78,11 +79,10 @@ fn run_until_stable(world: &mut World, controllers: &mut Controllers) {
     }
 }
 
-/// Returns a group of fixed objects, in which these words are replaced.
-fn fixed(group: &str, words: &[(&str, &str)]) -> Vec<Value> {
+/// Returns a group of fixed objects, in which each `$NAME` is replaced by a value.
+fn fixed(group: &str, values: &[(&str, Value)]) -> Vec<Value> {
     let object = |entry: &Value| {
-        let mut entry = entry.clone();
-        replace_words(&mut entry, words);
+        let entry = fill_value(entry, values);
         let Some(image) = entry["image"].as_str() else { return entry };
         let text = |field: &str| pod::text(&entry, field);
         let mut object = workload(text("kind"), text("namespace"), text("name"), text("label"), image);
@@ -90,15 +90,6 @@ fn fixed(group: &str, words: &[(&str, &str)]) -> Vec<Value> {
         object
     };
     pod::items(&FIXED[group]).map(object).collect()
-}
-
-fn replace_words(value: &mut Value, words: &[(&str, &str)]) {
-    match value {
-        Value::String(text) => words.iter().for_each(|(word, new)| *text = text.replace(word, new)),
-        Value::Array(items) => items.iter_mut().for_each(|item| replace_words(item, words)),
-        Value::Object(fields) => fields.values_mut().for_each(|field| replace_words(field, words)),
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
-    }
 }
 
 /// Registers the nodes, and creates the leases. Hosts of an external etcd and the control plane of a provider are not registered.
@@ -148,9 +139,7 @@ pub(crate) fn join_node(world: &mut World, name: &str) {
 fn add_node(world: &mut World, name: &str, index: usize) {
     let (shape, host, now) = (&world.shape, &world.nodes[name], world.clock.stamp());
     let is_rancher = shape.distribution().is_rancher();
-    let mut node = node_object(host, &shape.os, index);
-    let message = "Flannel is running on this node";
-    pod::set_condition(&mut node, ("NetworkUnavailable", "False", "FlannelIsUp", message), &now);
+    let mut node = node_object(host, &shape.os, index, &now);
     kubelet_sync::healthy(&mut node, &now);
     if host.control_plane {
         let labels = &mut node["metadata"]["labels"];
@@ -177,12 +166,12 @@ fn add_node(world: &mut World, name: &str, index: usize) {
 }
 
 /// Returns the parts that all nodes have. `linux` is the operating system of nodes without Windows.
-fn node_object(host: &Node, linux: &str, index: usize) -> Value {
+fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
     let (system, os) =
         if host.windows { ("windows", "Windows Server 2022 Datacenter") } else { ("linux", linux) };
     let Node { name, address, machine_id, boot_id, kubelet_running: kubelet, .. } = host;
     let (cidr, kernel) = (format!("10.244.{}.0/24", index % 256), host.kernel());
-    object!("cluster.node", name, system, cidr, address, machine_id, boot_id, kernel, os, kubelet)
+    object!("cluster.node", name, system, cidr, address, machine_id, boot_id, kernel, os, kubelet, now)
 }
 
 /// Adds the labels, taints and capacity of its pool to a worker. `index` is its position in the pool.
@@ -237,7 +226,7 @@ fn add_mirror_pods(world: &mut World) {
 
 fn config_maps(world: &World) -> Vec<Value> {
     if world.shape.managed.is_some() {
-        return fixed("managed", &[("$CA", managed::CA_CERTIFICATE)]);
+        return fixed("managed", &[("CA", json!(managed::CA_CERTIFICATE))]);
     }
     if world.shape.distribution() != Distribution::Kubeadm {
         return Vec::new();
@@ -246,7 +235,7 @@ fn config_maps(world: &World) -> Vec<Value> {
     let external = text!("kubeadm.external_etcd", endpoints);
     let etcd =
         if world.shape.has_stacked_etcd() { "  local:\n    dataDir: /var/lib/etcd" } else { &external };
-    let mut maps = fixed("kubeadm", &[("$ETCD", etcd), ("$VERSION", &world.shape.version)]);
+    let mut maps = fixed("kubeadm", &[("ETCD", json!(etcd)), ("VERSION", json!(world.shape.version))]);
     if world.shape.components == Components::Kubespray {
         kubespray::change_maps(&mut maps);
     }
@@ -266,10 +255,7 @@ fn apiserver_endpoints(world: &World) -> Value {
 
 fn add_api_services(world: &mut World) {
     for group in ["", "apps", "batch", "coordination.k8s.io", "policy", "storage.k8s.io"] {
-        let mut service = object!("cluster.api_service", name = format!("v1.{group}"), group);
-        let message = "Local APIServices are always available";
-        pod::set_condition(&mut service, ("Available", "True", "Local", message), &world.clock.stamp());
-        world.store.create(service);
+        world.store.create(object!("cluster.api_service", group, now = world.clock.stamp()));
     }
 }
 
@@ -281,7 +267,7 @@ fn workloads(shape: &Shape) -> Vec<Value> {
         Distribution::Kubeadm | Distribution::SelfBuilt => ("10.96", "kube-dns"),
     };
     let mut all = system_workloads(shape);
-    all.extend(fixed("services", &[("$NET", net), ("$DNS", dns)]));
+    all.extend(fixed("services", &[("NET", json!(net)), ("DNS", json!(dns))]));
     all.extend(
         shape.workloads.as_ref().map_or_else(|| shop(shape), |own| crate::workload::objects(shape, own)),
     );
@@ -290,7 +276,7 @@ fn workloads(shape: &Shape) -> Vec<Value> {
         for spec in specs.filter(|spec| spec.get("nodeSelector").is_none()) {
             spec["nodeSelector"] = json!({"kubernetes.io/os": "linux"});
         }
-        all.extend(fixed("windows", &[("$VERSION", &shape.version)]));
+        all.extend(fixed("windows", &[("VERSION", json!(shape.version))]));
     }
     all
 }
@@ -307,32 +293,18 @@ pub(crate) fn system_workloads(shape: &Shape) -> Vec<Value> {
     };
     let groups =
         groups.iter().filter(|group| **group != "gpu" || shape.pools.iter().any(|pool| pool.gpu > 0));
-    groups.flat_map(|group| fixed(group, &[("$COREDNS", &coredns), ("$VERSION", &shape.version)])).collect()
+    let values = [("COREDNS", json!(coredns)), ("VERSION", json!(shape.version))];
+    groups.flat_map(|group| fixed(group, &values)).collect()
 }
 
 /// Returns the workloads of the shop, about two pods per worker. A budget is added where it still allows
 /// draining one node.
 fn shop(shape: &Shape) -> Vec<Value> {
     let workers = shape.workers();
-    let app = |kind: &str, name: &str, replicas: usize| {
-        let mut object = workload(kind, "shop", name, "app", &format!("shop/{name}:1"));
-        object["spec"]["replicas"] = json!(replicas);
-        object
-    };
-    let mut all = vec![
-        app("Deployment", "web", workers.max(4)),
-        app("Deployment", "api", (workers / 2).max(2)),
-        app("Deployment", "worker", (workers / 2).max(1)),
-        app("StatefulSet", "db", 3),
-    ];
-    all[3]["spec"]["serviceName"] = json!("db");
+    let (web, api, worker) = (workers.max(4), (workers / 2).max(2), (workers / 2).max(1));
+    let mut all = fixed("shop", &[("WEB", json!(web)), ("API", json!(api)), ("WORKER", json!(worker))]);
     if workers > 1 {
-        let budget = |name: &str, limit: &str, count: Value| {
-            let spec = json!({limit: count, "selector": {"matchLabels": {"app": name}}});
-            object!("cluster.budget", namespace = "shop", name, spec)
-        };
-        all.push(budget("web", "minAvailable", json!("75%")));
-        all.push(budget("db", "maxUnavailable", json!(1)));
+        all.extend(fixed("shop-budgets", &[]));
     }
     all
 }

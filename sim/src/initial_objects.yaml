@@ -55,6 +55,24 @@ windows:
   - { kind: Deployment, namespace: shop, name: iis, label: app, image: "shop/iis:1",
       spec: { replicas: 2, template: { spec: { nodeSelector: { kubernetes.io/os: windows } } } } }
 
+shop:
+  - { kind: Deployment, namespace: shop, name: web, label: app, image: "shop/web:1", spec: { replicas: $WEB } }
+  - { kind: Deployment, namespace: shop, name: api, label: app, image: "shop/api:1", spec: { replicas: $API } }
+  - { kind: Deployment, namespace: shop, name: worker, label: app, image: "shop/worker:1", spec: { replicas: $WORKER } }
+  - { kind: StatefulSet, namespace: shop, name: db, label: app, image: "shop/db:1", spec: { replicas: 3, serviceName: db } }
+
+shop-budgets:
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata: { name: web, namespace: shop }
+    spec: { minAvailable: "75%", selector: { matchLabels: { app: web } } }
+    status: { currentHealthy: 0, desiredHealthy: 0, disruptionsAllowed: 0, expectedPods: 0 }
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata: { name: db, namespace: shop }
+    spec: { maxUnavailable: 1, selector: { matchLabels: { app: db } } }
+    status: { currentHealthy: 0, desiredHealthy: 0, disruptionsAllowed: 0, expectedPods: 0 }
+
 # The API, and the DNS at the address that kubelets give to pods.
 services:
   - apiVersion: v1

@@ -62,8 +62,11 @@ api.version:
 cluster.api_service:
   apiVersion: apiregistration.k8s.io/v1
   kind: APIService
-  metadata: { name: $name }
+  metadata: { name: v1.$group }
   spec: { group: $group, version: v1, groupPriorityMinimum: 17000, versionPriority: 15 }
+  status:
+    conditions:
+      - { type: Available, status: "True", lastTransitionTime: $now, reason: Local, message: Local APIServices are always available }
 
 cluster.apiserver_endpoints:
   apiVersion: discovery.k8s.io/v1
@@ -122,6 +125,15 @@ cluster.node:
       kubeProxyVersion: ""
       operatingSystem: $system
       architecture: amd64
+    conditions:
+      - { type: NetworkUnavailable, status: "False", lastTransitionTime: $now, reason: FlannelIsUp, message: Flannel is running on this node }
+
+cluster.replica_set:
+  apiVersion: apps/v1
+  kind: ReplicaSet
+  metadata: { name: $name, namespace: $namespace, labels: $labels, ownerReferences: [$owner] }
+  spec: { replicas: $replicas, selector: $selector, template: $template }
+  status: { replicas: 0 }
 
 cluster.workload:
   apiVersion: apps/v1

@@ -61,16 +61,23 @@ pub(crate) fn fill_object(key: &str, values: &[(&str, Value)]) -> Value {
     fill_value(&OBJECTS[key], values)
 }
 
-/// Replaces each string `$name` by a value.
-fn fill_value(template: &Value, values: &[(&str, Value)]) -> Value {
-    let named = |name: &str| values.iter().find(|(known, _)| *known == name);
+/// Replaces each `$name` in a template by a value.
+pub(crate) fn fill_value(template: &Value, values: &[(&str, Value)]) -> Value {
     match template {
         Value::Object(map) => map.iter().map(|(key, value)| (key, fill_value(value, values))).collect(),
         Value::Array(list) => list.iter().map(|value| fill_value(value, values)).collect(),
-        other => {
-            other.as_str().and_then(|text| named(text.strip_prefix('$')?)).map_or(other, |(_, v)| v).clone()
-        }
+        Value::String(text) if text.contains('$') => fill_string(text, values),
+        other => other.clone(),
     }
+}
+
+/// A string that is only `$name` becomes any value. Inside a longer string, the value must be a text.
+fn fill_string(text: &str, values: &[(&str, Value)]) -> Value {
+    if let Some((_, value)) = values.iter().find(|(name, _)| text.strip_prefix('$') == Some(name)) {
+        return value.clone();
+    }
+    let words = values.iter().filter_map(|(name, value)| Some((format!("${name}"), value.as_str()?)));
+    words.fold(text.to_string(), |text, (word, new)| text.replace(&word, new)).into()
 }
 
 fn entry(key: &str) -> &'static Value {

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use super::cache::{Cache, Pod};
 use super::{NewPod, Round, Workload, daemon_set};
 use crate::api::{Key, delete_pod};
-use crate::cli::hex;
+use crate::cli::{hex, object};
 use crate::pod::{self, count};
 use crate::world::World;
 
@@ -206,15 +206,9 @@ fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
     template["metadata"]["labels"]["pod-template-hash"] = json!(hash);
     let mut selector = owner["spec"]["selector"].clone();
     selector["matchLabels"]["pod-template-hash"] = json!(hash);
-    json!({
-        "apiVersion": "apps/v1", "kind": "ReplicaSet",
-        "metadata": {
-            "name": format!("{}-{hash}", pod::name(owner)), "namespace": pod::namespace(owner),
-            "labels": template["metadata"]["labels"], "ownerReferences": [pod::owner_reference(owner)],
-        },
-        "spec": {"replicas": replicas, "selector": selector, "template": template},
-        "status": {"replicas": 0},
-    })
+    let (name, namespace) = (format!("{}-{hash}", pod::name(owner)), pod::namespace(owner));
+    let (labels, owner) = (pod::labels(&template), pod::owner_reference(owner));
+    object!("cluster.replica_set", name, namespace, labels, owner, replicas, selector, template)
 }
 
 /// Creates missing pods, deletes those that are not needed, and updates the status. Returns whether the status is late.
