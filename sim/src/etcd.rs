@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::cli::{error, exit, json_line, object, success};
 use crate::node::Files;
+use crate::pod::without_nulls;
 use crate::random::Random;
 
 /// The etcd cluster.
@@ -280,11 +281,8 @@ impl Etcd {
         }
         let member = |(name, m): (&String, &Member)| {
             let (peer, client) = (format!("https://{}:2380", m.address), m.endpoint());
-            let mut member = json!({"ID": m.id, "name": name, "peerURLs": [peer], "clientURLs": [client]});
-            if m.learner {
-                member["isLearner"] = json!(true);
-            }
-            member
+            let learner = m.learner.then_some(true);
+            without_nulls(object!("etcd.member", id = m.id, name, peer, client, learner))
         };
         let members: Vec<Value> = self.members.iter().map(member).collect();
         let first = self.members.values().next().map_or(0, |m| m.id);

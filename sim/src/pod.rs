@@ -66,6 +66,14 @@ pub(crate) fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> 
     object.as_object().into_iter().flatten()
 }
 
+/// Returns an object without those of its own fields that are null, as Go leaves out empty fields.
+pub(crate) fn without_nulls(mut object: Value) -> Value {
+    if let Value::Object(fields) = &mut object {
+        fields.retain(|_, value| !value.is_null());
+    }
+    object
+}
+
 /// Returns whether two values are equal. Equal objects mostly have the same order of fields, so this is faster than `==`, which
 /// calculates a hash for each field.
 pub(crate) fn same(one: &Value, other: &Value) -> bool {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::kind::Kind;
 use crate::cli::text;
+use crate::pod::without_nulls;
 
 /// A failed request. It is sent as a `Status` object.
 #[derive(Clone, Debug, PartialEq)]
@@ -91,16 +92,11 @@ impl ApiError {
 
     /// Returns this error as a `Status` object.
     pub(super) fn body(&self) -> Value {
-        let mut status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"});
-        status["message"] = json!(self.message);
-        if !self.reason.is_empty() {
-            status["reason"] = json!(self.reason);
-        }
-        if !self.details.is_null() {
-            status["details"] = self.details.clone();
-        }
-        status["code"] = json!(self.code);
-        status
+        let reason = Some(self.reason).filter(|reason| !reason.is_empty());
+        without_nulls(json!({
+            "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
+            "message": self.message, "reason": reason, "details": self.details, "code": self.code,
+        }))
     }
 }
 
@@ -117,10 +113,7 @@ impl IntoResponse for ApiError {
 }
 
 fn about(code: u16, reason: &'static str, kind: &Kind, name: &str, message: String) -> ApiError {
-    let mut details = json!({"name": name});
-    if !kind.group.is_empty() {
-        details["group"] = json!(kind.group);
-    }
-    details["kind"] = json!(kind.resource);
+    let group = Some(&kind.group).filter(|group| !group.is_empty());
+    let details = without_nulls(json!({"name": name, "group": group, "kind": kind.resource}));
     ApiError::new(code, reason, message).with(details)
 }

@@ -225,6 +225,8 @@ eks.update:
     createdAt: $began
     errors: $errors
 
+etcd.member: { ID: $id, name: $name, peerURLs: [$peer], clientURLs: [$client], isLearner: $learner }
+
 etcd.status:
   Endpoint: $endpoint
   Status:
