@@ -73,7 +73,7 @@ impl Cluster {
         Ports {
             kube: has_cluster.then(|| self.client()),
             server: String::new(),
-            shells: Arc::new(NodeShells::new(&self.world)),
+            shells: Arc::new(NodeShells(self.world.clone())),
             clock: Arc::new(self.clock()),
             http: None,
         }

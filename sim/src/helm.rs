@@ -48,11 +48,8 @@ pub(crate) fn install(world: &mut World, release: &Shipped) {
         description: "Install complete".to_string(),
     };
     let key = (release.namespace.clone(), release.name.clone());
-    if world.store.get("namespaces", "", &release.namespace).is_none() {
-        let namespace =
-            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": release.namespace}});
-        world.store.insert("namespaces", namespace);
-    }
+    // If the namespace exists, it stays as it is.
+    world.store.create(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": key.0}}));
     send(world, &key, &revision);
     world.releases.insert(key, vec![revision]);
 }

@@ -208,7 +208,7 @@ fn report(shared: &Shared, world: &mut World, name: String, heartbeat: Heartbeat
         }
         taint(node, "node.kubernetes.io/unreachable", heartbeat.silent.is_some());
     });
-    if gpus && !world.nodes.get_mut(&name).is_some_and(|node| node.fault_occurs(FaultKind::GpuDriver)) {
+    if gpus && !world.fault_occurs(&name, FaultKind::GpuDriver) {
         let wait = world.random.between(GPU_PLUGIN.0, GPU_PLUGIN.1);
         write_later(shared, wait, move |world| offer_gpus(world, &name, &heartbeat));
     }

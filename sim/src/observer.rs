@@ -392,7 +392,7 @@ impl Findings {
         // A restore needs all members to be down.
         let data = world.etcd.data();
         if self.data.replace(data).is_some_and(|old| old != data) {
-            self.broken.retain(|text, _| !text.starts_with(ONE_CONTROL_PLANE));
+            self.broken.retain(|_, breach| breach.law != ONE_CONTROL_PLANE);
         }
     }
 

@@ -208,7 +208,7 @@ mod tests {
             let down = Answer { code: 7, ..answer(Some("w2"), "away", 0) };
             let answers = vec![answer(None, "old", 0), answer(None, "new", 10), down];
             let shape = Shape::parse("1+2@v1.33.4").unwrap().with(answers, Vec::new(), Vec::new()).unwrap();
-            let shells = NodeShells::new(&Cluster::start(shape, 7, Vec::new()).world);
+            let shells = NodeShells(Cluster::start(shape, 7, Vec::new()).world);
             let ask = async |node: &str| {
                 let shell = if node == LOCAL { shells.here() } else { shells.on(node) };
                 let output = shell.run(&Command::read(["sh", "-c", " app status"]).as_root()).await.unwrap();

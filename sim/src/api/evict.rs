@@ -61,10 +61,9 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
 
 /// Returns the error of the webhook that denies the eviction of a pod if fault F51 is set.
 fn check_admission(world: &mut World, object: &Value) -> Result<(), ApiError> {
-    let node = world.nodes.get_mut(pod::node(object));
-    let denies = node.is_some_and(|node| {
-        pod::name(object) == format!("kafka-{}-0", node.name) && node.fault_occurs(FaultKind::DeniedEviction)
-    });
+    let node = pod::node(object);
+    let is_kafka = pod::name(object) == format!("kafka-{node}-0");
+    let denies = is_kafka && world.fault_occurs(node, FaultKind::DeniedEviction);
     if denies { Err(ApiError::new(500, "", text!("api.eviction_denied"))) } else { Ok(()) }
 }
 

@@ -198,8 +198,7 @@ async fn hangs(server: &Server) -> bool {
         let waits = {
             let mut world = lock(&server.world);
             let is_down = world.etcd.members.get(&server.node).is_some_and(|member| !member.up);
-            let node = if is_down { world.nodes.get_mut(&server.node) } else { None };
-            node.is_some_and(|node| node.fault_occurs(FaultKind::SlowApi))
+            is_down && world.fault_occurs(&server.node, FaultKind::SlowApi)
         };
         if !waits {
             return false;

@@ -227,6 +227,13 @@ impl Node {
     }
 }
 
+impl World {
+    /// Returns whether a fault of a node occurs now, and counts it.
+    pub(crate) fn fault_occurs(&mut self, node: &str, kind: FaultKind) -> bool {
+        self.nodes.get_mut(node).is_some_and(|node| node.fault_occurs(kind))
+    }
+}
+
 /// Sets the faults at their nodes. Must be called once, after all objects have been created. A fault whose
 /// node does not exist never occurs.
 pub(crate) fn activate(world: &mut World) {

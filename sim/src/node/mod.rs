@@ -35,7 +35,7 @@ pub use power::{power_off, reboot};
 pub(crate) use rancher::version_of_tag;
 pub use release::Release;
 pub use service::Service;
-pub use shell::NodeShells;
+pub(crate) use shell::NodeShells;
 pub use unit::{TransientUnit, UnitState};
 
 use crate::cli::text;

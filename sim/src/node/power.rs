@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use super::process::{CommandResult, Process};
+use super::process::{CommandResult, Killed, Process};
 use super::{Node, Role, etcd_service, kubelet, rancher};
 use crate::cli::success;
+use crate::faults::FaultKind;
 use crate::shape::Distribution;
 use crate::world::{Shared, World, lock};
 
@@ -68,6 +69,14 @@ pub(super) fn shut_down(process: &Process, reboots: bool, minutes: u16) -> Comma
         })
     });
     Ok(success(""))
+}
+
+/// Reboots the node during a command if fault F41 is set.
+pub(super) fn maybe_reboot(process: &Process) -> Result<(), Killed> {
+    if process.fault_occurs(FaultKind::Reboot) {
+        reboot(&process.shared, &process.node);
+    }
+    process.alive()
 }
 
 /// Reboots a node.

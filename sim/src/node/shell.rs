@@ -31,24 +31,15 @@ const CHANGES_PER_CRASH: u64 = 5;
 const LARGEST_IMPORT: u64 = 64 << 20;
 
 /// The shells of all nodes, and of the computer that runs kup.
-pub struct NodeShells {
-    shared: Shared,
-}
-
-impl NodeShells {
-    /// Creates the shells of a world.
-    pub fn new(shared: &Shared) -> NodeShells {
-        NodeShells { shared: shared.clone() }
-    }
-}
+pub(crate) struct NodeShells(pub(crate) Shared);
 
 impl Shells for NodeShells {
     fn on(&self, ssh: &str) -> Arc<dyn Shell> {
-        Arc::new(SshShell { shared: self.shared.clone(), node: ssh.to_string() })
+        Arc::new(SshShell { shared: self.0.clone(), node: ssh.to_string() })
     }
 
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(LocalShell { shared: self.shared.clone() })
+        Arc::new(LocalShell { shared: self.0.clone() })
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn on_cluster<F: Future<Output = ()>>(faults: &[&str], act: impl FnOn
         );
         let faults = faults.iter().map(|f| Fault::parse(f).unwrap()).collect();
         let cluster = Cluster::start(shape.unwrap(), 7, faults);
-        let shells = NodeShells::new(&cluster.world);
+        let shells = NodeShells(cluster.world.clone());
         act(TestCluster { cluster, shells }).await;
     });
 }

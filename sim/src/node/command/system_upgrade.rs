@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use crate::cli::{lines, text};
-use crate::faults::FaultKind;
 use crate::node::process::{Killed, Process};
 use crate::node::{Node, power};
 
@@ -71,9 +70,8 @@ pub(super) async fn wait_for_upgrade(process: &Process) -> Result<(), Killed> {
         half
     });
     process.sleep(half).await?;
-    if half == HALF_TIME && process.fault_occurs(FaultKind::Reboot) {
-        power::reboot(&process.shared, &process.node);
-        return Err(Killed);
+    if half == HALF_TIME {
+        power::maybe_reboot(process)?;
     }
     process.sleep(half).await
 }

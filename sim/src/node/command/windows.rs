@@ -85,7 +85,7 @@ mod tests {
         crate::runtime().block_on(async {
             let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"win\"\ncount = 1\nos = \"windows\"\n";
             let cluster = Cluster::start(Shape::from_toml(shape).unwrap(), 7, Vec::new());
-            let shell = NodeShells::new(&cluster.world).on("win1");
+            let shell = NodeShells(cluster.world.clone()).on("win1");
             let run = async |line: &str| shell.run(&Command::change(line.split(' '))).await.unwrap();
             assert_eq!(run("where.exe $PATH:kubelet.exe").await.stdout, "C:\\k\\kubelet.exe\n");
             assert_eq!(run("sh -c id").await.code, 1);

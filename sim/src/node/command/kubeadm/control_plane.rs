@@ -8,12 +8,11 @@ use serde_json::Value;
 
 use super::facts::{FACTS, Timing};
 use super::init::{cluster_configuration, new_manifest};
-use super::upgrade::maybe_reboot;
 use super::{Run, fail_in_phase};
 use crate::cli::text;
 use crate::faults::FaultKind;
 use crate::node::process::Killed;
-use crate::node::{Release, kubelet, manifest_path, power_off};
+use crate::node::{Release, kubelet, manifest_path, power};
 use crate::world::World;
 
 const PHASE: &str = "control-plane";
@@ -57,7 +56,7 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
             if component == "etcd" {
                 phase.wait_for_etcd().await?;
             }
-            maybe_reboot(process)?;
+            power::maybe_reboot(process)?;
         }
     }
     phase.run.say(text!("kubeadm.instance_upgraded"));
@@ -192,10 +191,10 @@ fn set_member_up(world: &mut World, name: &str, up: bool) {
 
 /// Powers off the last other control plane if fault F16 is set at this one.
 fn lose_control_plane(world: &mut World, name: &str) {
-    if world.nodes.get_mut(name).is_some_and(|node| node.fault_occurs(FaultKind::SecondControlPlane)) {
+    if world.fault_occurs(name, FaultKind::SecondControlPlane) {
         let other = world.nodes.values().rfind(|n| n.control_plane && n.up && n.name != name);
         if let Some(other) = other.map(|n| n.name.clone()) {
-            power_off(world, &other);
+            power::power_off(world, &other);
         }
     }
 }

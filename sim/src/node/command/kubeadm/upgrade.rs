@@ -8,7 +8,6 @@ use super::{PREFLIGHT, Run, addon_image, checks_failed, configure, control_plane
 use super::{fail_in_phase, parse_version, preflight, running};
 use crate::cli::text;
 use crate::faults::{FaultKind, image_pull};
-use crate::node::process::{Killed, Process};
 use crate::node::{KUBELET_CONFIG, Node, Release, UNKNOWN_PLUGIN, image, kubelet, manifest_path, power};
 use crate::pod;
 use crate::world::World;
@@ -107,14 +106,6 @@ fn kubelet_config_forbidden(node: &mut Node) -> Option<String> {
         .then(|| text!("kubeadm.kubelet_config_forbidden", node = node.name))
 }
 
-/// Reboots the node during the kubeadm command if fault F41 is set.
-pub(super) fn maybe_reboot(process: &Process) -> Result<(), Killed> {
-    if process.fault_occurs(FaultKind::Reboot) {
-        power::reboot(&process.shared, &process.node);
-    }
-    process.alive()
-}
-
 /// Runs the health checks of the cluster that `plan` and `apply` have in common. `context` begins the error message.
 pub(super) fn cluster_health(run: &Run<'_>, context: &str) -> Result<(), Output> {
     const PLUGINS: &str = "CoreDNSUnsupportedPlugins";
@@ -195,7 +186,7 @@ async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Outp
         return Ok(());
     }
     run.process.busy(300, 600).await?;
-    maybe_reboot(run.process)?;
+    power::maybe_reboot(run.process)?;
     let kept = run.process.world(|w| w.config_text("kubelet-config", "kubelet").map(str::to_string));
     let new = kept.map_or_else(|| kubelet::config(to), |text| format!("{text}# kubeadm v1.{}\n", to.minor));
     let new = run.patched("kubelet-config", "kubeletconfiguration", new)?;
