@@ -113,7 +113,7 @@ impl State {
 /// Reads the unit of a component, and checks which file its process runs.
 pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> {
     let wanted = "ActiveState,SubState,NRestarts,MainPID,ExecStart";
-    let shown = host.shell.run(&Command::read(["systemctl", "show", host.unit(name), "-p", wanted])).await?;
+    let shown = host.shell.run(&systemd::show(host.unit(name), wanted)).await?;
     let of = |name: &str| systemd::property(&shown.stdout, name);
     let (argv, pid) = (of("ExecStart"), of("MainPID"));
     let path = exec_path(argv).unwrap_or_default();
@@ -155,7 +155,7 @@ pub(crate) async fn server_version(host: &Host) -> Option<Version> {
 
 /// Returns why the API server of a host is not ready. This needs no root.
 pub(crate) async fn server_problem(host: &Host) -> Option<Reason> {
-    let show = Command::read(["systemctl", "show", host.unit(SERVER), "-p", "MainPID,ExecStart"]);
+    let show = systemd::show(host.unit(SERVER), "MainPID,ExecStart");
     let Ok(shown) = host.shell.run(&show).await else { return Some(host.no_answer()) };
     let Ok(flags) = flags_of(host, &shown.stdout).await else { return Some(host.no_answer()) };
     health_problem(host, &COMPONENTS[0], &flags).await

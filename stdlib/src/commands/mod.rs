@@ -1,9 +1,6 @@
 //! Commands, scripts and files of the user, and steps that wait. The verbs are declared in `run.kup`.
 
-use runtime::action::{Verb, verb};
-use runtime::port::Command;
-
-use crate::host::Host;
+use crate::verb::*;
 
 mod read_command;
 mod run_command;

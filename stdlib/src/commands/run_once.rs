@@ -8,7 +8,6 @@ use runtime::port::{NOT_STARTED, OnceOutput, STARTED, SUCCEEDED, ShellError};
 
 use crate::commands::reading_line;
 use crate::host::FOLDER;
-use crate::host::background::Unit;
 use crate::verb::*;
 
 const WHAT: &str = "the command";
@@ -94,11 +93,7 @@ fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress>
 
 /// Polls a long command.
 pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
-    let host = Host::of(cx)?;
-    match background::poll(cx, &host, handle, WHAT).await? {
-        Unit::Ended(output) => ended(cx, &host, output).await,
-        unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
-    }
+    background::follow(cx, handle, WHAT, async |host, output| ended(cx, &host, output).await).await
 }
 
 async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {

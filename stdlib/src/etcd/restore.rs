@@ -13,7 +13,6 @@
 
 use crate::etcd::member::{self, EtcdFlags};
 use crate::etcd::{read_snapshot, static_pods};
-use crate::host::background::Unit;
 use crate::host::hash;
 use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::settings;
@@ -70,22 +69,7 @@ impl Action for EtcdRestore {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let unit = background::poll(cx, &host, handle, WHAT).await?;
-        let Unit::Ended(output) = unit else {
-            return Ok(background::pending(cx, handle, &host, WHAT, &unit));
-        };
-        failure::expect(WHAT, output)?;
-        let Peer { data, image, .. } = Peer::of(&host).await?;
-        if image.is_none() && host.exists(&restored(&data)).await? {
-            // The service may run as another user than root.
-            let owner = format!("--reference={data}");
-            host.change(&["chown", "-R", &owner, &restored(&data)]).await?;
-        }
-        exchange(cx, &host, &data).await?;
-        host.write_private(MARK, &format!("{}\n", cx.run_id)).await?;
-        host.change(&["rm", "-rf", &restored(&data), &copy(&data)]).await?;
-        Ok(Progress::Done(Value::Text(format!("the old data are in {}", aside(cx, &data)))))
+        background::follow(cx, handle, WHAT, async |host, output| ended(cx, &host, output).await).await
     }
 
     async fn clean(&self, cx: &Context) {
@@ -106,6 +90,21 @@ impl Action for EtcdRestore {
         }
         host.change(&["rm", "-rf", MARK, &restored(data), &copy(data)]).await
     }
+}
+
+/// Puts the restored data into place when the tool has ended.
+async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
+    failure::expect(WHAT, output)?;
+    let Peer { data, image, .. } = Peer::of(host).await?;
+    if image.is_none() && host.exists(&restored(&data)).await? {
+        // The service may run as another user than root.
+        let owner = format!("--reference={data}");
+        host.change(&["chown", "-R", &owner, &restored(&data)]).await?;
+    }
+    exchange(cx, host, &data).await?;
+    host.write_private(MARK, &format!("{}\n", cx.run_id)).await?;
+    host.change(&["rm", "-rf", &restored(&data), &copy(&data)]).await?;
+    Ok(Progress::Done(Value::Text(format!("the old data are in {}", aside(cx, &data)))))
 }
 
 /// Returns the folder with the data of a member.

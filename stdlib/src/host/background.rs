@@ -14,7 +14,7 @@
 
 use runtime::port::ShellError;
 
-use crate::host::systemd::property;
+use crate::host::systemd::{self, property};
 use crate::host::{hash, is_away};
 use crate::verb::*;
 
@@ -163,6 +163,20 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
     Ok(Unit::Ended(output))
 }
 
+/// Polls the command of a step. When it has ended, `ended` makes the progress of the step from its output.
+pub(crate) async fn follow(
+    cx: &Context,
+    handle: &Value,
+    what: &str,
+    ended: impl AsyncFnOnce(Host, Output) -> Result<Progress>,
+) -> Result<Progress> {
+    let host = Host::of(cx)?;
+    match poll(cx, &host, handle, what).await? {
+        Unit::Ended(output) => ended(host, output).await,
+        unit => Ok(pending(cx, handle, &host, what, &unit)),
+    }
+}
+
 /// Returns the progress of a running command: its last output, or that the node does not answer.
 pub(crate) fn pending(cx: &Context, handle: &Value, host: &Host, what: &str, unit: &Unit) -> Progress {
     let reason = match unit {
@@ -211,8 +225,7 @@ impl Properties {
 /// Reads the properties of a unit, or returns `None` if it does not exist.
 async fn state(host: &Host, unit: &str) -> Result<Option<Properties>, ShellError> {
     let wanted = "LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
-    let service = format!("{unit}.service");
-    let output = host.shell.run(&Command::read(["systemctl", "show", &service, "-p", wanted])).await?;
+    let output = host.shell.run(&systemd::show(&format!("{unit}.service"), wanted)).await?;
     match property(&output.stdout, "LoadState") {
         // systemd itself does not answer, for example while it re-executes. The caller tries again later.
         "" => Err(ShellError::Unreachable {

@@ -8,6 +8,7 @@
 //! The file of a running binary cannot be overwritten, but another file can take its name.
 
 use crate::host::background::Unit;
+use crate::host::systemd;
 use crate::verb::*;
 
 const WHAT: &str = "the download";
@@ -101,13 +102,13 @@ pub(crate) fn program_in<'a>(said: &'a str, name: &str) -> Option<&'a str> {
 
 /// Returns the path of the binary with this file name, if a systemd unit runs it.
 pub(crate) async fn find_in_unit(host: &Host, unit: &str, name: &str) -> Result<Option<String>> {
-    let said = host.run(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?.stdout;
+    let said = host.run(systemd::show(unit, "ExecStart")).await?.stdout;
     Ok(program_in(&said, name).map(str::to_string))
 }
 
 /// Returns the path of the binary that a systemd unit runs. `name` is the expected file name.
 pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<String> {
-    let said = host.ask(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?;
+    let said = host.ask(systemd::show(unit, "ExecStart")).await?;
     if let Some(path) = program_in(&said, name) {
         return Ok(path.to_string());
     }
@@ -260,7 +261,7 @@ async fn expect_flags(host: &Host, binary: &Binary, file: &str) -> Result<()> {
     let Some(unit) = host.program(&binary.asset).and_then(|program| program.unit.as_deref()) else {
         return Ok(());
     };
-    let shown = host.ask(Command::read(["systemctl", "show", unit, "-p", "ExecStart"])).await?;
+    let shown = host.ask(systemd::show(unit, "ExecStart")).await?;
     let flags = exec_words(&shown).skip(1).filter(|word| !word.contains('$'));
     let output = host.run(Command::read([file, "--help"].into_iter().chain(flags))).await?;
     let Some((_, rest)) = output.stderr.split_once("unknown flag: ") else { return Ok(()) };

@@ -1,11 +1,10 @@
 //! Classifies the failures of commands on a node. The exit code shows that a command failed, and
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
-use engine::event::{Class, Failure};
-use runtime::port::{Output, ShellError};
-use serde::Deserialize;
+use runtime::port::ShellError;
 
 use crate::tables::{DatedTable, table};
+use crate::verb::*;
 
 /// A known failure of a tool.
 #[derive(Debug, Deserialize)]
@@ -80,7 +79,7 @@ pub(crate) fn classify(what: &str, output: &Output) -> Failure {
 }
 
 /// Returns the output of a command that succeeded, or else its failure.
-pub(crate) fn expect(what: &str, output: Output) -> Result<Output, Failure> {
+pub(crate) fn expect(what: &str, output: Output) -> Result<Output> {
     if output.ok() { Ok(output) } else { Err(classify(what, &output)) }
 }
 
@@ -109,6 +108,11 @@ pub(crate) fn shell(error: &ShellError) -> Failure {
 /// Returns the failure of a command of the user. Only the `retry` of the playbook decides whether it runs again.
 pub(crate) fn exit_code(output: &Output) -> Failure {
     Failure::transient(format!("exit code {}", output.code)).with_output(tail(&said(output)))
+}
+
+/// Returns the failure of a command whose output kup does not understand.
+pub(crate) fn unreadable(command: &str, why: impl std::fmt::Display, said: &str) -> Failure {
+    Failure::last(format!("cannot read the output of `{command}`: {why}")).with_output(tail(said))
 }
 
 /// Returns whether the program is missing, judging by the error of the shell or of sudo.
@@ -166,8 +170,6 @@ fn is_bidi(c: char) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
-
     use super::*;
 
     fn class_of(stderr: &str) -> Class {

@@ -2,6 +2,11 @@
 
 use crate::verb::*;
 
+/// Returns the command that prints properties of a unit. Commas separate their names.
+pub(crate) fn show(unit: &str, properties: &str) -> Command {
+    Command::read(["systemctl", "show", unit, "-p", properties])
+}
+
 /// Returns a property in the output of `systemctl show`; empty if it is not there.
 pub(crate) fn property<'a>(shown: &'a str, name: &str) -> &'a str {
     let value = |line: &'a str| line.strip_prefix(name)?.strip_prefix('=');

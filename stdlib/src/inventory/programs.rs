@@ -84,8 +84,8 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
 
 /// Records the kubelet if it is a file, and the installer that its unit shows.
 async fn read_kubelet(host: &Host, node: &mut Node) -> Result<()> {
-    let show = ["systemctl", "show", "kubelet", "-p", "ExecStart,FragmentPath,EnvironmentFiles"];
-    let shown = host.run(Command::read(show)).await?.stdout;
+    let show = systemd::show("kubelet", "ExecStart,FragmentPath,EnvironmentFiles");
+    let shown = host.run(show).await?.stdout;
     let Some(path) = binary::program_in(&shown, "kubelet") else { return Ok(()) };
     // Packages put their units below /usr or /lib.
     if path == "/usr/bin/kubelet" && !systemd::property(&shown, "FragmentPath").starts_with("/etc/") {

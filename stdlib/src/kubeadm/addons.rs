@@ -4,11 +4,10 @@
 use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
-use serde_json::Value as Json;
 
-use crate::document;
 use crate::kubeadm::expected_pod::{self, Settings};
 use crate::kubeadm::patches::Patches;
+use crate::verb::*;
 
 /// The file is part of the binary, and a test reads it.
 static TEMPLATES: LazyLock<Vec<Json>> =

@@ -56,23 +56,18 @@ impl Certificate {
 impl Certificates {
     /// Reads the certificates of a node.
     pub(crate) async fn of(host: &Host) -> Result<Certificates> {
-        const ASK: [&str; 3] = ["kubeadm", "certs", "check-expiration"];
-        let command = Command::read(ASK.into_iter().chain(["-o", "json"])).as_root();
-        let output = host.run(command).await?;
-        let unread = |said: &str, why: &str| {
-            Failure::last(format!("cannot read the output of `{}`: {why}", ASK.join(" ")))
-                .with_output(failure::tail(said))
-        };
+        const ASK: &str = "kubeadm certs check-expiration";
+        let output = host.run(Command::read(ASK.split(' ').chain(["-o", "json"])).as_root()).await?;
         // Only kubeadm 1.30 and later has the option `-o`: https://github.com/kubernetes/kubernetes/pull/123372
         if !output.ok() && output.stderr.contains("unknown shorthand flag: 'o'") {
-            let said = host.ask(Command::read(ASK).as_root()).await?;
+            let said = host.ask(Command::read(ASK.split(' ')).as_root()).await?;
             return Certificates::of_table(&said)
-                .ok_or_else(|| unread(&said, "it is not the table of v1.28"));
+                .ok_or_else(|| failure::unreadable(ASK, "it is not the table of v1.28", &said));
         }
-        let output = failure::expect("kubeadm certs check-expiration", output)?;
+        let output = failure::expect(ASK, output)?;
         // kubeadm may print log messages before the JSON document.
         let json = output.stdout.find('{').map_or("", |start| &output.stdout[start..]);
-        serde_json::from_str(json.trim()).map_err(|error| unread(&output.stdout, &error.to_string()))
+        serde_json::from_str(json.trim()).map_err(|error| failure::unreadable(ASK, error, &output.stdout))
     }
 
     /// Parses the two tables that kubeadm prints without `-o json` (kubernetes:

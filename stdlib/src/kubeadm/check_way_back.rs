@@ -33,10 +33,10 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
     let mut etcd = Vec::new();
     let mut flags = vec![expected_pod::given("kube-apiserver", &kept.value)];
     for pod in api::static_pods(&kube).await?.iter() {
-        if api::label(&pod.metadata, "component") == Some("kube-apiserver") {
+        if api::component(pod) == Some("kube-apiserver") {
             flags.push(flags::of_words(api::command_words(pod).cloned()));
         }
-        if api::label(&pod.metadata, "component") == Some("etcd")
+        if api::component(pod) == Some("etcd")
             && let Some(spec) = &pod.spec
             && let Some(image) = spec.containers.first().and_then(|container| container.image.as_deref())
         {

@@ -1,7 +1,6 @@
 //! `download images`: pulls the images of a version to a node before the upgrade changes anything. For a control plane
 //! node, these are the images that `kubeadm upgrade` pulls in its preflight. For a worker, it is the image of kube-proxy.
 
-use crate::host::background::Unit;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::registry::{component, of_control_plane};
 use crate::verb::*;
@@ -64,11 +63,7 @@ impl Action for DownloadImages {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        match background::poll(cx, &host, handle, WHAT).await? {
-            Unit::Ended(output) => ended(output),
-            unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
-        }
+        background::follow(cx, handle, WHAT, async |_, output| ended(output)).await
     }
 
     async fn clean(&self, cx: &Context) {

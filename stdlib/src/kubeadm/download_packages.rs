@@ -1,7 +1,6 @@
 //! `download packages`: downloads the packages of a version to the cache of the node's package manager
 //! before the upgrade changes anything. It installs nothing, and does not change the node's repository.
 
-use crate::host::background::Unit;
 use crate::node::package_repository;
 use crate::packages::repository::Repository;
 use crate::packages::{InstallMode, KUBERNETES, Packages};
@@ -70,11 +69,7 @@ impl Action for DownloadPackages {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        match background::poll(cx, &host, handle, WHAT).await? {
-            Unit::Ended(output) => ended(&output),
-            unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
-        }
+        background::follow(cx, handle, WHAT, async |_, output| ended(&output)).await
     }
 }
 

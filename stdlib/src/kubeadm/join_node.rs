@@ -4,7 +4,6 @@
 
 use k8s_openapi::api::core::v1 as core;
 
-use crate::host::background::Unit;
 use crate::kubeadm::configuration::{CLUSTER, refuse_other_clusters, yaml};
 use crate::kubeadm::{options, patches};
 use crate::preflight::check_kubeadm_options::RUNTIMES;
@@ -67,29 +66,30 @@ impl Action for JoinNode {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let unit = background::poll(cx, &host, handle, WHAT).await?;
-        let Unit::Ended(output) = unit else {
-            return Ok(background::pending(cx, handle, &host, WHAT, &unit));
-        };
-        host.change(&["rm", "-f", CONFIG]).await?;
-        if !output.ok() {
-            return Err(failure::classify(WHAT, &output)
-                .with_hint(format!("look at {}: `kubeadm reset` removes an incomplete join", host.name)));
-        }
-        match joined(cx, &host, known(cx, &host)?).await {
-            Ok(Some(said)) => Ok(Progress::Done(said)),
-            Ok(None) => Ok(pending(handle, format!("waiting for {} to register", host.name), POLL_INTERVAL)),
-            // The apiserver that has just joined may receive this request and may not be ready yet.
-            Err(failure) if failure.class == Class::Transient => {
-                Ok(pending(handle, failure.message, POLL_INTERVAL))
-            }
-            Err(failure) => Err(failure),
-        }
+        background::follow(cx, handle, WHAT, async |host, output| ended(cx, &host, handle, output).await)
+            .await
     }
 
     async fn clean(&self, cx: &Context) {
         background::clean(cx).await;
+    }
+}
+
+/// Evaluates a join that has ended, and waits until the node has registered.
+async fn ended(cx: &Context, host: &Host, handle: &Value, output: Output) -> Result<Progress> {
+    host.change(&["rm", "-f", CONFIG]).await?;
+    if !output.ok() {
+        return Err(failure::classify(WHAT, &output)
+            .with_hint(format!("look at {}: `kubeadm reset` removes an incomplete join", host.name)));
+    }
+    match joined(cx, host, known(cx, host)?).await {
+        Ok(Some(said)) => Ok(Progress::Done(said)),
+        Ok(None) => Ok(pending(handle, format!("waiting for {} to register", host.name), POLL_INTERVAL)),
+        // The apiserver that has just joined may receive this request and may not be ready yet.
+        Err(failure) if failure.class == Class::Transient => {
+            Ok(pending(handle, failure.message, POLL_INTERVAL))
+        }
+        Err(failure) => Err(failure),
     }
 }
 

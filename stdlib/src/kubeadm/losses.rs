@@ -2,15 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
-use serde_json::Value as Json;
-
-use crate::document;
 use crate::host::facts::Facts;
 use crate::kubeadm::expected_pod::{self, Settings};
 use crate::kubeadm::flags;
 use crate::kubeadm::settings::{self, Holds};
 use crate::tables::{DatedTable, table};
+use crate::verb::*;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {

@@ -3,7 +3,6 @@
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, DeleteParams};
 
-use crate::host::background::Unit;
 use crate::kubeadm::join_node::KUBELET;
 use crate::node::cordon;
 use crate::verb::*;
@@ -34,11 +33,8 @@ impl Action for ResetNode {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        match background::poll(cx, &host, handle, WHAT).await? {
-            Unit::Ended(output) => failure::expect(WHAT, output).map(|_| Progress::Done(Value::None)),
-            unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
-        }
+        let ended = async |_, output| failure::expect(WHAT, output).map(|_| Progress::Done(Value::None));
+        background::follow(cx, handle, WHAT, ended).await
     }
 
     async fn clean(&self, cx: &Context) {

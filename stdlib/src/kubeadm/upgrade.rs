@@ -37,10 +37,10 @@ pub(crate) struct Component {
 /// Returns the static pods of all control plane nodes.
 pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<Component>> {
     let component = |pod: &Pod| {
-        let name = api::label(&pod.metadata, "component")?;
+        let name = api::component(pod)?;
         Some(Component {
             name: name.to_string(),
-            node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+            node: api::node_name(pod).map(str::to_string),
             version: api::image_version(pod, name),
             emulates: emulation::of_pod(pod, name),
             ready: api::is_ready(pod),
@@ -161,40 +161,32 @@ pub(crate) async fn fits(host: &Host, target: &Version) -> Result<()> {
     Err(Failure::last(text).with_hint(hint))
 }
 
-/// Starts kubeadm as a detached command.
-pub(crate) async fn begin(
-    cx: &Context,
-    host: &Host,
-    upgrade: Upgrade,
-    words: Vec<String>,
-) -> Result<Progress> {
-    let command = Command::change(upgrade.words().split(' ').map(str::to_string).chain(words));
-    background::start(cx, host, &command, upgrade.words()).await
-}
+impl Upgrade {
+    /// Starts kubeadm as a detached command.
+    pub(crate) async fn begin(self, cx: &Context, host: &Host, words: Vec<String>) -> Result<Progress> {
+        let command = Command::change(self.words().split(' ').map(str::to_string).chain(words));
+        background::start(cx, host, &command, self.words()).await
+    }
 
-/// Polls kubeadm. Only the exit code decides whether it failed; its output determines the kind of failure. `result` is the
-/// result of the step.
-pub(crate) async fn follow(
-    cx: &Context,
-    handle: &Value,
-    upgrade: Upgrade,
-    result: Value,
-) -> Result<Progress> {
-    let (host, what) = (&Host::of(cx)?, upgrade.words());
-    match background::poll(cx, host, handle, what).await {
-        Ok(Unit::Ended(output)) if output.ok() => finish(cx, host).await.map(|()| Progress::Done(result)),
-        Ok(Unit::Ended(output)) => {
-            // The cause is truncated, so it is masked before.
-            let masked = cx.secrets.mask_output(output.clone());
-            let failure = with_cause(failure::classify(what, &output), what, &masked);
-            let said = failure::said(&output);
-            let failure = with_lost_member(cx, host, failure, &said).await;
-            let failure = with_etcd_log(host, failure, &said).await;
-            let again = is_preflight(&said) || is_repeatable(&said);
-            Err(if again { failure } else { at_most_one_rerun(cx, host, upgrade, failure) })
+    /// Polls kubeadm. Only the exit code decides whether it failed; its output determines the kind of failure. `result` is the
+    /// result of the step.
+    pub(crate) async fn follow(self, cx: &Context, handle: &Value, result: Value) -> Result<Progress> {
+        let (host, what) = (&Host::of(cx)?, self.words());
+        match background::poll(cx, host, handle, what).await {
+            Ok(Unit::Ended(output)) if output.ok() => finish(cx, host).await.map(|()| Progress::Done(result)),
+            Ok(Unit::Ended(output)) => {
+                // The cause is truncated, so it is masked before.
+                let masked = cx.secrets.mask_output(output.clone());
+                let failure = with_cause(failure::classify(what, &output), what, &masked);
+                let said = failure::said(&output);
+                let failure = with_lost_member(cx, host, failure, &said).await;
+                let failure = with_etcd_log(host, failure, &said).await;
+                let again = is_preflight(&said) || is_repeatable(&said);
+                Err(if again { failure } else { at_most_one_rerun(cx, host, self, failure) })
+            }
+            Ok(unit) => Ok(background::pending(cx, handle, host, what, &unit)),
+            Err(failure) => Err(at_most_one_rerun(cx, host, self, failure)),
         }
-        Ok(unit) => Ok(background::pending(cx, handle, host, what, &unit)),
-        Err(failure) => Err(at_most_one_rerun(cx, host, upgrade, failure)),
     }
 }
 

@@ -47,11 +47,11 @@ impl Action for KubeadmApply {
         upgrade::prepare(cx, &host, &target, &mut options).await?;
         let options = options.words(Upgrade::Apply, target.minor())?;
         let words = [vec![target.to_string(), "--yes".to_string()], options].concat();
-        upgrade::begin(cx, &host, Upgrade::Apply, words).await
+        Upgrade::Apply.begin(cx, &host, words).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        upgrade::follow(cx, handle, Upgrade::Apply, Value::Version(args::version(cx, "to")?)).await
+        Upgrade::Apply.follow(cx, handle, Value::Version(args::version(cx, "to")?)).await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {

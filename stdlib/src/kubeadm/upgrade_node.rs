@@ -56,11 +56,11 @@ impl Action for KubeadmNode {
             return windows::kubeadm_upgrade_node(&host, &target, options).await;
         }
         upgrade::fits(&host, &target).await?;
-        upgrade::begin(cx, &host, Upgrade::Node, options).await
+        Upgrade::Node.begin(cx, &host, options).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        upgrade::follow(cx, handle, Upgrade::Node, Value::None).await
+        Upgrade::Node.follow(cx, handle, Value::None).await
     }
 
     async fn clean(&self, cx: &Context) {

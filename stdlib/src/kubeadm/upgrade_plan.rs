@@ -29,10 +29,7 @@ fn judge(said: &str) -> Result<String> {
     // Warnings may come before the JSON object.
     let json = said.find('{').map_or("", |start| &said[start..]);
     let first = serde_json::Deserializer::from_str(json).into_iter::<UpgradePlan>().next();
-    let unreadable = |error| {
-        let text = format!("cannot read the output of `kubeadm upgrade plan`: {error}");
-        Failure::last(text).with_output(failure::tail(said))
-    };
+    let unreadable = |error| failure::unreadable("kubeadm upgrade plan", error, said);
     // If there is nothing to upgrade, kubeadm may print nothing.
     let plan = first.transpose().map_err(unreadable)?.unwrap_or_default();
     let by_hand = plan.config_versions.iter().flatten().filter(|config| config.manual_upgrade_required);

@@ -3,8 +3,7 @@
 
 use indexmap::IndexMap;
 
-use crate::host::rancher;
-use crate::host::try_together;
+use crate::host::{rancher, try_together};
 use crate::packages::{Package, Packages};
 use crate::release::numbers;
 use crate::verb::*;

@@ -1,7 +1,6 @@
 //! `os upgrade`: upgrades all operating system packages of a node, but no Kubernetes packages.
 
 use crate::commands::run_script;
-use crate::host::background::Unit;
 use crate::node::reboot;
 use crate::os::available_updates::{self, Updates};
 use crate::packages::{Packages, is_rancher};
@@ -59,14 +58,9 @@ impl Action for OsUpgrade {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        match background::poll(cx, &host, handle, WHAT).await? {
-            Unit::Ended(output) => {
-                let before = handle.get("before").unwrap_or(&Value::None);
-                ended(&Packages::of(&host).await?, before, &output).await
-            }
-            unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
-        }
+        let before = handle.get("before").unwrap_or(&Value::None);
+        let evaluate = async |host, output| ended(&Packages::of(&host).await?, before, &output).await;
+        background::follow(cx, handle, WHAT, evaluate).await
     }
 
     async fn clean(&self, cx: &Context) {
