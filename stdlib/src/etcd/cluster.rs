@@ -10,8 +10,8 @@ use crate::release::numbers;
 use crate::verb::*;
 
 /// The etcd member of a host.
-pub(crate) struct Etcd<'a> {
-    pub(crate) host: &'a Host,
+pub(crate) struct Etcd {
+    pub(crate) host: Host,
     pub(crate) member: Member,
 }
 
@@ -93,13 +93,18 @@ impl Status {
     }
 }
 
-impl<'a> Etcd<'a> {
+impl Etcd {
+    /// Finds the etcd member of the host of a step.
+    pub(crate) async fn of(cx: &Context) -> Result<Etcd> {
+        Etcd::on(&Host::of(cx)?).await
+    }
+
     /// Finds the etcd member of a host. Fails for a node of k3s or RKE2.
-    pub(crate) async fn on(host: &'a Host) -> Result<Etcd<'a>> {
+    pub(crate) async fn on(host: &Host) -> Result<Etcd> {
         embedded_etcd::refuse(host)?;
         let found = find(&*host.shell, host.node.as_deref()).await.map_err(|error| failure::shell(&error))?;
         match found {
-            MemberSearch::Member(member) => Ok(Etcd { host, member }),
+            MemberSearch::Member(member) => Ok(Etcd { host: host.clone(), member }),
             MemberSearch::Nothing => {
                 Err(Failure::transient(format!("no etcd runs on {}", host.name)).with_hint(NO_MEMBER))
             }
@@ -233,30 +238,35 @@ impl<'a> Etcd<'a> {
     }
 
     /// Returns the unhealthy members.
-    pub(crate) async fn unhealthy_members(&self, members: &[ListedMember]) -> Result<Vec<UnhealthyMember>> {
-        let all = self.health().await?.into_iter().filter(|endpoint| !endpoint.health);
-        let name = |endpoint: &Health| {
-            let member = members.iter().find(|member| member.urls.contains(&endpoint.endpoint));
-            member.map_or(String::new(), |member| member.name.clone())
+    pub(crate) async fn unhealthy_members(&self, members: &[ListedMember]) -> Result<Vec<Health>> {
+        let with_name = |sick: Health| {
+            let member = members.iter().find(|member| member.urls.contains(&sick.endpoint));
+            Health { name: member.map_or(String::new(), |member| member.name.clone()), ..sick }
         };
-        Ok(all.map(|endpoint| UnhealthyMember { name: name(&endpoint), endpoint }).collect())
+        Ok(self.health().await?.into_iter().filter(|endpoint| !endpoint.health).map(with_name).collect())
     }
 }
 
-pub(crate) struct UnhealthyMember {
-    /// The name, which kubeadm takes from the node; empty if it is unknown.
+/// The health of a member.
+#[derive(Deserialize)]
+pub(crate) struct Health {
+    /// The name, which kubeadm takes from the node; empty if it is unknown. It comes from the member list.
+    #[serde(skip)]
     pub(crate) name: String,
-    endpoint: Health,
+    endpoint: String,
+    health: bool,
+    #[serde(default)]
+    error: String,
 }
 
-impl UnhealthyMember {
+impl Health {
+    /// Returns the failure for a member that is not healthy.
     fn failure(&self) -> Failure {
-        let UnhealthyMember { name, endpoint } = self;
-        let at = failure::printable(&endpoint.endpoint);
+        let (name, at) = (&self.name, failure::printable(&self.endpoint));
         let who =
             if name.is_empty() { format!("etcd at {at}") } else { format!("etcd member {name} at {at}") };
         Failure::transient(format!("{who} is not healthy"))
-            .with_output(failure::tail(&endpoint.error))
+            .with_output(failure::tail(&self.error))
             .with_hint("never upgrade while a member is down: if another one fails, the quorum is lost")
     }
 }
@@ -273,9 +283,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Problem> {
     }
     let mut silent = None;
     for node in &known {
-        let host = Host::named(cx, node);
         // A member that is just starting does not answer yet. The other members report if one is missing.
-        match Etcd::on(&host).await {
+        match Etcd::on(&Host::named(cx, node)).await {
             Ok(etcd) => {
                 let (members, hosts) = (etcd.healthy().await?.members.len(), known.len());
                 // More members than hosts are no problem: a node that the run has removed can join again.
@@ -293,10 +302,8 @@ fn words(tool: &str, args: &[&str]) -> String {
     format!("{tool} {}", words.join(" "))
 }
 
-pub(crate) fn parse<T: DeserializeOwned>(what: &str, said: &str) -> Result<T> {
-    serde_json::from_str(said.trim()).map_err(|error| {
-        Failure::last(format!("cannot read the output of `{what}`: {error}")).with_output(failure::tail(said))
-    })
+fn parse<T: DeserializeOwned>(what: &str, said: &str) -> Result<T> {
+    serde_json::from_str(said.trim()).map_err(|error| failure::unreadable(what, error, said))
 }
 
 #[derive(Deserialize)]
@@ -314,14 +321,6 @@ struct Alarm {
 #[derive(Deserialize)]
 struct Members {
     members: Vec<ListedMember>,
-}
-
-#[derive(Deserialize)]
-struct Health {
-    endpoint: String,
-    health: bool,
-    #[serde(default)]
-    error: String,
 }
 
 #[derive(Deserialize)]

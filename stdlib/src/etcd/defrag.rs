@@ -16,11 +16,10 @@ pub(crate) struct EtcdDefrag;
 #[async_trait]
 impl Action for EtcdDefrag {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let host = Host::of(cx)?;
         let Some(&Value::Share(waste)) = cx.args.get("waste") else {
             return Err(Failure::last("the argument `waste` is not a share"));
         };
-        let status = Etcd::on(&host).await?.status().await?;
+        let status = Etcd::of(cx).await?.status().await?;
         let (size, free) = (Value::Size(status.db_size), Value::Share(status.free()));
         Ok(match status.free() < waste {
             true => done(format!("{free} of {size} is free")),
@@ -29,8 +28,7 @@ impl Action for EtcdDefrag {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let etcd = Etcd::on(&host).await?;
+        let etcd = Etcd::of(cx).await?;
         let cluster = etcd.healthy().await?;
         if cluster.lag > MOST_LAG {
             return Err(Failure::transient(format!("a member of etcd is still {} entries behind", cluster.lag)).with_hint(
@@ -39,7 +37,7 @@ impl Action for EtcdDefrag {
         }
         if cluster.members.len() > 1 && etcd.status().await?.leads() {
             let hint = "move the leadership first, with `etcd move leader`: all of etcd stops while its leader does not answer";
-            return Err(Failure::last(format!("the member of {} leads", host.name)).with_hint(hint));
+            return Err(Failure::last(format!("the member of {} leads", etcd.host.name)).with_hint(hint));
         }
         etcd.change("etcdctl", &[TIMEOUT, "defrag"]).await?;
         let status = etcd.status().await?;

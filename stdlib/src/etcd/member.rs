@@ -4,16 +4,16 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use engine::inventory::{Inventory, Node};
 use futures::future::join_all;
-use runtime::port::{Command, Output, Ports, Shell, ShellError};
-use serde_json::Value as Json;
+use runtime::port::{Ports, Shell, ShellError};
 
-use crate::document;
 use crate::host::binary::exec_words;
 use crate::host::containers::{self, Container, ContainerSearch};
-use crate::host::{FOLDER, Host};
-use crate::kubeadm::settings;
+use crate::host::{FOLDER, systemd};
+use crate::kubeadm::{flags, settings};
+use crate::verb::*;
+
+const SERVICE: &str = "etcd.service";
 
 /// The state and the settings of the service.
 const PROPERTIES: &str = "LoadState,ActiveState,ExecStart,Environment,EnvironmentFiles";
@@ -36,17 +36,8 @@ const STACKED: [&str; 4] = [
 pub(crate) enum Member {
     /// The member runs in this container.
     Pod(Container),
-    /// The member runs as the systemd service `etcd`, with these settings.
-    Service(ClientSettings),
-}
-
-/// The settings of an etcd service that its clients need.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ClientSettings {
-    /// The client URL that the member advertises. Its certificate is valid for this name.
-    endpoint: String,
-    /// The CA certificate, the client certificate and its key; `None` without TLS.
-    files: Option<[String; 3]>,
+    /// The member runs as the systemd service `etcd`, and `etcdctl` reaches it with these options.
+    Service(Vec<String>),
 }
 
 /// The result of a search for an etcd member.
@@ -104,7 +95,7 @@ pub(crate) async fn unit(shell: &dyn Shell) -> Result<Option<(bool, EtcdFlags)>,
     if is_static(shell).await? {
         return Ok(None);
     }
-    let shown = shell.run(&show(PROPERTIES)).await?.stdout;
+    let shown = shell.run(&systemd::show(SERVICE, PROPERTIES)).await?.stdout;
     let of =
         |name: &'static str| shown.lines().filter_map(move |line| line.strip_prefix(name)?.strip_prefix('='));
     if !of("LoadState").any(|state| state == "loaded") {
@@ -127,11 +118,6 @@ pub(crate) async fn unit(shell: &dyn Shell) -> Result<Option<(bool, EtcdFlags)>,
     Ok(Some((runs, EtcdFlags::read(shell, command, environment).await?)))
 }
 
-/// Returns the command that prints properties of the service.
-fn show(properties: &str) -> Command {
-    Command::read(["systemctl", "show", "etcd.service", "-p", properties])
-}
-
 /// Returns whether a node has an etcd manifest, in use or stopped.
 async fn is_static(shell: &dyn Shell) -> Result<bool, ShellError> {
     for folder in [MANIFESTS, STOPPED] {
@@ -145,7 +131,7 @@ async fn is_static(shell: &dyn Shell) -> Result<bool, ShellError> {
 /// Finds the service and reads the settings of its process. Flags override the environment. A
 /// configuration file replaces both. https://etcd.io/docs/v3.6/op-guide/configuration/
 async fn service(shell: &dyn Shell) -> Result<Option<Member>, ShellError> {
-    let shown = shell.run(&show("MainPID")).await?;
+    let shown = shell.run(&systemd::show(SERVICE, "MainPID")).await?;
     let pid = shown.stdout.trim().strip_prefix("MainPID=").and_then(|pid| pid.parse::<u32>().ok());
     let Some(pid) = pid.filter(|pid| shown.ok() && *pid > 0) else { return Ok(None) };
     let Some(command) = shell.read(&format!("/proc/{pid}/cmdline")).await? else { return Ok(None) };
@@ -155,7 +141,7 @@ async fn service(shell: &dyn Shell) -> Result<Option<Member>, ShellError> {
         text.split('\0').filter(|word| !word.is_empty()).map(String::from).collect()
     };
     let given = EtcdFlags::read(shell, words(&command), words(&environment)).await?;
-    Ok(Some(Member::Service(ClientSettings::of(&given))))
+    Ok(Some(Member::Service(given.client_options())))
 }
 
 /// The settings of an etcd process by the names of their flags.
@@ -202,24 +188,17 @@ impl EtcdFlags {
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
-}
 
-impl ClientSettings {
-    fn of(given: &EtcdFlags) -> ClientSettings {
-        let of = |name: &str| given.get(name).unwrap_or_default();
-        let first = of("advertise-client-urls").split(',').map(str::trim).find(|url| !url.is_empty());
-        let endpoint = first.unwrap_or("http://localhost:2379").to_string();
-        let files = ["trusted-ca-file", "cert-file", "key-file"].map(|name| of(name).to_string());
-        let files = Some(files).filter(|[_, cert, key]| !cert.is_empty() && !key.is_empty());
-        ClientSettings { endpoint, files }
-    }
-
-    /// Returns the options of `etcdctl`.
-    fn options(&self) -> Vec<String> {
-        let files = ["cacert", "cert", "key"].into_iter().zip(self.files.iter().flatten());
-        let all =
-            [("endpoints", &self.endpoint)].into_iter().chain(files).filter(|(_, value)| !value.is_empty());
-        all.map(|(name, value)| format!("--{name}={value}")).collect()
+    /// Returns the options with which `etcdctl` reaches this process.
+    fn client_options(&self) -> Vec<String> {
+        // The certificate of the member is valid for the URL that it advertises.
+        let advertised = self.get("advertise-client-urls").and_then(|urls| flags::listed(urls).next());
+        let mut options = vec![format!("--endpoints={}", advertised.unwrap_or("http://localhost:2379"))];
+        if let (Some(cert), Some(key)) = (self.get("cert-file"), self.get("key-file")) {
+            options.extend(self.get("trusted-ca-file").map(|file| format!("--cacert={file}")));
+            options.extend([format!("--cert={cert}"), format!("--key={key}")]);
+        }
+        options
     }
 }
 
@@ -229,7 +208,7 @@ impl Member {
         let client = match self {
             _ if tool != "etcdctl" => Vec::new(),
             Member::Pod(_) => STACKED.map(String::from).into(),
-            Member::Service(settings) => settings.options(),
+            Member::Service(options) => options.clone(),
         };
         let client: Vec<&str> = client.iter().map(String::as_str).collect();
         let words = [&[tool], &client[..], args].concat();

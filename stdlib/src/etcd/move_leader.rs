@@ -11,24 +11,22 @@ pub(crate) struct EtcdMoveLeader;
 #[async_trait]
 impl Action for EtcdMoveLeader {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let host = Host::of(cx)?;
-        let etcd = Etcd::on(&host).await?;
+        let etcd = Etcd::of(cx).await?;
         let status = etcd.status().await?;
         if status.leader == 0 {
             return Err(Failure::transient("etcd has no leader"));
         }
         if !status.leads() {
-            return Ok(done(format!("the member of {} does not lead", host.name)));
+            return Ok(done(format!("the member of {} does not lead", etcd.host.name)));
         }
         if etcd.statuses().await?.len() < 2 {
-            return Ok(done(format!("the member of {} is the only one", host.name)));
+            return Ok(done(format!("the member of {} is the only one", etcd.host.name)));
         }
-        Ok(needs(format!("{} leads", host.name), ""))
+        Ok(needs(format!("{} leads", etcd.host.name), ""))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let etcd = Etcd::on(&host).await?;
+        let etcd = Etcd::of(cx).await?;
         let cluster = etcd.healthy().await?;
         let own = etcd.status().await?;
         if !own.leads() {
@@ -45,8 +43,7 @@ impl Action for EtcdMoveLeader {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let status = Etcd::on(&host).await?.status().await?;
+        let status = Etcd::of(cx).await?.status().await?;
         let name = handle.as_text().unwrap_or_default();
         Ok(match status.leader != 0 && !status.leads() {
             true => Progress::Done(Value::Text(format!("{name} leads"))),
@@ -63,8 +60,7 @@ fn waiting_for(name: &str) -> Progress {
 async fn wanted(cx: &Context, name: &str) -> Result<u64> {
     let node =
         cx.inventory.nodes.get(name).ok_or_else(|| Failure::last(format!("there is no node `{name}`")))?;
-    let host = Host::named(cx, node);
-    Ok(Etcd::on(&host).await?.status().await?.id())
+    Ok(Etcd::on(&Host::named(cx, node)).await?.status().await?.id())
 }
 
 /// Returns the member that has applied the most log entries, because it has the least to catch up on.

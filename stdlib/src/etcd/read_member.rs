@@ -13,8 +13,7 @@ impl Action for ReadEtcdMember {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let status = Etcd::on(&host).await?.status().await?;
+        let status = Etcd::of(cx).await?.status().await?;
         Ok(Progress::Done(record([
             ("leads", Value::Bool(status.leads())),
             ("version", Value::Text(status.version.clone())),

@@ -1,13 +1,11 @@
 //! Checks etcd releases with a table: releases that can lose data, and the minimum releases for an upgrade to the next minor version.
 
-use dsl::value::{Minor, Version};
 use jiff::civil::Date;
-use serde::Deserialize;
 
-use crate::checks::{Findings, nameless};
 use crate::finding::ETCD_RELEASE;
 use crate::release::{self, Weight, numbers};
 use crate::tables::{DatedTable, table};
+use crate::verb::*;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {

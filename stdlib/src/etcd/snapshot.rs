@@ -40,8 +40,7 @@ impl Action for SaveEtcd {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let etcd = Etcd::on(&host).await?;
+        let etcd = Etcd::of(cx).await?;
         let (revision, version) = match self {
             SaveEtcd::Snapshot => etcd.healthy().await.map(|cluster| (cluster.revision, cluster.version))?,
             SaveEtcd::Backup => etcd.healthy_member().await.map(|own| (own.revision(), own.version))?,
@@ -51,8 +50,8 @@ impl Action for SaveEtcd {
 }
 
 /// Saves a snapshot of a member, and removes all files from its node. `before` is the revision and the version of etcd.
-async fn save_and_clean_up(cx: &Context, etcd: &Etcd<'_>, before: (u64, &str)) -> Result<Value> {
-    let host = etcd.host;
+async fn save_and_clean_up(cx: &Context, etcd: &Etcd, before: (u64, &str)) -> Result<Value> {
+    let host = &etcd.host;
     // The file stays on the node until it is copied.
     let (inside, folder) = etcd.member.folder(&*host.shell).await.map_err(|error| failure::shell(&error))?;
     let [inside, file] = [&inside, &folder].map(|folder| format!("{folder}/kup-{}.db", cx.run_id));
@@ -73,9 +72,9 @@ struct Paths<'a> {
     folder: &'a str,
 }
 
-async fn save(cx: &Context, etcd: &Etcd<'_>, paths: &Paths<'_>, before: (u64, &str)) -> Result<Value> {
+async fn save(cx: &Context, etcd: &Etcd, paths: &Paths<'_>, before: (u64, &str)) -> Result<Value> {
     let (revision, version) = before;
-    let host = etcd.host;
+    let host = &etcd.host;
     if let Member::Service(_) = etcd.member {
         host.make_folder(paths.folder).await?;
     }
@@ -102,7 +101,7 @@ async fn save(cx: &Context, etcd: &Etcd<'_>, paths: &Paths<'_>, before: (u64, &s
     ]))
 }
 
-async fn status(etcd: &Etcd<'_>, tool: &str, file: &str) -> Result<Status> {
+async fn status(etcd: &Etcd, tool: &str, file: &str) -> Result<Status> {
     etcd.json(tool, &["snapshot", "status", file, "-w", "json"]).await
 }
 
@@ -117,8 +116,8 @@ fn scratch(file: &str) -> String {
 
 /// Restores the snapshot to a separate folder on the node, and compares the result with the snapshot. This does
 /// not change the member. It requires enough free space, because a full disk could destroy the only good copy.
-async fn test(etcd: &Etcd<'_>, tool: &str, paths: &Paths<'_>, saved: &Status) -> Result<()> {
-    let (host, folder, inside) = (etcd.host, scratch(paths.file), scratch(paths.inside));
+async fn test(etcd: &Etcd, tool: &str, paths: &Paths<'_>, saved: &Status) -> Result<()> {
+    let (host, folder, inside) = (&etcd.host, scratch(paths.file), scratch(paths.inside));
     let needs = saved.total_size + LOG_SIZE;
     let free = host.ask(Command::read(["df", "--output=avail", "-B1", paths.folder])).await?;
     let free: u64 = free.lines().last().and_then(|line| line.trim().parse().ok()).unwrap_or_default();

@@ -11,8 +11,7 @@ pub(crate) struct EtcdRemoveMember;
 impl Action for EtcdRemoveMember {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let node = cordon::node_of(cx)?;
-        let host = other(cx, node)?;
-        let etcd = Etcd::on(&host).await?;
+        let etcd = Etcd::on(&other(cx, node)?).await?;
         let Some((_, left)) = leaving(&etcd, node).await? else {
             return Ok(done(format!("etcd has no member {node}")));
         };
@@ -21,8 +20,7 @@ impl Action for EtcdRemoveMember {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let node = cordon::node_of(cx)?;
-        let host = other(cx, node)?;
-        let etcd = Etcd::on(&host).await?;
+        let etcd = Etcd::on(&other(cx, node)?).await?;
         if let Some((id, _)) = leaving(&etcd, node).await? {
             // etcdctl expects the member ID in hexadecimal.
             etcd.change("etcdctl", &["member", "remove", &format!("{id:x}")]).await?;
@@ -33,7 +31,7 @@ impl Action for EtcdRemoveMember {
 
 /// Returns the ID of a node's member and the number of remaining members, or `None` if the node has
 /// no member. Fails if the remaining members would have no quorum.
-async fn leaving(etcd: &Etcd<'_>, node: &str) -> Result<Option<(u64, usize)>> {
+async fn leaving(etcd: &Etcd, node: &str) -> Result<Option<(u64, usize)>> {
     let members = etcd.members().await?;
     let Some(member) = members.iter().find(|member| member.name == node) else { return Ok(None) };
     let left: Vec<&ListedMember> = members.iter().filter(|other| other.id != member.id).collect();
