@@ -15,6 +15,7 @@ use crate::inventory::error::{
     InventoryError, UnreachableNode, expect_none, expect_right_machines, no_answer,
 };
 use crate::inventory::presence::is_deleted;
+use crate::packages;
 use crate::verb::*;
 
 /// The files that identify a host. `/etc/os-release` must be last: people edit it, so its final newline may be missing.
@@ -82,15 +83,6 @@ fn same(node: &Node, one: &str, other: &str) -> bool {
     if node.windows { one.eq_ignore_ascii_case(other) } else { one == other }
 }
 
-/// The identity and the software that a host reports.
-struct ReportedHost {
-    id: String,
-    kernel: String,
-    cgroup: String,
-    os: String,
-    packages: Option<PackageManager>,
-}
-
 /// Asks every node for its identity, in parallel, and reports all problems together. Returns the nodes that do not
 /// answer, if the API reports all of them as not ready: their machines may be lost.
 pub(crate) async fn ask_all(
@@ -110,11 +102,11 @@ pub(crate) async fn ask_all(
                 continue;
             }
         };
-        if !node.machine_id.is_empty() && !same(node, &node.machine_id, &machine.id) {
+        if !node.machine_id.is_empty() && !same(node, &node.machine_id, &machine.machine_id) {
             wrong.push(&*node);
             continue;
         }
-        node.machine_id = machine.id;
+        node.machine_id = machine.machine_id;
         node.packages = machine.packages;
         node.cgroup = machine.cgroup;
         // In a cluster, the API has already provided these values.
@@ -238,7 +230,7 @@ pub async fn changed_nodes(
     let is_reached = |node: &&Node| !node.machine_id.is_empty() && (node.windows || !node.cgroup.is_empty());
     let nodes = inventory.nodes.values().filter(is_kept).filter(is_reached);
     let asked = nodes.map(|node| async move {
-        let said = ask(ports, node).await.ok()?.id;
+        let said = ask(ports, node).await.ok()?.machine_id;
         let shown = seen.get(&node.name);
         let is_replaced = shown.is_some_and(|shown| shown.is_other(node) && same(node, &shown.id, &said));
         let mut is_other = !same(node, &said, &node.machine_id);
@@ -344,7 +336,7 @@ async fn boot(ports: &Ports, node: &Node, alone: bool) -> String {
 
 /// Asks a host for its identity. The error is the reason why it did not answer, and a command with
 /// which the user can try the same connection.
-async fn ask(ports: &Ports, node: &Node) -> Result<ReportedHost, (String, String)> {
+async fn ask(ports: &Ports, node: &Node) -> Result<Node, (String, String)> {
     let shell = ports.shells.on(&node.ssh);
     let command = match node.windows {
         // kubernetes:pkg/kubelet/winstats/perfcounter_nodestats_windows.go: MachineID is os.Hostname
@@ -360,9 +352,10 @@ async fn ask(ports: &Ports, node: &Node) -> Result<ReportedHost, (String, String
     }
 }
 
-fn read(text: &str) -> ReportedHost {
+/// Returns a node that has only the identity and the software that its host reports.
+fn read(text: &str) -> Node {
     let mut lines = text.lines().peekable();
-    let id = lines.next().unwrap_or_default().trim().to_string();
+    let machine_id = lines.next().unwrap_or_default().trim().to_string();
     let kernel = lines.next().unwrap_or_default().trim().to_string();
     // A single line `0::/...` means cgroups v2 only. See cgroups(7).
     let mut groups = Vec::new();
@@ -380,12 +373,9 @@ fn read(text: &str) -> ReportedHost {
         .collect();
     let field = |key: &str| fields.get(key).copied().unwrap_or_default();
     let family = [field("ID"), field("ID_LIKE")].join(" ");
-    let packages = family.split_whitespace().find_map(|id| match id {
-        "debian" | "ubuntu" => Some(PackageManager::Apt),
-        "fedora" | "rhel" | "centos" | "rocky" | "almalinux" | "amzn" | "ol" => Some(PackageManager::Dnf),
-        _ => None,
-    });
-    ReportedHost { id, kernel, cgroup: cgroup.to_string(), os: field("PRETTY_NAME").to_string(), packages }
+    let packages = family.split_whitespace().find_map(packages::manager_of);
+    let os = field("PRETTY_NAME").to_string();
+    Node { machine_id, kernel, cgroup: cgroup.to_string(), os, packages, ..Node::default() }
 }
 
 #[cfg(test)]

@@ -17,6 +17,15 @@ pub(crate) fn is_rancher(name: &str) -> bool {
     name == "k3s" || name.starts_with("k3s-") || name == "rke2" || name.starts_with("rke2-")
 }
 
+/// Returns the package manager of a distribution, by its ID in /etc/os-release.
+pub(crate) fn manager_of(id: &str) -> Option<PackageManager> {
+    match id {
+        "debian" | "ubuntu" => Some(PackageManager::Apt),
+        "fedora" | "rhel" | "centos" | "rocky" | "almalinux" | "amzn" | "ol" => Some(PackageManager::Dnf),
+        _ => None,
+    }
+}
+
 /// A package with its exact version, e.g. `kubeadm` with `1.34.4-1.1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Package {
@@ -73,12 +82,7 @@ impl<'a> Packages<'a> {
         }
         let facts = host.ask(Command::read(["cat", "/etc/machine-id", "/etc/os-release"])).await?;
         let ids = facts.lines().filter_map(|line| line.strip_prefix("ID=").or(line.strip_prefix("ID_LIKE=")));
-        for id in ids.flat_map(|value| value.trim_matches('"').split(' ')) {
-            let manager = match id {
-                "debian" | "ubuntu" => PackageManager::Apt,
-                "fedora" | "rhel" | "centos" | "rocky" | "almalinux" | "amzn" | "ol" => PackageManager::Dnf,
-                _ => continue,
-            };
+        if let Some(manager) = ids.flat_map(|value| value.trim_matches('"').split(' ')).find_map(manager_of) {
             return Ok(Packages { host, manager, options: Vec::new() });
         }
         Err(Failure::last(format!("kup does not know the package manager of {}", host.name))
