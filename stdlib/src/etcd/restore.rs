@@ -20,7 +20,7 @@ use crate::release::numbers;
 use crate::verb::*;
 
 const MARK: &str = "/var/lib/kup/etcd-restored";
-const WHAT: &str = "etcdutl snapshot restore";
+const WHAT: &str = "`etcdutl snapshot restore`";
 
 pub(crate) struct EtcdRestore;
 
@@ -94,7 +94,7 @@ impl Action for EtcdRestore {
 
 /// Puts the restored data into place when the tool has ended.
 async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
-    failure::expect(WHAT, output)?;
+    failure::expect_work(WHAT, &output)?;
     let Peer { data, image, .. } = Peer::of(host).await?;
     if image.is_none() && host.exists(&restored(&data)).await? {
         // The service may run as another user than root.

@@ -11,6 +11,8 @@
 //! If kup crashes before that, the next process reads the same result.
 //!
 //! The name of the unit consists of the run, the step's key and the attempt. Another process therefore finds the same unit after a crash.
+//!
+//! Messages show the parameter `what` as it is: words such as "the download", or a command in backticks.
 
 use runtime::port::ShellError;
 
@@ -139,7 +141,7 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
     let properties = match state(host, &unit).await {
         Ok(Some(properties)) => properties,
         Ok(None) => {
-            return Err(Failure::unknown(format!("{} no longer knows of `{what}`", host.name))
+            return Err(Failure::unknown(format!("{} no longer knows of {what}", host.name))
                 .with_hint(format!("see `uptime` on {}: it may have been rebooted", host.name)));
         }
         Err(error) if is_away(&error) => return Ok(Unit::Away),
@@ -181,9 +183,9 @@ pub(crate) async fn follow(
 pub(crate) fn pending(cx: &Context, handle: &Value, host: &Host, what: &str, unit: &Unit) -> Progress {
     let reason = match unit {
         Unit::Away => host.no_answer(),
-        Unit::Runs(line) if line.is_empty() => format!("`{what}` runs").into(),
+        Unit::Runs(line) if line.is_empty() => format!("{what} runs").into(),
         Unit::Runs(line) => line.as_str().into(),
-        Unit::Ended(_) => format!("`{what}` has ended").into(),
+        Unit::Ended(_) => format!("{what} has ended").into(),
     };
     Progress::Pending { handle: handle.clone(), reason, again: next_poll(cx, POLL_INTERVAL) }
 }

@@ -61,19 +61,24 @@ pub(crate) fn known(text: &str) -> Option<&'static KnownFailure> {
         .find(|known| known.tokens.iter().all(says) && (known.any.is_empty() || known.any.iter().any(says)))
 }
 
-/// Returns the failure of a command with an exit code other than 0. `what` is a short name of the command, e.g. `apt-get install`.
-pub(crate) fn classify(what: &str, output: &Output) -> Failure {
+/// Returns the failure of a command with an exit code other than 0. `command` is its short name, e.g. `apt-get install`.
+pub(crate) fn classify(command: &str, output: &Output) -> Failure {
+    classify_work(&format!("`{command}`"), output)
+}
+
+/// Does the same, but shows `what` as it is: words such as "the download", or a command in backticks.
+pub(crate) fn classify_work(what: &str, output: &Output) -> Failure {
     let said = said(output);
     let tail = tail(&said);
     let Some(known) = known(&said) else {
-        return Failure::last(format!("`{what}` ended with exit code {}", output.code)).with_output(tail);
+        return Failure::last(format!("{what} ended with exit code {}", output.code)).with_output(tail);
     };
     let holder = if known.name == "package-lock" { holder(&said) } else { None };
     let holder = holder.map(|(pid, name)| match name {
         "" => format!(": process {pid}"),
         name => format!(": {name}, process {pid}"),
     });
-    let message = format!("`{what}`: {}{}", known.message, holder.unwrap_or_default());
+    let message = format!("{what}: {}{}", known.message, holder.unwrap_or_default());
     let failure = Failure { class: known.class, busy: known.busy, ..Failure::last(message) };
     failure.with_output(tail).with_hint(&known.hint)
 }
@@ -81,6 +86,11 @@ pub(crate) fn classify(what: &str, output: &Output) -> Failure {
 /// Returns the output of a command that succeeded, or else its failure.
 pub(crate) fn expect(what: &str, output: Output) -> Result<Output> {
     if output.ok() { Ok(output) } else { Err(classify(what, &output)) }
+}
+
+/// Fails if some work has ended with an error. `what` is the same as for [`classify_work`].
+pub(crate) fn expect_work(what: &str, output: &Output) -> Result<()> {
+    if output.ok() { Ok(()) } else { Err(classify_work(what, output)) }
 }
 
 /// Returns the ID of the process that holds the package lock, and its name if it is known: apt

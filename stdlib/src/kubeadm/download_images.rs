@@ -59,11 +59,11 @@ impl Action for DownloadImages {
         if cx.long {
             return background::start(cx, &host, &command, WHAT).await;
         }
-        ended(host.run(command).await?)
+        ended(&host.run(command).await?)
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        background::follow(cx, handle, WHAT, async |_, output| ended(output)).await
+        background::follow(cx, handle, WHAT, async |_, output| ended(&output)).await
     }
 
     async fn clean(&self, cx: &Context) {
@@ -71,8 +71,8 @@ impl Action for DownloadImages {
     }
 }
 
-fn ended(output: Output) -> Result<Progress> {
-    failure::expect(WHAT, output).map(|_| Progress::Done(Value::None))
+fn ended(output: &Output) -> Result<Progress> {
+    failure::expect_work(WHAT, output).map(|()| Progress::Done(Value::None))
 }
 
 /// The output of `crictl images -o json`.

@@ -109,7 +109,7 @@ fn ended(output: &Output) -> Result<Progress> {
     let conflicts = ["unmet dependencies", "exclude filtering", "excluded by versionlock"];
     match conflicts.into_iter().find(|why| said.contains(why)) {
         Some(why) => Ok(Progress::Done(Value::Text(format!("downloaded with the installation only: {why}")))),
-        None => Err(failure::classify(WHAT, output)),
+        None => Err(failure::classify_work(WHAT, output)),
     }
 }
 

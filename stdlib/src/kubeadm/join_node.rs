@@ -13,7 +13,7 @@ use crate::verb::*;
 const CONFIG: &str = "/run/kup/join.yaml";
 /// The kubeconfig of a kubelet that has joined a cluster.
 pub(super) const KUBELET: &str = "/etc/kubernetes/kubelet.conf";
-const WHAT: &str = "kubeadm join";
+const WHAT: &str = "`kubeadm join`";
 /// The label that `kubeadm join` sets on a control plane node in its last phase (`mark-control-plane`).
 const MARK: &str = "node-role.kubernetes.io/control-plane";
 /// How often kup checks whether the node has registered.
@@ -79,7 +79,7 @@ impl Action for JoinNode {
 async fn ended(cx: &Context, host: &Host, handle: &Value, output: Output) -> Result<Progress> {
     host.change(&["rm", "-f", CONFIG]).await?;
     if !output.ok() {
-        return Err(failure::classify(WHAT, &output)
+        return Err(failure::classify_work(WHAT, &output)
             .with_hint(format!("look at {}: `kubeadm reset` removes an incomplete join", host.name)));
     }
     match joined(cx, host, known(cx, host)?).await {

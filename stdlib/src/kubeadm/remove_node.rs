@@ -7,7 +7,7 @@ use crate::kubeadm::join_node::KUBELET;
 use crate::node::cordon;
 use crate::verb::*;
 
-const WHAT: &str = "kubeadm reset";
+const WHAT: &str = "`kubeadm reset`";
 
 /// Implements `reset node`.
 pub(crate) struct ResetNode;
@@ -33,7 +33,8 @@ impl Action for ResetNode {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let ended = async |_, output| failure::expect(WHAT, output).map(|_| Progress::Done(Value::None));
+        let ended =
+            async |_, output| failure::expect_work(WHAT, &output).map(|()| Progress::Done(Value::None));
         background::follow(cx, handle, WHAT, ended).await
     }
 

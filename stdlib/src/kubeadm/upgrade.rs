@@ -165,19 +165,19 @@ impl Upgrade {
     /// Starts kubeadm as a detached command.
     pub(crate) async fn begin(self, cx: &Context, host: &Host, words: Vec<String>) -> Result<Progress> {
         let command = Command::change(self.words().split(' ').map(str::to_string).chain(words));
-        background::start(cx, host, &command, self.words()).await
+        background::start(cx, host, &command, &format!("`{}`", self.words())).await
     }
 
     /// Polls kubeadm. Only the exit code decides whether it failed; its output determines the kind of failure. `result` is the
     /// result of the step.
     pub(crate) async fn follow(self, cx: &Context, handle: &Value, result: Value) -> Result<Progress> {
-        let (host, what) = (&Host::of(cx)?, self.words());
+        let (host, what) = (&Host::of(cx)?, &format!("`{}`", self.words()));
         match background::poll(cx, host, handle, what).await {
             Ok(Unit::Ended(output)) if output.ok() => finish(cx, host).await.map(|()| Progress::Done(result)),
             Ok(Unit::Ended(output)) => {
                 // The cause is truncated, so it is masked before.
                 let masked = cx.secrets.mask_output(output.clone());
-                let failure = with_cause(failure::classify(what, &output), what, &masked);
+                let failure = with_cause(failure::classify_work(what, &output), what, &masked);
                 let said = failure::said(&output);
                 let failure = with_lost_member(cx, host, failure, &said).await;
                 let failure = with_etcd_log(host, failure, &said).await;
@@ -195,7 +195,7 @@ pub(crate) async fn wait_for_end(cx: &Context, host: &Host) -> Result<()> {
     // An undo does not know the number of the attempt.
     let all = Context { attempt: MOST_ATTEMPTS, ..cx.clone() };
     let Some(handle) = background::find(&all, host).await? else { return Ok(()) };
-    while !matches!(background::poll(cx, host, &handle, "kubeadm upgrade").await?, Unit::Ended(_)) {
+    while !matches!(background::poll(cx, host, &handle, "`kubeadm upgrade`").await?, Unit::Ended(_)) {
         cx.ports.clock.sleep(Duration::from_secs(2)).await;
     }
     Ok(())
@@ -275,7 +275,7 @@ fn at_most_one_rerun(cx: &Context, host: &Host, upgrade: Upgrade, failure: Failu
 fn with_cause(failure: Failure, what: &str, output: &Output) -> Failure {
     let said = failure::said(output);
     match cause(&said).filter(|_| failure::known(&said).is_none()) {
-        Some(cause) => Failure { message: format!("`{what}`: {cause}"), ..failure },
+        Some(cause) => Failure { message: format!("{what}: {cause}"), ..failure },
         None => failure,
     }
 }

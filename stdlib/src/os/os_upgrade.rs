@@ -127,6 +127,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn only_real_commands_have_backticks() {
+        let failure = async |bench: Bench| perform(&OsUpgrade, &bench.step(&[])).await.unwrap_err().message;
+        let upgrade = |stderr| Bench::default().says(ASK, OPENSSL).ends(UPGRADE, 100, "", stderr);
+        assert_eq!(failure(upgrade("broken")).await, "the upgrade ended with exit code 100");
+        assert_eq!(failure(upgrade("No space left on device")).await, "the upgrade: the node's disk is full");
+        let question = Bench::default().ends(ASK, 100, "", "broken");
+        assert_eq!(failure(question).await, "`apt-get` ended with exit code 100");
+
+        let cx = Bench::default().step(&[]);
+        let progress = background::started(&cx, &Value::None, &Host::of(&cx).unwrap(), WHAT);
+        let Progress::Pending { reason, .. } = progress else { panic!() };
+        assert_eq!(reason.to_string(), "the upgrade runs");
+    }
+
+    #[tokio::test]
     async fn a_new_kernel_needs_a_reboot() {
         let kernel = "Inst linux-image-6.1.0-40-amd64 (6.1.153-1 x [amd64])\n";
         let bench = Bench::default().says(ASK, kernel).says(UPGRADE, "").ends(REBOOT, 1, "", "");

@@ -232,7 +232,7 @@ impl<'a> Packages<'a> {
         if failure::known(&failure::said(output)).is_some_and(|known| known.name == "dpkg-interrupted") {
             self.ask(Command::change(["dpkg", "--configure", "-a"])).await?;
         }
-        Ok(failure::classify(what, output))
+        Ok(failure::classify_work(what, output))
     }
 
     /// Returns the held packages among `names`. For dnf, these are the packages in versionlock. Packages that the
