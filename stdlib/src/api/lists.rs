@@ -8,10 +8,10 @@ use std::thread::LocalKey;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
-use kube::core::{ListMeta, ObjectList, Request};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use kube::core::ObjectList;
+use serde::de::IgnoredAny;
 
-use super::{Kind, NOT_STATIC, PAGE, STATIC, SYSTEM, call};
+use super::{Kind, Listed, NOT_STATIC, PAGE, STATIC, SYSTEM, call, next_page, page, unreadable};
 use crate::verb::*;
 
 /// The maximum size of a kept answer in bytes. Each thread keeps its own answers, and large clusters have very long ones.
@@ -59,7 +59,7 @@ pub(crate) enum Source {
 }
 
 /// Lists the pods of a node, with the fields that `T` has. `last` is the place for the last answer.
-pub(crate) async fn list_pods<T: Clone + DeserializeOwned + 'static>(
+pub(crate) async fn list_pods<T: Listed>(
     kube: &kube::Client,
     node: &str,
     source: Source,
@@ -80,24 +80,21 @@ pub(crate) async fn daemon_sets(kube: &kube::Client) -> Result<Arc<Vec<DaemonSet
 }
 
 /// Lists the objects of the kind `K` that the parameters select, with the fields that `T` has. `last` is the place for the last answer.
-pub(crate) async fn list_again<K: Kind, T: Clone + DeserializeOwned + 'static>(
+pub(crate) async fn list_again<K: Kind, T: Listed>(
     what: &str,
     kube: &kube::Client,
     namespace: Option<&str>,
     mut params: ListParams,
     last: &'static LocalKey<Last<T>>,
 ) -> Result<Arc<Vec<T>>> {
-    let api = Request::new(K::url_path(&(), namespace));
+    let path = K::url_path(&(), namespace);
     let mut objects: Arc<Vec<T>> = Arc::default();
     loop {
-        let page = async {
-            let request = api.list(&params).map_err(kube::Error::BuildRequest)?;
-            read(&kube.request_text(request).await?, last).map_err(kube::Error::SerdeError)
-        };
-        let (page, next) = call(what, page).await?;
+        let answer = call(what, page(kube, &path, &params)).await?;
+        let (new, next) = read(&answer, last).map_err(|error| unreadable(what, error))?;
         match objects.is_empty() {
-            true => objects = page,
-            false => Arc::make_mut(&mut objects).extend(Arc::unwrap_or_clone(page)),
+            true => objects = new,
+            false => Arc::make_mut(&mut objects).extend(Arc::unwrap_or_clone(new)),
         }
         match next {
             Some(token) => params = params.continue_token(&token),
@@ -107,24 +104,23 @@ pub(crate) async fn list_again<K: Kind, T: Clone + DeserializeOwned + 'static>(
 }
 
 /// Returns the objects in an answer, and the token of the next page.
-fn read<T: Clone + DeserializeOwned + 'static>(
+fn read<T: Listed>(
     answer: &str,
     last: &'static LocalKey<Last<T>>,
 ) -> serde_json::Result<(Arc<Vec<T>>, Option<String>)> {
     let start = answer.find(OBJECTS).map_or(answer.len(), |at| at + OBJECTS.len());
     let (head, objects) = answer.split_at(start);
     let without_objects = || serde_json::from_str::<ObjectList<IgnoredAny>>(&format!("{head}[]}}"));
-    let next = |metadata: ListMeta| metadata.continue_.filter(|token| !token.is_empty());
     last.with_borrow_mut(|(text, known)| {
         if *text == objects
             && let Ok(list) = without_objects()
         {
-            return Ok((known.clone(), next(list.metadata)));
+            return Ok((known.clone(), next_page(list.metadata)));
         }
         let list: ObjectList<T> = serde_json::from_str(answer)?;
-        let (new, token) = (Arc::new(list.items), next(list.metadata));
+        let (new, token) = (Arc::new(list.items), next_page(list.metadata));
         // The token can also follow the objects. Such an answer is not kept, because the next one may have another token.
-        let is_complete = || without_objects().is_ok_and(|list| next(list.metadata) == token);
+        let is_complete = || without_objects().is_ok_and(|list| next_page(list.metadata) == token);
         if objects.len() <= KEPT_SIZE && is_complete() {
             (*text, *known) = (objects.to_string(), new.clone());
         }

@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource;
 use kube::api::{Api, GetParams, ListParams, ObjectMeta, Patch, PatchParams};
 use kube::client::Body;
-use kube::core::Request;
+use kube::core::{ListMeta, ObjectList, Request};
 use runtime::port::Ports;
 use serde::de::DeserializeOwned;
 
@@ -142,47 +142,67 @@ fn with_sources(error: &dyn std::error::Error) -> String {
     texts.join(": ")
 }
 
-/// Calls `each` for every object of a list. It reads page by page, so only one page is in memory.
-pub(crate) async fn pages<K: Listed>(
+/// Calls `each` for every object of a list, with the fields that `T` has. It reads page by page, so only one page is in memory.
+pub(crate) async fn pages<K: Resource + Clone, T: Listed>(
     what: &str,
     api: &Api<K>,
     params: ListParams,
-    each: impl FnMut(K),
+    each: impl FnMut(T),
 ) -> Result<()> {
     pages_unless(&[], what, api, params, each).await.map(drop)
 }
 
 /// Calls `each` like [`pages`], but stops at an answer with one of these error codes. Returns whether the list is complete.
-pub(crate) async fn pages_unless<K: Listed>(
+pub(crate) async fn pages_unless<K: Resource + Clone, T: Listed>(
     codes: &[u16],
     what: &str,
     api: &Api<K>,
     params: ListParams,
-    mut each: impl FnMut(K),
+    mut each: impl FnMut(T),
 ) -> Result<bool> {
-    let mut params = params.limit(PAGE);
+    let (kube, mut params) = (api.clone().into_client(), params.limit(PAGE));
     loop {
-        let Some(page) = unless(codes, what, api.list(&params)).await? else { return Ok(false) };
-        let next = page.metadata.continue_.clone().filter(|token| !token.is_empty());
-        page.items.into_iter().for_each(&mut each);
-        match next {
+        let answer = unless(codes, what, page(&kube, api.resource_url(), &params)).await?;
+        let Some(answer) = answer else { return Ok(false) };
+        let list: ObjectList<T> = serde_json::from_str(&answer).map_err(|error| unreadable(what, error))?;
+        list.items.into_iter().for_each(&mut each);
+        match next_page(list.metadata) {
             Some(token) => params = params.continue_token(&token),
             None => return Ok(true),
         }
     }
 }
 
+/// Requests one page of a list. It has no type parameter, so the compiler builds the call and its timeout only once.
+async fn page(kube: &kube::Client, path: &str, params: &ListParams) -> kube::Result<String> {
+    kube.request_text(Request::new(path).list(params).map_err(kube::Error::BuildRequest)?).await
+}
+
+/// Returns the token of the next page, if there is one.
+fn next_page(metadata: ListMeta) -> Option<String> {
+    metadata.continue_.filter(|token| !token.is_empty())
+}
+
+/// Returns the failure for an answer that kup cannot parse.
+fn unreadable(what: &str, error: serde_json::Error) -> Failure {
+    failure(what, &kube::Error::SerdeError(error))
+}
+
 /// Lists all objects that the parameters select.
-pub(crate) async fn list<K: Listed>(what: &str, api: &Api<K>, params: ListParams) -> Result<Vec<K>> {
+pub(crate) async fn list<K: Resource + Listed>(
+    what: &str,
+    api: &Api<K>,
+    params: ListParams,
+) -> Result<Vec<K>> {
     let mut items = Vec::new();
     pages(what, api, params, |item| items.push(item)).await?;
     Ok(items)
 }
 
 /// An object that the client can read from a list.
-pub trait Listed: Clone + DeserializeOwned + std::fmt::Debug {}
+pub trait Listed: Clone + DeserializeOwned {}
 
-impl<K: Clone + DeserializeOwned + std::fmt::Debug> Listed for K {}
+impl<K: Clone + DeserializeOwned> Listed for K {}
 
 /// A kind of object that the client knows.
 pub trait Kind: Resource<DynamicType = ()> + Listed {}
@@ -206,7 +226,14 @@ pub(crate) async fn all<K: Kind>(what: &str, kube: &kube::Client) -> Result<Vec<
 
 /// Calls `each` for all objects of a kind. Only one page of them is in memory. `what` is for errors that start with "cannot ...".
 pub async fn each<K: Kind>(what: &str, kube: &kube::Client, each: impl FnMut(K)) -> Result<()> {
-    pages(what, &Api::all(kube.clone()), ListParams::default(), each).await
+    pages(what, &Api::<K>::all(kube.clone()), ListParams::default(), each).await
+}
+
+/// Lists all objects of the kind `K`, with the fields that `T` has. The parser of a whole kind takes long to compile.
+pub(crate) async fn parts<K: Kind, T: Listed>(what: &str, kube: &kube::Client) -> Result<Vec<T>> {
+    let mut items = Vec::new();
+    pages(what, &Api::<K>::all(kube.clone()), ListParams::default(), |item| items.push(item)).await?;
+    Ok(items)
 }
 
 /// Reads some fields of an object: those of `T`. The others are not parsed, and they are often the longest ones.
@@ -238,9 +265,9 @@ pub(crate) async fn proxy_image(kube: &kube::Client) -> Result<Option<String>> {
 }
 
 /// The part of an object that describes what it should be.
-#[derive(Deserialize)]
-struct Spec<T> {
-    spec: Option<T>,
+#[derive(Clone, Deserialize)]
+pub(crate) struct Spec<T> {
+    pub(crate) spec: Option<T>,
 }
 
 #[derive(Deserialize)]

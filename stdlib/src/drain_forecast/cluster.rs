@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod};
+use k8s_openapi::api::core::v1::{Node, NodeSelector, ObjectReference, Pod, VolumeNodeAffinity};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ObjectMeta;
+use serde::Deserialize;
 
 use super::budget::BudgetState;
 use super::budget_index::BudgetIndex;
@@ -28,10 +28,20 @@ const LONGEST_START: u64 = 7200;
 pub(super) struct Objects {
     pub(super) nodes: Vec<Node>,
     pub(super) budgets: Vec<PodDisruptionBudget>,
-    pub(super) daemon_sets: Vec<DaemonSet>,
-    pub(super) volumes: Vec<PersistentVolume>,
+    /// The `namespace/name` of all DaemonSets.
+    pub(super) daemon_sets: BTreeSet<String>,
+    pub(super) volumes: Vec<api::Spec<VolumeSpec>>,
     /// The webhooks without which no pod can be created, each with the `namespace/name` of the pods that answer.
     pub(super) webhooks: Vec<(Webhook, Vec<String>)>,
+}
+
+/// The parts of a PersistentVolume that a forecast needs.
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct VolumeSpec {
+    claim_ref: Option<ObjectReference>,
+    access_modes: Option<Vec<String>>,
+    node_affinity: Option<VolumeNodeAffinity>,
 }
 
 /// A cluster whose drains can be forecast.
@@ -129,7 +139,7 @@ impl Cluster {
         let Objects { nodes, budgets, daemon_sets, volumes, webhooks } = objects;
         Cluster {
             placement: Placement::new(nodes),
-            daemon_sets: daemon_sets.iter().map(|set| api::full_name(&set.metadata)).collect(),
+            daemon_sets,
             volumes: volumes.into_iter().filter_map(volume).collect(),
             webhooks,
             budget_index: BudgetIndex::new(&budgets),
@@ -351,7 +361,7 @@ pub(super) fn existing(all: &[BudgetState], budgets: &[usize]) -> Vec<usize> {
 }
 
 /// Returns a volume by the namespace and the name of its claim.
-fn volume(volume: PersistentVolume) -> Option<((String, String), Volume)> {
+fn volume(volume: api::Spec<VolumeSpec>) -> Option<((String, String), Volume)> {
     let spec = volume.spec?;
     let claim = spec.claim_ref?;
     let is_shared = spec.access_modes.iter().flatten().any(|mode| mode.ends_with("Many"));

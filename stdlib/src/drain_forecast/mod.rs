@@ -23,13 +23,13 @@ mod tests;
 use std::collections::HashSet;
 
 use engine::plan::{Plan, Step, StepId};
-use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use runtime::port::Ports;
 use serde::Serialize;
 
 use self::cluster::Objects;
+use crate::node::drain;
 use crate::preflight::budget_operators;
 use crate::preflight::check_webhooks::{self, Webhook};
 use crate::verb::*;
@@ -217,12 +217,12 @@ async fn read_with_new_nodes(ports: &Ports, replaced: &HashSet<&str>) -> Result<
     let (mut nodes, budgets, daemon_sets) = futures::try_join!(
         nodes(&kube),
         api::all::<PodDisruptionBudget>("list the disruption budgets", &kube),
-        api::all::<DaemonSet>("list the DaemonSets", &kube),
+        drain::pods::daemon_sets(&kube),
     )?;
     let old = nodes.iter().filter(|node| replaced.contains(api::name(&node.metadata)));
     let new: Vec<Node> = old.map(successor).collect();
     nodes.extend(new);
-    let volumes = api::all::<PersistentVolume>("list the persistent volumes", &kube).await;
+    let volumes = api::parts::<PersistentVolume, _>("list the persistent volumes", &kube).await;
     let webhooks = required_webhooks(&kube).await;
     let unread = [volumes.as_ref().err(), webhooks.as_ref().err()].into_iter().flatten();
     let unread = unread.map(|failure| failure.message.clone()).collect();

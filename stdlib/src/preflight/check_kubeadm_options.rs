@@ -81,8 +81,9 @@ async fn pods_of(kube: &kube::Client, kind: ApiResource, name: &str) -> Result<O
         }
         found => found?,
     };
-    let template = |object: DynamicObject| object.data["spec"]["template"].clone();
-    Ok(found.map(|object| serde_json::from_value::<PodTemplateSpec>(template(object)).unwrap_or_default()))
+    // With `from_value`, the compiler would build a second parser for all parts of a pod.
+    let template = found.map(|object| object.data["spec"]["template"].to_string());
+    Ok(template.map(|template| serde_json::from_str(&template).unwrap_or_default()))
 }
 
 /// Returns a finding for the nodes on which kubeadm stops because of cgroups v1. The configuration of the kubelet does not matter.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ObjectMeta};
 
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
 use crate::host::facts::{self, Facts, NamedCommand};
@@ -165,13 +165,23 @@ fn applied(object: &DynamicObject) -> Option<String> {
     applied["apiVersion"].as_str().map(str::to_string)
 }
 
+/// The parts of a CRD that show its versions.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct Definition {
+    metadata: ObjectMeta,
+    spec: Json,
+    status: Json,
+}
+
 /// Reports CRDs that dropped a version in which objects are still stored. The objects must be stored in another version first.
 /// <https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definition-versioning/#upgrade-existing-objects-to-a-new-stored-version>
 async fn stored(kube: &kube::Client, findings: &mut Findings) -> Result<()> {
-    api::each("list the CRDs", kube, |crd: CustomResourceDefinition| {
-        let stored = crd.status.iter().flat_map(|status| status.stored_versions.iter().flatten());
-        let is_gone = |stored: &&String| crd.spec.versions.iter().all(|version| version.name != **stored);
-        for version in stored.filter(is_gone) {
+    let definitions = Api::<CustomResourceDefinition>::all(kube.clone());
+    api::pages("list the CRDs", &definitions, ListParams::default(), |crd: Definition| {
+        let stored = crd.status["storedVersions"].as_array().into_iter().flatten().filter_map(Json::as_str);
+        let known = || crd.spec["versions"].as_array().into_iter().flatten();
+        for version in stored.filter(|stored| known().all(|version| version["name"] != *stored)) {
             let name = api::full_name(&crd.metadata);
             let text = format!("objects of CRD {name} are stored as {version}, which it no longer has");
             findings.refuse(STORED_VERSION.at(&name, text).with_hint(STORE_AGAIN));

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::admissionregistration::v1::{
-    MutatingWebhookConfiguration, RuleWithOperations, ServiceReference, ValidatingWebhookConfiguration,
+    MutatingWebhookConfiguration, ServiceReference, ValidatingWebhook, ValidatingWebhookConfiguration,
 };
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -28,6 +28,19 @@ pub(crate) struct Webhook {
 }
 
 impl Webhook {
+    fn new(webhook: ValidatingWebhook) -> Webhook {
+        let mut resources = webhook.rules.iter().flatten().flat_map(|rule| rule.resources.iter().flatten());
+        Webhook {
+            name: webhook.name,
+            service: webhook.client_config.service,
+            // In v1 of the API, the default policy is `Fail`.
+            must_answer: webhook.failure_policy.as_deref() != Some("Ignore"),
+            is_for_pods: resources.any(|resource| matches!(resource.as_str(), "pods" | "*" | "*/*")),
+            namespaces: webhook.namespace_selector,
+            objects: webhook.object_selector,
+        }
+    }
+
     /// Returns whether the webhook covers pods of a namespace. Without labels, this is about any pod. Of the labels of the
     /// namespace, kup only knows its name.
     pub(crate) fn covers(&self, namespace: &str, labels: Option<&BTreeMap<String, String>>) -> bool {
@@ -69,38 +82,18 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings.conclude(summary, hint).map_err(|failure| Failure { class: Class::Transient, ..failure })
 }
 
-/// Returns all webhooks.
-pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
-    // The API has a type for each of both kinds, with the same fields.
-    macro_rules! read {
-        ($webhook:expr) => {{
-            let webhook = $webhook;
-            Webhook {
-                // In v1 of the API, the default policy is `Fail`.
-                must_answer: webhook.failure_policy.as_deref() != Some("Ignore"),
-                is_for_pods: is_for_pods(webhook.rules.as_deref()),
-                namespaces: webhook.namespace_selector,
-                objects: webhook.object_selector,
-                service: webhook.client_config.service,
-                name: webhook.name,
-            }
-        }};
-    }
-    let mut webhooks = Vec::new();
-    api::each("list the validating webhooks", kube, |all: ValidatingWebhookConfiguration| {
-        webhooks.extend(all.webhooks.into_iter().flatten().map(|webhook| read!(webhook)));
-    })
-    .await?;
-    api::each("list the mutating webhooks", kube, |all: MutatingWebhookConfiguration| {
-        webhooks.extend(all.webhooks.into_iter().flatten().map(|webhook| read!(webhook)));
-    })
-    .await?;
-    Ok(webhooks)
+/// A configuration of validating or mutating webhooks. Both kinds have the same fields, as far as kup reads them.
+#[derive(Clone, Deserialize)]
+struct Configuration {
+    webhooks: Option<Vec<ValidatingWebhook>>,
 }
 
-fn is_for_pods(rules: Option<&[RuleWithOperations]>) -> bool {
-    let mut resources = rules.into_iter().flatten().flat_map(|rule| rule.resources.iter().flatten());
-    resources.any(|resource| matches!(resource.as_str(), "pods" | "*" | "*/*"))
+/// Returns all webhooks.
+pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
+    let mut all: Vec<Configuration> =
+        api::parts::<ValidatingWebhookConfiguration, _>("list the validating webhooks", kube).await?;
+    all.append(&mut api::parts::<MutatingWebhookConfiguration, _>("list the mutating webhooks", kube).await?);
+    Ok(all.into_iter().filter_map(|one| one.webhooks).flatten().map(Webhook::new).collect())
 }
 
 /// Returns the ready endpoints of a Service.

@@ -5,7 +5,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
-use kube::api::{Api, ListParams};
+use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 
 use crate::host::everywhere;
 use crate::verb::*;
@@ -57,16 +57,17 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 /// Returns the address of the cluster's DNS Service.
 async fn server(kube: &kube::Client) -> Result<Option<IpAddr>> {
-    let services = Api::<Service>::namespaced(kube.clone(), api::SYSTEM);
+    let kind = ApiResource::erase::<Service>(&());
+    let services = Api::<DynamicObject>::namespaced_with(kube.clone(), api::SYSTEM, &kind);
     let of_dns = ListParams::default().labels(LABEL);
     let services = api::list("list the Services of the cluster's DNS", &services, of_dns).await?;
-    Ok(services.iter().find_map(|service| service.spec.as_ref()?.cluster_ip.as_deref()?.parse().ok()))
+    Ok(services.iter().find_map(|service| service.data["spec"]["clusterIP"].as_str()?.parse().ok()))
 }
 
 /// Returns the cluster's domain from the kubelet configuration that kubeadm stores.
 async fn domain(kube: &kube::Client) -> Result<String> {
-    let maps = Api::<ConfigMap>::namespaced(kube.clone(), api::SYSTEM);
-    let map = api::find("read the ConfigMap kubelet-config", maps.get("kubelet-config")).await?;
+    let what = "read the ConfigMap kubelet-config";
+    let map = api::find_in::<ConfigMap>(what, kube, api::SYSTEM, "kubelet-config").await?;
     let text = map.and_then(|map| map.data?.remove("kubelet")).unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix("clusterDomain:"));
     let domain = line.map(|domain| domain.trim().trim_matches('"').trim_end_matches('.'));

@@ -50,7 +50,7 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     };
     let listed = async {
         let (events, warnings) =
-            (Api::all(api::client(&cx.ports)?), ListParams::default().fields("type=Warning"));
+            (Api::<Event>::all(api::client(&cx.ports)?), ListParams::default().fields("type=Warning"));
         api::pages("list the events", &events, warnings, add).await
     };
     if let Err(failure) = listed.await {

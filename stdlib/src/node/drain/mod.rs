@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Volume};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use runtime::pod;
 
-use crate::api::Source;
+use crate::api::{Source, Spec};
 use crate::node::cordon::{self, CordonOwner};
 use crate::preflight::scheduling::may_take;
 use crate::verb::*;
@@ -268,6 +268,20 @@ fn overdue(pod: &DrainedPod, now: Duration) -> bool {
     end.is_some_and(|end| end + i128::from(SLACK.as_secs()) < i128::from(now.as_secs()))
 }
 
+/// The parts of a VolumeAttachment that a drain needs.
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Attachment {
+    node_name: Option<String>,
+    source: Option<AttachedVolume>,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AttachedVolume {
+    persistent_volume_name: Option<String>,
+}
+
 /// Waits until the volumes of the evicted pods are detached, but not forever. Until then, no other
 /// node can start a pod that needs one of them.
 async fn wait_for_volumes(
@@ -279,16 +293,11 @@ async fn wait_for_volumes(
     if work.volumes.is_empty() || now.saturating_sub(*work.gone.get_or_insert(now)) > DETACH_TIMEOUT {
         return Ok(None);
     }
-    let mut held = Vec::new();
-    api::each("list the attached volumes", kube, |attachment: VolumeAttachment| {
-        let volume = attachment.spec.source.persistent_volume_name;
-        if attachment.spec.node_name == node
-            && let Some(volume) = volume.filter(|volume| work.volumes.contains(volume))
-        {
-            held.push(volume);
-        }
-    })
-    .await?;
+    let all = api::parts::<VolumeAttachment, Spec<Attachment>>("list the attached volumes", kube).await?;
+    let here =
+        all.into_iter().filter_map(|one| one.spec).filter(|one| one.node_name.as_deref() == Some(node));
+    let volumes = here.filter_map(|one| one.source?.persistent_volume_name);
+    let held: Vec<String> = volumes.filter(|volume| work.volumes.contains(volume)).collect();
     Ok(match held.as_slice() {
         [] => {
             work.volumes.clear();
