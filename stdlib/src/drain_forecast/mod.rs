@@ -22,6 +22,7 @@ mod tests;
 
 use std::collections::HashSet;
 
+use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -275,40 +276,31 @@ async fn required_webhooks(kube: &kube::Client) -> Result<Vec<(Webhook, Vec<Stri
 
 /// Returns what a plan does with its nodes.
 fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<Turn> {
-    let about = |facts: &[engine::claim::Claim], fact: &str| {
-        facts.iter().find_map(|of| Some(of.strip_prefix(fact)?.strip_suffix(')')?.to_string()))
-    };
     let steps = || started.iter().map(|(_, id)| plan.step(*id));
-    let joined: HashSet<String> = steps().filter_map(|step| about(&step.follows, "deleted(")).collect();
-    let deleted = steps().filter_map(|step| about(&step.ensures, "deleted("));
-    let leaving: HashSet<String> = deleted.filter(|node| !joined.contains(node)).collect();
+    let joined: HashSet<&str> = steps().filter_map(|step| Name::Deleted.subject_in(&step.follows)).collect();
+    let deleted = steps().filter_map(|step| Name::Deleted.subject_in(&step.ensures));
+    let leaving: HashSet<&str> = deleted.filter(|node| !joined.contains(node)).collect();
     let turn = |(at, id): &(u64, StepId)| {
         let step = plan.step(*id);
-        if let Some(node) = about(&step.ensures, "drained(") {
+        if let Some(node) = Name::Drained.subject_in(&step.ensures) {
             // The command of a user has its own options, and probably evicts all pods.
             let deletes = |option: &str| {
                 step.action != "drain" || step.args.get(option) == Some(&Value::Word("delete".to_string()))
-            };
-            let grace = match step.args.get("grace") {
-                Some(Value::Duration(ms)) => Some(ms.div_ceil(1000)),
-                _ => None,
             };
             let drain = DrainStep {
                 step: step.key.clone(),
                 emptydir: deletes("emptydir"),
                 unmanaged: deletes("unmanaged"),
-                grace,
+                grace: drain::grace(&step.args),
                 timeout: step.timeout,
-                leaves: leaving.contains(&node),
+                leaves: leaving.contains(node),
             };
-            return Some(Turn { at: *at, node, drain: Some(drain), is_new: false });
+            return Some(Turn { at: *at, node: node.to_string(), drain: Some(drain), is_new: false });
         }
         // A deleted node returns when its host joins again.
-        let is_deleted = about(&step.ensures, "deleted(").is_some();
-        let back = about(&step.ends, "drained(").filter(|_| !is_deleted);
-        let is_new = back.is_none();
-        let node = back.or_else(|| about(&step.follows, "deleted("))?;
-        Some(Turn { at: *at, node, drain: None, is_new })
+        let back = Name::Drained.subject_in(&step.ends).filter(|_| !Name::Deleted.is_in(&step.ensures));
+        let node = back.or_else(|| Name::Deleted.subject_in(&step.follows))?;
+        Some(Turn { at: *at, node: node.to_string(), drain: None, is_new: back.is_none() })
     };
     started.iter().filter_map(turn).collect()
 }

@@ -16,7 +16,8 @@ const DNS: [&str; 2] = ["coredns", "rke2-coredns-rke2-coredns"];
 const NEW_PROXIES: i32 = 2;
 
 /// Checks the add-ons, if the run has changed the version of a control plane node.
-pub(crate) async fn check(cx: &Context, kube: &kube::Client) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context) -> Result<Problem> {
+    let kube = &api::client(&cx.ports)?;
     if !is_upgraded(cx, kube).await? {
         return Ok(None);
     }

@@ -81,18 +81,13 @@ impl Rollouts {
 
 /// Checks the cluster. A rollout on a thousand nodes takes hours. While it makes progress, kup avoids lists that grow with the
 /// number of nodes.
-pub(crate) async fn check(
-    cx: &Context,
-    kube: &kube::Client,
-    starts: &mut PodStarts,
-    rollouts: &mut Rollouts,
-) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context, starts: &mut PodStarts, rollouts: &mut Rollouts) -> Result<Problem> {
     rollouts.wait(cx.ports.clock.wall());
-    let (found, pods, now) = check_system(cx, kube, starts, rollouts).await?;
+    let (found, pods, now) = check_system(cx, starts, rollouts).await?;
     if found.is_some() && rollouts.idle < IDLE_BEFORE_SEARCH {
         return Ok(found);
     }
-    let (sick, late) = check_nodes_and_pods(cx, kube, &pods, now).await?;
+    let (sick, late) = check_nodes_and_pods(cx, &pods, now).await?;
     Ok(sick.or_else(|| Some(found?.because(late.unwrap_or_default()))))
 }
 
@@ -100,17 +95,17 @@ pub(crate) async fn check(
 /// API services only if everything before them is healthy.
 async fn check_system(
     cx: &Context,
-    kube: &kube::Client,
     starts: &mut PodStarts,
     rollouts: &mut Rollouts,
 ) -> Result<(Problem, Arc<Vec<Pod>>, Timestamp)> {
+    let kube = &api::client(&cx.ports)?;
     let etcd = async { Ok(probe::services(cx).await) };
     let ((api, now), pods, sets, etcd) =
         futures::try_join!(ready(cx, kube), api::static_pods(kube), api::daemon_sets(kube), etcd)?;
     rollouts.note(&sets);
     let mut found = api.or_else(|| control_plane::of_all(cx, &pods, starts, &not_ready)).or(etcd);
     if found.is_none() {
-        found = control_plane::leaders(cx, kube, &pods, now).await?;
+        found = control_plane::leaders(cx, &pods, now).await?;
     }
     found = found.or_else(|| sets.iter().find_map(|set| rolled_out(set, &cx.inventory.excluded)));
     if found.is_none() {
@@ -137,10 +132,10 @@ async fn services(kube: &kube::Client, static_pods: &[Pod]) -> Result<Problem> {
 /// another problem. This needs one list of each kind, regardless of the number of nodes.
 async fn check_nodes_and_pods(
     cx: &Context,
-    kube: &kube::Client,
     static_pods: &[Pod],
     now: Timestamp,
 ) -> Result<(Problem, Problem)> {
+    let kube = &api::client(&cx.ports)?;
     let beats = Api::<Lease>::namespaced(kube.clone(), node::LEASES);
     let (nodes, beats, pods) = futures::try_join!(
         api::live_nodes(kube),

@@ -23,13 +23,14 @@ const LEASE_SECONDS: i64 = 15;
 type Judge<'a> = &'a dyn Fn(&Pod) -> Problem;
 
 /// Checks the control plane.
-pub(crate) async fn check(cx: &Context, kube: &kube::Client, starts: &mut PodStarts) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Problem> {
+    let kube = &api::client(&cx.ports)?;
     let ((api, now), pods) = futures::try_join!(ready(cx, kube), api::static_pods(kube))?;
     let (healthy, etcd) =
         futures::join!(probe::healthy_pods(&cx.inventory, &cx.ports, kube, &pods), probe::services(cx));
     let judge = |pod: &Pod| unfit(pod).filter(|_| !healthy.contains(api::name(&pod.metadata)));
     match api.or_else(|| of_all(cx, &pods, starts, &judge)).or(etcd) {
-        None => leaders(cx, kube, &pods, now).await,
+        None => leaders(cx, &pods, now).await,
         found => Ok(found),
     }
 }
@@ -89,12 +90,8 @@ fn is_component(pod: &Pod, component: &str) -> bool {
 /// Checks that each leader has renewed its lease within the duration that the lease specifies. This is only necessary if the
 /// pods are healthy. While a control plane restarts, they are not, and kup checks them every second.
 /// Managed control planes do not show their leases, so this ignores them.
-pub(super) async fn leaders(
-    cx: &Context,
-    kube: &kube::Client,
-    pods: &[Pod],
-    now: Timestamp,
-) -> Result<Problem> {
+pub(super) async fn leaders(cx: &Context, pods: &[Pod], now: Timestamp) -> Result<Problem> {
+    let kube = &api::client(&cx.ports)?;
     if node::control_planes(&cx.inventory).next().is_none() {
         return Ok(None);
     }

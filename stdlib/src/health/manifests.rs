@@ -29,12 +29,8 @@ struct Manifest {
 
 /// Checks the kubelet of a node, its manifests and their containers. The causes on the node come first, because they are also
 /// known while the API does not answer.
-pub(crate) async fn check(
-    cx: &Context,
-    kube: &kube::Client,
-    node: &Node,
-    starts: &mut PodStarts,
-) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> Result<Problem> {
+    let kube = &api::client(&cx.ports)?;
     let host = Host::named(cx, node);
     let mut manifests = Vec::new();
     if host.has_systemd() {
@@ -54,7 +50,7 @@ pub(crate) async fn check(
             }
         }
     }
-    if let (Some(problem), _) = node::check_state(cx, kube, &node.name).await? {
+    if let (Some(problem), _) = node::check_state(cx, &node.name).await? {
         return Ok(Some(problem));
     }
     let pods = api::pods_of(kube, &node.name, Source::Etcd).await?;

@@ -25,13 +25,12 @@ const PRESSURES: [&str; 3] = ["MemoryPressure", "DiskPressure", "PIDPressure"];
 /// read them from etcd.
 pub(crate) async fn check(
     cx: &Context,
-    kube: &kube::Client,
     name: &str,
     pods: Source,
     starts: &mut PodStarts,
 ) -> Result<(Problem, LiveNode)> {
-    let ((state, node), pods) =
-        futures::try_join!(check_state(cx, kube, name), api::pods_of(kube, name, pods))?;
+    let kube = &api::client(&cx.ports)?;
+    let ((state, node), pods) = futures::try_join!(check_state(cx, name), api::pods_of(kube, name, pods))?;
     let pods: Vec<&Pod> = pods.iter().collect();
     let known = cx.inventory.nodes.get(name);
     let found = state
@@ -41,11 +40,8 @@ pub(crate) async fn check(
 }
 
 /// Checks the API and a node without its pods, and also returns the state of the node.
-pub(super) async fn check_state(
-    cx: &Context,
-    kube: &kube::Client,
-    name: &str,
-) -> Result<(Problem, LiveNode)> {
+pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(Problem, LiveNode)> {
+    let kube = &api::client(&cx.ports)?;
     let what = format!("read the lease of {name}");
     let lease = api::find_in::<Lease>(&what, kube, LEASES, name);
     let ((api, now), node, lease) = futures::try_join!(ready(cx, kube), api::live_node(kube, name), lease)?;

@@ -131,19 +131,13 @@ async fn check_once(cx: &Context, scope: Scope, is_last: bool, history: &mut His
     match scope {
         Scope::Host => check_host(cx).await,
         Scope::Node => check_node(cx, is_last, history).await,
-        Scope::ControlPlane => {
-            let kube = api::client(&cx.ports)?;
-            match health::control_plane::check(cx, &kube, &mut history.starts).await? {
-                // In the lane of a node, the upgrade is not complete, and the node may be drained.
-                None if cx.node.is_none() => health::addons::check(cx, &kube).await,
-                found => Ok(found),
-            }
-        }
+        Scope::ControlPlane => match health::control_plane::check(cx, &mut history.starts).await? {
+            // In the lane of a node, the upgrade is not complete, and the node may be drained.
+            None if cx.node.is_none() => health::addons::check(cx).await,
+            found => Ok(found),
+        },
         Scope::Etcd => cluster::check(cx).await,
-        Scope::Cluster => {
-            let kube = api::client(&cx.ports)?;
-            health::cluster::check(cx, &kube, &mut history.starts, &mut history.rollouts).await
-        }
+        Scope::Cluster => health::cluster::check(cx, &mut history.starts, &mut history.rollouts).await,
     }
 }
 
@@ -158,11 +152,13 @@ async fn conclude(cx: &Context, scope: Scope, text: String) -> Result<Progress> 
 
 /// Checks the control plane nodes that a step of the user may have changed. etcd is asked without the API.
 async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Result<Problem> {
-    let Some(kube) = cx.ports.kube.as_ref().filter(|_| scope != Scope::Etcd) else { return Ok(None) };
+    if cx.ports.kube.is_none() || scope == Scope::Etcd {
+        return Ok(None);
+    }
     let mut found = Ok(None);
     // An error of the API on one node must not hide its cause on another one.
     for node in scope.changed(cx).filter(|node| node.control_plane && !node.outside_cluster) {
-        match manifests::check(cx, kube, node, starts).await {
+        match manifests::check(cx, node, starts).await {
             Ok(None) => {}
             Ok(problem) => return Ok(problem),
             failed => found = failed,
@@ -181,7 +177,6 @@ async fn check_host(cx: &Context) -> Result<Problem> {
 /// state of a process that has ended. If the service has a problem, `is_down` becomes true, and the next check begins with the
 /// service, because the API shows the problem only after 40 seconds, and without its cause.
 async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem> {
-    let kube = api::client(&cx.ports)?;
     let (name, host) = (cordon::node_of(cx)?, Host::of_any(cx)?);
     let unit = rancher::kubelet_unit(&host);
     if history.is_down
@@ -191,7 +186,7 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
     }
     history.is_down = false;
     let pods = if is_last { Source::Etcd } else { Source::Cache };
-    let (found, node) = health::node::check(cx, &kube, name, pods, &mut history.starts).await?;
+    let (found, node) = health::node::check(cx, name, pods, &mut history.starts).await?;
     if found.is_some() || !is_last || !host.has_systemd() {
         return Ok(found);
     }

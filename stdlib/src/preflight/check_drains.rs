@@ -122,7 +122,8 @@ fn batches<'n>(inventory: &Inventory, mut workers: Vec<&'n Node>, sizes: &[Batch
 /// Returns the drain of a node. It may evict all pods, because `check evictions` reports the others.
 fn drain_of(cx: &Context, node: &Node) -> DrainStep {
     let timeout = if node.gpu > 0 { GPU_TIMEOUT } else { TIMEOUT };
-    DrainStep { emptydir: true, unmanaged: true, grace: drain::grace(cx), timeout, ..DrainStep::default() }
+    let grace = drain::grace(&cx.args);
+    DrainStep { emptydir: true, unmanaged: true, grace, timeout, ..DrainStep::default() }
 }
 
 /// Adds a warning for each cause that blocks drains.

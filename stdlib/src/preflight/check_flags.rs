@@ -21,7 +21,7 @@ pub(crate) struct Table {
     #[serde(flatten)]
     dated: Dated,
     flag: Vec<Flag>,
-    gates: Vec<Gates>,
+    gates: Vec<Removed>,
     locked: Vec<Locked>,
     plugin: Vec<Removed>,
     version: Vec<Removed>,
@@ -53,13 +53,7 @@ struct Flag {
     kubeadm_takes_out: bool,
 }
 
-#[derive(Deserialize)]
-struct Gates {
-    removed: Minor,
-    names: Vec<String>,
-}
-
-/// Plugins, or versions of a configuration.
+/// Feature gates, plugins, or versions of a configuration.
 #[derive(Deserialize)]
 struct Removed {
     names: Vec<String>,

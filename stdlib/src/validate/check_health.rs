@@ -7,9 +7,8 @@ use crate::verb::*;
 
 /// Implements `check health`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {
-    let kube = api::client(&cx.ports)?;
     let (mut starts, mut rollouts) = (PodStarts::new(), health::cluster::Rollouts::default());
-    match health::cluster::check(cx, &kube, &mut starts, &mut rollouts).await? {
+    match health::cluster::check(cx, &mut starts, &mut rollouts).await? {
         None => Ok("the cluster is healthy".to_string()),
         // A pod may just be starting.
         Some(finding) => Err(failure_of(&finding, Failure::transient)

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::StreamExt;
+use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Volume};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use runtime::pod;
@@ -147,7 +148,7 @@ async fn step(
     if let Some(pod) = pods.iter().find(|pod| own == Some(pod.target.uid.as_str())) {
         delay_own_pod(kube, node, work, &pods, pod, now).await?;
     }
-    let (grace, waits) = (grace(cx), waits_for_others(work, &pods, own));
+    let (grace, waits) = (grace(&cx.args), waits_for_others(work, &pods, own));
     let is_due = |victim: &PodToEvict| victim.is_kept(&pods) && victim.retry <= now && !waits(victim);
     let due = work.pods.iter().enumerate().filter(|(_, victim)| is_due(victim));
     let answers =
@@ -367,8 +368,8 @@ pub(crate) fn allow(cx: &Context) -> AllowedEvictions {
 }
 
 /// Returns the grace period in seconds if the playbook overrides that of the pods.
-pub(crate) fn grace(cx: &Context) -> Option<u64> {
-    match cx.args.get("grace") {
+pub(crate) fn grace(args: &IndexMap<String, Value>) -> Option<u64> {
+    match args.get("grace") {
         Some(Value::Duration(ms)) => Some(ms.div_ceil(1000)),
         _ => None,
     }
@@ -378,7 +379,7 @@ pub(crate) fn grace(cx: &Context) -> Option<u64> {
 fn slow(cx: &Context, pods: &[DrainedPod]) -> Option<String> {
     let ends = |pod: &DrainedPod| {
         let own = pod.grace.and_then(|own| u64::try_from(own).ok());
-        Duration::from_secs(grace(cx).or(own).unwrap_or(30))
+        Duration::from_secs(grace(&cx.args).or(own).unwrap_or(30))
     };
     let pod = pods.iter().max_by_key(|pod| ends(pod)).filter(|pod| ends(pod) > cx.timeout)?;
     let (name, needs, waits) = (&pod.target, duration_value(ends(pod)), duration_value(cx.timeout));
