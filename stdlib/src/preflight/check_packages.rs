@@ -212,7 +212,7 @@ async fn index(host: &Host, base: &str, version: &Version) -> Result<OfferedVers
 
 /// Returns the failure of a download. With status 404 or 403, the repository does not have this
 /// minor release. Other errors may be temporary.
-fn not_fetched(url: &str, output: &runtime::port::Output) -> Failure {
+fn not_fetched(url: &str, output: &Output) -> Failure {
     let said = failure::classify("apt-helper download-file", output);
     let absent = output.stderr.contains(" 404 ") || output.stderr.contains(" 403 ");
     let class = if absent { Class::Final } else { Class::Transient };

@@ -48,11 +48,15 @@ pub(crate) fn matches_any(node: &Node, terms: &NodeSelector) -> bool {
 }
 
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let same =
-        |own: &Option<String>, other: &str| own.as_deref().is_none_or(|own| own.is_empty() || own == other);
     let value = toleration.operator.as_deref() == Some("Exists")
         || toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
-    same(&toleration.key, &taint.key) && same(&toleration.effect, &taint.effect) && value
+    is_about(toleration, &taint.key, &taint.effect) && value
+}
+
+/// Returns whether a toleration is about taints with this key and this effect. An empty field matches all.
+pub(crate) fn is_about(toleration: &Toleration, key: &str, effect: &str) -> bool {
+    let is = |own: &Option<String>, other| own.as_deref().is_none_or(|own| own.is_empty() || own == other);
+    is(&toleration.key, key) && is(&toleration.effect, effect)
 }
 
 fn fits(node: &Node, term: &NodeSelectorTerm) -> bool {

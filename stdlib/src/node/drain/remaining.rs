@@ -1,13 +1,14 @@
 //! Counts the pods that a drain would evict. kup does this before a step that needs a drained node, if a task of the user claims
 //! to drain it.
 
-use k8s_openapi::api::core::v1::{Pod, Toleration};
+use k8s_openapi::api::core::v1::Pod;
 use runtime::action::DrainCheck;
 use runtime::port::Ports;
 
 use super::filters::{AllowedEvictions, SortedPods};
 use super::pods::{DrainedPod, daemon_sets};
 use crate::api::Source;
+use crate::preflight::scheduling::is_about;
 use crate::verb::*;
 
 /// The taint of a cordoned node.
@@ -51,12 +52,8 @@ impl DrainCheck for RemainingPods {
 
 /// Returns whether a pod can run on a cordoned node. It comes back after each eviction, so it proves nothing.
 fn returns(pod: &Pod) -> bool {
-    let tolerates = |toleration: &Toleration| {
-        let is =
-            |field: &Option<String>, wanted| field.as_deref().is_none_or(|is| is.is_empty() || is == wanted);
-        is(&toleration.key, UNSCHEDULABLE) && is(&toleration.effect, "NoSchedule")
-    };
-    pod.spec.iter().flat_map(|spec| &spec.tolerations).flatten().any(tolerates)
+    let mut tolerations = pod.spec.iter().flat_map(|spec| &spec.tolerations).flatten();
+    tolerations.any(|toleration| is_about(toleration, UNSCHEDULABLE, "NoSchedule"))
 }
 
 #[cfg(test)]
