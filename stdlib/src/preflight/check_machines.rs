@@ -115,6 +115,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (mut all, mut findings) = (Vec::new(), Findings::default());
     for (kubelet, folders, certificate) in try_together(nodes.map(|node| read(cx, node)).collect()).await? {
         disks(&kubelet, &folders, &mut findings);
+        unreadable_thresholds(&kubelet, &mut findings);
         swap(&kubelet, &mut findings);
         software(&kubelet, to, &mut findings);
         certificate.named.into_iter().for_each(|finding| findings.refuse(finding));
@@ -167,7 +168,10 @@ fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
     let (node, own) = (&kubelet.facts.node.name, &folders.kubelet);
     let said = |command: &str, folder: &str| kubelet.facts.of(&measure(command, folder).0);
     let of = |command: &str, folder: &str| parse_df(said(command, folder));
-    let is_short = |signal: &str, (all, left): (f64, f64)| left < eviction(kubelet, signal, all);
+    // `unreadable_thresholds` warns of a threshold that is unknown here.
+    let is_short = |signal: &str, (all, left): (f64, f64)| {
+        amount(&threshold(kubelet, signal), all).is_some_and(|least| left < least)
+    };
     let part = |(all, left): (f64, f64)| format!("{:.0} % are left", 100.0 * left / all);
     if let Some(room) = of(SPACE, own).filter(|room| is_short("nodefs.available", *room)) {
         let text = format!("the disk of {own} is nearly full, {}", part(room));
@@ -198,24 +202,48 @@ fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
     }
 }
 
-/// Returns how much of a disk must be free so that the kubelet does not evict pods. The threshold
-/// is a percentage or a quantity. If the user sets any threshold, the others default to zero.
-fn eviction(kubelet: &Kubelet, signal: &str, all: f64) -> f64 {
+/// Warns of the eviction thresholds that kup cannot read, because it cannot tell whether their disks are too full.
+fn unreadable_thresholds(kubelet: &Kubelet, findings: &mut Findings) {
+    for (signal, _) in EVICTIONS {
+        let value = threshold(kubelet, signal);
+        if amount(&value, 1.0).is_none() {
+            let value = value.as_str().map_or_else(|| value.to_string(), failure::printable);
+            let text = format!(
+                "kup cannot read the eviction threshold `{value}` of {signal}, and does not check it"
+            );
+            let hint =
+                "write it like `10%` or `5Gi` in `evictionHard` or `--eviction-hard`; the upgrade can run";
+            findings.warn(DISK_SPACE.on(&kubelet.facts.node.name, text).with_hint(hint));
+        }
+    }
+}
+
+/// Returns the eviction threshold of a signal, as the user wrote it. If the user sets any threshold, the others default to zero.
+fn threshold(kubelet: &Kubelet, signal: &str) -> Json {
     let (flag, set) = (kubelet.flag("eviction-hard"), kubelet.configuration["evictionHard"].as_object());
     let own = match flag {
-        Some(list) => flags::listed(list).find_map(|rule| rule.strip_prefix(signal)?.strip_prefix('<')),
-        None => set.and_then(|set| set.get(signal)?.as_str()),
+        Some(list) => {
+            let rule = flags::listed(list).find_map(|rule| rule.strip_prefix(signal));
+            rule.map(|rule| rule.strip_prefix('<').unwrap_or(rule).into())
+        }
+        None => set.and_then(|set| set.get(signal)).filter(|value| !value.is_null()).cloned(),
     };
     let has_defaults =
         flag.is_none() && (set.is_none() || kubelet.configuration["mergeDefaultEvictionSettings"] == true);
-    let default =
-        EVICTIONS.iter().find(|(known, _)| has_defaults && *known == signal).map(|(_, share)| *share);
-    // The kubelet takes 100% as "never".
-    let text = own.or(default).filter(|text| *text != "100%").unwrap_or("0%");
-    if let Some(share) = text.strip_suffix('%') {
-        return share.parse::<f64>().unwrap_or(0.0) / 100.0 * all;
+    let default = EVICTIONS.iter().find(|(known, _)| has_defaults && *known == signal);
+    own.unwrap_or_else(|| default.map_or("0%", |(_, share)| share).into())
+}
+
+/// Returns how much of a disk must be free so that the kubelet does not evict pods. Returns `None` if the threshold is neither a
+/// percentage nor a quantity.
+fn amount(threshold: &Json, all: f64) -> Option<f64> {
+    let text = threshold.as_str()?;
+    match text.strip_suffix('%') {
+        // The kubelet takes 100% as "never".
+        Some("100") => Some(0.0),
+        Some(share) => Some(share.parse::<f64>().ok().filter(|share| share.is_finite())? / 100.0 * all),
+        None => Some(document::thousandths(text)? as f64 / 1e3),
     }
-    document::thousandths(text).unwrap_or(0) as f64 / 1e3
 }
 
 /// Reports active swap. By default, a kubelet does not start with swap, so it would not come back after a restart.
@@ -386,6 +414,26 @@ mod tests {
         assert_eq!(text, "n1: the disk of the images is nearly full, 3 % are left");
         let large = Machine { config: "evictionHard: { imagefs.available: 1T }\n", ..WELL };
         assert!(check(&large, "v1.34").await.unwrap_err().contains("the disk of the images is nearly full"));
+    }
+
+    #[tokio::test]
+    async fn warns_of_an_eviction_threshold_that_it_cannot_read() {
+        let warning = |value: &str| {
+            format!("warning: n1: kup cannot read the eviction threshold `{value}` of nodefs.available")
+        };
+        for (config, value) in [
+            ("evictionHard: { nodefs.available: 5GB }\n", "5GB"),
+            ("evictionHard: { nodefs.available: \"ten%\" }\n", "ten%"),
+            ("evictionHard: { nodefs.available: 5 }\n", "5"),
+        ] {
+            let text = check(&Machine { config, ..WELL }, "v1.34").await.unwrap();
+            assert!(text.contains(&warning(value)) && text.ends_with("the upgrade can run"), "{text}");
+        }
+        let flag = Bench::default().says(SHOW, &unit("--eviction-hard=nodefs.available<much"));
+        let text = on(flag, &WELL, "v1.34").await.unwrap();
+        assert!(text.contains(&warning("much")), "{text}");
+        let never = Machine { config: "evictionHard: { nodefs.available: \"100%\" }\n", ..WELL };
+        assert_eq!(check(&never, "v1.34").await.unwrap(), "1 machine has what it needs");
     }
 
     #[tokio::test]
