@@ -10,7 +10,6 @@ use super::links::target;
 use super::paint::painted;
 use super::{Module, Param, Playbook, Reference, Verb, code_block, pages};
 
-const STYLE: &str = include_str!("style.css");
 const SEARCH: &str = include_str!("search.js");
 /// The text of the start page, in Markdown.
 const START: &str = include_str!("start.md");
@@ -54,11 +53,7 @@ pub(crate) fn files(reference: &Reference) -> Vec<(String, String)> {
 
 /// Returns a page that sends the browser to another one.
 fn redirect(to: &pages::Page) -> String {
-    let (file, title) = (file_of(to.name), escaped(to.title()));
-    format!(
-        "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{title} - kup</title>\n\
-         <meta http-equiv=\"refresh\" content=\"0; url={file}\">\n<a href=\"{file}\">{title}</a>\n</html>\n"
-    )
+    format!(include_str!("redirect.html"), file = file_of(to.name), title = escaped(to.title()))
 }
 
 /// The groups of pages, each with its title. A page has its file, its title, and a few words about its use.
@@ -131,14 +126,13 @@ impl HtmlPage {
             let links: String = pages.iter().map(|(file, title, _)| link(file, &inline(title))).collect();
             menu += &format!("<p>{}</p>\n<ul>\n{links}</ul>\n", escaped(group));
         }
-        let version = env!("CARGO_PKG_VERSION");
         format!(
             include_str!("page.html"),
             title = title,
-            style = STYLE,
+            style = include_str!("style.css"),
             body = body,
             menu = menu,
-            version = version
+            version = env!("CARGO_PKG_VERSION")
         )
     }
 }

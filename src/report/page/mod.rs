@@ -1,6 +1,6 @@
 //! `kup report`: renders a run as a single HTML page without external resources. It reads the journal like
 //! the other reports, and contains the same log as the plain output. `kup watch` serves the same page, with more about
-//! the present.
+//! the present. `head.html` and `foot.html` are templates for `format!`.
 
 mod axis;
 mod history;
@@ -24,7 +24,6 @@ use crate::plan::laws;
 use crate::record::run_record::RunRecord;
 use crate::report::why::Cause;
 
-const STYLE: &str = include_str!("page.css");
 /// The maximum number of rows in the timeline. The table contains all nodes.
 const MAX_ROWS: usize = 300;
 /// The minimum duration of a listed wait, in milliseconds.
@@ -34,8 +33,8 @@ const MIN_WAIT_MS: u64 = 5000;
 /// whose script replaces the content when the run changes.
 pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>) -> String {
     let (saved, history) = (snapshot.saved, &History::of(snapshot.saved));
-    let (plan, log, mut out) = (saved.plan(), log(saved, history), String::new());
-    head(&mut out, snapshot, live.is_some());
+    let (plan, log) = (saved.plan(), log(saved, history));
+    let mut out = head(snapshot, live.is_some());
     state(&mut out, snapshot, next, live);
     if live.is_some() {
         live::activity(&mut out, snapshot, &log);
@@ -47,40 +46,31 @@ pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>
     decisions(&mut out, history);
     waits(&mut out, plan, history);
     steps(&mut out, plan, history, |id| snapshot.step_state(id) != StepState::Waiting);
-    let events = count(saved.recorded.events.len(), "event");
-    let _ = writeln!(
-        out,
-        "<section class=\"screen\">\n<h2>Log</h2>\n<details><summary>{events}</summary>\n\
-         <pre>{log}</pre></details>\n</section>"
-    );
-    hashes(&mut out, saved);
-    out.push_str("</main>\n</body>\n</html>\n");
-    out
+    out + &foot(saved, &log)
 }
 
-/// Writes the beginning of the page, with the title, the cluster and the state.
-fn head(out: &mut String, snapshot: &Snapshot<'_>, is_live: bool) {
+/// Returns the beginning of the page, with the title, the cluster and the state.
+fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
     let saved = snapshot.saved;
     let is_interrupted = is_live && !snapshot.alive && !saved.is_stopped();
     let state = if is_interrupted { "interrupted" } else { for_people(mode_word(saved.state().mode)) };
-    let (title, cluster) = (text(&saved.plan().title), saved.cluster());
     // The content security policy prevents the page from loading or running anything else, even if a text from
     // the run contains markup.
     let (policy, script) = match is_live {
         true => ("; script-src 'self'; connect-src 'self'", "<script src=\"live.js\" defer></script>\n"),
         false => ("", ""),
     };
-    let _ = write!(
-        out,
-        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'{policy}\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>{name}: {state}: {title}</title>\n<style>\n{STYLE}</style>\n{script}</head>\n<body>\n<header>\n\
-         <h1>{title}</h1>\n<p class=\"cluster\">{cluster}</p>\n<p class=\"state s-{class}\">{state}</p>\n</header>\n<main>\n",
-        name = text(&cluster.short()),
-        cluster = text(&cluster.with_size(&saved.stored.inventory)),
+    format!(
+        include_str!("head.html"),
+        policy = policy,
+        script = script,
+        style = include_str!("page.css"),
+        title = text(&saved.plan().title),
+        name = text(&saved.cluster().short()),
+        cluster = text(&saved.cluster().with_size(&saved.stored.inventory)),
+        state = state,
         class = state.replace(' ', "-"),
-    );
+    )
 }
 
 /// Writes what needs attention: nodes, warnings, the causes of waits and failures, and the next commands.
@@ -212,17 +202,7 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
     }
     let axis = Axis::of(run);
     out.push_str("<section>\n<h2>Timeline</h2>\n<p class=\"legend\">");
-    for (class, word) in [
-        ("changed", "changed something"),
-        ("looked", "looked"),
-        ("failed", "failed"),
-        ("waits", "waits"),
-        ("backs-off", "until it is tried again"),
-        ("takes-back", "undone"),
-        ("paused", "paused"),
-    ] {
-        let _ = write!(out, "<span><i class=\"{class}\"></i>{word}</span>");
-    }
+    out.extend(include_str!("legend.html").lines());
     if axis.short().next().is_some() {
         out.push_str("<span><i class=\"quiet\"></i>a long time without a change, drawn short</span>");
     }
@@ -382,20 +362,18 @@ fn log(saved: &RunRecord, history: &History) -> String {
     out
 }
 
-fn hashes(out: &mut String, saved: &RunRecord) {
+/// Returns the end of the page, with the log and the hashes.
+fn foot(saved: &RunRecord, log: &str) -> String {
     let rows = [
         ("cluster UID", saved.stored.inventory.cluster.as_str()),
         ("plan", saved.stored.digest.as_str()),
         ("journal", saved.recorded.chain()),
         ("kup", env!("CARGO_PKG_VERSION")),
     ];
-    out.push_str("<section>\n<h2>Hashes</h2>\n<dl>\n");
+    let mut hashes = String::new();
     for (name, value) in rows.into_iter().filter(|(_, value)| !value.is_empty()) {
-        let _ = writeln!(out, "<dt>{name}</dt><dd><code>{}</code></dd>", line(value));
+        let _ = writeln!(hashes, "<dt>{name}</dt><dd><code>{}</code></dd>", line(value));
     }
-    let _ = writeln!(
-        out,
-        "</dl>\n<p>The journal's hash is that of its last record, which holds those of all before it: {}.</p>\n</section>",
-        count(saved.recorded.events.len(), "record")
-    );
+    let [events, records] = ["event", "record"].map(|noun| count(saved.recorded.events.len(), noun));
+    format!(include_str!("foot.html"), events = events, log = log, hashes = hashes, records = records)
 }
