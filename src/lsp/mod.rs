@@ -14,7 +14,7 @@ use ls_types::InitializeParams;
 use lsp_server::{Connection, ErrorCode, Message, Notification, ProtocolError, Request, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{from_value, json};
+use serde_json::{Value, from_value, json};
 
 use self::module_cache::ModuleCache;
 use self::workspace::Workspace;
@@ -62,22 +62,12 @@ fn handle_messages(connection: &Connection, mut workspace: Workspace) -> Result<
     }
 }
 
-/// Returns the `ServerCapabilities` of the protocol.
-fn capabilities() -> serde_json::Value {
-    const INCREMENTAL: u32 = 2;
-    let tokens = json!({"tokenTypes": TokenClass::NAMES, "tokenModifiers": ["declaration"]});
-    json!({
-        "textDocumentSync": {"openClose": true, "change": INCREMENTAL, "save": {"includeText": false}},
-        "completionProvider": {"triggerCharacters": [" ", "=", ".", "/", "{", ","]},
-        "hoverProvider": true,
-        "definitionProvider": true,
-        "referencesProvider": true,
-        "renameProvider": {"prepareProvider": true},
-        "codeActionProvider": {"codeActionKinds": ["quickfix", code_actions::FIX_ALL]},
-        "documentFormattingProvider": true,
-        "documentSymbolProvider": true,
-        "semanticTokensProvider": {"legend": tokens, "full": true},
-    })
+/// Returns the `ServerCapabilities` of the protocol. In the file, `"change": 2` means that the editor sends only the changed
+/// parts of a text.
+fn capabilities() -> Value {
+    let mut all: Value = serde_json::from_str(include_str!("capabilities.json")).expect("a test reads it");
+    all["semanticTokensProvider"]["legend"]["tokenTypes"] = json!(TokenClass::NAMES);
+    all
 }
 
 /// Handles a notification.
@@ -122,5 +112,17 @@ fn reply<P: DeserializeOwned, R: Serialize>(
         Ok(Ok(result)) => Response::new_ok(request.id, result),
         Ok(Err(RenameError(why))) => Response::new_err(request.id, ErrorCode::RequestFailed as i32, why),
         Err(why) => Response::new_err(request.id, ErrorCode::InvalidParams as i32, why.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_capabilities_name_the_fix_for_a_whole_document_and_the_classes_of_tokens() {
+        let all = capabilities();
+        assert_eq!(all["codeActionProvider"]["codeActionKinds"], json!(["quickfix", code_actions::FIX_ALL]));
+        assert_eq!(all["semanticTokensProvider"]["legend"]["tokenTypes"], json!(TokenClass::NAMES));
     }
 }

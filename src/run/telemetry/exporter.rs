@@ -33,8 +33,6 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The source of the spans and metrics.
 pub(super) struct Source {
-    /// The attributes of the resource.
-    pub(super) resource: Json,
     /// The ID of the trace.
     pub(super) trace: String,
     /// The start of the run, in milliseconds since the Unix epoch.
@@ -149,10 +147,10 @@ impl Worker {
 
     fn send_spans(&self, pauses: &[Duration], spans: &[Span]) {
         let Some(endpoint) = self.settings.traces.as_ref().filter(|_| !spans.is_empty()) else { return };
-        let Source { resource, trace, begin, .. } = &self.source;
+        let Source { trace, begin, .. } = &self.source;
         let list: Vec<Json> = spans.iter().map(|span| span.json(trace, *begin)).collect();
         let spans = json!([{"scope": scope(), "spans": list}]);
-        let body = json!({"resourceSpans": [{"resource": resource, "scopeSpans": spans}]});
+        let body = json!({"resourceSpans": [{"resource": self.resource(), "scopeSpans": spans}]});
         let refused = self.send(pauses, endpoint, &body, "rejectedSpans");
         lock(&self.sent).spans += refused.map_or(0, |refused| list.len().saturating_sub(refused));
     }
@@ -160,9 +158,15 @@ impl Worker {
     fn send_metrics(&self, pauses: &[Duration]) {
         let Some(endpoint) = &self.settings.metrics else { return };
         let metrics = json!([{"scope": scope(), "metrics": lock(&self.source.metrics).json()}]);
-        let body = json!({"resourceMetrics": [{"resource": self.source.resource, "scopeMetrics": metrics}]});
+        let body = json!({"resourceMetrics": [{"resource": self.resource(), "scopeMetrics": metrics}]});
         let refused = self.send(pauses, endpoint, &body, "rejectedDataPoints");
         lock(&self.sent).lacks_metrics = refused != Some(0);
+    }
+
+    /// Returns the attributes of the resource.
+    fn resource(&self) -> Json {
+        let attributes = self.settings.resource.iter().map(|(key, value)| attribute(key, value.as_str()));
+        json!({"attributes": attributes.collect::<Vec<Json>>()})
     }
 
     /// Sends a request, and repeats it after a temporary error. Returns how many items the server has refused, which its answer
@@ -210,12 +214,6 @@ fn retry_after(header: &str, now: Timestamp) -> Duration {
 /// Returns the program that has made the data.
 fn scope() -> Json {
     json!({"name": "kup", "version": env!("CARGO_PKG_VERSION")})
-}
-
-/// Returns the attributes of a resource.
-pub(super) fn resource<'a>(attributes: impl IntoIterator<Item = (&'a String, &'a String)>) -> Json {
-    let attributes = attributes.into_iter().map(|(key, value)| attribute(key, value.as_str()));
-    json!({"attributes": attributes.collect::<Vec<Json>>()})
 }
 
 /// Reads a number, which JSON has as a text if it can be large.

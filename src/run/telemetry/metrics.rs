@@ -1,7 +1,8 @@
-//! The metrics of a run. [`Metrics::json`] is the table of their names. All values result from the events of the run, so
-//! they continue if another process continues the run.
+//! The metrics of a run, which `metrics.toml` describes. All values result from the events of the run, so they continue if
+//! another process continues the run.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::LazyLock;
 use std::time::Instant;
 
 use engine::event::{Event, Outcome};
@@ -16,6 +17,10 @@ const BUCKETS: [u64; 7] = [1, 5, 15, 60, 300, 900, 3600];
 
 /// Values that are sums since the start of the run.
 const CUMULATIVE: u8 = 2;
+
+/// The description and the unit of each metric, by its name.
+static DESCRIPTIONS: LazyLock<BTreeMap<String, Json>> =
+    LazyLock::new(|| toml::from_str(include_str!("metrics.toml")).expect("a test reads it"));
 
 /// The current values.
 #[derive(Default)]
@@ -165,8 +170,8 @@ impl Metrics {
             let attributes: Vec<&Json> = attributes.iter().chain(&simulated).collect();
             json!({"startTimeUnixNano": nanos(self.begin), "timeUnixNano": nanos(now), "attributes": attributes})
         };
-        let number = |value: u64, attributes: &[Json]| {
-            let mut point = point(attributes);
+        let number = |value: u64| {
+            let mut point = point(&[]);
             point["asInt"] = value.to_string().into();
             point
         };
@@ -174,16 +179,6 @@ impl Metrics {
             let mut point = point(attributes);
             point["asDouble"] = (ms as f64 / 1000.0).into();
             point
-        };
-        let counter = |name: &str, about: &str, value: u64| {
-            let points = [number(value, &[])];
-            let sum =
-                json!({"dataPoints": points, "aggregationTemporality": CUMULATIVE, "isMonotonic": true});
-            json!({"name": name, "description": about, "unit": "{step}", "sum": sum})
-        };
-        let gauge = |name: &str, about: &str, unit: &str, points: Vec<Json>| {
-            let gauge = json!({"dataPoints": points});
-            json!({"name": name, "description": about, "unit": unit, "gauge": gauge})
         };
         let durations = self.durations.iter().map(|(verb, histogram)| {
             let mut point = point(&[attribute("kup.verb", verb.as_str())]);
@@ -193,36 +188,41 @@ impl Metrics {
             point["explicitBounds"] = BUCKETS.to_vec().into();
             point
         });
-        let durations: Vec<Json> = durations.collect();
         let out = self.out_of_service.times(at);
         let out = out.map(|(node, time)| seconds(time, &[attribute("k8s.node.name", node)])).collect();
-        let nodes_done = self.nodes.values().filter(|left| **left == 0).count();
+        let nodes_done = self.nodes.values().filter(|left| **left == 0).count() as u64;
         let waits = self.is_stopped || !self.approvals.is_empty();
-        let count = |value: usize| vec![number(value as u64, &[])];
-        let nodes_left = count(self.nodes.len() - nodes_done);
-        let run_time = vec![seconds(at, &[])];
         json!([
-            counter("kup.steps.done", "The steps that have succeeded", self.done),
-            counter("kup.steps.failed", "The steps that have failed for good", self.failed),
-            counter("kup.steps.retried", "The failed attempts after which another one follows", self.retried),
-            gauge("kup.nodes.done", "The nodes on which all changes are done", "{node}", count(nodes_done)),
-            gauge("kup.nodes.left", "The nodes on which changes are left", "{node}", nodes_left),
-            gauge("kup.run.duration", "The time since the start of the run, without pauses", "s", run_time),
-            gauge(
-                "kup.run.waits_for_person",
-                "1 if the run asks for an approval, is paused or has failed",
-                "",
-                count(usize::from(waits))
-            ),
-            gauge("kup.node.out_of_service", "How long a node is out of service", "s", out),
-            {
-                "name": "kup.step.duration",
-                "description": "How long steps took, with all their attempts",
-                "unit": "s",
-                "histogram": {"dataPoints": durations, "aggregationTemporality": CUMULATIVE},
-            },
+            counter("kup.steps.done", number(self.done)),
+            counter("kup.steps.failed", number(self.failed)),
+            counter("kup.steps.retried", number(self.retried)),
+            gauge("kup.nodes.done", vec![number(nodes_done)]),
+            gauge("kup.nodes.left", vec![number(self.nodes.len() as u64 - nodes_done)]),
+            gauge("kup.run.duration", vec![seconds(at, &[])]),
+            gauge("kup.run.waits_for_person", vec![number(u64::from(waits))]),
+            gauge("kup.node.out_of_service", out),
+            histogram("kup.step.duration", durations.collect()),
         ])
     }
+}
+
+fn counter(name: &str, point: Json) -> Json {
+    let sum = json!({"dataPoints": [point], "aggregationTemporality": CUMULATIVE, "isMonotonic": true});
+    metric(name, "sum", sum)
+}
+
+fn gauge(name: &str, points: Vec<Json>) -> Json {
+    metric(name, "gauge", json!({"dataPoints": points}))
+}
+
+fn histogram(name: &str, points: Vec<Json>) -> Json {
+    metric(name, "histogram", json!({"dataPoints": points, "aggregationTemporality": CUMULATIVE}))
+}
+
+/// Returns a metric with its description and its unit. `kind` is the field that has its data.
+fn metric(name: &str, kind: &str, data: Json) -> Json {
+    let about = &DESCRIPTIONS[name];
+    json!({"name": name, "description": about["description"], "unit": about["unit"], kind: data})
 }
 
 #[cfg(test)]

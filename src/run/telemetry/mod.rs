@@ -21,7 +21,7 @@ use engine::event::Event;
 use engine::plan::Plan;
 use runtime::journal::{RunDir, start_of};
 
-use self::exporter::{Exporter, Source, lock, resource};
+use self::exporter::{Exporter, Source, lock};
 use self::metrics::Metrics;
 use self::settings::{Settings, TraceParent};
 use self::spans::{Span, Spans};
@@ -72,8 +72,7 @@ impl Telemetry {
         let spans = settings.traces.is_some().then(new_spans);
         let started = started(folder.run()).unwrap_or(begin);
         let metrics = Arc::new(Mutex::new(Metrics::new(plan, earlier, started, run.is_simulated())));
-        let source =
-            Source { resource: resource(&settings.resource), trace, begin, metrics: metrics.clone() };
+        let source = Source { trace, begin, metrics: metrics.clone() };
         let exporter = Exporter::start(settings, source).map_err(|e| e.to_string())?;
         Ok(Some(Telemetry { spans, metrics, exporter, last: start }))
     }

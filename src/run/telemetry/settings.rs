@@ -75,11 +75,9 @@ fn endpoint(
         || Some(format!("{}/{path}", get("OTEL_EXPORTER_OTLP_ENDPOINT")?.trim().trim_end_matches('/')));
     let Some(url) = own.map(|url| url.trim().to_string()).or_else(common) else { return Ok(None) };
     if option("PROTOCOL").is_some_and(|protocol| protocol.trim() == "grpc") {
-        return Err(
-            "kup sends JSON over HTTP and not gRPC; set OTEL_EXPORTER_OTLP_PROTOCOL=http/json, and the \
-                    endpoint for HTTP, which usually has the port 4318"
-                .to_string(),
-        );
+        let why = "kup sends JSON over HTTP and not gRPC; set OTEL_EXPORTER_OTLP_PROTOCOL=http/json, and the \
+                   endpoint for HTTP, which usually has the port 4318";
+        return Err(why.to_string());
     }
     if !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
         // The message does not quote the endpoint, because it can contain a password.

@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use engine::event::{Event, Failure, Outcome};
-use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
+use engine::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
 use serde_json::{Value as Json, json};
 
 use super::settings::TraceParent;
@@ -240,8 +240,7 @@ impl Spans {
         if !self.steps.contains_key(&id) {
             let step = plan.step(id);
             let parent = self.around(plan, at, Some(step.scope));
-            let span = self.span(parent, &step.action, at);
-            let span = self.of_step(plan, id, span).with("kup.step", step.text.as_str());
+            let span = self.of_step(step, parent, &step.action, at).with("kup.step", step.text.as_str());
             self.steps.insert(id, span);
         }
     }
@@ -249,8 +248,7 @@ impl Spans {
     /// Begins the span of an attempt.
     fn attempt(&mut self, plan: &Plan, at: u64, id: StepId, name: &str, number: u32) {
         let parent = self.steps.get(&id).map_or_else(|| self.run.id.clone(), |step| step.id.clone());
-        let span = self.span(parent, name, at);
-        let span = self.of_step(plan, id, span).with("kup.attempt", number);
+        let span = self.of_step(plan.step(id), parent, name, at).with("kup.attempt", number);
         self.attempts.insert(id, span);
     }
 
@@ -270,9 +268,10 @@ impl Spans {
         Span { id, parent, kind: INTERNAL, name: name.to_string(), start: at, end: at, ..Span::default() }
     }
 
-    fn of_step(&self, plan: &Plan, id: StepId, span: Span) -> Span {
-        let step = plan.step(id);
-        let span = span
+    /// Begins a span with the attributes of a step.
+    fn of_step(&mut self, step: &Step, parent: String, name: &str, at: u64) -> Span {
+        let span = self
+            .span(parent, name, at)
             .with("cicd.pipeline.task.name", step.action.as_str())
             .with("cicd.pipeline.task.run.id", step.key.as_str());
         self.on_node(span, step.node.as_deref())
