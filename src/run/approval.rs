@@ -24,8 +24,6 @@ use crate::run::signal::Interrupts;
 
 /// The way in which approvals are requested.
 pub(crate) enum Asker {
-    /// There is no terminal, so the run pauses.
-    NoTerminal,
     /// The run is simulated, and its clock stops while a question is open.
     Simulated(Terminal),
     /// Questions are asked one after another while the run continues.
@@ -41,13 +39,13 @@ pub(crate) struct Terminal {
 }
 
 impl Asker {
-    /// Creates the asker for a run.
-    pub(crate) fn new(terminal: Terminal, environment: &Environment) -> Asker {
+    /// Creates the asker for a run. Returns `None` if there is no terminal, so that the run must pause.
+    pub(crate) fn new(terminal: Terminal, environment: &Environment) -> Option<Asker> {
         if !terminal.console.can_ask() {
-            return Asker::NoTerminal;
+            return None;
         }
         if !environment.is_real() {
-            return Asker::Simulated(terminal);
+            return Some(Asker::Simulated(terminal));
         }
         let (questions, asked) = channel::<(Gate, String)>();
         // This is not a task of the runtime, because the runtime would wait for the answer before the process
@@ -59,12 +57,7 @@ impl Asker {
                 }
             }
         });
-        Asker::Concurrent(questions)
-    }
-
-    /// Returns whether a person can answer.
-    pub(crate) fn can_ask(&self) -> bool {
-        !matches!(self, Asker::NoTerminal)
+        Some(Asker::Concurrent(questions))
     }
 
     /// Asks for approval if the event is a request for one.
@@ -72,7 +65,6 @@ impl Asker {
         let Event::ApprovalAsked { gate, question } = event else { return };
         let (gate, question) = (*gate, format!("approval for {cluster}:\n{question}"));
         match self {
-            Asker::NoTerminal => {}
             Asker::Simulated(terminal) => {
                 let terminal = terminal.clone();
                 // While a blocking task runs, tokio does not advance its paused clock.

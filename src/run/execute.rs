@@ -249,7 +249,7 @@ impl Execution<'_> {
         }
         let terminal = Terminal { console, inputs: inputs.clone(), interrupts: interrupts.clone() };
         let asker = Asker::new(terminal, self.environment);
-        if asker.can_ask() {
+        if asker.is_some() {
             scheduler.set_attended();
         }
         let mut output = RunOutput::new(self.cli, &self.saved, &self.session.inventory);
@@ -267,7 +267,7 @@ impl Execution<'_> {
             }
             let time = time_of(at);
             output.event(&plan, at, time, self.saved.add(at, time, event.clone()));
-            asker.hear(event, &name);
+            asker.iter().for_each(|asker| asker.hear(event, &name));
             witness.iter_mut().for_each(|witness| witness.event(event));
             followers.event(&plan, at, event);
         };
