@@ -185,7 +185,7 @@ impl Verb {
             name: task.name.clone(),
             module: module.to_string(),
             native,
-            effect: native.then(|| effect(task.header.effect).to_string()),
+            effect: effect(task.header.effect).filter(|_| native),
             doc: task.doc.clone(),
             params: task.params.iter().map(param).collect(),
             header: header.join("\n"),
@@ -248,15 +248,9 @@ fn code_block<'t>(kind: CodeBlockKind, events: &mut impl Iterator<Item = Event<'
     (language, code.trim_end().to_string())
 }
 
-fn effect(effect: Effect) -> &'static str {
-    match effect {
-        Effect::Reads => "reads",
-        Effect::ChangesNode => "changes node",
-        Effect::DisruptsNode => "disrupts node",
-        Effect::ChangesCluster => "changes cluster",
-        Effect::ChangesHere => "changes here",
-        Effect::Decides => "decides",
-    }
+/// Returns an effect in words: `disrupts node`.
+fn effect(effect: Effect) -> Option<String> {
+    Some(serde_json::json!(effect).as_str()?.replace('_', " "))
 }
 
 #[cfg(test)]

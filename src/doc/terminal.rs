@@ -1,6 +1,7 @@
 //! Formats a page for a terminal: headings, paragraphs, lists, tables and code. After a link comes the command that
 //! prints its target. Addresses on the web are listed at the end, because they are long.
 
+use anstream::adapter::strip_str;
 use indexmap::IndexSet;
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
@@ -265,10 +266,7 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
 
 /// Returns the number of columns of a text, without its color codes.
 fn columns(text: &str) -> usize {
-    let mut parts = text.split('\x1b');
-    let first = parts.next().map_or(0, |part| part.chars().count());
-    let after_code = |part: &str| part.split_once('m').map_or(0, |(_, rest)| rest.chars().count());
-    first + parts.map(after_code).sum::<usize>()
+    strip_str(text).map(|part| part.chars().count()).sum()
 }
 
 /// Returns the widths of the columns of a table. If the table is too wide, its widest columns become narrower, but not

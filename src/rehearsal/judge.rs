@@ -10,7 +10,7 @@ use std::time::Instant;
 use dsl::program::Program;
 use dsl::value::Value;
 use engine::law::Violation;
-use engine::plan::{self, Gate, Plan, ScopeKind, Step, Undo};
+use engine::plan::{self, Gate, Plan, Step, Undo};
 use sim::world::lock;
 use sim::{Cluster, Shape};
 
@@ -73,7 +73,7 @@ fn restarts_at_once(plan: &Plan) -> Vec<String> {
     let mut lines = HashSet::new();
     let warning = |step: &Step| {
         let lane = plan.lane_of(step.scope)?;
-        let ScopeKind::Each(each) = &plan.scope(plan.each_of(lane)?).kind else { return None };
+        let each = plan.lanes(plan.each_of(lane)?)?;
         let (most, all) = (each.batches.iter().copied().max()?.min(each.lanes.len()), each.lanes.len());
         let is_drained = || plan.ensures(&format!("drained({})", step.node.as_deref().unwrap_or_default()));
         (most > 1 && !is_drained()).then(|| {

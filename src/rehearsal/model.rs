@@ -10,7 +10,7 @@ use dsl::span::Span;
 use dsl::value::{Secret, Value};
 use engine::inventory::{Inventory, Node};
 use engine::law::Law;
-use engine::plan::{self, Plan, ScopeKind, Step, Work};
+use engine::plan::{self, Lanes, Plan, ScopeKind, Step, Work};
 use runtime::driver;
 use runtime::secret::{SecretSource, Secrets};
 use runtime::session::Session;
@@ -207,13 +207,10 @@ impl<'p> Model<'p> {
         let mut plan =
             built.map_err(|found| found.into_iter().map(|d| d.message).collect::<Vec<_>>().join("; "))?;
         shorten_waits(&mut plan);
-        let eaches = self.plan.scopes.iter().filter(|scope| matches!(scope.kind, ScopeKind::Each(_)));
-        let eaches: HashMap<&str, &ScopeKind> =
-            eaches.map(|scope| (scope.key.as_str(), &scope.kind)).collect();
+        let lanes_by_key = |id| Some((self.plan.scope(id).key.as_str(), self.plan.lanes(id)?));
+        let eaches: HashMap<&str, &Lanes> = self.plan.scope_ids().filter_map(lanes_by_key).collect();
         for scope in &mut plan.scopes {
-            if let (ScopeKind::Each(some), Some(ScopeKind::Each(all))) =
-                (&mut scope.kind, eaches.get(scope.key.as_str()))
-            {
+            if let (ScopeKind::Each(some), Some(all)) = (&mut scope.kind, eaches.get(scope.key.as_str())) {
                 // A batch leaves a lane closed here if it does so in the real plan.
                 let most = |size: usize| some.lanes.len().saturating_sub(usize::from(size < all.lanes.len()));
                 some.batches = all.batches.iter().map(|size| (*size).min(most(*size)).max(1)).collect();

@@ -214,14 +214,8 @@ impl End {
 
 impl WorstMoment {
     fn new(seed: u64, shortage: &Shortage) -> WorstMoment {
-        WorstMoment {
-            seed,
-            workload: shortage.workload.clone(),
-            ready: shortage.ready,
-            wanted: shortage.wanted,
-            ms: millis(shortage.lasted),
-            cordoned: shortage.cordoned.clone(),
-        }
+        let Shortage { workload, ready, wanted, lasted, cordoned, .. } = shortage.clone();
+        WorstMoment { seed, workload, ready, wanted, ms: millis(lasted), cordoned }
     }
 
     fn text(&self) -> String {

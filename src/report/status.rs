@@ -156,8 +156,7 @@ fn progress(of: &Snapshot<'_>) -> (StepCounts, Vec<StageLine>) {
     for id in plan.ids() {
         let state = of.step_state(id);
         run.add(state);
-        let around = plan.around(plan.step(id).scope).find(|scope| stages.contains_key(scope));
-        if let Some(stage) = around.and_then(|around| stages.get_mut(&around)) {
+        if let Some(stage) = plan.stage_of(plan.step(id).scope).and_then(|stage| stages.get_mut(&stage)) {
             stage.steps.add(state);
         }
     }

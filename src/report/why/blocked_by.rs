@@ -101,8 +101,7 @@ impl Snapshot<'_> {
 
     fn lanes_of(&self, scope: ScopeId) -> Option<(ScopeId, &Lanes)> {
         let each = self.plan().each_of(scope)?;
-        let ScopeKind::Each(lanes) = &self.plan().scope(each).kind else { return None };
-        Some((each, lanes))
+        Some((each, self.plan().lanes(each)?))
     }
 
     fn lane_name(&self, lane: ScopeId) -> Option<&str> {
