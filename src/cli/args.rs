@@ -721,13 +721,18 @@ impl RunArgs {
         global.complete(&self.words(verb))
     }
 
-    /// Returns the same command without the options by which it reaches its cluster. The words come from the
-    /// definition of the options, so none is forgotten.
+    /// Returns the same command without the options by which it reaches its cluster.
     pub(crate) fn words(&self, verb: &str) -> String {
+        format!("kup {verb}{}", self.arguments())
+    }
+
+    /// Returns the playbook and the options, each after a space. They come from the definition of the options, so none
+    /// is forgotten.
+    pub(super) fn arguments(&self) -> String {
         // JSON has only UTF-8.
         let values =
             json!(self.clone().corrected().with_paths(|path| path.to_string_lossy().as_ref().into()));
-        let mut words = format!("kup {verb}");
+        let mut words = String::new();
         for arg in RunArgs::augment_args(clap::Command::new("kup")).get_arguments() {
             let option = arg.get_long().map_or(String::new(), |long| format!(" --{long}"));
             let with_value = |value: &str| format!("{option} {}", shell_word(value));

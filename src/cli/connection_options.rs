@@ -13,6 +13,7 @@ use runtime::journal::RunDir;
 use runtime::live::Connect;
 
 use crate::cli::config::{absolute, short};
+use crate::cli::hint::{Hint, Kind, Part, Proposal};
 use crate::cli::{Global, RunArgs, next_command, one_line, shell_word};
 use crate::record::run_record::save_for_proposals;
 use crate::run::simulation::{Simulation, on_same_cluster};
@@ -107,32 +108,26 @@ impl Global {
 
     /// Adds the necessary options to the commands in a hint: `` `kup run std/certs-renew` ``.
     pub(crate) fn complete_hint(&self, hint: &str) -> String {
-        const KUP: &str = "`kup ";
-        let mut parts = hint.split(KUP);
-        let mut text = parts.next().unwrap_or_default().to_string();
-        for part in parts {
-            match part.split_once('`') {
-                Some((words, rest)) => text.push_str(&format!("`{}`{rest}", self.complete_words(words))),
-                None => text.push_str(&format!("{KUP}{part}")),
-            }
-        }
-        text
+        let complete = |part: &Part<'_>| match part {
+            Part::Text(text) => text.to_string(),
+            Part::Command(command) => format!("`{}`", self.complete_in_hint(command)),
+        };
+        Hint::parse(hint).parts.iter().map(complete).collect()
     }
 
-    /// Completes a command of a hint. Its words begin after `kup`.
-    fn complete_words(&self, words: &str) -> String {
-        let (command, mut parts) = (format!("kup {words}"), words.split_whitespace());
-        let verb = parts.next().unwrap_or_default();
-        if !["upgrade", "plan", "run"].contains(&verb) {
-            return self.complete(&command);
+    /// Completes a command of a hint. A new run also gets the options that choose its cluster.
+    fn complete_in_hint(&self, Proposal { kind, line }: &Proposal) -> String {
+        if !matches!(kind, Some(Kind::Upgrade | Kind::Plan | Kind::Run)) {
+            return self.complete(line);
         }
         // Without a playbook, this is only the name of a command or an option: `kup plan`, `kup run --key`.
-        if verb != "upgrade" && parts.next().is_none_or(|playbook| playbook.starts_with('-')) {
-            return command;
+        let playbook = line.split_whitespace().nth(2).filter(|word| !word.starts_with('-'));
+        if *kind != Some(Kind::Upgrade) && playbook.is_none() {
+            return line.clone();
         }
-        let has_cluster = ["--sim", "--hosts"].iter().any(|option| has_option(words, option));
+        let has_cluster = ["--sim", "--hosts"].iter().any(|option| has_option(line, option));
         let cluster = if has_cluster { "" } else { self.cluster.as_str() };
-        self.complete(&format!("{command}{cluster}"))
+        self.complete(&format!("{line}{cluster}"))
     }
 
     /// Completes the hint of a failure.
@@ -156,8 +151,7 @@ impl RunArgs {
     /// Returns the options that choose the cluster of a new run, such as ` --sim 3+5@v1.33.4`. They begin with a space.
     pub(crate) fn cluster(&self) -> String {
         let RunArgs { sim, hosts, no_cluster, .. } = self.clone().corrected();
-        let args = RunArgs { sim, hosts, no_cluster, ..RunArgs::default() };
-        args.words("run").trim_start_matches("kup run").to_string()
+        RunArgs { sim, hosts, no_cluster, ..RunArgs::default() }.arguments()
     }
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cli::console::{CYAN, RESET};
 use crate::cli::escape::is_unsafe;
+use crate::cli::hint::Hint;
 use crate::cli::{Console, printable};
 
 /// The start of a span. Lines and columns start at 1, and columns count characters.
@@ -72,18 +73,12 @@ fn draw_one(sources: &Sources, d: &Diagnostic) -> String {
         group = group.element(snippet.annotation(AnnotationKind::Primary.span(start..end).label(label)));
     }
     for hint in &d.hints {
-        group = group.element(match named_hint(hint) {
+        group = group.element(match Hint::parse(hint).about_law {
             Some((name, text)) => Level::NOTE.with_name(name).message(printable(text)),
             None => Level::HELP.message(printable(hint)),
         });
     }
     Renderer::styled().render(&[group])
-}
-
-/// Splits a hint that describes a broken law, such as `schedule: w1: drain`, into its name and its text. All other
-/// hints are suggestions.
-pub(crate) fn named_hint(hint: &str) -> Option<(&str, &str)> {
-    hint.split_once(": ").filter(|(name, _)| matches!(*name, "law" | "schedule" | "example"))
 }
 
 /// The source lines around a span. For a large file, only these are rendered.

@@ -143,6 +143,15 @@ impl Environment {
 
     /// Connects, and also returns the name of the cluster if it comes from a kubeconfig or a pod.
     pub(crate) async fn connect_named(&self, cli: &Cli) -> Result<(Ports, Option<ClusterName>)> {
+        self.connect_or(cli, unusable).await
+    }
+
+    /// Does the same as [`Environment::connect_named`]. `unusable` describes why the cluster cannot be used.
+    pub(crate) async fn connect_or(
+        &self,
+        cli: &Cli,
+        unusable: impl Fn(ConnectError) -> Error,
+    ) -> Result<(Ports, Option<ClusterName>)> {
         let (api, passwords) = match self {
             Environment::Simulated(simulation) => return Ok((simulation.connect(cli, None).await?, None)),
             Environment::Real { api, passwords, .. } => (*api, passwords),
@@ -221,8 +230,7 @@ fn unusable(e: ConnectError) -> Error {
     let error = Error::of(Exit::Environment, e.hinted());
     match e {
         ConnectError::Missing(_) => error.hint("or try the playbook on a simulated cluster: add `--sim`"),
-        ConnectError::NoContext { known, .. } => Error { known_contexts: known, ..error },
-        ConnectError::Invalid(_) | ConnectError::Unreachable { .. } => error,
+        ConnectError::NoContext { .. } | ConnectError::Invalid(_) | ConnectError::Unreachable { .. } => error,
     }
 }
 

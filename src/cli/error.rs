@@ -5,7 +5,7 @@ use std::path::Path;
 
 use engine::event::Failure;
 use runtime::hinted::Hinted;
-use runtime::journal::RunDir;
+use runtime::journal::{JournalError, RunDir};
 
 use crate::cli::Exit;
 use crate::cli::loader::reason;
@@ -23,14 +23,12 @@ pub(crate) struct Error {
     pub(crate) message: String,
     /// Suggestions, each a sentence fragment.
     pub(crate) hints: Vec<String>,
-    /// The contexts of the kubeconfig, if the error is that it does not have the wanted one.
-    pub(crate) known_contexts: Vec<String>,
 }
 
 impl Error {
     /// Creates an error with an exit code.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Error {
-        Error { exit, message: message.into(), hints: Vec::new(), known_contexts: Vec::new() }
+        Error { exit, message: message.into(), hints: Vec::new() }
     }
 
     /// Creates an error for a mistake in the command line or the playbook.
@@ -61,7 +59,7 @@ impl Error {
     /// Creates an error from that of a library.
     pub(crate) fn of(exit: Exit, Hinted { message, hints }: Hinted) -> Error {
         // The message can quote the output of a Windows host.
-        Error { hints, ..Error::new(exit, message.replace("\r\n", "\n")) }
+        Error { exit, message: message.replace("\r\n", "\n"), hints }
     }
 
     /// Creates an error for a mistake in a file.
@@ -74,12 +72,16 @@ impl Error {
         Error::new(exit, "")
     }
 
-    /// Adds the name of the run to the message, unless it is already there.
-    pub(crate) fn in_run(mut self, folder: &RunDir) -> Error {
-        if !self.message.contains(folder.run()) {
-            self.message = format!("run {}: {}", folder.run(), self.message);
-        }
-        self
+    /// Creates an error for the journal of a run, which names the run once.
+    pub(crate) fn of_journal(error: JournalError, folder: &RunDir) -> Error {
+        // The path of a file has the name of its run.
+        let has_path = matches!(error, JournalError::Read { .. } | JournalError::Write { .. });
+        if has_path { Error::from(error) } else { Error::from(error).in_run(folder) }
+    }
+
+    /// Begins the message with the name of a run.
+    pub(crate) fn in_run(self, folder: &RunDir) -> Error {
+        Error { message: format!("run {}: {}", folder.run(), self.message), ..self }
     }
 
     /// Adds a hint, unless it is empty.
@@ -112,7 +114,7 @@ impl Error {
 
 #[cfg(test)]
 mod tests {
-    use runtime::journal::{JournalError, SecretsError};
+    use runtime::journal::SecretsError;
 
     use super::*;
 

@@ -14,6 +14,7 @@ pub(crate) mod error;
 pub(crate) mod escape;
 pub(crate) mod exit;
 pub(crate) mod fix;
+pub(crate) mod hint;
 pub(crate) mod loader;
 pub(crate) mod next_command;
 pub(crate) mod shipped;

@@ -13,6 +13,7 @@ use runtime::journal::RunDir;
 use crate::cli::compile::{self, own_digest};
 use crate::cli::config::{absolute, short};
 use crate::cli::console::{CYAN, RESET, YELLOW};
+use crate::cli::hint::{Hint, Kind, Proposal};
 use crate::cli::{Cli, RunArgs, one_line, shell_word};
 use crate::record::run_record::{RunRecord, save_for_proposals};
 use crate::report::why::words;
@@ -27,9 +28,14 @@ const FILE: &str = "command.json";
 const AFTER_ABORT: &str = "a new run checks each step again and does the work that it finds; a rollback undoes the \
                            changes of this run";
 
+/// Returns the [`proposals`] for a run, with the options by which they reach it.
+pub(crate) fn for_run(cli: &Cli, saved: &RunRecord, alive: bool) -> Vec<String> {
+    proposals(cli, saved, alive).iter().map(|command| saved.options.complete(&command.line)).collect()
+}
+
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
 /// and then the one that continues the run. `alive` is true if a process works on the run, or waits for an answer.
-pub(crate) fn for_run(cli: &Cli, saved: &RunRecord, alive: bool) -> Vec<String> {
+pub(crate) fn proposals(cli: &Cli, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
     let state = saved.state();
     if alive && state.mode != Mode::Finished(Outcome::Paused) {
         return Vec::new();
@@ -38,10 +44,10 @@ pub(crate) fn for_run(cli: &Cli, saved: &RunRecord, alive: bool) -> Vec<String> 
     let joined = can_add_nodes.then(|| only_for(cli, saved, saved.summary().joined.clone())).flatten();
     let decisions = decisions(saved);
     let needs_decision = !decisions.is_empty();
-    let mut commands: Vec<String> = joined.into_iter().chain(decisions).collect();
-    let resume = format!("kup resume {}", saved.id());
+    let mut commands: Vec<Proposal> = joined.into_iter().chain(decisions).collect();
+    let resume = Proposal::new(Kind::Resume, saved.id());
     let can_roll_back = state.rollback_started || saved.scheduler().point_of_no_return().is_none();
-    let rollback = can_roll_back.then(|| format!("kup rollback {}", saved.id()));
+    let rollback = can_roll_back.then(|| Proposal::new(Kind::Rollback, saved.id()));
     match state.mode {
         Mode::Finished(Outcome::Done) => commands.extend(for_left_out_nodes(cli, saved)),
         Mode::Finished(Outcome::Compensated) => {}
@@ -59,7 +65,7 @@ pub(crate) fn for_run(cli: &Cli, saved: &RunRecord, alive: bool) -> Vec<String> 
             commands.extend(ways_forward(saved).into_iter().chain(rollback));
         }
     }
-    commands.iter().map(|command| saved.options.complete(command)).collect()
+    commands
 }
 
 /// Prints the next commands for a run that no process works on.
@@ -75,26 +81,27 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
 }
 
 /// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
-fn ways_forward(saved: &RunRecord) -> Vec<String> {
+fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     let (run, state) = (saved.id(), saved.state());
-    let verb = if state.open_approvals.is_empty() { "resume" } else { "approve" };
-    let mut commands = vec![format!("kup {verb} {run}")];
+    let kind = if state.open_approvals.is_empty() { Kind::Resume } else { Kind::Approve };
+    let mut commands = vec![Proposal::new(kind, run)];
     if state.mode == Mode::Finished(Outcome::Paused) {
-        let hints = saved.summary().failures().into_iter().map(|(_, failed)| failed.failure.hint.as_str());
-        let args = load(&saved.folder).and_then(|args| with_suggested_values(args, saved.plan(), hints));
-        commands.extend(args.map(|args| args.words("run")));
+        let failures = saved.summary().failures().into_iter();
+        let values = failures.flat_map(|(_, failed)| Hint::parse(&failed.failure.hint).values);
+        let args = load(&saved.folder).and_then(|args| with_suggested_values(args, saved.plan(), values));
+        commands.extend(args.as_ref().map(Proposal::new_run));
     }
     let without: String =
         broken_workers(saved).iter().map(|node| format!(" --without {}", shell_word(node))).collect();
     // Only a run that goes forward can leave a node out.
     if !without.is_empty() && state.can_go_forward() {
-        commands.push(format!("kup resume {run}{without}"));
+        commands.push(Proposal::new(Kind::Resume, &format!("{run}{without}")));
     }
     commands
 }
 
 /// Returns the command for the nodes that a finished run has left out.
-fn for_left_out_nodes(cli: &Cli, saved: &RunRecord) -> Option<String> {
+fn for_left_out_nodes(cli: &Cli, saved: &RunRecord) -> Option<Proposal> {
     let (RunSummary { gone, joined, .. }, mut nodes) = (saved.summary(), saved.left_out());
     // A node that has left the cluster can have joined again. Then the command for joined nodes includes it.
     nodes.retain(|node| {
@@ -109,15 +116,15 @@ pub(crate) fn explanation(saved: &RunRecord) -> Option<&'static str> {
 }
 
 /// Returns the command that starts the playbook again after a user has ended its run for good.
-fn new_run(saved: &RunRecord) -> Option<String> {
+fn new_run(saved: &RunRecord) -> Option<Proposal> {
     let (args, plan) = (load(&saved.folder)?, &saved.stored.plan);
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
     let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::Kind::Soak).peekable();
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
-    let at_once = ["way_back=0s"].into_iter().filter(|_| is_last);
+    let at_once = [("way_back", "0s")].into_iter().filter(|_| is_last);
     let args = with_suggested_values(args.clone(), plan, at_once).unwrap_or(args);
-    Some(args.words("run"))
+    Some(Proposal::new_run(&args))
 }
 
 /// Reports the local files of the steps that have changed since the run started.
@@ -152,36 +159,36 @@ pub(crate) fn report_changed_playbook(cli: &Cli, saved: &RunRecord) {
 
 /// Returns the commands for the first step about which only a user can decide: the outcome of the step or of its undo is
 /// unknown, or the undo needs a control plane node or an etcd member that has left the cluster.
-fn decisions(saved: &RunRecord) -> Vec<String> {
+fn decisions(saved: &RunRecord) -> Vec<Proposal> {
     let (run, scheduler, summary) = (saved.id(), saved.scheduler(), saved.summary());
     let can_start =
         |id| scheduler.may_still_start(id) && !scheduler.state().aborted && !summary.waived.contains_key(&id);
     for (id, failed) in summary.failures() {
         let key = shell_word(&saved.plan().step(id).key);
         let is_undo = scheduler.awaits_decision_on_undo(id);
-        if failed.proposes("retry") && (is_undo || can_start(id)) {
-            let skip = format!("kup skip {key} {run} --why 'done by hand'");
-            return vec![format!("kup retry {key} {run}"), skip];
+        if failed.proposes(Kind::Retry) && (is_undo || can_start(id)) {
+            let skip = Proposal::new(Kind::Skip, &format!("{key} {run} --why 'done by hand'"));
+            return vec![Proposal::new(Kind::Retry, &format!("{key} {run}")), skip];
         }
         // While the run goes forward, a missing control plane node must stop it.
-        if failed.proposes("skip") && is_undo {
-            return vec![format!("kup skip {key} {run} --why 'the node is gone'")];
+        if failed.proposes(Kind::Skip) && is_undo {
+            return vec![Proposal::new(Kind::Skip, &format!("{key} {run} --why 'the node is gone'"))];
         }
     }
     Vec::new()
 }
 
 /// Returns the command for a user who has undone a step by hand, because its undo has failed.
-fn skip_of_failed_undo(saved: &RunRecord) -> Option<String> {
+fn skip_of_failed_undo(saved: &RunRecord) -> Option<Proposal> {
     let mut failed = saved.summary().failures().into_iter().map(|(id, _)| id);
     let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
     let key = shell_word(&saved.plan().step(id).key);
-    Some(format!("kup skip {key} {} --why 'undone by hand'", saved.id()))
+    Some(Proposal::new(Kind::Skip, &format!("{key} {} --why 'undone by hand'", saved.id())))
 }
 
 /// Returns the command that runs the playbook only for nodes that joined during the run or were left out, if no later run has
 /// included them. A simulated cluster does not need it.
-fn only_for(cli: &Cli, saved: &RunRecord, mut nodes: Vec<String>) -> Option<String> {
+fn only_for(cli: &Cli, saved: &RunRecord, mut nodes: Vec<String>) -> Option<Proposal> {
     if nodes.is_empty() || saved.is_simulated() {
         return None;
     }
@@ -200,7 +207,7 @@ fn only_for(cli: &Cli, saved: &RunRecord, mut nodes: Vec<String>) -> Option<Stri
             nodes.retain(|node| !is_included(node));
         }
     }
-    (!nodes.is_empty()).then(|| RunArgs { only: nodes, ..args }.words("run"))
+    (!nodes.is_empty()).then(|| Proposal::new_run(&RunArgs { only: nodes, ..args }))
 }
 
 /// Returns the workers with failed steps, if the run can continue without them.
@@ -237,20 +244,17 @@ fn broken_workers(saved: &RunRecord) -> Vec<&str> {
 }
 
 /// Returns the options with the parameter values that hints suggest, such as `emptydir=delete`. Returns `None` if
-/// the hints suggest no other value of a parameter. A value such as `FILE` or `[GROUP]` is a placeholder.
+/// the hints suggest no other value of a parameter.
 pub(crate) fn with_suggested_values<'h>(
     mut args: RunArgs,
     plan: &Plan,
-    hints: impl Iterator<Item = &'h str>,
+    values: impl Iterator<Item = (&'h str, &'h str)>,
 ) -> Option<RunArgs> {
-    let words = hints.flat_map(|hint| hint.split(|c: char| c.is_whitespace() || "`,;()".contains(c)));
     let mut is_changed = false;
-    for pair in words.map(|word| word.trim_end_matches(['.', ':'])) {
-        let Some((name, value)) = pair.split_once('=') else { continue };
-        let is_other = plan.params.get(name).is_some_and(|known| known.to_string() != value);
-        if is_other && !value.trim_matches(['[', ']']).chars().all(|c| c.is_ascii_uppercase()) {
+    for (name, value) in values {
+        if plan.params.get(name).is_some_and(|known| known.to_string() != value) {
             args.set.retain(|pair| pair.split('=').next() != Some(name));
-            args.set.push(pair.to_string());
+            args.set.push(format!("{name}={value}"));
             is_changed = true;
         }
     }

@@ -3,7 +3,7 @@
 use crate::cli::console::Style;
 use crate::cli::{Cli, Exit, Result, RunArgs};
 use crate::mcp::untrusted::refuse_own_commands;
-use crate::plan::output::{Timetable, forecast_drains, markdown, nothing, print_findings, text};
+use crate::plan::output::{Entered, Timetable, forecast_drains, markdown, nothing, print_findings, text};
 use crate::report::plan_line;
 use crate::run::request::RunRequest;
 
@@ -24,7 +24,8 @@ pub(crate) fn plan(cli: &Cli, args: &RunArgs, as_markdown: bool, is_untrusted: b
             console.result(&planned.cluster_line());
             console.result(&text(cli, args, &request, &planned));
         }
-        let verdict = print_findings(cli, args, &request, &planned, "plan").await;
+        let entered = Entered { name: "plan", ..Entered::default() };
+        let verdict = print_findings(cli, args, &request, &planned, entered).await;
         if as_markdown {
             console.result(&markdown(cli, args, &request, &planned, &verdict));
         } else if is_json {

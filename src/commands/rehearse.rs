@@ -12,7 +12,7 @@ use crate::cli::compile::digest;
 use crate::cli::config::short;
 use crate::cli::console::{CYAN, RESET, Style};
 use crate::cli::{Cli, Console, Error, Exit, Global, Result, RunArgs, atomic_write, one_line, printable};
-use crate::plan::output::{Reason, Timetable, Verdict, drains_for_estimate, print_findings};
+use crate::plan::output::{Entered, Reason, Timetable, Verdict, drains_for_estimate, print_findings};
 use crate::rehearsal::{Build, Rehearsals, Summary, choose, details, obstacle, side_by_side};
 use crate::report::{EstimateLine, count, typed_line};
 use crate::run::request::RunRequest;
@@ -91,8 +91,9 @@ impl Job<'_> {
         let mut planned = planned.map_err(|refusal| request.error(console, refusal))?;
         simulation.warn_of_unused_answers(console, &planned.plan);
         if obstacle(&planned).is_some() {
+            let entered = Entered { name: "rehearse", ..Entered::default() };
             let verdict =
-                sim::runtime().block_on(print_findings(cli, &self.run, &request, &planned, "rehearse"));
+                sim::runtime().block_on(print_findings(cli, &self.run, &request, &planned, entered));
             self.print_preparations(&findings(&verdict));
             return Ok(Exit::Blocked);
         }

@@ -11,7 +11,7 @@ use crate::cli::diagnostics::draw;
 use crate::cli::environment::check_cluster;
 use crate::cli::{Cli, Error, Exit, Result, next_command, one_line};
 use crate::plan::accept;
-use crate::plan::output::{forecast_drains, nothing, print_findings, text};
+use crate::plan::output::{Entered, forecast_drains, nothing, print_findings, text};
 use crate::plan::params;
 use crate::record::key::RunKey;
 use crate::record::run_record::RunRecord;
@@ -91,9 +91,8 @@ fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&Run
             forecast_drains(&mut planned).await;
         }
         // The run has not begun, so the proposed commands can use its key.
-        let key_words = key.map_or(String::new(), RunKey::words);
-        let command = format!("run{key_words}{}", if yes { " --yes" } else { "" });
-        if print_findings(cli, args, request, &planned, &command).await.is_blocked() {
+        let entered = Entered { name: "run", key: key.map_or(String::new(), RunKey::words), yes };
+        if print_findings(cli, args, request, &planned, entered).await.is_blocked() {
             console.say("nothing was changed");
             return Ok(Exit::Blocked);
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::cli::args::RunsAction;
 use crate::cli::console::Style;
+use crate::cli::hint::Kind;
 use crate::cli::{Cli, Error, Exit, Result, atomic_write, next_command, one_line, printable};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
@@ -142,7 +143,7 @@ fn unpack(cli: &Cli, file: &Path) -> Result<Exit> {
     let saved = saved?;
     console.say(&format!("imported run {}", printable(saved.id())));
     console.next(&saved.command("status"));
-    if next_command::for_run(cli, &saved, false).iter().any(|command| command.starts_with("kup resume")) {
+    if next_command::proposals(cli, &saved, false).iter().any(|command| command.kind == Some(Kind::Resume)) {
         console.next(&saved.command("takeover"));
     }
     Ok(Exit::Done)

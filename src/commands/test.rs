@@ -12,7 +12,7 @@ use crate::cli::loader::playbooks;
 use crate::cli::{
     Console, Error, Exit, Global, Result, RunArgs, atomic_write, compile, one_line, printable, shipped,
 };
-use crate::rehearsal::playbook_test::{TestRun, run_test, shape};
+use crate::rehearsal::playbook_test::{TestRun, run_test, shape, simulation};
 use crate::report::{Miss, count, diagnostics_line, tested_line};
 
 /// Runs the tests of files, and of all `.kup` files in folders. `path` has the folders of libraries.
@@ -77,7 +77,7 @@ impl Tally {
                 Err(error) => {
                     let message = error.message.lines().next().unwrap_or_default().to_string();
                     let came = [&[message], error.hints.as_slice()].concat().join("; ");
-                    misses.push(miss(cause(test, &error), "a cluster to run on", came));
+                    misses.push(miss(cause(file, test, &error), "a cluster to run on", came));
                 }
                 Ok(run) => {
                     for expected in &test.expected {
@@ -120,13 +120,22 @@ impl Tally {
     }
 }
 
-/// Returns the part of the test that caused an error of the simulated cluster.
-fn cause(test: &Test, error: &Error) -> Span {
+/// Returns the part of the test that caused an error of the simulated cluster: the first fault or node without which
+/// the test does not have this error.
+fn cause(file: &Path, test: &Test, error: &Error) -> Span {
+    let is_cause = |name: &String| {
+        let mut rest = test.clone();
+        rest.faults.retain(|(fault, _)| fault != name);
+        rest.joins.retain(|join| join.node != *name);
+        rest.leaves.retain(|leave| leave.node != *name);
+        rest.answers.retain(|answer| answer.node.as_ref() != Some(name));
+        simulation(file, &rest).err().as_ref() != Some(error)
+    };
     let faults = test.faults.iter().map(|(fault, span)| (fault, *span));
     let joins = test.joins.iter().map(|join| (&join.node, join.span));
     let leaves = test.leaves.iter().map(|leave| (&leave.node, leave.span));
     let mut parts = faults.chain(joins).chain(leaves);
-    parts.find(|(name, _)| error.message.contains(name.as_str())).map_or(test.shape.1, |(_, span)| span)
+    parts.find(|(name, _)| is_cause(name)).map_or(test.shape.1, |(_, span)| span)
 }
 
 /// Returns the replacement for an expected plan, with its quotes and indentation.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use dsl::value::{Value, Version};
 use indexmap::IndexMap;
 use runtime::driver;
+use runtime::live::ConnectError;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
@@ -125,7 +126,7 @@ impl Planner<'_> {
     /// Plans a cluster. If this is not possible, the row has the reason.
     fn row(&self, cluster: &Cluster) -> PlanLine {
         let mut row = settled(cluster).map_or_else(|| self.plan(cluster), Ok).unwrap_or_else(|error| {
-            let (verdict, reasons) = (NOT_READY.to_string(), vec![with_context(cluster, error)]);
+            let (verdict, reasons) = (NOT_READY.to_string(), vec![error.message]);
             PlanLine { verdict, reasons, ..PlanLine::default() }
         });
         let wave = self.fleet.waves.iter().find(|wave| wave.name == cluster.wave);
@@ -142,7 +143,8 @@ impl Planner<'_> {
         let mut given = params::read(&args)?;
         params::add_environment(&self.request.program, &mut given)?;
         let row = async {
-            let (ports, hosts) = (environment.connect(&cli).await?, environment.hosts());
+            let (ports, _) = environment.connect_or(&cli, |error| with_context(cluster, error)).await?;
+            let hosts = environment.hosts();
             let request = PlanRequest {
                 program: &self.request.program,
                 playbook_dir: self.request.playbook_dir.clone(),
@@ -194,15 +196,16 @@ fn settled(cluster: &Cluster) -> Option<PlanLine> {
     Some(PlanLine { versions, verdict: verdict.to_string(), reasons, ..PlanLine::default() })
 }
 
-/// Returns the message of an error. If the kubeconfig has no context for a cluster, says what to write into the file.
-fn with_context(cluster: &Cluster, error: Error) -> String {
-    let Error { message, known_contexts, .. } = error;
-    if known_contexts.is_empty() {
-        return message;
+/// Converts an error of a connection. If the kubeconfig has no context for a cluster, says what to write into the file.
+fn with_context(cluster: &Cluster, error: ConnectError) -> Error {
+    let plain = Error::of(Exit::Environment, error.hinted());
+    let ConnectError::NoContext { known, .. } = error else { return plain };
+    if known.is_empty() {
+        return plain;
     }
-    let known = known_contexts.iter().map(String::as_str);
+    let known = known.iter().map(String::as_str);
     let (name, near) = (&cluster.name, dsl::nearest(&cluster.name, known).unwrap_or("..."));
-    format!("{message}; write under `[cluster.{name}]`: `context = \"{near}\"`")
+    Error::environment(format!("{}; write under `[cluster.{name}]`: `context = \"{near}\"`", plain.message))
 }
 
 /// Returns the table for people, and why kup has chosen its versions.

@@ -15,6 +15,7 @@ use super::goals::Drift;
 use super::record::Record;
 use super::{jobs, table};
 use crate::cli::console::Style;
+use crate::cli::hint::Kind;
 use crate::cli::{Cli, Error, Exit, Result, next_command, one_line, shell_word};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
@@ -184,12 +185,13 @@ impl ClusterLine {
         // Without a person who decides, the next process continues the run.
         let mut next = match state == ClusterState::Paused && !stay::waits_for_a_person(saved) {
             true => Vec::new(),
-            false => next_command::for_run(cli, saved, alive),
+            false => next_command::proposals(cli, saved, alive),
         };
         if needs_new_run {
             // Outside of the fleet, a run would not count.
-            next.retain(|command| !command.starts_with("kup run "));
+            next.retain(|command| command.kind != Some(Kind::Run));
         }
+        let next = next.iter().map(|command| saved.options.complete(&command.line)).collect();
         let is_held = alive || state == ClusterState::Failed || stay::waits_for_a_person(saved);
         let is_parked = !is_held && awaits_window(saved);
         ClusterLine { state, why: why.unwrap_or_default(), next, needs_new_run, is_held, is_parked, ..self }

@@ -417,14 +417,14 @@ impl ClusterCommand {
             // Without a code, the process was killed. Its run can be continued.
             let code = code.and_then(|code| u8::try_from(code).ok()).unwrap_or(Exit::Paused.code());
             if code != Exit::Locked.code() {
-                return Ok((code, self.first_error(start)));
+                return Ok((code, self.error_since(start)));
             }
             if delay == FIRST_DELAY {
                 self.cli.console.say(&format!("{} waits: another kup works on it", self.cluster));
             }
             if is_stopping || self.caller == Caller::Schedule || timeout(delay, signals.next()).await.is_ok()
             {
-                return Ok((Exit::Paused.code(), self.first_error(start)));
+                return Ok((Exit::Paused.code(), self.error_since(start)));
             }
             delay = (delay * 2).min(MAX_DELAY);
         }
@@ -455,10 +455,30 @@ impl ClusterCommand {
     }
 
     /// Returns the first error that the process has printed, from this position of its log.
-    fn first_error(&self, start: usize) -> String {
+    fn error_since(&self, start: usize) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
-        let text = String::from_utf8_lossy(bytes.get(start..).unwrap_or_default());
-        let first = text.lines().find(|line| line.starts_with("error") || line.starts_with("blocked: "));
-        first.map_or("", |line| line.strip_prefix("error: ").unwrap_or(line)).to_string()
+        first_error(&String::from_utf8_lossy(bytes.get(start..).unwrap_or_default())).to_string()
+    }
+}
+
+/// Reads the first error in the log of a process. Before its run has a journal, a process leaves only this text.
+fn first_error(log: &str) -> &str {
+    let first = log.lines().find(|line| line.starts_with("error") || line.starts_with("blocked: "));
+    first.map_or("", |line| line.strip_prefix("error: ").unwrap_or(line))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_error_of_a_log_is_an_error_a_diagnostic_or_a_blocker() {
+        assert_eq!(first_error("note: no error\nerror: no context\nerror: other"), "no context");
+        assert_eq!(first_error("error[K0203]: no such verb"), "error[K0203]: no such verb");
+        assert_eq!(
+            first_error("blocked: w1 check disk: full\nhint: clean it"),
+            "blocked: w1 check disk: full"
+        );
+        assert_eq!(first_error("done"), "");
     }
 }

@@ -4,7 +4,7 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use ls_types::{DiagnosticRelatedInformation, DiagnosticSeverity, DiagnosticTag, Location, NumberOrString};
 
 use super::document::Document;
-use crate::cli::diagnostics::named_hint;
+use crate::cli::hint::Hint;
 
 /// The codes for unused declarations. Editors show them in a faded color.
 const UNUSED: [&str; 3] = ["K0215", "K0216", "K0217"];
@@ -39,7 +39,7 @@ pub(crate) fn diagnostic(d: &Diagnostic, document: &Document, related: bool) -> 
 /// Returns the label and the hints.
 fn details(d: &Diagnostic) -> impl Iterator<Item = String> {
     let label = Some(&d.label).filter(|label| !label.is_empty()).cloned();
-    let hint = |hint: &String| match named_hint(hint) {
+    let hint = |hint: &String| match Hint::parse(hint).about_law {
         Some(_) => hint.clone(),
         None => format!("hint: {hint}"),
     };

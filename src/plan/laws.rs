@@ -52,14 +52,12 @@ pub(crate) fn is_shipped(sources: &Sources) -> bool {
 
 /// Returns what a plan must say about its laws: those that the playbook lifts, and the lines that kup cannot judge. This is
 /// known for a shipped playbook, so its plan says nothing.
-pub(crate) fn notes(plan: &Plan, sources: &Sources) -> String {
+pub(crate) fn notes(plan: &Plan, sources: &Sources) -> Vec<String> {
     if is_shipped(sources) {
-        return String::new();
+        return Vec::new();
     }
-    let mut notes = String::new();
-    for (law, why) in allowed(plan) {
-        notes.push_str(&format!("allowed: {law}: {}\n", one_line(why)));
-    }
+    let mut notes: Vec<String> =
+        allowed(plan).into_iter().map(|(law, why)| format!("allowed: {law}: {}", one_line(why))).collect();
     let unjudged = law::unjudged(plan);
     let line = |id: &StepId| {
         let Place { file, line, .. } = place(sources, plan.step(*id).span);
@@ -67,8 +65,8 @@ pub(crate) fn notes(plan: &Plan, sources: &Sources) -> String {
     };
     if !unjudged.is_empty() {
         let lines = shortened(unjudged.iter().map(line), LISTED);
-        notes.push_str(&format!(
-            "not judged by the laws, because a command can change anything: {lines}; `kup rehearse` tries them with faults\n"
+        notes.push(format!(
+            "not judged by the laws, because a command can change anything: {lines}; `kup rehearse` tries them with faults"
         ));
     }
     notes

@@ -39,9 +39,9 @@ pub(crate) struct RunRecord {
 impl RunRecord {
     /// Reads a run from its folder.
     pub(crate) fn load(cli: &Cli, folder: RunDir) -> Result<RunRecord> {
-        let failed = |e: JournalError| Error::from(e).in_run(&folder);
-        let stored = folder.load().map_err(failed)?;
-        let recorded = folder.read(&stored).map_err(failed)?;
+        // Each error of the plan has its path, and so the name of the run.
+        let stored = folder.load()?;
+        let recorded = folder.read(&stored).map_err(|error| Error::of_journal(error, &folder))?;
         Ok(RunRecord::new(cli, folder, stored, recorded))
     }
 

@@ -49,11 +49,16 @@ pub(crate) struct TestRun {
     pub(crate) missed_faults: Vec<String>,
 }
 
-/// Runs a test of a file. An error means that its cluster or its faults are invalid.
-pub(crate) fn run_test(file: &Path, test: &Test) -> Result<TestRun> {
+/// Returns the simulation of a test of a file.
+pub(crate) fn simulation(file: &Path, test: &Test) -> Result<Simulation> {
     let faults = test.faults.iter().map(|(fault, _)| fault);
     let simulation = Simulation::parse(&shape(file, test), test.seed, faults)?;
-    let simulation = simulation.with(answers(test), joins(test), leaves(test))?;
+    simulation.with(answers(test), joins(test), leaves(test))
+}
+
+/// Runs a test of a file. An error means that its cluster or its faults are invalid.
+pub(crate) fn run_test(file: &Path, test: &Test) -> Result<TestRun> {
+    let simulation = simulation(file, test)?;
     let is_refusal = |e: &Expectation| matches!(e.condition, Condition::RunOutcome(RunOutcome::Refused, _));
     let mut result = TestRun {
         expects_refusal: test.expected.iter().any(is_refusal),

@@ -13,6 +13,7 @@ use engine::scheduler::State;
 use indexmap::IndexMap;
 
 use super::said_by;
+use crate::cli::hint::{Hint, Kind};
 use crate::cli::one_line;
 
 /// The summary of a run. All times are in milliseconds since its start.
@@ -374,15 +375,15 @@ impl RunSummary {
 
 impl FailedAttempt {
     /// Returns whether the hint names a kup command, such as `retry`. The command can have options.
-    pub(crate) fn proposes(&self, command: &str) -> bool {
-        self.failure.hint.contains(&format!("`kup {command}"))
+    pub(crate) fn proposes(&self, kind: Kind) -> bool {
+        Hint::parse(&self.failure.hint).proposes(kind)
     }
 
     /// Returns the hint. It is empty if it proposes to retry or skip the step, but the run cannot go forward any more. After a
     /// rollback has started, a user can still decide about a failed undo.
     pub(crate) fn hint(&self, run: &State) -> &str {
         let is_open = run.can_go_forward() || (run.rollback_started && self.attempt == Attempt::LastUndo);
-        match !is_open && (self.proposes("retry") || self.proposes("skip")) {
+        match !is_open && (self.proposes(Kind::Retry) || self.proposes(Kind::Skip)) {
             true => "",
             false => &self.failure.hint,
         }

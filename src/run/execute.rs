@@ -287,7 +287,8 @@ impl Execution<'_> {
         broken.iter().for_each(|law| console.alarm(&format!("{RED}broken law{RESET}: {}", one_line(law))));
         let ended = match outcome {
             Ok(Outcome::Done | Outcome::Compensated) if !broken.is_empty() => {
-                let error = Error::new(Exit::Failed, "the simulated run broke a law");
+                let error =
+                    Error::new(Exit::Failed, "the simulated run broke a law").in_run(&self.saved.folder);
                 Err(error.hint("correct the playbook before you run it on a real cluster"))
             }
             Ok(outcome) => {
@@ -301,7 +302,7 @@ impl Execution<'_> {
         if let Some(control) = control {
             control.close().await;
         }
-        ended.map_err(|error| error.in_run(&self.saved.folder))
+        ended
     }
 
     /// Returns whether a person has asked for the rollback that this process performs.
@@ -329,9 +330,9 @@ impl Execution<'_> {
     /// Converts an error of the driver. `has_begun` is true if the run has started to make changes.
     fn error(&self, error: RunError, has_begun: bool) -> Error {
         let error = match error {
-            RunError::Journal(error) => Error::from(error),
-            RunError::Idle => return Error::of(Exit::Usage, driver::idle()),
-            RunError::Stuck => return Error::new(Exit::Bug, error.to_string()),
+            RunError::Journal(error) => Error::of_journal(error, &self.saved.folder),
+            RunError::Idle => return Error::of(Exit::Usage, driver::idle()).in_run(&self.saved.folder),
+            RunError::Stuck => return Error::new(Exit::Bug, error.to_string()).in_run(&self.saved.folder),
         };
         let exit = match self.saved.place {
             // Another process has taken over the run.

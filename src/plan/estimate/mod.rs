@@ -329,19 +329,23 @@ fn answer(plan: &Plan, operation: Operation) -> Option<Input> {
     })
 }
 
-/// Formats an estimated duration in milliseconds: in minutes, from one hour on in steps of five minutes, and from two days on in
-/// hours. Seconds would promise more than an estimate can know.
+/// Formats an estimated duration in milliseconds: `about 5m`.
 pub(crate) fn about(ms: u64) -> String {
+    if ms < 60_000 { "less than 1m".to_string() } else { format!("about {}", rounded(ms)) }
+}
+
+/// Rounds a duration up: to minutes, from one hour on to steps of five minutes, and from two days on to hours. Seconds would
+/// promise more than an estimate can know.
+pub(super) fn rounded(ms: u64) -> String {
     match ms.div_ceil(60_000) {
-        _ if ms < 60_000 => "less than 1m".to_string(),
-        minutes @ 0..60 => format!("about {minutes}m"),
+        minutes @ 0..60 => format!("{minutes}m"),
         minutes @ 2880.. => {
             let hours = minutes.div_ceil(60);
-            format!("about {}d{:02}h", hours / 24, hours % 24)
+            format!("{}d{:02}h", hours / 24, hours % 24)
         }
         minutes => {
             let minutes = minutes.div_ceil(5) * 5;
-            format!("about {}h{:02}m", minutes / 60, minutes % 60)
+            format!("{}h{:02}m", minutes / 60, minutes % 60)
         }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn markdown(
     }
     let mut points: Vec<String> =
         alike(&verdict.blockers).map(|text| format!("**forbids the run** {text}")).collect();
-    points.extend(laws::notes(plan, &request.sources).lines().filter(|line| !line.is_empty()).map(prose));
+    points.extend(laws::notes(plan, &request.sources).iter().map(|note| prose(note)));
     let mut warnings = alike(&verdict.warnings);
     points.extend(warnings.by_ref().take(WARNINGS_SHOWN));
     let more: Vec<String> = warnings.collect();

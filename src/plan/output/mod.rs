@@ -28,6 +28,7 @@ use self::verdict::step_name;
 pub(crate) use self::verdict::{Reason, Verdict, only_checks};
 use crate::cli::console::{CYAN, RED, RESET, YELLOW};
 use crate::cli::diagnostics::{self, Place};
+use crate::cli::hint::Hint;
 use crate::cli::next_command::with_suggested_values;
 use crate::cli::{Cli, Console, RunArgs, one_line, printable, shipped};
 use crate::plan::accept;
@@ -55,7 +56,7 @@ fn describe(cli: &Cli, args: &RunArgs, request: &RunRequest, planned: &Planned) 
         let timetable = Timetable::new(cli, args, planned);
         (timetable, steps.join().unwrap_or_else(|panic| resume_unwind(panic)))
     });
-    let laws = laws::notes(plan, &request.sources);
+    let laws: String = laws::notes(plan, &request.sources).into_iter().map(|note| note + "\n").collect();
     let mut text = format!("{status}{steps}{laws}\n{}", plan::legend(plan));
     if let Some(times) = &timetable {
         text.push('\n');
@@ -144,14 +145,23 @@ pub(crate) fn nothing(planned: &Planned) -> &'static str {
     }
 }
 
-/// Prints what speaks against a run, its maintenance windows, and the verdict of its checks. `command` is the command that
-/// the user entered, with the options that are not in `args`: `plan`, or `run --key dev-1 --yes`.
+/// The command that the user has entered, with its options that [`RunArgs`] does not have.
+#[derive(Default)]
+pub(crate) struct Entered {
+    /// `plan`, `run` or `rehearse`.
+    pub(crate) name: &'static str,
+    /// The options for its key, such as ` --key dev-1`.
+    pub(crate) key: String,
+    pub(crate) yes: bool,
+}
+
+/// Prints what speaks against a run, its maintenance windows, and the verdict of its checks.
 pub(crate) async fn print_findings(
     cli: &Cli,
     args: &RunArgs,
     request: &RunRequest,
     planned: &Planned,
-    command: &str,
+    command: Entered,
 ) -> Verdict {
     let (console, plan) = (cli.console, &planned.plan);
     let unsendable = driver::unsendable(plan, &planned.session.secrets).await;
@@ -160,13 +170,13 @@ pub(crate) async fn print_findings(
     print_risks(console, planned, &unsendable);
     let broken = planned.violations.iter().map(|violation| laws::diagnostic(plan, violation));
     diagnostics::print(console, &request.sources, &broken.collect::<Vec<Diagnostic>>());
-    print_blockers(cli, planned, command, args);
+    print_blockers(cli, planned, &command, args);
     if !verdict.is_blocked() {
         print_failures(console, planned, "fails now", &planned.fails_now);
         print_windows(console, request, planned, &verdict);
     }
     let has_checks = plan.steps.iter().any(|step| step.preflight);
-    let comes_later = command != "plan" && only_checks(plan);
+    let comes_later = command.name != "plan" && only_checks(plan);
     if verdict.is_blocked() || (has_checks && !comes_later) {
         console.say(&verdict.line());
     }
@@ -174,7 +184,7 @@ pub(crate) async fn print_findings(
 }
 
 /// Prints the failed checks that block a run, and the commands that help.
-fn print_blockers(cli: &Cli, planned: &Planned, command: &str, args: &RunArgs) {
+fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunArgs) {
     let (console, mut last) = (cli.console, "");
     for (id, failure) in &planned.blockers {
         for finding in &failure.findings {
@@ -192,14 +202,13 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &str, args: &RunArgs) {
         last = &failure.hint;
     }
     let failures = planned.blockers.iter().map(|(_, failure)| failure);
-    let (verb, options) = command.split_at(command.find(' ').unwrap_or(command.len()));
-    let again = args.command(verb, &cli.global) + options;
+    let line = |args: &RunArgs| args.command(command.name, &cli.global) + &command.key;
+    let again = line(args) + if command.yes { " --yes" } else { "" };
     accept::tell(console, &accept::open(failures.clone()), &again);
     // Propose the same command with the parameter values that the hints suggest. They can delete data, so it has no `--yes`.
-    let hints = failures.map(|failure| failure.hint.as_str());
-    if let Some(args) = with_suggested_values(args.clone(), &planned.plan, hints) {
-        let command = args.command(verb, &cli.global) + options.trim_end_matches(" --yes");
-        console.next(&command);
+    let values = failures.flat_map(|failure| Hint::parse(&failure.hint).values);
+    if let Some(args) = with_suggested_values(args.clone(), &planned.plan, values) {
+        console.next(&line(&args));
     }
 }
 

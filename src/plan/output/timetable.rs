@@ -11,7 +11,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::drains;
 use crate::cli::{Cli, RunArgs};
-use crate::plan::estimate::{Durations, about};
+use crate::plan::estimate::{Durations, about, rounded};
 use crate::plan::planning::Planned;
 use crate::report;
 
@@ -55,7 +55,7 @@ impl Estimated {
         match self.is_complete {
             true => about(self.time),
             false if self.time < 60_000 => "unknown".to_string(),
-            false => format!("at least {}", about(self.time).trim_start_matches("about ")),
+            false => format!("at least {}", rounded(self.time)),
         }
     }
 }
