@@ -1,7 +1,7 @@
 //! `kup status [RUN]`: prints the progress of a run, what it waits for, its failures and the next commands.
 
 use engine::finding::Accepted;
-use engine::plan::{Plan, StepId};
+use engine::plan::StepId;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 
@@ -9,6 +9,7 @@ use crate::cli::console::{BOLD, CYAN, RED, RESET, Style, YELLOW};
 use crate::cli::{Cli, Console, Exit, Result, next_command, one_line, printable};
 use crate::plan::accept;
 use crate::plan::estimate::{Durations, about};
+use crate::plan::output::step_name;
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 use crate::report::{
@@ -136,7 +137,7 @@ fn print_active_steps(console: Console, run: &Snapshot<'_>) {
             (_, "") => "was running; its node will be asked for the result".to_string(),
             (_, reason) => format!("waits: {}", one_line(reason)),
         };
-        console.result(&format!("  {YELLOW}…{RESET} {}: {how}", name(plan, id)));
+        console.result(&format!("  {YELLOW}…{RESET} {}: {how}", one_line(&step_name(plan, id))));
     }
 }
 
@@ -153,18 +154,14 @@ fn print_problems(console: Console, saved: &RunRecord) {
             (_, StepState::Skipped) => "failed, left out",
             _ => "failed",
         };
-        say(&format!("  {RED}✗{RESET} {} {how}: {}", name(plan, step), one_line(&failed.failure.message)));
+        let name = one_line(&step_name(plan, step));
+        say(&format!("  {RED}✗{RESET} {name} {how}: {}", one_line(&failed.failure.message)));
         failed.failure.output.lines().for_each(|line| say(&format!("      {}", printable(line))));
         let hint = failed.hint(saved.state());
         if !hint.is_empty() {
             say(&format!("      {CYAN}hint{RESET}: {}", one_line(hint)));
         }
     }
-}
-
-fn name(plan: &Plan, id: StepId) -> String {
-    let step = plan.step(id);
-    one_line(&format!("{} {}", step.node.as_deref().unwrap_or_default(), step.text))
 }
 
 /// Counts the steps by state.

@@ -78,10 +78,10 @@ pub(crate) fn run(cli: &Cli, fleet: &mut Fleet, again: &[String], caller: Caller
     news.into_iter()
         .chain(today.iter().flat_map(|today| today.news.clone()))
         .try_for_each(|line| record.add(line))?;
-    let failed = |error: &io::Error| Error::environment(format!("cannot start processes: {}", reason(error)));
+    let failed = |error: io::Error| Error::cannot("start processes", &error);
     let (exit, has_started) = super::runtime()?.block_on(async {
-        let signals = Signals::new().map_err(|error| failed(&error))?;
-        let kup = std::env::current_exe().map_err(|error| failed(&error))?;
+        let signals = Signals::new().map_err(failed)?;
+        let kup = std::env::current_exe().map_err(failed)?;
         let mut waves =
             Waves { cli, fleet, kup, caller, record, signals, is_stopping: false, has_started: false };
         Ok::<_, Error>((waves.run().await?, waves.has_started))
@@ -269,7 +269,7 @@ impl Waves<'_> {
             kup: self.kup.clone(),
             line: self.fleet.command(cluster, &self.cli.global),
             log: self.record.log(cluster),
-            cli: Cli { global: self.cli.global.clone(), console: self.cli.console },
+            cli: self.cli.clone(),
             key: self.fleet.key(cluster),
             pauses_for_windows: cluster.access.sim.is_none()
                 && (self.caller == Caller::Schedule || cluster.window.is_some()),

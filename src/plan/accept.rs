@@ -110,7 +110,7 @@ pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result
             let error = Error::usage(format!("`{finding}`: the cluster has no node `{node}`"));
             let near = dsl::nearest(node, inventory.nodes.keys().map(String::as_str));
             let hint = near.map(|near| format!("did you mean `{kind}@{near}`?"));
-            return Err(hint.map_or(error.clone(), |hint| error.hint(hint)));
+            return Err(error.hint(hint.unwrap_or_default()));
         }
     }
     Ok(all)

@@ -162,7 +162,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
 fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
     let is_elsewhere =
         |step: &Step| !step.touches_cluster() && step.node.as_deref().is_some_and(|node| node != lost);
-    let saves = |step: &Step| step.ensures.iter().any(|claim| claim.name == Name::Snapshot);
+    let saves = |step: &Step| Name::Snapshot.is_in(&step.ensures);
     let needs_member = inventory.nodes[lost].etcd && !plan.steps.iter().all(saves);
     // A plan can be empty only because kup does not know enough about the node.
     !plan.steps.is_empty() && plan.steps.iter().all(is_elsewhere) && !needs_member

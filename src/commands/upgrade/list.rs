@@ -129,7 +129,8 @@ impl Row {
         };
         console.result(&format!("  {BOLD}{:<9}{RESET}  {distance:<8}  {verdict}", self.version));
         // Warnings are long, and most of them are the same for all versions.
-        for reason in self.reasons.iter().take(SHOWN).filter(|_| !self.verdict.starts_with("ready")) {
+        let is_ready = matches!(self.verdict, "ready" | "ready_with_warnings");
+        for reason in self.reasons.iter().take(SHOWN).filter(|_| !is_ready) {
             console.result(&format!("      {}", one_line(reason)));
         }
     }

@@ -9,6 +9,7 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::program::{Effect, Param, ParamRole, Program, Task, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
+use engine::claim::Name;
 use engine::inventory::{GROUPS, Inventory, Node, PackageManager};
 use engine::law::{self, Law};
 use engine::params::{self, GivenValue};
@@ -174,7 +175,8 @@ fn lines_for_hosts(plan: &Plan, inventory: &Inventory, selection: &Selection) ->
         let asks = step.effect == Effect::Reads && step.node.is_some() && !step.follows.is_empty();
         asks || step.effect == Effect::ChangesCluster
     };
-    let has_kubelet = |step: &Step| ensures(step, "kubelet(") || ensures(step, "kubelet_installed(");
+    let has_kubelet =
+        |step: &Step| Name::Kubelet.is_in(&step.ensures) || Name::KubeletInstalled.is_in(&step.ensures);
     let keeps_out = |step: &Step| law::kept_out(step).is_some();
     let may_be_on_etcd = |step: &Step| step.node.as_ref().is_none_or(|node| inventory.nodes[node].etcd);
     if plan.steps.iter().any(|step| keeps_out(step) && may_be_on_etcd(step)) {
@@ -306,10 +308,13 @@ impl Versions {
 /// Returns whether a playbook installs the package of the kubelet, and nothing that leads to another minor version. Each minor
 /// version has its own package repository, which a step or a command would have to change.
 fn keeps_repository(plan: &Plan) -> bool {
-    let installs = |step: &Step| step.args.contains_key("packages") && ensures(step, "kubelet_installed(");
+    let installs =
+        |step: &Step| step.args.contains_key("packages") && Name::KubeletInstalled.is_in(&step.ensures);
     let changes_minor = |step: &Step| {
         let is_source = |value: &Value| SOURCES.iter().any(|folder| value.to_string().contains(folder));
-        ensures(step, "repository(") || upgrades_api_server(step) || step.args.values().any(is_source)
+        Name::Repository.is_in(&step.ensures)
+            || upgrades_api_server(step)
+            || step.args.values().any(is_source)
     };
     plan.steps.iter().any(installs) && !plan.steps.iter().any(changes_minor)
 }
@@ -350,13 +355,8 @@ fn lowest<'p>(values: impl Iterator<Item = &'p Value>) -> Option<Version> {
     versions.into_iter().filter(|version| version.minor() == lowest).max()
 }
 
-/// Returns whether a step ensures a claim that begins with a text.
-fn ensures(step: &Step, start: &str) -> bool {
-    step.ensures.iter().any(|fact| fact.starts_with(start))
-}
-
 fn upgrades_api_server(step: &Step) -> bool {
-    ensures(step, "apiserver(")
+    Name::ApiServer.is_in(&step.ensures)
 }
 
 impl Shape {

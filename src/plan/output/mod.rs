@@ -24,8 +24,7 @@ pub(crate) use self::drains::{drains_for_estimate, forecast_drains};
 use self::impact::interruptions;
 pub(crate) use self::markdown::markdown;
 pub(crate) use self::timetable::Timetable;
-use self::verdict::step_name;
-pub(crate) use self::verdict::{Reason, Verdict, only_checks};
+pub(crate) use self::verdict::{Reason, Verdict, only_checks, step_name};
 use crate::cli::console::{CYAN, RED, RESET, YELLOW};
 use crate::cli::diagnostics::{self, Place};
 use crate::cli::hint::Hint;
@@ -35,6 +34,7 @@ use crate::plan::accept;
 use crate::plan::estimate::about;
 use crate::plan::laws;
 use crate::plan::planning::Planned;
+use crate::report::count;
 use crate::run::request::RunRequest;
 
 /// Returns the plan as text: the status of the playbook, such as `experimental. ...`, the steps, and what to know before
@@ -279,8 +279,7 @@ fn print_failures(console: Console, planned: &Planned, mark: &str, failures: &[(
         let (id, failure) = nodes[0];
         let more = match nodes.len() - 1 {
             0 => String::new(),
-            1 => " (and on 1 more node)".into(),
-            more => format!(" (and on {more} more nodes)"),
+            more => format!(" (and on {})", count(more, "more node")),
         };
         let sentence = sentence(planned, *id, &failure.message);
         console.say(&format!("{YELLOW}{mark}{RESET}: {sentence}{more}"));

@@ -162,7 +162,7 @@ fn warnings<'m>(plan: &Plan, passed: impl Iterator<Item = (StepId, &'m [String])
 }
 
 /// Returns the text of a step, after its node if it has one. The result is not escaped.
-pub(super) fn step_name(plan: &Plan, id: StepId) -> String {
+pub(crate) fn step_name(plan: &Plan, id: StepId) -> String {
     let step = plan.step(id);
     step.node.as_ref().map_or_else(|| step.text.clone(), |node| format!("{node} {}", step.text))
 }
