@@ -17,84 +17,25 @@ use engine::scheduler::Input;
 use runtime::journal::Store;
 use runtime::lock::LockOwner;
 
-use crate::support::simulation::{End, Job, KEYS, Point, SimulatedRun, ann, encrypted, planned, shipped};
-use crate::support::{repository, side_by_side};
+use crate::support::simulation::{End, Job, Point, SimulatedRun, ann, planned, shipped};
+use crate::support::{playbooks, side_by_side};
 
 /// If not all points are tested, this is the distance between them.
 const SPARSE: usize = 37;
 
-const MAIN: Job = Job { playbook: "kubeadm-minor", given: &[("target", "v1.34.2")], shape: "3+3@v1.33.4" };
+/// The playbook that is killed at all points.
+const MAIN: &str = "kubeadm-minor";
 
-/// A cluster that kubeadm has upgraded.
-const UPGRADED: &str = "version = \"v1.34.2\"\nupgraded_from = \"v1.33.4\"\ncontrol_plane = 3\n[[pool]]\nname = \"w\"\ncount = 2\n";
-
-/// The playbooks that are killed only at some points.
-const OTHERS: [Job; 30] = [
-    Job { playbook: "kubeadm-config", given: &[("from", "c.yaml")], shape: "3+2@v1.33.4" },
-    Job { playbook: "rollback-worker", given: &[("to", "v1.33.4")], shape: UPGRADED },
-    Job { playbook: "rollback-control-plane", given: &[("to", "v1.33.4")], shape: UPGRADED },
+/// Cases with other parameters than in the table of the playbooks.
+const VARIANTS: [Job; 3] = [
     Job { playbook: "node-replace", given: &[("old", "w1")], shape: "3+2@v1.33.4" },
-    Job { playbook: "node-replace", given: &[("old", "cp2")], shape: "3+2@v1.33.4" },
-    Job { playbook: "eks", given: &[("cluster", "sim"), ("target", "v1.34")], shape: "0+2@v1.33.4-eks" },
-    Job { playbook: "binaries", given: &[("target", "v1.34.2")], shape: BUILT },
-    Job { playbook: "windows-workers", given: &[], shape: MIXED },
     Job { playbook: "kubeadm-minor", given: ADDONS, shape: CILIUM },
-    Job {
-        playbook: "aks",
-        given: &[("group", "rg"), ("cluster", "sim"), ("target", "v1.34.2")],
-        shape: "0+2@v1.33.4-aks",
-    },
-    Job { playbook: "gke", given: GKE, shape: "0+2@v1.33.4-gke" },
-    Job { playbook: "k3s", given: &[("target", "v1.34.2+k3s1")], shape: "1+1@v1.33.4+k3s1" },
-    Job { playbook: "rke2", given: &[("target", "v1.34.2+rke2r1")], shape: "1+2@v1.33.4+rke2r1" },
-    Job { playbook: "kubeadm-hops", given: &[("target", "v1.34.2")], shape: "1+1@v1.32.4" },
-    Job { playbook: "kubeadm-patch", given: &[("target", "v1.33.5")], shape: "1+1@v1.33.4" },
-    Job { playbook: "workers-only", given: &[("move_once", "true")], shape: BEHIND },
-    Job { playbook: "node-reboot", given: &[("always", "true")], shape: "1+1@v1.33.4" },
-    Job { playbook: "os-patch", given: &[], shape: "1+2@v1.33.4" },
-    Job { playbook: "certs-renew", given: &[("left", "320d")], shape: "3+1@v1.33.4" },
-    Job { playbook: "etcd-backup", given: &[], shape: "3+1@v1.33.4" },
-    Job { playbook: "etcd-defrag", given: &[], shape: "3+1@v1.33.4" },
-    Job { playbook: "etcd-move-leader", given: &[("off", "cp1")], shape: "3+1@v1.33.4" },
-    Job { playbook: "etcd-restore", given: &[("from", "s.db")], shape: "3+1@v1.33.4" },
-    Job { playbook: "preflight", given: &[("target", "v1.34.2")], shape: "3+1@v1.33.4" },
-    Job { playbook: "validate", given: &[], shape: "3+1@v1.33.4" },
-    Job { playbook: "containerd", given: &[("release", "2.1.4")], shape: "1+2@v1.33.4" },
-    Job { playbook: "kubeadm-and-os", given: &[("target", "v1.34.2")], shape: "1+2@v1.33.4" },
-    Job { playbook: "cilium", given: NETWORK, shape: "1+1@v1.33.4" },
-    Job {
-        playbook: "encryption-key",
-        given: KEYS,
-        shape: encrypted!("version = \"v1.33.4\"\ncontrol_plane = 3\n"),
-    },
     WAY_BACK,
-];
-
-const NETWORK: &[(&str, &str)] = &[
-    ("version", "1.18.2"),
-    ("migration", "/job/config-map.yaml"),
-    ("takeover", "/job/config-map.yaml"),
-    ("values", "/job/config-map.yaml"),
 ];
 
 /// Playbooks that change something in every run.
 const ANEW: [&str; 7] =
     ["cilium", "encryption-key", "etcd-backup", "etcd-restore", "node-reboot", "node-replace", "validate"];
-
-const GKE: &[(&str, &str)] =
-    &[("cluster", "sim"), ("location", "europe-west3"), ("target", "v1.34.2-gke.1036000")];
-
-/// A cluster whose workers have an older version.
-const BEHIND: &str =
-    "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 2\nversion = \"v1.33.4\"\n";
-
-/// A self-built cluster with etcd on its control planes.
-const BUILT: &str =
-    "version = \"v1.33.4\"\ncontrol_plane = 3\ncomponents = \"systemd\"\n[[pool]]\nname = \"w\"\ncount = 2\n";
-
-/// A cluster with an upgraded control plane and Windows workers that are not upgraded yet.
-const MIXED: &str = "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 1\n\
-    [[pool]]\nname = \"win\"\ncount = 2\nos = \"windows\"\nversion = \"v1.33.4\"\n";
 
 /// A cluster with a helm release. The parameters below upgrade add-ons between its control plane and its worker.
 const CILIUM: &str = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 1\n\
@@ -189,17 +130,19 @@ fn survives(job: &Job, program: &Program, whole: &End, step: usize) {
 
 #[test]
 fn a_run_that_is_killed_at_any_point_ends_like_an_undisturbed_one() {
-    let program = shipped(MAIN.playbook, "");
-    let whole = undisturbed(&MAIN, &program);
-    assert_eq!(undisturbed(&MAIN, &program), whole, "two equal runs must have the same result");
+    let job = playbooks::job(MAIN);
+    let program = shipped(job.playbook, "");
+    let whole = undisturbed(&job, &program);
+    assert_eq!(undisturbed(&job, &program), whole, "two equal runs must have the same result");
     let kubeadm = whole.begun.iter().filter(|line| line.contains("kubeadm upgrade")).count();
     assert_eq!(kubeadm, 6, "one for each node: {:#?}", whole.begun);
-    survives(&MAIN, &program, &whole, if cfg!(debug_assertions) { SPARSE } else { 1 });
+    survives(&job, &program, &whole, if cfg!(debug_assertions) { SPARSE } else { 1 });
 }
 
 #[test]
 fn the_other_playbooks_can_be_resumed_and_have_nothing_to_do_afterwards() {
-    for job in &OTHERS {
+    let others = playbooks::jobs();
+    for job in others.iter().filter(|job| job.playbook != MAIN).chain(&VARIANTS) {
         let program = shipped(job.playbook, "");
         survives(job, &program, &undisturbed(job, &program), SPARSE);
         if !ANEW.contains(&job.playbook) {
@@ -209,19 +152,8 @@ fn the_other_playbooks_can_be_resumed_and_have_nothing_to_do_afterwards() {
 }
 
 #[test]
-fn every_shipped_playbook_has_a_crash_test() {
-    for entry in std::fs::read_dir(repository().join("playbooks")).unwrap() {
-        let path = entry.unwrap().path();
-        let Some(name) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".kup")) else {
-            continue;
-        };
-        assert!(OTHERS.iter().any(|job| job.playbook == name), "{name} has no crash test");
-    }
-}
-
-#[test]
 fn a_downgrade_of_the_control_plane_does_not_change_etcd() {
-    let [_, _, job, ..] = &OTHERS;
+    let job = &playbooks::job("rollback-control-plane");
     let program = shipped(job.playbook, "");
     let of_etcd = |state: &[String]| -> Vec<String> {
         state.iter().filter(|line| line.contains(" etcd ") || line.contains("etcd.yaml")).cloned().collect()

@@ -23,34 +23,17 @@ use sim::{Cluster, Shape};
 use stdlib::access::{Access, Right, access};
 use tokio::sync::mpsc;
 
-use crate::support::simulation::{KEYS, agree, ann, encrypted, secrets, shipped};
-use crate::support::{repository, service_hosts, snapshot};
+use crate::support::simulation::{CONFIGURATION, Given, Job, agree, ann, encrypted, secrets, shipped};
+use crate::support::{playbooks, service_hosts, snapshot};
 
-/// The shipped playbooks with their parameters.
-const JOBS: &[(&str, &[(&str, &str)])] = &[
-    ("aks", &[("target", "v1.34.2"), ("group", "rg"), ("cluster", "sim")]),
+/// The playbooks that need other parameters than in their table, for `SHAPE` or to use all their rights.
+const PARAMETERS: &[(&str, Given)] = &[
     ("binaries", &[("target", "v1.34.2"), ("hash", "sha512")]),
     ("certs-renew", &[("left", "400d")]),
     ("cilium", NETWORK),
-    ("containerd", &[("release", "2.1.4")]),
-    ("eks", &[("target", "v1.34"), ("cluster", "sim")]),
-    ("encryption-key", KEYS),
-    ("etcd-backup", &[]),
-    ("etcd-defrag", &[]),
-    ("etcd-move-leader", &[("off", "cp1")]),
-    ("etcd-restore", &[("from", "s.db")]),
-    ("gke", &[("target", "v1.34.2-gke.1036000"), ("cluster", "sim"), ("location", "europe-west3")]),
-    ("k3s", &[("target", "v1.34.2+k3s1")]),
-    ("kubeadm-and-os", &[("target", "v1.34.2")]),
     ("kubeadm-config", &[("from", "kubeadm.yaml")]),
     ("kubeadm-hops", &[("target", "v1.34.2"), ("move_once", "true")]),
     ("kubeadm-minor", &[("target", "v1.34.2"), ("addons", "[cni.yaml]"), ("way_back", "1h")]),
-    ("kubeadm-patch", &[("target", "v1.33.5")]),
-    ("node-reboot", &[("always", "true")]),
-    ("node-replace", &[("old", "cp2")]),
-    ("os-patch", &[]),
-    ("preflight", &[("target", "v1.34.2")]),
-    ("rke2", &[("target", "v1.34.2+rke2r1")]),
     ("rollback-control-plane", &[("to", "v1.32.4")]),
     ("rollback-worker", &[("to", "v1.32.4")]),
     ("validate", &[("target", "v1.33.4")]),
@@ -68,7 +51,7 @@ const NETWORK: &[(&str, &str)] = &[
 /// A pool of Windows workers, one minor version older than the cluster.
 const WINDOWS: &str = "[[pool]]\nname = \"win\"\ncount = 1\nos = \"windows\"\nversion = \"v1.32.4\"\n";
 
-/// A cluster on which nearly all playbooks have something to change.
+/// A cluster on which nearly all playbooks have something to change. It replaces the clusters of their table.
 const SHAPE: &str = r#"
 version = "v1.33.4"
 control_plane = 3
@@ -86,10 +69,6 @@ gpu = 4
 packages = "dnf"
 version = "v1.32.4"
 "#;
-
-/// The input file for `kubeadm-config`.
-const CONFIGURATION: &str = "kind: ClusterConfiguration\nscheduler: { extraArgs: [{ name: v, value: \"4\" }] }\n\
-    ---\nkind: KubeletConfiguration\nmaxPods: 150\n";
 
 /// Programs and API calls that are not used on this cluster. They are only needed for pods with volumes, pods
 /// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, and a directory
@@ -349,12 +328,12 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
 #[tokio::test(start_paused = true)]
 async fn every_playbook_runs_with_exactly_the_rights_that_kup_rbac_prints() {
     let (mut granted, mut used) = (Access::default(), Asked::default());
-    for (name, given) in JOBS {
+    for Job { playbook: name, given, .. } in playbooks::jobs_with(PARAMETERS, &[]) {
         let (outcome, guarded) = perform(name, given).await;
         let asked = std::mem::take(&mut *guarded.asked.lock().unwrap());
         assert!(asked.refused.is_empty(), "{name} needs more: {:#?}", asked.refused);
         // `validate` finds the pool with the older version.
-        let expected = if *name == "validate" { Outcome::Paused } else { Outcome::Done };
+        let expected = if name == "validate" { Outcome::Paused } else { Outcome::Done };
         assert_eq!(outcome, expected, "{name}");
         let unknown: Vec<_> = asked.programs.iter().filter(|p| !guarded.granted.root.contains(*p)).collect();
         assert!(
@@ -380,16 +359,7 @@ async fn every_playbook_runs_with_exactly_the_rights_that_kup_rbac_prints() {
 }
 
 #[test]
-fn the_rights_of_every_playbook_and_verb_are_tested() {
-    let mut names: Vec<String> = std::fs::read_dir(repository().join("playbooks"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|e| e == "kup"))
-        .map(|path| path.file_stem().unwrap().to_string_lossy().into_owned())
-        .collect();
-    names.sort();
-    let jobs: Vec<&str> = JOBS.iter().map(|(name, ..)| *name).collect();
-    assert_eq!(names, jobs);
+fn every_verb_has_rights() {
     for (module, text) in stdlib::modules() {
         for header in text.lines().filter_map(|line| line.strip_prefix("native task ")) {
             let verb = header.split('(').next().unwrap_or_default().trim();

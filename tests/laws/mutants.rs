@@ -4,44 +4,40 @@
 use dsl::program::{Block, Each, Effect, If, Program, StageId, Step, Stmt, TaskBody};
 
 use super::{inventory, judge};
-use crate::support::side_by_side;
-use crate::support::simulation::{Job, KEYS, encrypted, shipped};
+use crate::support::simulation::{Given, shipped};
+use crate::support::{playbooks, side_by_side};
 
-/// The shipped playbooks, each with a cluster on which it has work.
-const JOBS: [Job; 28] = [
-    Job { playbook: "aks", given: &[("group", "rg"), ("cluster", "sim"), ("target", "v1.34.2")], shape: AKS },
-    Job { playbook: "binaries", given: &[("target", "v1.34.2")], shape: BUILT },
-    Job { playbook: "certs-renew", given: &[], shape: "3+1@v1.33.4" },
-    Job { playbook: "cilium", given: CHART, shape: MIXED },
-    Job { playbook: "containerd", given: &[("release", "2.1.4")], shape: MIXED },
-    Job { playbook: "eks", given: &[("cluster", "sim"), ("target", "v1.34")], shape: EKS },
-    Job {
-        playbook: "encryption-key",
-        given: KEYS,
-        shape: encrypted!("version = \"v1.33.4\"\ncontrol_plane = 3\n"),
-    },
-    Job { playbook: "etcd-backup", given: &[], shape: "3+1@v1.33.4" },
-    Job { playbook: "etcd-defrag", given: &[], shape: "3+1@v1.33.4" },
-    Job { playbook: "etcd-move-leader", given: &[("off", "cp1")], shape: "3+1@v1.33.4" },
-    Job { playbook: "etcd-restore", given: &[("from", "s.db")], shape: "3+1@v1.33.4" },
-    Job { playbook: "gke", given: GKE_TARGET, shape: GKE },
-    Job { playbook: "k3s", given: &[("target", "v1.34.2+k3s1")], shape: "3+3@v1.33.4+k3s1" },
-    Job { playbook: "kubeadm-and-os", given: &[("target", "v1.34.2")], shape: "3+3@v1.33.4" },
-    Job { playbook: "kubeadm-config", given: &[("from", "c.yaml")], shape: MIXED },
-    Job { playbook: "kubeadm-hops", given: &[("target", "v1.34.2")], shape: "3+3@v1.32.4" },
-    Job { playbook: "kubeadm-minor", given: &[("target", "v1.34.2")], shape: MIXED },
+/// The playbooks that get other parameters than in their table.
+const PARAMETERS: &[(&str, Given)] = &[
+    ("certs-renew", &[]),
+    ("cilium", CHART),
     // Without its check, this playbook also upgrades to another minor version.
-    Job { playbook: "kubeadm-patch", given: &[("target", "v1.34.2")], shape: MIXED },
-    Job { playbook: "node-reboot", given: &[("always", "true")], shape: MIXED },
-    Job { playbook: "node-replace", given: &[("old", "cp2")], shape: "3+1@v1.33.4" },
-    Job { playbook: "os-patch", given: &[], shape: MIXED },
-    Job { playbook: "preflight", given: &[("target", "v1.34.2")], shape: MIXED },
-    Job { playbook: "rke2", given: &[("target", "v1.34.2+rke2r1")], shape: "3+3@v1.33.4+rke2r1" },
-    Job { playbook: "rollback-control-plane", given: &[("to", "v1.33.4")], shape: UPGRADED },
-    Job { playbook: "rollback-worker", given: &[("to", "v1.33.4")], shape: UPGRADED },
-    Job { playbook: "validate", given: &[], shape: "3+1@v1.33.4" },
-    Job { playbook: "windows-workers", given: &[], shape: BEHIND },
-    Job { playbook: "workers-only", given: &[], shape: BEHIND },
+    ("kubeadm-patch", &[("target", "v1.34.2")]),
+    ("workers-only", &[]),
+];
+
+/// The playbooks that get other clusters than in their table, mostly with more nodes.
+const SHAPES: &[(&str, &str)] = &[
+    ("aks", AKS),
+    ("cilium", MIXED),
+    ("containerd", MIXED),
+    ("eks", EKS),
+    ("gke", GKE),
+    ("k3s", "3+3@v1.33.4+k3s1"),
+    ("kubeadm-and-os", "3+3@v1.33.4"),
+    ("kubeadm-config", MIXED),
+    ("kubeadm-hops", "3+3@v1.32.4"),
+    ("kubeadm-minor", MIXED),
+    ("kubeadm-patch", MIXED),
+    ("node-reboot", MIXED),
+    ("node-replace", "3+1@v1.33.4"),
+    ("os-patch", MIXED),
+    ("preflight", MIXED),
+    ("rke2", "3+3@v1.33.4+rke2r1"),
+    ("rollback-control-plane", UPGRADED),
+    ("rollback-worker", UPGRADED),
+    ("windows-workers", BEHIND),
+    ("workers-only", BEHIND),
 ];
 
 /// Two workers of each kind, because many mistakes only matter for the second node.
@@ -52,16 +48,12 @@ const BEHIND: &str = "version = \"v1.34.2\"\ncontrol_plane = 3\n[[pool]]\nname =
     [[pool]]\nname = \"win\"\ncount = 2\nos = \"windows\"\nversion = \"v1.33.4\"\n";
 const UPGRADED: &str = "version = \"v1.34.2\"\nupgraded_from = \"v1.33.4\"\ncontrol_plane = 3\n\
     [[pool]]\nname = \"w\"\ncount = 2\n[[pool]]\nname = \"gpu\"\ncount = 2\ngpu = 1\n";
-const BUILT: &str =
-    "version = \"v1.33.4\"\ncontrol_plane = 3\ncomponents = \"systemd\"\n[[pool]]\nname = \"w\"\ncount = 2\n";
 const EKS: &str = "version = \"v1.33.4\"\ncontrol_plane = 0\nmanaged = \"eks\"\n[[pool]]\nname = \"ai\"\ncount = 1\ngpu = 4\n\
     [[pool]]\nname = \"web\"\ncount = 2\n";
 const GKE: &str = "version = \"v1.33.4\"\ncontrol_plane = 0\nmanaged = \"gke\"\n[[pool]]\nname = \"ai\"\ncount = 1\ngpu = 4\n\
     [[pool]]\nname = \"web\"\ncount = 2\n";
 const AKS: &str = "version = \"v1.33.4\"\ncontrol_plane = 0\nmanaged = \"aks\"\n[[pool]]\nname = \"ai\"\ncount = 1\ngpu = 4\n\
     [[pool]]\nname = \"web\"\ncount = 2\n";
-const GKE_TARGET: &[(&str, &str)] =
-    &[("cluster", "sim"), ("location", "europe-west3"), ("target", "v1.34.2-gke.1036000")];
 
 const CHART: &[(&str, &str)] =
     &[("version", "1.18.2"), ("migration", "a.yaml"), ("takeover", "b.yaml"), ("values", "c.yaml")];
@@ -363,7 +355,7 @@ fn reason(place: &str, change: &str) -> Option<&'static str> {
 
 #[test]
 fn a_shipped_playbook_with_a_mistake_is_refused() {
-    let wrong = side_by_side(&JOBS, |job| {
+    let wrong = side_by_side(&playbooks::jobs_with(PARAMETERS, SHAPES), |job| {
         let (program, inventory) = (shipped(job.playbook, ""), inventory(job.shape));
         let original = judge(&program, job.given, &inventory);
         if !original.broken.is_empty() {
@@ -381,15 +373,4 @@ fn a_shipped_playbook_with_a_mistake_is_refused() {
         accepted
     });
     assert!(wrong.is_empty(), "{} mutants are accepted:\n{}", wrong.len(), wrong.join("\n"));
-}
-
-#[test]
-fn every_shipped_playbook_is_mutated() {
-    for entry in std::fs::read_dir(crate::support::repository().join("playbooks")).unwrap() {
-        let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "kup") {
-            let name = path.file_stem().unwrap().to_string_lossy();
-            assert!(JOBS.iter().any(|job| job.playbook == name), "{name} has no mutants");
-        }
-    }
 }

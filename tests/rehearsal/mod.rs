@@ -15,20 +15,25 @@ use runtime::driver::RunError;
 use runtime::journal::Store;
 use sim::{Fault, Observer};
 
-use self::playbooks::{FaultResult, PLAYBOOKS, Rehearsal, Rollback};
-use crate::support::simulation::{Job, SimulatedRun, ann, shipped};
-use crate::support::{Kup, repository, side_by_side};
+use self::playbooks::{FaultResult, REHEARSALS, Rehearsal, Rollback};
+use crate::support::playbooks::{job, jobs};
+use crate::support::simulation::{Given, Job, SimulatedRun, ann, shipped};
+use crate::support::{Kup, side_by_side};
 
 /// Runs a test for all playbooks and reports all errors together.
 #[track_caller]
 fn for_all_playbooks(go: impl Fn(&Rehearsal) -> Vec<String> + Sync) {
-    let wrong = side_by_side(&PLAYBOOKS, go);
+    let wrong = side_by_side(&REHEARSALS, go);
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 impl Rehearsal {
+    fn given(&self) -> Given {
+        self.own_given.unwrap_or_else(|| job(self.playbook).given)
+    }
+
     fn job(&self, shape: usize) -> Job {
-        Job { playbook: self.playbook, given: self.given, shape: self.shapes[shape].0 }
+        Job { playbook: self.playbook, given: self.given(), shape: self.shapes[shape].0 }
     }
 }
 
@@ -124,7 +129,7 @@ fn every_rollback_restores_what_the_playbook_promises() {
         }
         wrong
     });
-    let promised = PLAYBOOKS
+    let promised = REHEARSALS
         .iter()
         .flat_map(|rehearsal| rehearsal.rollback)
         .filter(|back| matches!(back, Rollback::Nodes(_)));
@@ -198,13 +203,8 @@ fn every_playbook_survives_a_fault_or_pauses_with_the_reason() {
 
 #[test]
 fn every_shipped_playbook_is_tested_with_faults() {
-    for entry in std::fs::read_dir(repository().join("playbooks")).unwrap() {
-        let path = entry.unwrap().path();
-        if path.extension().is_none_or(|extension| extension != "kup") {
-            continue;
-        }
-        let name = path.file_stem().unwrap().to_string_lossy();
-        let faults = PLAYBOOKS
+    for Job { playbook: name, .. } in jobs() {
+        let faults = REHEARSALS
             .iter()
             .filter(|rehearsal| rehearsal.playbook == name)
             .flat_map(|rehearsal| rehearsal.faults)

@@ -1,11 +1,12 @@
-//! The shipped playbooks, each with three shapes of clusters, the expected changes and the effect of faults.
+//! The expected results of the shipped playbooks: their changes on three shapes of clusters, and the effect of faults.
 
-use crate::support::simulation::{KEYS, encrypted};
+use crate::support::simulation::{Given, encrypted};
 
-/// A playbook with its parameters and expected results.
+/// A playbook with its expected results.
 pub(super) struct Rehearsal {
     pub(super) playbook: &'static str,
-    pub(super) given: &'static [(&'static str, &'static str)],
+    /// The parameters, if they are not those in the table of the playbooks.
+    pub(super) own_given: Option<Given>,
     /// The shapes of clusters, and the number of changes on each. In the first shape all changes can be
     /// undone, if the playbook supports undo at all.
     pub(super) shapes: [(&'static str, usize); 3],
@@ -36,10 +37,10 @@ pub(super) enum FaultResult {
     Pauses(&'static str),
 }
 
-pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
+pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-minor",
-        given: &[("target", "v1.34.2")],
+        own_given: None,
         shapes: [(BEHIND_A_MINOR, 19), (LOCKED, 38), ("5+1@v1.33.4", 56)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
@@ -52,7 +53,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "kubeadm-minor",
-        given: &[("target", "v1.34.2")],
+        own_given: None,
         shapes: [(BEHIND_WITH_DNF, 19), (EXTERNAL_33, 38), (EXTERNAL_BOTH, 38)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
@@ -65,7 +66,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "kubeadm-hops",
-        given: &[("target", "v1.34.2")],
+        own_given: None,
         shapes: [(BEHIND, 19), (DNF, 67), (EXTERNAL, 42)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("hops/v1.33.13/cp1#2/kubeadm-upgrade-apply")],
@@ -78,7 +79,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "kubeadm-patch",
-        given: &[("target", "v1.34.2")],
+        own_given: Some(&[("target", "v1.34.2")]),
         shapes: [(BEHIND_A_PATCH, 17), (DNF_34, 34), (EXTERNAL_34, 34)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
@@ -90,7 +91,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "windows-workers",
-        given: &[],
+        own_given: None,
         shapes: [(WINDOWS_BEHIND, 10), (WINDOWS_DNF, 5), (WINDOWS_EXTERNAL, 5)],
         again: [0; 3],
         rollback: [Rollback::Nodes("win"), Rollback::Nodes("win")],
@@ -102,7 +103,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "rke2",
-        given: &[("target", "v1.34.2+rke2r1"), ("unsaved", "allow")],
+        own_given: Some(&[("target", "v1.34.2+rke2r1"), ("unsaved", "allow")]),
         shapes: [(RKE2_BEHIND, 8), (RKE2_DNF, 17), (RKE2_EXTERNAL, 16)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("servers/cp1/rke2-restart")],
@@ -114,7 +115,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "certs-renew",
-        given: &[("left", "320d")],
+        own_given: None,
         shapes: [("1+1@v1.33.4", 1), ("5+0@v1.34.2", 5), (EXTERNAL_33, 3)],
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
@@ -126,7 +127,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "etcd-backup",
-        given: &[],
+        own_given: None,
         shapes: [("1+1@v1.33.4", 1), ("5+0@v1.34.2", 1), (EXTERNAL_33, 1)],
         again: [1; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
@@ -138,7 +139,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "etcd-defrag",
-        given: &[],
+        own_given: None,
         shapes: [("1+1@v1.33.4", 1), ("5+0@v1.34.2", 6), (EXTERNAL_33, 4)],
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
@@ -149,7 +150,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "etcd-move-leader",
-        given: &[("off", "cp1")],
+        own_given: None,
         shapes: [("3+1@v1.33.4", 1), ("5+0@v1.34.2", 1), ("1+1@v1.33.4", 0)],
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
@@ -160,7 +161,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "validate",
-        given: &[],
+        own_given: None,
         shapes: [("1+1@v1.33.4", 1), (DNF_33, 1), (EXTERNAL_33, 1)],
         again: [1; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
@@ -171,7 +172,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "gke",
-        given: &[("cluster", "sim"), ("location", "europe-west3"), ("target", "v1.34.2-gke.1036000")],
+        own_given: None,
         shapes: [("0+1@v1.33.4-gke", 2), ("0+4@v1.34.1-gke", 2), (GKE_POOLS, 4)],
         again: [0; 3],
         rollback: [
@@ -185,7 +186,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "aks",
-        given: &[("group", "rg"), ("cluster", "sim"), ("target", "v1.34.2")],
+        own_given: None,
         shapes: [("0+1@v1.33.4-aks", 2), ("0+4@v1.34.1-aks", 2), (AKS_POOLS, 4)],
         again: [0; 3],
         rollback: [
@@ -199,7 +200,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "kubeadm-config",
-        given: &[("from", "c.yaml")],
+        own_given: None,
         shapes: [("1+1@v1.33.4", 10), ("3+2@v1.33.4", 21), (DNF_EXTERNAL, 10)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
@@ -212,7 +213,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "binaries",
-        given: &[("target", "v1.34.2")],
+        own_given: None,
         shapes: [(BUILT_BEHIND, 10), (BUILT, 36), (BUILT_EXTERNAL, 21)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
@@ -224,7 +225,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "k3s",
-        given: &[("target", "v1.34.2+k3s1"), ("unsaved", "allow")],
+        own_given: Some(&[("target", "v1.34.2+k3s1"), ("unsaved", "allow")]),
         shapes: [(K3S_BEHIND, 8), ("3+2@v1.33.13+k3s1", 21), (K3S_EXTERNAL, 16)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("servers/cp1/k3s-restart")],
@@ -236,7 +237,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "eks",
-        given: &[("cluster", "sim"), ("target", "v1.34")],
+        own_given: None,
         shapes: [("0+1@v1.33.4-eks", 5), ("0+4@v1.33.4-eks", 5), (EKS_POOLS, 7)],
         again: [0; 3],
         rollback: [
@@ -250,7 +251,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "workers-only",
-        given: &[],
+        own_given: Some(&[]),
         shapes: [(BEHIND, 18), (BEHIND_WITH_DNF, 18), (BEHIND_EXTERNAL, 18)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Nodes("w")],
@@ -262,7 +263,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "os-patch",
-        given: &[],
+        own_given: None,
         shapes: [("1+2@v1.33.4", 7), (DNF_33, 3), (EXTERNAL_GPU, 6)],
         again: [0; 3],
         rollback: [Rollback::Refused("workers/w1/os-upgrade"), Rollback::Refused("workers/w1/os-upgrade")],
@@ -274,7 +275,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "kubeadm-and-os",
-        given: &[("target", "v1.34.2")],
+        own_given: None,
         shapes: [("1+2@v1.33.4", 26), (DNF_33, 34), (EXTERNAL_33, 34)],
         again: [0; 3],
         rollback: [
@@ -288,7 +289,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "containerd",
-        given: &[("release", "2.1.4")],
+        own_given: None,
         shapes: [("1+2@v1.33.4", 15), (DNF_33, 20), (EXTERNAL_GPU, 15)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
@@ -301,7 +302,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "cilium",
-        given: NETWORK,
+        own_given: Some(NETWORK),
         shapes: [("1+2@v1.33.4", 20), (DNF_33, 25), (EXTERNAL_33, 25)],
         // The simulated kubectl sets no labels, so all nodes are migrated again.
         again: [18, 23, 23],
@@ -313,7 +314,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "encryption-key",
-        given: KEYS,
+        own_given: None,
         shapes: [
             (encrypted!("version = \"v1.33.4\"\ncontrol_plane = 1\n"), 14),
             (encrypted!("version = \"v1.33.4\"\ncontrol_plane = 3\n"), 32),
@@ -328,7 +329,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "node-reboot",
-        given: &[],
+        own_given: Some(&[]),
         shapes: [(REBOOT, 6), (REBOOT_DNF, 6), (REBOOT_EXTERNAL, 6)],
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
@@ -340,7 +341,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "node-replace",
-        given: &[("old", "w1")],
+        own_given: Some(&[("old", "w1")]),
         shapes: [("1+2@v1.33.4", 4), (DNF_33, 4), (EXTERNAL_33, 4)],
         again: [4, 4, 4],
         rollback: [Rollback::Refused("leave/reset-node"), Rollback::Refused("leave/reset-node")],
@@ -352,7 +353,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "node-replace",
-        given: &[("old", "cp2")],
+        own_given: None,
         shapes: [("3+1@v1.33.4", 5), (DNF_33, 5), (EXTERNAL_33, 4)],
         again: [5, 5, 4],
         rollback: [
@@ -367,7 +368,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "etcd-restore",
-        given: &[("from", "s.db")],
+        own_given: None,
         shapes: [("1+1@v1.33.4", 7), (DNF_33, 19), ("5+0@v1.34.2", 30)],
         again: [7, 19, 30],
         rollback: [Rollback::Nodes("cp"), Rollback::Nodes("cp")],
@@ -378,7 +379,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "rollback-worker",
-        given: &[("to", "v1.33.4")],
+        own_given: None,
         shapes: [(UPGRADED, 12), (UPGRADED_DNF, 6), (UPGRADED_EXTERNAL, 12)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Nodes("w")],
@@ -390,7 +391,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "rollback-control-plane",
-        given: &[("to", "v1.33.4")],
+        own_given: None,
         shapes: [(UPGRADED, 25), (UPGRADED_DNF, 34), (UPGRADED_EXTERNAL, 41)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
@@ -402,7 +403,7 @@ pub(super) const PLAYBOOKS: [Rehearsal; 30] = [
     },
     Rehearsal {
         playbook: "preflight",
-        given: &[("target", "v1.34.2")],
+        own_given: None,
         shapes: [("1+1@v1.33.4", 0), (DNF_33, 0), (EXTERNAL_33, 0)],
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use super::playbooks::{PLAYBOOKS, Rehearsal};
+use super::playbooks::{REHEARSALS, Rehearsal};
 use crate::support::simulation::{CONFIG_MAP, CONFIGURATION};
 use crate::support::{Kup, Ran, binary, side_by_side, snapshot};
 
@@ -35,7 +35,7 @@ impl Case {
             vec!["run".to_string(), format!("std/{}", self.rehearsal.playbook), "--yes".to_string()];
         let shape = if shape.contains('=') { "shape.toml" } else { shape };
         words.extend(["--sim".to_string(), shape.to_string(), "--fault".to_string(), self.fault.clone()]);
-        for (name, value) in self.rehearsal.given {
+        for (name, value) in self.rehearsal.given() {
             words.extend(["--set".to_string(), format!("{name}={value}")]);
         }
         (kup, words)
@@ -131,7 +131,7 @@ fn last(text: &str) -> String {
 #[test]
 fn every_suggested_command_works_and_continues_the_run() {
     let mut cases: Vec<Case> = Vec::new();
-    for rehearsal in &PLAYBOOKS {
+    for rehearsal in &REHEARSALS {
         for (i, fault) in FAULTS.iter().enumerate() {
             let node = ["w1", "cp1", "cp2"][i % 3];
             cases.push(Case { rehearsal, fault: format!("{fault}@{node}") });

@@ -4,6 +4,7 @@
 pub(crate) mod crash_injection;
 pub(crate) mod editor;
 pub(crate) mod hostile;
+pub(crate) mod playbooks;
 pub(crate) mod simulation;
 pub(crate) mod sshd;
 pub(crate) mod terminal;

@@ -32,24 +32,20 @@ use super::{repository, service_hosts, snapshot};
 const FIRST: &str = "20261121-120305-4f2a";
 const SECOND: &str = "20261122-120305-4f2b";
 
+/// The parameters of a playbook, with their values.
+pub(crate) type Given = &'static [(&'static str, &'static str)];
+
 /// A playbook with its parameters and the shape of its cluster.
+#[derive(Clone, Copy)]
 pub(crate) struct Job {
     pub(crate) playbook: &'static str,
-    pub(crate) given: &'static [(&'static str, &'static str)],
+    pub(crate) given: Given,
     pub(crate) shape: &'static str,
 }
 
 /// The file `c.yaml`, which every job can use.
 pub(crate) const CONFIGURATION: &str = "kind: ClusterConfiguration\nscheduler: { extraArgs: [{ name: v, value: \"4\" }] }\n\
     ---\nkind: KubeletConfiguration\nmaxPods: 150\n";
-
-/// The parameters of `std/encryption-key`.
-pub(crate) const KEYS: &[(&str, &str)] = &[
-    ("path", "/etc/kubernetes/enc.yaml"),
-    ("added", "command(echo round-one)"),
-    ("first", "command(echo round-two)"),
-    ("only", "command(echo round-three)"),
-];
 
 /// Completes the shape of a cluster: its apiservers encrypt Secrets.
 macro_rules! encrypted {
