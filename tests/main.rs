@@ -16,5 +16,6 @@ mod rehearsal;
 mod released;
 mod rights;
 mod run_secrets;
+mod spelled_out;
 mod support;
 mod tools;
