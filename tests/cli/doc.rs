@@ -35,8 +35,9 @@ fn the_json_output_has_all_verbs_playbooks_and_words() {
 }
 
 #[test]
-fn doc_writes_html_pages_into_a_folder() {
-    let kup = Kup::new();
+fn doc_writes_html_pages_with_a_search_into_a_folder() {
+    // Existing pages are overwritten.
+    let kup = Kup::new().with("out/pages/index.html", "old");
     kup.run("doc --site out/pages").exits(0).says("open `index.html`");
     let page = |name: &str| std::fs::read_to_string(kup.path(&format!("out/pages/{name}"))).unwrap();
     assert!(page("index.html").contains("href=\"std-node.html#drain\""));
@@ -44,8 +45,11 @@ fn doc_writes_html_pages_into_a_folder() {
     assert!(page("language.html").contains("<h2 id=\"stages-and-blocks\">"));
     assert!(page("codes.html").contains("id=\"k0203\""));
     assert!(page("playbook-std-kubeadm-minor.html").contains("workers out of service at once"));
-    // Existing pages are overwritten.
-    kup.run("doc --site out/pages").exits(0);
+    let start = page("index.html");
+    for name in ["access.html", "language.html", "playbooks.html", "verbs.html", "codes.html"] {
+        assert!(start.contains(&format!("<a href=\"{name}\">")), "{name} is not on the start page");
+        assert!(page(name).contains("<form action=\"index.html\">"), "{name} has no search");
+    }
     kup.with("file", "x").run("doc --site file").exits(2).says("cannot write `file`");
 }
 

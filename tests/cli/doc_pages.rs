@@ -63,18 +63,6 @@ fn the_list_has_pages_then_playbooks_then_verbs() {
 }
 
 #[test]
-fn the_site_has_every_page_and_a_search() {
-    let kup = Kup::new();
-    kup.run("doc --site out").exits(0);
-    let read = |name: &str| fs::read_to_string(kup.path(&format!("out/{name}"))).unwrap();
-    let start = read("index.html");
-    for page in ["access.html", "language.html", "playbooks.html", "verbs.html", "codes.html"] {
-        assert!(start.contains(&format!("<a href=\"{page}\">")), "{page} is not on the start page");
-        assert!(read(page).contains("<form action=\"index.html\">"), "{page} has no search");
-    }
-}
-
-#[test]
 fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
     let kup = Kup::new();
     let page = |topic: &str| kup.run(&format!("doc {topic}")).exits(0).stdout;
@@ -84,8 +72,9 @@ fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
     assert_eq!(page("maintenance window"), page("windows"));
     kup.run("doc rollback").says("also verbs with this name: `kup doc std/run`");
     assert_eq!(kup.run("doc rollback --json").exits(0).json()[0]["type"], "verb");
-    kup.run("doc --site out").exits(0);
-    let read = |name: &str| fs::read_to_string(kup.path(&format!("out/{name}"))).unwrap();
+    // Both folders are new.
+    kup.run("doc --site out/pages").exits(0);
+    let read = |name: &str| fs::read_to_string(kup.path(&format!("out/pages/{name}"))).unwrap();
     let moved = read("maintenance-window.html");
     let file = moved.split("0; url=").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
     assert!(read(file).contains("window"), "{file}");

@@ -106,13 +106,13 @@ fn the_plan_reports_that_a_rollback_is_not_possible() {
 fn a_control_plane_goes_back_before_its_node_groups_are_upgraded() {
     for (provider, given, verb) in &PROVIDERS[..2] {
         let kup = Kup::new();
-        let line = format!("run std/{provider} --sim 0+2@v1.33.4-{provider} --yes --set way_back=5d {given}");
+        let line = format!("run std/{provider} --sim 0+2@v1.33.4-{provider} --yes --set way_back=1h {given}");
         kup.run(&line).exits(3).says("kup rollback");
         let back = kup.run("rollback --yes --json").exits(0).json();
         let undone = back.iter().filter(|event| event["type"] == "undo_done").count();
         assert_eq!(undone, if *provider == "eks" { 4 } else { 1 }, "{provider}: {back:#?}");
         assert!(!back.iter().any(|event| event["action"] == *verb), "{provider}");
-        kup.run(&line.replace("5d", "8d")).exits(4).says("7 days at most");
+        kup.run(&line.replace("=1h", "=8d")).exits(4).says("7 days at most");
     }
 }
 

@@ -179,10 +179,11 @@ fn the_status_of_a_run_is_also_there_for_programs() {
 #[test]
 fn a_plan_and_a_run_say_when_and_where_a_way_back_ends() {
     let kup = Kup::new();
-    let upgrade = "std/kubeadm-minor --sim 1+1@v1.33.4 --set target=v1.34.2 --set way_back=7d";
-    let planned = kup.run(&format!("plan {upgrade}")).exits(0);
+    let upgrade = "std/kubeadm-minor --sim 1+1@v1.33.4 --set target=v1.34.2";
+    let planned = kup.run(&format!("plan {upgrade} --set way_back=7d")).exits(0);
     planned.prints("until `kubeadm upgrade apply` starts on cp1, about 7d01h after the start");
-    kup.run(&format!("run {upgrade} --yes")).exits(3);
+    // Each simulated day of a run takes about one second.
+    kup.run(&format!("run {upgrade} --set way_back=1h --yes")).exits(3);
     for command in ["status", "why", "report"] {
         let ran = kup.run(command).exits(0);
         ran.prints("After that, `kup rollback` cannot restore the old version").prints("kup rollback 2");

@@ -1,5 +1,6 @@
 //! Every long-running command must end soon after SIGTERM, SIGINT or SIGHUP, whatever it is waiting for.
 
+use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command};
@@ -76,8 +77,11 @@ fn a_plan_that_waits_for_the_api_ends_immediately() {
 #[test]
 fn the_language_server_ends_immediately() {
     let kup = Kup::new();
-    let child = kup.speak(Command::new(binary()).arg("lsp"));
-    std::thread::sleep(Duration::from_millis(200));
+    let mut child = kup.speak(Command::new(binary()).arg("lsp"));
+    // The first byte of the response shows that the server runs.
+    let request = r#"{"jsonrpc":"2.0","id":1,"method":"initialize","params":{"capabilities":{}}}"#;
+    write!(child.stdin.as_mut().unwrap(), "Content-Length: {}\r\n\r\n{request}", request.len()).unwrap();
+    child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
     assert_eq!(ended_by(child, "-TERM"), Err(15));
 }
 
