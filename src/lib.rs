@@ -5,6 +5,7 @@ mod cli;
 mod commands;
 mod doc;
 mod fleet;
+pub mod library;
 mod lsp;
 mod mcp;
 mod package;

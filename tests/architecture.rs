@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::support::repository;
 
 /// The folders of the crates. `src` is the crate `kup`.
-const CRATES: [&str; 6] = ["dsl", "engine", "runtime", "sim", "stdlib", "src"];
+const CRATES: [&str; 7] = ["dsl", "engine", "runtime", "sim", "stdlib", "stdlib/providers", "src"];
 
 /// The only dependencies of the scheduler and the plan. None of them needs an async runtime, a network or a clock.
 const ENGINE: [&str; 5] = ["dsl", "indexmap", "petgraph", "ring", "serde"];
@@ -28,6 +28,7 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("runtime/src/live/", &["crate::driver"]),
     // Verbs access clusters and nodes only through ports.
     ("stdlib/src/", &["engine::scheduler", "runtime::driver", "runtime::live"]),
+    ("stdlib/providers/", &["engine::scheduler", "runtime::driver", "runtime::live"]),
     // The simulator does not depend on the code that uses it.
     ("sim/src/", &["runtime::driver", "runtime::live"]),
 ];
@@ -52,16 +53,18 @@ fn the_drawing_has_all_folders_and_the_real_dependencies_of_the_crates() {
     let mut drawn = BTreeSet::new();
     for line in drawing.lines() {
         let (about, uses) = line.split_once("->").unwrap_or((line, ""));
-        let folder = about.split('/').next().unwrap_or_default().to_string();
+        let folder = about.split("/ ").next().unwrap_or_default().to_string();
         let uses: BTreeSet<String> = uses.split_whitespace().map(str::to_string).collect();
         if CRATES.contains(&folder.as_str()) {
             let mut real = dependencies(&folder);
-            real.retain(|name| CRATES.contains(&name.as_str()));
+            real.retain(|name| CRATES.iter().any(|folder| last_part(folder) == *name));
             assert_eq!(uses, real, "the dependencies of {folder}");
-            assert!(uses.is_subset(&drawn), "{folder} must be below the crates that it uses");
+            let above = drawn.iter().map(|folder: &String| last_part(folder)).collect();
+            assert!(uses.is_subset(&above), "{folder} must be below the crates that it uses");
         }
         drawn.insert(folder);
     }
+    drawn.retain(|folder| !folder.contains('/'));
     let ignored = fs::read_to_string(repository().join(".gitignore")).unwrap();
     let folders =
         fs::read_dir(repository()).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_dir());
@@ -88,7 +91,7 @@ fn no_module_uses_a_forbidden_name() {
 /// The header of a verb has all that the engine must know. Only the plans of older versions need a table of names.
 #[test]
 fn the_engine_knows_no_verb_by_name() {
-    let names: Vec<String> = stdlib::actions().names().map(|verb| format!("\"{verb}\"")).collect();
+    let names: Vec<String> = kup::library::actions().names().map(|verb| format!("\"{verb}\"")).collect();
     let mut lines = ["engine/src/", "src/plan/planning.rs"].map(code).concat();
     lines.retain(|(file, _, line)| {
         !file.ends_with("plan/old_plans.rs") && names.iter().any(|name| line.contains(name))
@@ -143,6 +146,11 @@ fn every_file_has_a_description_and_a_limited_size_and_no_open_ends() {
         }
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+/// Returns the last part of the path of a folder. For a crate, this is its name.
+fn last_part(folder: &str) -> String {
+    folder.rsplit('/').next().unwrap_or(folder).to_string()
 }
 
 /// Returns the dependencies of a crate without those of its tests.

@@ -33,9 +33,9 @@ fn every_shipped_playbook_is_valid() {
 
 #[test]
 fn every_shipped_playbook_and_module_is_formatted() {
-    let folders = ["stdlib/src", "playbooks"].map(|f| repository().join(f).display().to_string());
+    let folders = ["stdlib", "playbooks"].map(|f| repository().join(f).display().to_string());
     let ran = Kup::new().run_args(&["fmt", "--check", &folders[0], &folders[1]]);
-    assert_eq!(ran.code, 0, "run `kup fmt stdlib/src playbooks`:\n{}{}", ran.stdout, ran.stderr);
+    assert_eq!(ran.code, 0, "run `kup fmt stdlib playbooks`:\n{}{}", ran.stdout, ran.stderr);
 }
 
 #[test]

@@ -28,8 +28,7 @@ impl Loader for Text<'_> {
         if path == "book.kup" {
             return Ok(self.0.to_string());
         }
-        let module = stdlib::modules().iter().find(|(name, _)| *name == path);
-        module.map(|(_, text)| text.to_string()).ok_or(LoadError::NotFound)
+        kup::library::module(path).map(str::to_string).ok_or(LoadError::NotFound)
     }
 }
 

@@ -65,8 +65,7 @@ impl Loader for Text {
         if path == "p.kup" {
             return Ok(self.0.clone());
         }
-        let module = stdlib::modules().iter().find(|(name, _)| *name == path);
-        module.map(|(_, text)| text.to_string()).ok_or(LoadError::NotFound)
+        kup::library::module(path).map(str::to_string).ok_or(LoadError::NotFound)
     }
 }
 

@@ -13,6 +13,7 @@ use engine::scheduler::{Input, Scheduler};
 use http::{Request, Response, StatusCode};
 use indexmap::IndexMap;
 use kube::client::Body;
+use kup::library::access::{Access, Right, access};
 use runtime::driver::{self, Run};
 use runtime::journal::{Journal, Keys};
 use runtime::lock::Lock;
@@ -20,7 +21,6 @@ use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shell
 use runtime::readonly::read_only;
 use runtime::session::Session;
 use sim::{Cluster, Shape};
-use stdlib::access::{Access, Right, access};
 use tokio::sync::mpsc;
 
 use crate::support::simulation::{CONFIGURATION, Given, Job, agree, ann, encrypted, secrets, shipped};
@@ -302,7 +302,7 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
         inventory: inventory.clone(),
         secrets: secrets(),
     };
-    let (plan, _) = driver::forecast(plan, &stdlib::actions(), &session).await;
+    let (plan, _) = driver::forecast(plan, &kup::library::actions(), &session).await;
     if plan.steps.iter().any(|step| step.action == "drain") {
         stdlib::drain_forecast::read(&looking).await.unwrap();
     }
@@ -317,7 +317,7 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
     let run = Run {
         scheduler: &mut scheduler,
         journal: &mut Journal::forgotten(Keys::new(&plan)),
-        actions: stdlib::actions(),
+        actions: kup::library::actions(),
         session,
     };
     let outcome = driver::drive(run, wanted, &mut sink).await.unwrap();
@@ -356,16 +356,6 @@ async fn every_playbook_runs_with_exactly_the_rights_that_kup_rbac_prints() {
         .filter(|program| !used.programs.contains(*program) && !is_rare(program))
         .collect();
     assert!(idle.is_empty(), "no playbook runs these programs as root: {idle:?}");
-}
-
-#[test]
-fn every_verb_has_rights() {
-    for (module, text) in stdlib::modules() {
-        for header in text.lines().filter_map(|line| line.strip_prefix("native task ")) {
-            let verb = header.split('(').next().unwrap_or_default().trim();
-            assert!(stdlib::access::is_known(verb), "`{verb}` of {module} has no `rights`");
-        }
-    }
 }
 
 /// Returns the right that a request needs, or `None` if every user may send it. Source:

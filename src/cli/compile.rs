@@ -67,7 +67,7 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
     }
 
     fn shipped(&self) -> Vec<&'static str> {
-        stdlib::modules().iter().map(|(name, _)| *name).collect()
+        crate::library::modules().iter().map(|(name, _)| *name).collect()
     }
 
     fn script(&self, text: &str, names: &[&str]) -> Result<(), BadScript> {

@@ -18,6 +18,7 @@ use crate::cli::config::folder_of;
 use crate::cli::sudo::{self, NodePassword};
 use crate::cli::tool_env::with_cluster;
 use crate::cli::{Cli, Error, Exit, Result, RunArgs, loader};
+use crate::library::access::needs_root;
 use crate::record::cluster_name::ClusterName;
 use crate::record::run_record::{RunRecord, SIMULATED};
 use crate::run::simulation::{Simulation, runs_on_cluster};
@@ -200,7 +201,8 @@ impl Environment {
         let ports = self.connect(cli).await?;
         must_be_same_cluster(cli, &ports, saved).await?;
         must_be_same_machines(&ports, saved, undoes).await?;
-        match stdlib::sudo::nodes_without_root(&ports, &saved.stored.plan, &saved.stored.inventory).await {
+        let (plan, inventory) = (&saved.stored.plan, &saved.stored.inventory);
+        match stdlib::sudo::nodes_without_root(&ports, plan, inventory, needs_root).await {
             closed if closed.is_empty() => Ok(ports),
             _ if sudo::asks_again(cli.console) => Box::pin(self.reconnect(cli, saved, inputs)).await,
             closed => Err(sudo::error(cli.console, closed)),

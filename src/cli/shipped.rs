@@ -96,7 +96,7 @@ pub(crate) fn all() -> impl Iterator<Item = Shipped> {
 
 /// Returns the text of a shipped module, such as `std/node`, or of a playbook with the path `std/NAME.kup`.
 pub(crate) fn text(path: &str) -> Option<&'static str> {
-    let module = stdlib::modules().iter().find(|(name, _)| *name == path).map(|(_, text)| *text);
+    let module = crate::library::module(path);
     module.or_else(|| all().find(|playbook| playbook.path() == path).map(|playbook| playbook.text))
 }
 

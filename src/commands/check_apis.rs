@@ -6,7 +6,7 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::{Minor, Version};
-use stdlib::check_apis::{self, Manifest, RENDER};
+use stdlib::preflight::check_apis::{self, Manifest, RENDER};
 
 use crate::cli::console::{GREEN, RESET, Style};
 use crate::cli::diagnostics::place;

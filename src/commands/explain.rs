@@ -33,7 +33,7 @@ pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit> {
 /// Returns whether a text is the name of a finding, such as `disk-space` or `disk-space@w3`.
 fn is_finding(text: &str) -> bool {
     let name = text.split('@').next().unwrap_or_default().trim();
-    stdlib::finding_kinds().iter().any(|kind| kind.name == name)
+    crate::library::finding_kinds().iter().any(|kind| kind.name == name)
 }
 
 /// Returns the most similar codes. Codes with more matching digits come first, and then those with the

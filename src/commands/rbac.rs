@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use stdlib::access::{Access, Right, access};
+use crate::library::access::{Access, Right, access};
 
 use crate::cli::{Console, Error, Exit, Result, compile, diagnostics, one_line, shell_word};
 

@@ -132,7 +132,7 @@ impl From<&dsl::vocabulary::Word> for Word {
 impl Reference {
     /// Builds the reference. A test ensures that everything that is shipped has no errors.
     pub(crate) fn shipped() -> Reference {
-        let modules = stdlib::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
+        let modules = crate::library::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
         let mut playbooks: Vec<Playbook> = shipped::all().map(Playbook::read).collect();
         playbooks.sort_by_key(|playbook| shipped::status(playbook.text).is_some());
         Reference { modules, playbooks }

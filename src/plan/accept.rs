@@ -30,7 +30,7 @@ pub(crate) fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
         let hint = "add `--why \"...\"`: once for all, or once for each `--accept`";
         return Err(Error::usage(message).hint(hint));
     }
-    let (kinds, by) = (stdlib::finding_kinds(), whoami());
+    let (kinds, by) = (crate::library::finding_kinds(), whoami());
     let mut all: Vec<Accepted> = Vec::new();
     for (i, wanted) in accept.iter().enumerate() {
         let why = reasons[if one_each { i } else { 0 }];
@@ -99,7 +99,7 @@ fn near<'c>(name: &str, candidates: impl Iterator<Item = &'c str> + Clone) -> Ve
 /// Returns the accepted findings that can be in a cluster. Fails if one is about a node that is not there, unless it ends
 /// with `?`.
 pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>> {
-    let (kinds, mut all) = (stdlib::finding_kinds(), Vec::new());
+    let (kinds, mut all) = (crate::library::finding_kinds(), Vec::new());
     for one in accepted {
         let finding = one.finding.strip_suffix(IF_IT_EXISTS).unwrap_or(&one.finding);
         let (kind, node) = finding.split_once('@').unwrap_or((finding, ""));

@@ -25,6 +25,7 @@ use stdlib::inventory::{InventoryError, UnreachableNode};
 use stdlib::sudo::NodeWithoutRoot;
 
 use crate::cli::environment::secrets;
+use crate::library::access::needs_root;
 use crate::plan::accept;
 use crate::record::cluster_name::ClusterName;
 pub use crate::rehearsal::Rehearsed;
@@ -126,7 +127,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     plan.accepted = accepted;
     plan.files.tables = stdlib::tables::Tables::in_use().texts();
     if needs_sudo {
-        let closed = stdlib::sudo::nodes_without_root(ports, &plan, &inventory).await;
+        let closed = stdlib::sudo::nodes_without_root(ports, &plan, &inventory, needs_root).await;
         if !closed.is_empty() {
             return Err(Refusal::Sudo(closed));
         }
@@ -138,7 +139,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         ports: ports.clone(),
         inventory: Arc::new(inventory),
     };
-    let (mut plan, mut probes) = driver::forecast(plan, &stdlib::actions(), &session).await;
+    let (mut plan, mut probes) = driver::forecast(plan, &crate::library::actions(), &session).await;
     leave_out_budget_check(&mut plan, &mut probes);
     let (blockers, fails_now, risks) = failed(&plan, &probes);
     let violations = law::violations(&plan, &session.inventory);

@@ -100,7 +100,7 @@ fn rehearse(
             "it has more than {MAX_STEPS} different steps; `kup rehearse` has no such limit"
         ));
     }
-    let actions = stdlib::actions();
+    let actions = crate::library::actions();
     let has_commands = steps().any(|step| step.changes() && is_own(&actions, &step.action));
     let has_undo_commands =
         steps().flat_map(|step| step.undo.steps()).any(|undo| is_own(&actions, &undo.action));

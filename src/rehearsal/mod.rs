@@ -90,7 +90,7 @@ pub(crate) struct Build {
 
 impl Default for Build {
     fn default() -> Build {
-        Build { actions: stdlib::actions(), journal: |_, records| records, rolls_back: false }
+        Build { actions: crate::library::actions(), journal: |_, records| records, rolls_back: false }
     }
 }
 

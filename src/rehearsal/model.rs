@@ -191,7 +191,7 @@ impl<'p> Model<'p> {
         // The checks have asked the real cluster already.
         let is_skipped = |step: &mut Step| std::mem::take(&mut step.preflight) || !self.has(step);
         let skipped: Vec<bool> = plan.steps.iter_mut().map(is_skipped).collect();
-        let (mut plan, _) = driver::forecast(plan, &stdlib::actions(), &session).await;
+        let (mut plan, _) = driver::forecast(plan, &crate::library::actions(), &session).await;
         for (step, _) in plan.steps.iter_mut().zip(skipped).filter(|(_, is_skipped)| *is_skipped) {
             step.work = Work::NotNeeded(String::new());
         }

@@ -59,7 +59,7 @@ impl Witness {
     /// Starts to watch. `earlier` has the events of other processes of the run. This must be called inside the runtime of the
     /// cluster.
     pub(crate) fn start(cluster: &Cluster, plan: &Arc<Plan>, earlier: &[(u64, Event)]) -> Witness {
-        let actions = stdlib::actions();
+        let actions = crate::library::actions();
         let mut own_tasks = HashMap::new();
         for step in plan.steps.iter().filter(|step| matches!(plan.scope(step.scope).kind, ScopeKind::Task(_)))
         {

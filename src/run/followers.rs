@@ -40,8 +40,8 @@ impl Followers {
     /// Returns the verbs of the run. Before a drain, the owners of the pods get a message.
     pub(crate) fn actions(&self) -> Actions {
         match &self.owners {
-            Some(owners) => stdlib::actions().with_announcer(owners.clone()),
-            None => stdlib::actions(),
+            Some(owners) => crate::library::actions().with_announcer(owners.clone()),
+            None => crate::library::actions(),
         }
     }
 

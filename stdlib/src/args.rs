@@ -12,7 +12,7 @@ fn wrong(name: &str, wanted: &str) -> Failure {
 }
 
 /// Returns an argument that is a version.
-pub(crate) fn version(cx: &Context, name: &str) -> Result<Version> {
+pub fn version(cx: &Context, name: &str) -> Result<Version> {
     match cx.args.get(name) {
         Some(Value::Version(version)) => Ok(version.clone()),
         _ => Err(wrong(name, "a version")),
@@ -20,7 +20,7 @@ pub(crate) fn version(cx: &Context, name: &str) -> Result<Version> {
 }
 
 /// Returns an argument that is a minor release. For a version, this is its minor release.
-pub(crate) fn minor(cx: &Context, name: &str) -> Result<Minor> {
+pub fn minor(cx: &Context, name: &str) -> Result<Minor> {
     match cx.args.get(name) {
         Some(Value::Minor(minor)) => Ok(*minor),
         Some(Value::Version(version)) => Ok(version.minor()),
@@ -29,7 +29,7 @@ pub(crate) fn minor(cx: &Context, name: &str) -> Result<Minor> {
 }
 
 /// Returns an argument that is a duration.
-pub(crate) fn duration(cx: &Context, name: &str) -> Result<Duration> {
+pub fn duration(cx: &Context, name: &str) -> Result<Duration> {
     match cx.args.get(name) {
         Some(Value::Duration(millis)) => Ok(Duration::from_millis(*millis)),
         _ => Err(wrong(name, "a duration")),
@@ -37,7 +37,7 @@ pub(crate) fn duration(cx: &Context, name: &str) -> Result<Duration> {
 }
 
 /// Returns an argument that is a text or a path.
-pub(crate) fn text<'a>(cx: &'a Context, name: &str) -> Result<&'a str> {
+pub fn text<'a>(cx: &'a Context, name: &str) -> Result<&'a str> {
     cx.args.get(name).and_then(Value::as_text).ok_or_else(|| wrong(name, "a text"))
 }
 
@@ -60,12 +60,12 @@ pub(crate) fn optional_text<'a>(cx: &'a Context, name: &str) -> Option<&'a str> 
 }
 
 /// Returns whether an argument is this word.
-pub(crate) fn is(cx: &Context, name: &str, word: &str) -> bool {
+pub fn is(cx: &Context, name: &str, word: &str) -> bool {
     optional_text(cx, name) == Some(word)
 }
 
 /// Returns whether an argument is `true`.
-pub(crate) fn is_true(cx: &Context, name: &str) -> bool {
+pub fn is_true(cx: &Context, name: &str) -> bool {
     cx.args.get(name) == Some(&Value::Bool(true))
 }
 
@@ -79,7 +79,7 @@ pub(crate) async fn secret(cx: &Context, name: &str) -> Result<Option<String>> {
 }
 
 /// Returns an argument that is a list of words. A single word also counts as a list.
-pub(crate) fn words(cx: &Context, name: &str) -> Result<Vec<String>> {
+pub fn words(cx: &Context, name: &str) -> Result<Vec<String>> {
     match cx.args.get(name) {
         Some(Value::List(items)) => items
             .iter()

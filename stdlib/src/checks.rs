@@ -21,7 +21,7 @@ struct ReadOnlyAction<T> {
 }
 
 /// Returns the action of a read-only verb. The summary is a text or a [`Note`].
-pub(crate) fn check<T: Into<Note> + 'static>(name: &'static str, run: CheckFunction<T>) -> Verb {
+pub fn check<T: Into<Note> + 'static>(name: &'static str, run: CheckFunction<T>) -> Verb {
     verb(name, ReadOnlyAction { name, run })
 }
 
@@ -55,43 +55,44 @@ pub(crate) async fn dry_run(action: &impl Action, cx: &Context) -> Result<Note> 
 
 /// The results of a check: findings that prevent the change, warnings, and notes.
 #[derive(Default)]
-pub(crate) struct Findings {
+pub struct Findings {
     /// Findings that prevent the change and have no kind. The user can only accept them together with the whole check.
-    pub(crate) against: Vec<String>,
+    pub against: Vec<String>,
     /// Notes for the user.
     pub(crate) notes: Vec<String>,
-    pub(crate) named: Vec<Finding>,
+    /// Findings that prevent the change and have a kind.
+    pub named: Vec<Finding>,
     pub(crate) warnings: Vec<Finding>,
 }
 
 impl Findings {
     /// Adds a finding that prevents the change.
-    pub(crate) fn refuse(&mut self, finding: Finding) {
+    pub fn refuse(&mut self, finding: Finding) {
         self.put(true, finding);
     }
 
     /// Adds a warning.
-    pub(crate) fn warn(&mut self, finding: Finding) {
+    pub fn warn(&mut self, finding: Finding) {
         self.put(false, finding);
     }
 
     /// Adds a finding that prevents the change and has no kind.
-    pub(crate) fn refuse_text(&mut self, text: String) {
+    pub fn refuse_text(&mut self, text: String) {
         self.against.push(text);
     }
 
     /// Adds a finding without a kind that the user cannot accept, because a later step is certain to fail.
-    pub(crate) fn refuse_for_certain(&mut self, text: String) {
+    pub fn refuse_for_certain(&mut self, text: String) {
         self.named.push(unacceptable(text));
     }
 
     /// Adds a note.
-    pub(crate) fn note(&mut self, text: String) {
+    pub fn note(&mut self, text: String) {
         self.notes.push(text);
     }
 
     /// Adds a text without a kind, either as a finding that prevents the change or as a note.
-    pub(crate) fn add(&mut self, forbids: bool, text: String) {
+    pub fn add(&mut self, forbids: bool, text: String) {
         if forbids { self.against.push(text) } else { self.notes.push(text) }
     }
 
@@ -119,7 +120,7 @@ impl Findings {
 
     /// Returns a summary with all warnings and notes, or a final failure if a finding prevents the
     /// change. `hint` explains how to resolve the findings.
-    pub(crate) fn conclude(self, summary: String, hint: &str) -> Result<Note> {
+    pub fn conclude(self, summary: String, hint: &str) -> Result<Note> {
         let hinted = |finding: Finding| match finding.hint.is_empty() {
             true => finding.with_hint(hint),
             false => finding,
@@ -155,7 +156,7 @@ fn advised(mut warnings: Vec<Finding>, against: &[Finding]) -> Vec<String> {
 }
 
 /// Makes a finding that can only be accepted with the whole check.
-pub(crate) fn nameless(text: String) -> Finding {
+pub fn nameless(text: String) -> Finding {
     finding::UNNAMED.here(text)
 }
 

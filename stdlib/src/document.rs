@@ -86,7 +86,7 @@ pub(crate) fn missing(path: &str, hint: &str) -> Failure {
 }
 
 /// Parses all YAML documents in a text.
-pub(crate) fn documents(text: &str) -> Result<Vec<Json>> {
+pub fn documents(text: &str) -> Result<Vec<Json>> {
     let options = serde_saphyr::options! {
         // kubectl and kubeadm also read `0644` as an octal number, as chmod does.
         legacy_octal_numbers: true,

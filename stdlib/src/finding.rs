@@ -28,7 +28,7 @@ pub enum Place {
 
 /// A kind of finding, as the checks use it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FindingKind {
+pub struct FindingKind {
     name: &'static str,
     place: Place,
     never: &'static str,
@@ -39,7 +39,7 @@ pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: Place::Cl
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $id:ident: $name:literal, $place:ident $(, never $never:literal)?;)*) => {
-        $($(#[$doc])* pub(crate) const $id: FindingKind = FindingKind {
+        $($(#[$doc])* pub const $id: FindingKind = FindingKind {
             name: $name,
             place: Place::$place,
             never: concat!($($never)?),
@@ -140,7 +140,7 @@ kinds! {
 }
 
 /// Returns every kind of finding that the user can accept by name. `verbs` are the names of all verbs.
-pub(crate) fn kinds<'v>(verbs: impl Iterator<Item = &'v str>) -> Vec<Kind> {
+pub fn kinds<'v>(verbs: impl Iterator<Item = &'v str>) -> Vec<Kind> {
     let named =
         ALL.iter().map(|kind| Kind { name: kind.name.to_string(), place: kind.place, never: kind.never });
     let checks = verbs.filter(|verb| verb.starts_with("check "));
@@ -159,7 +159,7 @@ impl FindingKind {
     }
 
     /// Creates a finding whose text already names the place.
-    pub(crate) fn at(self, place: &str, text: impl Into<String>) -> Finding {
+    pub fn at(self, place: &str, text: impl Into<String>) -> Finding {
         Finding {
             kind: self.name.to_string(),
             // When the user accepts findings, commas separate the places.
@@ -172,7 +172,7 @@ impl FindingKind {
     }
 
     /// Creates a finding about the whole cluster.
-    pub(crate) fn here(self, text: impl Into<String>) -> Finding {
+    pub fn here(self, text: impl Into<String>) -> Finding {
         self.at("", text)
     }
 

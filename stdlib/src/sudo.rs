@@ -6,7 +6,6 @@ use dsl::value::LOCAL;
 use engine::plan::{Plan, Step};
 use runtime::port::{Ports, ShellError};
 
-use crate::access;
 use crate::verb::*;
 
 /// The timeout of sudo. It is long because PAM may wait for a second factor.
@@ -24,9 +23,14 @@ pub struct NodeWithoutRoot {
 }
 
 /// Tries sudo on the nodes where a plan needs root, and returns those where it fails. Nodes that do
-/// not answer are not returned, because a resumed run may wait for them.
-pub async fn nodes_without_root(ports: &Ports, plan: &Plan, inventory: &Inventory) -> Vec<NodeWithoutRoot> {
-    let wanted = nodes_with_root_steps(plan, inventory);
+/// not answer are not returned, because a resumed run may wait for them. `needs_root` says which verbs need root.
+pub async fn nodes_without_root(
+    ports: &Ports,
+    plan: &Plan,
+    inventory: &Inventory,
+    needs_root: fn(&str) -> bool,
+) -> Vec<NodeWithoutRoot> {
+    let wanted = nodes_of(plan.steps.iter().filter(|step| needs_root(&step.action)), inventory);
     // kup did not log in to nodes without cgroup data: they belong to a provider, and ssh does not reach them.
     let is_reached = |node: &&Node| !node.windows && !node.cgroup.is_empty();
     let nodes =
@@ -51,10 +55,10 @@ pub async fn nodes_without_root(ports: &Ports, plan: &Plan, inventory: &Inventor
     futures::future::join_all(tries).await.into_iter().flatten().collect()
 }
 
-/// Returns the nodes on which a plan needs root.
-fn nodes_with_root_steps<'p>(plan: &'p Plan, inventory: &'p Inventory) -> BTreeSet<&'p str> {
+/// Returns the nodes on which these steps run their commands.
+fn nodes_of<'p>(steps: impl Iterator<Item = &'p Step>, inventory: &'p Inventory) -> BTreeSet<&'p str> {
     let mut wanted = BTreeSet::new();
-    for step in plan.steps.iter().filter(|step| access::needs_root(&step.action)) {
+    for step in steps {
         match node_of(step) {
             Some(LOCAL) => {}
             Some(node) => drop(wanted.insert(node)),

@@ -3,39 +3,39 @@
 use indexmap::IndexMap;
 use jiff::Timestamp;
 
-pub(crate) use std::time::Duration;
+pub use std::time::Duration;
 
-pub(crate) use async_trait::async_trait;
-pub(crate) use dsl::value::{Minor, Value, Version};
-pub(crate) use engine::event::{Class, Failure};
-pub(crate) use engine::finding::Finding;
-pub(crate) use engine::inventory::{Inventory, Node, PackageManager};
-pub(crate) use engine::reason::{Note, Reason};
-pub(crate) use runtime::action::{Action, Check, Context, Progress, Verb, verb};
-pub(crate) use runtime::port::{Command, Output};
-pub(crate) use serde::Deserialize;
-pub(crate) use serde_json::{Value as Json, json};
+pub use async_trait::async_trait;
+pub use dsl::value::{Minor, Value, Version};
+pub use engine::event::{Class, Failure};
+pub use engine::finding::Finding;
+pub use engine::inventory::{Inventory, Node, PackageManager};
+pub use engine::reason::{Note, Reason};
+pub use runtime::action::{Action, Check, Context, Progress, Verb, verb};
+pub use runtime::port::{Command, Output};
+pub use serde::Deserialize;
+pub use serde_json::{Value as Json, json};
 
-pub(crate) use crate::checks::{Findings, nameless};
-pub(crate) use crate::health::Problem;
-pub(crate) use crate::host::{Host, background, failure};
-pub(crate) use crate::{api, args, document};
+pub use crate::checks::{Findings, nameless};
+pub use crate::health::Problem;
+pub use crate::host::{Host, background, failure};
+pub use crate::{api, args, document};
 
 /// The result of a verb or of a part of it.
-pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
+pub type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// Returns the answer of a check that found no work, with the evidence.
-pub(crate) fn done(note: impl Into<Note>) -> Check {
+pub fn done(note: impl Into<Note>) -> Check {
     Check::Done(note.into())
 }
 
 /// Returns the answer of a check that found work: the current state, and the state after the step. Both may be empty.
-pub(crate) fn needs(current: impl Into<String>, desired: impl Into<String>) -> Check {
+pub fn needs(current: impl Into<String>, desired: impl Into<String>) -> Check {
     needs_with(current, desired, Value::None)
 }
 
 /// Returns the same answer with the data that an undo needs.
-pub(crate) fn needs_with(current: impl Into<String>, desired: impl Into<String>, undo_state: Value) -> Check {
+pub fn needs_with(current: impl Into<String>, desired: impl Into<String>, undo_state: Value) -> Check {
     Check::Needs { current: current.into(), desired: desired.into(), undo_state }
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn runs_installed(cx: &Context, note: String) -> Check {
 }
 
 /// Returns the progress of work that is still running.
-pub(crate) fn pending(handle: &Value, reason: impl Into<Reason>, again: Duration) -> Progress {
+pub fn pending(handle: &Value, reason: impl Into<Reason>, again: Duration) -> Progress {
     Progress::Pending { handle: handle.clone(), reason: reason.into(), again }
 }
 
@@ -58,12 +58,12 @@ pub(crate) fn next_poll(cx: &Context, usual: Duration) -> Duration {
 }
 
 /// Returns a record, for example the result of a step or a handle.
-pub(crate) fn record<const N: usize>(fields: [(&str, Value); N]) -> Value {
+pub fn record<const N: usize>(fields: [(&str, Value); N]) -> Value {
     Value::Record(fields.into_iter().map(|(name, value)| (name.to_string(), value)).collect())
 }
 
 /// Returns a record with more fields. Fields with the same name are replaced.
-pub(crate) fn with_fields<const N: usize>(value: &Value, fields: [(&str, Value); N]) -> Value {
+pub fn with_fields<const N: usize>(value: &Value, fields: [(&str, Value); N]) -> Value {
     let old = if let Value::Record(old) = value { old.clone() } else { IndexMap::new() };
     let new = fields.into_iter().map(|(name, value)| (name.to_string(), value));
     Value::Record(old.into_iter().chain(new).collect())
@@ -92,12 +92,12 @@ pub(crate) fn read_fields(value: Option<&Value>) -> impl Iterator<Item = (String
 }
 
 /// Reads a text; empty if the value is something else.
-pub(crate) fn read_text(value: Option<&Value>) -> &str {
+pub fn read_text(value: Option<&Value>) -> &str {
     value.and_then(Value::as_text).unwrap_or_default()
 }
 
 /// Reads a number; 0 if the value is something else.
-pub(crate) fn read_number(value: Option<&Value>) -> i64 {
+pub fn read_number(value: Option<&Value>) -> i64 {
     if let Some(Value::Number(number)) = value { *number } else { 0 }
 }
 
@@ -130,7 +130,7 @@ pub(crate) fn failure_of(reason: &Reason, new: fn(String) -> Failure) -> Failure
 }
 
 /// Returns the first names of a list, and how many more there are: `a, b and 3 more`.
-pub(crate) fn first_of(names: &[String], most: usize) -> String {
+pub fn first_of(names: &[String], most: usize) -> String {
     let (named, rest) = names.split_at(names.len().min(most));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
     named.join(", ") + &more
@@ -148,7 +148,7 @@ pub(crate) fn timestamp(since_epoch: Duration) -> Timestamp {
 }
 
 /// Returns a number of things for a message: `1 node`, `3 nodes`.
-pub(crate) fn count(number: impl TryInto<u64>, thing: &str) -> String {
+pub fn count(number: impl TryInto<u64>, thing: &str) -> String {
     let number = number.try_into().unwrap_or(0);
     format!("{number} {thing}{}", if number == 1 { "" } else { "s" })
 }

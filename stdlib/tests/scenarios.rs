@@ -20,8 +20,7 @@ struct Shipped;
 
 impl Loader for Shipped {
     fn load(&self, path: &str) -> Result<String, LoadError> {
-        let text =
-            stdlib::modules().iter().find(|(known, _)| *known == path).map(|(_, text)| text.to_string());
+        let text = stdlib::MODULES.iter().find(|(known, _)| *known == path).map(|(_, text)| text.to_string());
         text.ok_or(LoadError::NotFound)
     }
 }
@@ -44,7 +43,7 @@ fn simulate<F: Future<Output = ()>>(shape: &str, faults: &[&str], act: impl FnOn
         let ports = cluster.ports();
         let inventory = stdlib::inventory::read(&ports, None, &[]).await.unwrap();
         let mut long = HashMap::new();
-        for (path, _) in stdlib::modules() {
+        for (path, _) in stdlib::MODULES {
             let (_, tasks, _) = dsl::check_module(path, &Shipped, stdlib::PRELUDE);
             let native = tasks.into_iter().filter(|task| matches!(task.body, TaskBody::Native));
             long.extend(native.map(|task| (task.name, task.header.long)));

@@ -34,7 +34,7 @@ fn the_shipped_modules_and_playbooks_pass_their_tests() {
 /// Returns the directories with the tests of the shipped modules, playbooks and examples.
 fn test_folders() -> Vec<String> {
     let mut found = ["playbooks/tests", "playbooks/examples"].map(str::to_string).to_vec();
-    let mut open = vec!["stdlib/src".to_string()];
+    let mut open = ["stdlib/src", "stdlib/providers"].map(str::to_string).to_vec();
     while let Some(folder) = open.pop() {
         for entry in std::fs::read_dir(repository().join(&folder)).unwrap().map(Result::unwrap) {
             let name = entry.file_name().into_string().unwrap();
@@ -74,7 +74,7 @@ fn every_shipped_module_has_a_test() {
             }
         }
     }
-    for (module, _) in stdlib::modules() {
+    for (module, _) in kup::library::modules() {
         let (_, tasks, _) = dsl::check_module(module, &Repository(""), stdlib::PRELUDE);
         assert!(tasks.iter().any(|task| expected.contains(&task.name)), "{module} has no test");
     }

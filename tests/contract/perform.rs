@@ -29,9 +29,9 @@ struct Playbook<'a>(&'a str);
 
 impl Loader for Playbook<'_> {
     fn load(&self, path: &str) -> Result<String, LoadError> {
-        let module = stdlib::modules().iter().find(|(name, _)| *name == path);
+        let module = kup::library::module(path);
         match (module, path) {
-            (Some((_, text)), _) => Ok(text.to_string()),
+            (Some(text), _) => Ok(text.to_string()),
             (None, "contract.kup") => Ok(self.0.to_string()),
             (None, _) => Err(LoadError::NotFound),
         }
@@ -51,7 +51,7 @@ pub(super) async fn perform(
     let given = given.iter().map(|(name, value)| (name.to_string(), GivenValue::set(value))).collect();
     let params = engine::params::resolve(&program, &given, &*inventory).expect("the parameters are right");
     let plan = engine::plan::build(&program, &inventory, &params).expect("a plan");
-    let actions = stdlib::actions();
+    let actions = kup::library::actions();
     let mut all = Vec::new();
     for step in plan.ids().map(|id| plan.step(id)) {
         // Approvals have no action.

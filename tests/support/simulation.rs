@@ -69,7 +69,7 @@ pub(crate) struct Repository(pub(crate) &'static str);
 
 impl Loader for Repository {
     fn load(&self, path: &str) -> Result<String, LoadError> {
-        if let Some((_, text)) = stdlib::modules().iter().find(|(known, _)| *known == path) {
+        if let Some(text) = kup::library::module(path) {
             return Ok(text.to_string());
         }
         let (path, more) = match path.strip_prefix("std/") {
@@ -354,7 +354,7 @@ impl SimulatedRun {
         let run = Run {
             scheduler,
             journal,
-            actions: stdlib::actions(),
+            actions: kup::library::actions(),
             session: session(self.run, &self.stored.playbook_dir, &self.ports, &self.stored.inventory),
         };
         let outcome = driver::drive(run, inputs, &mut told).await;

@@ -149,7 +149,7 @@ impl System {
 
     /// Performs a verb with arguments. Returns the state before it, which an undo needs.
     async fn change(&self, verb: &str, args: &[(&str, Value)]) -> Result<Value, String> {
-        let actions = stdlib::actions();
+        let actions = kup::library::actions();
         let (action, cx) = (actions.get(verb).expect("a verb"), self.step(verb, args));
         match action.check(&cx).await.map_err(|f| f.message)? {
             Check::Done(why) => Ok(Value::Text(why.to_string())),
@@ -336,7 +336,7 @@ fn kubernetes_is_upgraded_and_rolled_back_with_dnf_and_versionlock() {
         system.change("install", &down).await.unwrap();
         assert_eq!(system.installed(), ["kubeadm 1.34.4", "kubectl 1.34.5", "kubelet 1.34.5"]);
 
-        let actions = stdlib::actions();
+        let actions = kup::library::actions();
         for (verb, before) in
             [("install", patch), ("install", kubelet), ("install", kubeadm), ("package repository", switched)]
         {

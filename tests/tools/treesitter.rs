@@ -104,7 +104,7 @@ fn the_tree_sitter_grammar_accepts_every_valid_kup_file() {
     grammar.does(&["test"]);
     let folder = grammar.folder.path().join("texts");
     fs::create_dir(&folder).unwrap();
-    let mut all: Vec<(String, String)> = ["playbooks", "stdlib/src", "src/commands"]
+    let mut all: Vec<(String, String)> = ["playbooks", "stdlib", "src/commands"]
         .iter()
         .flat_map(|f| texts(&repository().join(f)))
         .map(|path| (path.display().to_string(), fs::read_to_string(path).unwrap()))

@@ -237,7 +237,7 @@ const ROOT: &str = "case.kup";
 /// The header files of the shipped modules, by the path for `use`.
 static SHIPPED: LazyLock<BTreeMap<String, PathBuf>> = LazyLock::new(|| {
     let mut found = BTreeMap::new();
-    headers(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../stdlib/src"), &mut found);
+    headers(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../stdlib"), &mut found);
     found
 });
 

@@ -72,7 +72,7 @@ impl Fuzz {
     fn new() -> Fuzz {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut modules = Vec::new();
-        texts(&root.join("stdlib/src"), &mut modules);
+        texts(&root.join("stdlib"), &mut modules);
         let mut all = modules.clone();
         texts(&root.join("playbooks"), &mut all);
         texts(&root.join("dsl/cases"), &mut all);

@@ -32,7 +32,7 @@ const MAX_DURATION: u64 = 400 * 24 * 60 * 60 * 1000;
 /// The durations in the headers of all verbs, for the stored plans of older versions. Other plans contain them, because it
 /// takes time to check all modules.
 static SHIPPED: LazyLock<BTreeMap<String, Takes>> = LazyLock::new(|| {
-    let uses: String = stdlib::modules().iter().map(|(name, _)| format!("use {name}\n")).collect();
+    let uses: String = crate::library::modules().iter().map(|(name, _)| format!("use {name}\n")).collect();
     let text = uses + "playbook \"all\"\nstage all { soak 1s }\n";
     compile::check(Path::new("all.kup"), &text, &[]).program.as_ref().map(plan::durations).unwrap_or_default()
 });

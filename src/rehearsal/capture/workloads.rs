@@ -12,7 +12,7 @@ use sim::quantity::thousandths;
 use sim::{Budget, PodCount, Shape, Workload, WorkloadKind};
 use stdlib::drain_forecast::{BudgetIndex, budget_operator};
 use stdlib::inventory::etcd_servers;
-use stdlib::{is_addon, may_take, selects};
+use stdlib::preflight::{is_addon, may_take, selects};
 
 use super::nodes::{MIB, cpu_text, memory_text};
 use super::{Differences, Nodes};

@@ -204,12 +204,12 @@ impl Replay<'_> {
             let read = stdlib::inventory::read_with_lost(&looking, Some(&hosts), &stored.inventory.excluded);
             let (inventory, _) = read.await.map_err(|e| Error::environment(e.to_string()).in_run(folder))?;
             let session = Session { inventory: Arc::new(inventory), ..session.clone() };
-            driver::probe(&plan, &stdlib::actions(), &session).await;
+            driver::probe(&plan, &crate::library::actions(), &session).await;
         }
         let cluster = &stored.inventory.cluster;
         let lock = Lock::acquire(&self.ports, folder.path(), cluster, folder.run(), &lock_owner()).await?;
         let scheduler = Scheduler::replay(plan, recorded.header.seed, earlier.iter().cloned());
-        let failed = driver::rebuild(session, stdlib::actions(), scheduler, &events).await;
+        let failed = driver::rebuild(session, crate::library::actions(), scheduler, &events).await;
         if let Some((step, failure)) = failed.first() {
             let key = one_line(&stored.plan.step(*step).key);
             let more =

@@ -74,7 +74,7 @@ pub(crate) async fn list_pods<T: Listed>(
 }
 
 /// Lists all DaemonSets.
-pub(crate) async fn daemon_sets(kube: &kube::Client) -> Result<Arc<Vec<DaemonSet>>> {
+pub async fn daemon_sets(kube: &kube::Client) -> Result<Arc<Vec<DaemonSet>>> {
     let params = ListParams::default().limit(PAGE);
     list_again::<DaemonSet, _>("list the DaemonSets", kube, None, params, &DAEMON_SETS).await
 }

@@ -23,7 +23,7 @@ thread_local! {
 /// and which client manages which field.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "Object")]
-pub(crate) struct LiveNode {
+pub struct LiveNode {
     pub(crate) name: String,
     /// The version of the object, for patches that must not overwrite the change of another client.
     pub(crate) resource_version: Option<String>,
@@ -53,7 +53,7 @@ impl LiveNode {
 }
 
 /// Reads the state of a node.
-pub(crate) async fn live_node(kube: &kube::Client, name: &str) -> Result<LiveNode> {
+pub async fn live_node(kube: &kube::Client, name: &str) -> Result<LiveNode> {
     call(&format!("read node {name}"), part::<Node, _>(kube, None, name)).await
 }
 

@@ -21,10 +21,10 @@ pub(crate) mod errors;
 mod lists;
 mod live_node;
 
-pub(crate) use lists::{
-    Last, Source, daemon_sets, list_again, list_pods, other_system_pods, pods_of, static_pods,
-};
-pub(crate) use live_node::{LiveNode, find_live_node, live_node, live_nodes};
+pub use lists::daemon_sets;
+pub(crate) use lists::{Last, Source, list_again, list_pods, other_system_pods, pods_of, static_pods};
+pub use live_node::{LiveNode, live_node};
+pub(crate) use live_node::{find_live_node, live_nodes};
 
 /// The timeout of one call. The client itself has no read timeout, so an API server that hangs would block the step forever.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const PAGE: u32 = 500;
 
 /// The namespace of the system components.
-pub(crate) const SYSTEM: &str = "kube-system";
+pub const SYSTEM: &str = "kube-system";
 
 /// The label that kubeadm sets on the static pods of a control plane.
 pub(crate) const STATIC: &str = "tier=control-plane";
@@ -48,7 +48,7 @@ pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Returns the client of the cluster, or a failure if kup has none.
-pub(crate) fn client(ports: &Ports) -> Result<kube::Client> {
+pub fn client(ports: &Ports) -> Result<kube::Client> {
     ports.kube.clone().ok_or_else(|| {
         Failure::last("needs a cluster; kup was given hosts only")
             .with_hint("give kup a kubeconfig, or take this step out of the playbook")
@@ -61,7 +61,7 @@ pub(crate) async fn call<T>(what: &str, call: impl Future<Output = kube::Result<
 }
 
 /// Awaits a call for an object that may not exist. Returns `None` if it does not.
-pub(crate) async fn find<T>(what: &str, call: impl Future<Output = kube::Result<T>>) -> Result<Option<T>> {
+pub async fn find<T>(what: &str, call: impl Future<Output = kube::Result<T>>) -> Result<Option<T>> {
     unless(&[404], what, call).await
 }
 
@@ -189,11 +189,7 @@ fn unreadable(what: &str, error: serde_json::Error) -> Failure {
 }
 
 /// Lists all objects that the parameters select.
-pub(crate) async fn list<K: Resource + Listed>(
-    what: &str,
-    api: &Api<K>,
-    params: ListParams,
-) -> Result<Vec<K>> {
+pub async fn list<K: Resource + Listed>(what: &str, api: &Api<K>, params: ListParams) -> Result<Vec<K>> {
     let mut items = Vec::new();
     pages(what, api, params, |item| items.push(item)).await?;
     Ok(items)
@@ -210,7 +206,7 @@ pub trait Kind: Resource<DynamicType = ()> + Listed {}
 impl<K: Resource<DynamicType = ()> + Listed> Kind for K {}
 
 /// Reads an object in a namespace. Returns `None` if it does not exist.
-pub(crate) async fn find_in<K: Kind>(
+pub async fn find_in<K: Kind>(
     what: &str,
     kube: &kube::Client,
     namespace: &str,
@@ -220,7 +216,7 @@ pub(crate) async fn find_in<K: Kind>(
 }
 
 /// Lists all objects of a kind.
-pub(crate) async fn all<K: Kind>(what: &str, kube: &kube::Client) -> Result<Vec<K>> {
+pub async fn all<K: Kind>(what: &str, kube: &kube::Client) -> Result<Vec<K>> {
     list(what, &Api::all(kube.clone()), ListParams::default()).await
 }
 
@@ -247,7 +243,7 @@ pub(crate) async fn part<K: Kind, T: DeserializeOwned>(
 }
 
 /// Lists all nodes with all their fields. [`live_nodes`] is faster.
-pub(crate) async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
+pub async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
     all("list the nodes", kube).await
 }
 
@@ -298,7 +294,7 @@ pub(crate) fn is_cordoned(node: &Node) -> bool {
 }
 
 /// Returns the kubelet version that a node reports; empty if it is unknown.
-pub(crate) fn kubelet_version(node: &Node) -> &str {
+pub fn kubelet_version(node: &Node) -> &str {
     let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
     info.map_or("", |info| info.kubelet_version.as_str())
 }
@@ -365,12 +361,12 @@ pub(crate) fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str>
 }
 
 /// Returns the value of a label.
-pub(crate) fn label<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+pub fn label<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str> {
     meta.labels.as_ref()?.get(key).map(String::as_str)
 }
 
 /// Returns the name of an object.
-pub(crate) fn name(meta: &ObjectMeta) -> &str {
+pub fn name(meta: &ObjectMeta) -> &str {
     meta.name.as_deref().unwrap_or_default()
 }
 
@@ -380,7 +376,7 @@ pub(crate) fn namespace(meta: &ObjectMeta) -> &str {
 }
 
 /// Returns `namespace/name`.
-pub(crate) fn full_name(meta: &ObjectMeta) -> String {
+pub fn full_name(meta: &ObjectMeta) -> String {
     match namespace(meta) {
         "" => name(meta).to_string(),
         namespace => format!("{namespace}/{}", name(meta)),
@@ -388,7 +384,7 @@ pub(crate) fn full_name(meta: &ObjectMeta) -> String {
 }
 
 /// Returns the selector of a disruption budget. Without one, it selects no pod.
-pub(crate) fn budget_selector(budget: &PodDisruptionBudget) -> Option<&LabelSelector> {
+pub fn budget_selector(budget: &PodDisruptionBudget) -> Option<&LabelSelector> {
     budget.spec.as_ref()?.selector.as_ref()
 }
 

@@ -18,7 +18,7 @@ pub(crate) const ENDING: &str = ".age";
 const MAGIC: &[u8] = b"age-encryption.org/";
 
 /// Encrypts files for a list of public keys. It stores the hash of the last file before encryption.
-pub(crate) struct Recipients {
+pub struct Recipients {
     keys: Vec<Recipient>,
     hash: Arc<Mutex<Option<String>>>,
 }

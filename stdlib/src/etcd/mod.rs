@@ -9,9 +9,9 @@ pub(crate) mod member;
 mod move_leader;
 mod read_member;
 mod read_snapshot;
-pub(crate) mod releases;
+pub mod releases;
 mod restore;
-pub(crate) mod snapshot;
+pub mod snapshot;
 pub(crate) mod static_pods;
 
 /// Returns the actions of the native verbs.

@@ -128,7 +128,7 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
 
 /// Checks whether the etcd of k3s or RKE2 servers can be upgraded to the etcd of the target. `mark` is the ending of the
 /// distribution's versions, without their number.
-pub(crate) fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version, mark: &str) {
+pub fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version, mark: &str) {
     for BundledMinor { etcd, since, at_least, ready, weight, what, hint, source } in &TABLE.bundled {
         let has_it = |release: &Version| numbers(&release.to_string()) >= numbers(since);
         let ready = ready.iter().filter(|release| release.contains(mark));

@@ -145,20 +145,18 @@ async fn test(etcd: &Etcd, tool: &str, paths: &Paths<'_>, saved: &Status) -> Res
 }
 
 /// A snapshot on the local machine.
-pub(crate) struct CopiedSnapshot {
-    pub(crate) path: String,
-    pub(crate) sha256: String,
-    pub(crate) size: u64,
+pub struct CopiedSnapshot {
+    /// The file that was written.
+    pub path: String,
+    /// The hash of that file.
+    pub sha256: String,
+    /// The size in bytes.
+    pub size: u64,
 }
 
 /// Copies a snapshot from its node to the local machine, and encrypts it if the step has a public
 /// key. Compares the received data with the hash of the original.
-pub(crate) async fn copy(
-    cx: &Context,
-    host: &Host,
-    file: &str,
-    seal: Option<Recipients>,
-) -> Result<CopiedSnapshot> {
+pub async fn copy(cx: &Context, host: &Host, file: &str, seal: Option<Recipients>) -> Result<CopiedSnapshot> {
     let origin = hash(host, file).await?;
     let here = Host::here(cx);
     let into = local_path(cx, seal.as_ref())?;
@@ -189,7 +187,7 @@ fn local_path(cx: &Context, seal: Option<&Recipients>) -> Result<PathBuf> {
 }
 
 /// Returns whether there is a verified snapshot at a path on the local machine.
-pub(crate) async fn is_copied(here: &Host, path: &str) -> Result<bool> {
+pub async fn is_copied(here: &Host, path: &str) -> Result<bool> {
     let Some(line) = here.read(&format!("{path}.sha256")).await? else { return Ok(false) };
     let Some(known) = line.split_whitespace().next() else { return Ok(false) };
     Ok(hash(here, path).await.is_ok_and(|found| found == known))
@@ -197,7 +195,7 @@ pub(crate) async fn is_copied(here: &Host, path: &str) -> Result<bool> {
 
 /// Returns the path of this step's snapshot on the local machine, without the ending of an encrypted file. The
 /// name contains the step: a run may save a snapshot before each minor release, and must not confuse them.
-pub(crate) fn target(cx: &Context) -> Result<PathBuf> {
+pub fn target(cx: &Context) -> Result<PathBuf> {
     let host = Host::of(cx)?;
     let cluster = if cx.inventory.cluster.is_empty() { "hosts" } else { &cx.inventory.cluster };
     let plain = |c: char| if c.is_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' };

@@ -20,7 +20,7 @@ pub(crate) mod probe;
 pub(crate) mod rollout;
 
 /// A problem that a check found, with its causes; `None` if everything is healthy.
-pub(crate) type Problem = Option<Reason>;
+pub type Problem = Option<Reason>;
 
 /// An identifier for the current start of each static pod, by pod name. If it changes between two
 /// checks, the pod has restarted, even if it is Ready again.

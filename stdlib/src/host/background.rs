@@ -38,7 +38,7 @@ pub(crate) enum Unit {
 }
 
 /// Returns a short name for the step that is the same in every process.
-pub(crate) fn step_hash(cx: &Context) -> String {
+pub fn step_hash(cx: &Context) -> String {
     hash::of(&cx.key)[..10].to_string()
 }
 
@@ -87,7 +87,7 @@ pub(crate) async fn find_any(cx: &Context, host: &Host) -> Result<Option<Value>>
 
 /// Removes the units of this attempt and of earlier ones, except those that are still running: the step has timed out, and its
 /// next attempt follows the unit. Errors never fail the step, because the files are in /run and disappear at the next boot.
-pub(crate) async fn clean(cx: &Context) {
+pub async fn clean(cx: &Context) {
     let Some(host) = Host::of(cx).ok().filter(|host| !host.is_local()) else { return };
     for attempt in (1..=cx.attempt).rev() {
         let Ok(unit) = unit_name(cx, &handle_of(cx, attempt)) else { return };

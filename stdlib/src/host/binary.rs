@@ -18,19 +18,19 @@ type FindVersion = fn(&str) -> Option<Version>;
 
 /// A binary to install.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Binary {
+pub struct Binary {
     /// Its path on the node.
-    pub(crate) path: String,
+    pub path: String,
     /// The version to install.
-    pub(crate) version: Version,
+    pub version: Version,
     /// The URL of the binary.
-    pub(crate) address: String,
+    pub address: String,
     /// The URL of its hash. The file has either this hash alone, or a list of files with their hashes.
-    pub(crate) hashes: String,
+    pub hashes: String,
     /// The name of the binary in such a list.
-    pub(crate) asset: String,
+    pub asset: String,
     /// The program that computes the hash, such as `sha256sum`.
-    pub(crate) hasher: &'static str,
+    pub hasher: &'static str,
 }
 
 impl Binary {
@@ -62,7 +62,7 @@ pub(crate) fn previous(path: &str) -> String {
 }
 
 /// Returns the version that a binary prints: `Kubernetes v1.34.2`, `k3s version v1.34.2+k3s1 (hash)`.
-pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version> {
+pub async fn version_of(host: &Host, path: &str) -> Result<Version> {
     let argv: &[&str] = match path.rsplit('/').next().and_then(|file| file.split('.').next()) {
         Some("kubectl") => &[path, "version", "--client"],
         Some("kubeadm") => &[path, "version", "-o", "short"],
@@ -118,7 +118,7 @@ pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<Strin
 }
 
 /// Checks that no package owns a binary. Otherwise the next update of that package would restore the old version and restart the unit.
-pub(crate) async fn unowned(host: &Host, path: &str) -> Result<()> {
+pub async fn unowned(host: &Host, path: &str) -> Result<()> {
     let (argv, is_rpm) = match host.packages() {
         Some(PackageManager::Apt) => (["dpkg", "-S", path], false),
         // SLES also has rpm, although its package manager is a different one.
@@ -139,7 +139,7 @@ pub(crate) async fn unowned(host: &Host, path: &str) -> Result<()> {
 }
 
 /// Returns the CPU architecture of a host, as releases name it.
-pub(crate) fn arch(host: &Host) -> &str {
+pub fn arch(host: &Host) -> &str {
     match host.node.as_ref().map(|node| node.arch.as_str()) {
         None | Some("") => "amd64",
         Some(arch) => arch,
@@ -147,12 +147,12 @@ pub(crate) fn arch(host: &Host) -> &str {
 }
 
 /// Checks that a host can reach the URL of a download. `mirror` is the folder name that the hint suggests for a local mirror.
-pub(crate) async fn reaches(host: &Host, address: &str, mirror: &str) -> Result<()> {
+pub async fn reaches(host: &Host, address: &str, mirror: &str) -> Result<()> {
     reaches_with(host, "curl", address, &format!("/srv/{mirror}")).await
 }
 
 /// Checks the same with another name of curl. `folder` is the whole path that the hint suggests.
-pub(crate) async fn reaches_with(host: &Host, curl: &str, address: &str, folder: &str) -> Result<()> {
+pub async fn reaches_with(host: &Host, curl: &str, address: &str, folder: &str) -> Result<()> {
     let output = host.run(Command::read([curl, "-fsSL", "--retry", "3", "--head", address])).await?;
     let Err(failure) = failure::expect(curl, output) else { return Ok(()) };
     let message = format!("{} does not find {address}", host.name);
@@ -161,7 +161,7 @@ pub(crate) async fn reaches_with(host: &Host, curl: &str, address: &str, folder:
 }
 
 /// Starts the download of binaries. If the step does not run detached, this also installs them.
-pub(crate) async fn fetch(cx: &Context, host: &Host, binaries: &[Binary]) -> Result<Progress> {
+pub async fn fetch(cx: &Context, host: &Host, binaries: &[Binary]) -> Result<Progress> {
     match start_download(cx, host, binaries).await? {
         Some(running) => Ok(running),
         None => replace_all(host, binaries).await,
@@ -169,12 +169,7 @@ pub(crate) async fn fetch(cx: &Context, host: &Host, binaries: &[Binary]) -> Res
 }
 
 /// Polls the download, and installs the binaries when it has finished.
-pub(crate) async fn follow(
-    cx: &Context,
-    host: &Host,
-    handle: &Value,
-    binaries: &[Binary],
-) -> Result<Progress> {
+pub async fn follow(cx: &Context, host: &Host, handle: &Value, binaries: &[Binary]) -> Result<Progress> {
     match poll_download(cx, host, handle).await? {
         Some(running) => Ok(running),
         None => replace_all(host, binaries).await,
@@ -276,31 +271,31 @@ async fn expect_flags(host: &Host, binary: &Binary, file: &str) -> Result<()> {
 }
 
 /// Returns the hash of a file in a list as `sha256sum` writes it.
-pub(crate) fn listed_hash<'l>(list: &'l str, name: &str) -> Option<&'l str> {
+pub fn listed_hash<'l>(list: &'l str, name: &str) -> Option<&'l str> {
     let mut lines = list.lines().filter_map(|line| line.split_once(char::is_whitespace));
     lines.find(|(_, file)| file.trim().trim_start_matches('*') == name).map(|(hash, _)| hash)
 }
 
 /// Returns the failure of a download whose hash is not the one that its release lists.
-pub(crate) fn wrong_hash(address: &str, found: &str, listed: &str) -> Failure {
+pub fn wrong_hash(address: &str, found: &str, listed: &str) -> Failure {
     Failure::transient(format!(
         "{address} is not the file of its release: its hash is {found}, but the release lists {listed}"
     ))
 }
 
 /// Checks that a download reports the version of its release.
-pub(crate) fn expect_version(address: &str, found: &Version, wanted: &Version) -> Result<()> {
+pub fn expect_version(address: &str, found: &Version, wanted: &Version) -> Result<()> {
     if found == wanted { Ok(()) } else { Err(Failure::last(format!("{address} reports {found}"))) }
 }
 
 /// Returns the failure of an undo that does not find the old version of `path` in the file that was kept.
-pub(crate) fn not_kept(host: &Host, path: &str, kept: &str, old: &Version) -> Failure {
+pub fn not_kept(host: &Host, path: &str, kept: &str, old: &Version) -> Failure {
     let hint = format!("put {old} into {path} on {} by hand", host.name);
     Failure::last(format!("{kept} is not {old}")).with_hint(hint)
 }
 
 /// Restores the binary that was kept, unless it is already in place.
-pub(crate) async fn swap_back(host: &Host, path: &str, old: &Version) -> Result<()> {
+pub async fn swap_back(host: &Host, path: &str, old: &Version) -> Result<()> {
     if version_of(host, path).await? == *old {
         return Ok(());
     }

@@ -84,7 +84,7 @@ pub(crate) fn classify_work(what: &str, output: &Output) -> Failure {
 }
 
 /// Returns the output of a command that succeeded, or else its failure.
-pub(crate) fn expect(what: &str, output: Output) -> Result<Output> {
+pub fn expect(what: &str, output: Output) -> Result<Output> {
     if output.ok() { Ok(output) } else { Err(classify(what, &output)) }
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn holder(said: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the failure of a command without an exit code.
-pub(crate) fn shell(error: &ShellError) -> Failure {
+pub fn shell(error: &ShellError) -> Failure {
     let text = error.to_string();
     match error {
         ShellError::Unreachable { by_hand, .. } if by_hand.is_empty() => Failure::transient(text),
@@ -140,7 +140,7 @@ pub(crate) fn said(output: &Output) -> String {
 }
 
 /// Returns the last lines of a text, limited to about one screen and to printable characters.
-pub(crate) fn tail(text: &str) -> String {
+pub fn tail(text: &str) -> String {
     const LINES: usize = 20;
     const CHARS: usize = 4000;
     let clean = printable(text);
@@ -154,7 +154,7 @@ pub(crate) fn tail(text: &str) -> String {
 }
 
 /// Removes control characters and escape sequences, which could change the terminal.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {

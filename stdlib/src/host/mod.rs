@@ -10,17 +10,17 @@ use runtime::port::{Ports, Shell, ShellError};
 
 use crate::verb::*;
 
-pub(crate) mod background;
-pub(crate) mod binary;
+pub mod background;
+pub mod binary;
 pub(crate) mod containers;
 pub(crate) mod facts;
-pub(crate) mod failure;
+pub mod failure;
 pub(crate) mod hash;
 pub(crate) mod pod_volume;
-pub(crate) mod rancher;
+pub mod rancher;
 mod search_path;
-pub(crate) mod systemd;
-pub(crate) mod windows;
+pub mod systemd;
+pub mod windows;
 
 /// The folder for kup's files on a node. It is not in /run, because a reboot empties that folder.
 pub(crate) const FOLDER: &str = "/var/lib/kup";
@@ -30,19 +30,19 @@ const PROXIES: [&str; 4] = ["http_proxy", "https_proxy", "all_proxy", "no_proxy"
 
 /// A host and its shell.
 #[derive(Clone)]
-pub(crate) struct Host {
+pub struct Host {
     /// The name for messages.
-    pub(crate) name: String,
+    pub name: String,
     /// The node; `None` for the local machine.
     pub(crate) node: Option<Arc<Node>>,
     /// The shell that runs commands on the host.
-    pub(crate) shell: Arc<dyn Shell>,
+    pub shell: Arc<dyn Shell>,
 }
 
 impl Host {
     /// Returns the host in the argument `on` or `node`, or else the step's node. Fails for a
     /// Windows node, because most verbs only support Linux. A plan asks this too, so it is blocked before the first change.
-    pub(crate) fn of(cx: &Context) -> Result<Host> {
+    pub fn of(cx: &Context) -> Result<Host> {
         let host = Host::of_any(cx)?;
         if !host.is_windows() {
             return Ok(host);
@@ -63,7 +63,7 @@ impl Host {
     }
 
     /// Returns the host of a step, including Windows nodes.
-    pub(crate) fn of_any(cx: &Context) -> Result<Host> {
+    pub fn of_any(cx: &Context) -> Result<Host> {
         let named = args::node(cx, "on").or(args::node(cx, "node"));
         if named == Some(LOCAL) {
             return Ok(Host::here(cx));
@@ -80,7 +80,7 @@ impl Host {
     }
 
     /// Returns a node of the inventory with its shell.
-    pub(crate) fn named(cx: &Context, node: &Node) -> Host {
+    pub fn named(cx: &Context, node: &Node) -> Host {
         Host::on(&cx.ports, node)
     }
 
@@ -113,7 +113,7 @@ impl Host {
     }
 
     /// Returns the local machine.
-    pub(crate) fn here(cx: &Context) -> Host {
+    pub fn here(cx: &Context) -> Host {
         Host { name: LOCAL.to_string(), node: None, shell: cx.ports.shells.here() }
     }
 
@@ -123,7 +123,7 @@ impl Host {
     }
 
     /// Returns whether this is a control plane node.
-    pub(crate) fn is_control_plane(&self) -> bool {
+    pub fn is_control_plane(&self) -> bool {
         self.node.as_ref().is_some_and(|node| node.control_plane)
     }
 
@@ -133,7 +133,7 @@ impl Host {
     }
 
     /// Returns the answer of the host, or why the step waits for it if the host is away.
-    pub(crate) fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, Reason>> {
+    pub fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, Reason>> {
         match result {
             Ok(answer) => Ok(Ok(answer)),
             Err(error) if is_away(&error) => Ok(Err(self.no_answer())),
@@ -147,18 +147,18 @@ impl Host {
     }
 
     /// Runs a command and returns its output, regardless of the exit code.
-    pub(crate) async fn run(&self, command: Command) -> Result<Output> {
+    pub async fn run(&self, command: Command) -> Result<Output> {
         self.shell.run(&command).await.map_err(|error| failure::shell(&error))
     }
 
     /// Runs a command and returns its standard output. Fails if the command fails.
-    pub(crate) async fn ask(&self, command: Command) -> Result<String> {
+    pub async fn ask(&self, command: Command) -> Result<String> {
         let output = self.shell.run(&command).await.map_err(|error| failure::shell(&error))?;
         if output.ok() { Ok(output.stdout) } else { Err(failure::classify(&words(&command), &output)) }
     }
 
     /// Runs a command that changes something, as root. Fails if the command fails.
-    pub(crate) async fn change(&self, argv: &[&str]) -> Result<()> {
+    pub async fn change(&self, argv: &[&str]) -> Result<()> {
         self.ask(Command::change(argv.iter().copied())).await.map(drop)
     }
 
@@ -198,7 +198,7 @@ impl Host {
     }
 
     /// Lists the files in a folder with `ls` and an option. The list is empty if the folder does not exist.
-    pub(crate) async fn files(&self, option: &str, folder: &str) -> Result<Vec<String>> {
+    pub async fn files(&self, option: &str, folder: &str) -> Result<Vec<String>> {
         let output = self.run(Command::read(["ls", option, folder]).as_root()).await?;
         if !output.ok() && output.stderr.contains("No such file or directory") {
             return Ok(Vec::new());
@@ -207,7 +207,7 @@ impl Host {
     }
 
     /// Reads a text file, or returns `None` if it does not exist.
-    pub(crate) async fn read(&self, path: &str) -> Result<Option<String>> {
+    pub async fn read(&self, path: &str) -> Result<Option<String>> {
         let bytes = self.shell.read(path).await.map_err(|error| failure::shell(&error))?;
         Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
@@ -227,12 +227,12 @@ pub(crate) async fn together<F: Future>(asks: Vec<F>) -> Vec<F::Output> {
 }
 
 /// Runs many requests at the same time. Returns all results, or the first failure.
-pub(crate) async fn try_together<T, F: Future<Output = Result<T>>>(asks: Vec<F>) -> Result<Vec<T>> {
+pub async fn try_together<T, F: Future<Output = Result<T>>>(asks: Vec<F>) -> Result<Vec<T>> {
     together(asks).await.into_iter().collect()
 }
 
 /// Queries all nodes of the cluster, many at the same time. Returns all results, or the first failure.
-pub(crate) async fn everywhere<T, F: Future<Output = Result<T>>>(
+pub async fn everywhere<T, F: Future<Output = Result<T>>>(
     cx: &Context,
     ask: impl Fn(Host) -> F,
 ) -> Result<Vec<T>> {

@@ -19,7 +19,7 @@ pub(crate) fn state(shown: &str) -> String {
 }
 
 /// Restarts a unit.
-pub(crate) async fn restart(host: &Host, unit: &str, options: &[&str]) -> Result<()> {
+pub async fn restart(host: &Host, unit: &str, options: &[&str]) -> Result<()> {
     let argv = ["systemctl", "restart"].into_iter().chain(options.iter().copied()).chain([unit]);
     let output = host.run(Command::change(argv)).await?;
     if output.ok() {

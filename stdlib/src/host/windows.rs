@@ -4,10 +4,10 @@ use crate::host::binary;
 use crate::verb::*;
 
 /// The name of the kubelet's service.
-pub(crate) const KUBELET: &str = "kubelet";
+pub const KUBELET: &str = "kubelet";
 
 /// Returns the path of a program on the PATH. The prefix `$PATH:` is needed because `where` otherwise searches the current folder first.
-pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String> {
+pub async fn path_of(host: &Host, name: &str) -> Result<String> {
     let file = format!("{name}.exe");
     let output = host.run(Command::read(["where.exe", &format!("$PATH:{file}")])).await?;
     let path = output.stdout.lines().map(str::trim).find(|path| path.to_ascii_lowercase().ends_with(&file));
@@ -20,7 +20,7 @@ pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String> {
 }
 
 /// Returns the version that kubeadm or the kubelet prints.
-pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version> {
+pub async fn version_of(host: &Host, path: &str) -> Result<Version> {
     let file = path.rsplit(['\\', '/']).next().unwrap_or_default().to_ascii_lowercase();
     let argv: &[&str] = match file.starts_with("kubeadm") {
         true => &[path, "version", "-o", "short"],
@@ -30,7 +30,7 @@ pub(crate) async fn version_of(host: &Host, path: &str) -> Result<Version> {
 }
 
 /// Restarts the kubelet's service, or starts it if it is stopped.
-pub(crate) async fn restart(host: &Host) -> Result<()> {
+pub async fn restart(host: &Host) -> Result<()> {
     host.change(&["Restart-Service", "-Name", KUBELET]).await
 }
 

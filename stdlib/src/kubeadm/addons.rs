@@ -21,7 +21,8 @@ pub(crate) fn lost(name: &str, target: &str, pods: &PodTemplateSpec, patches: &P
     };
     // The templates are not complete. If a patch does not fit them, its effect is unknown.
     let Ok(()) = patches.apply(target, &mut new) else { return Vec::new() };
-    let Ok(new) = serde_json::from_value(new["spec"]["template"].take()) else { return Vec::new() };
+    // With `from_value`, the compiler would build a second parser for all types of a pod.
+    let Ok(new) = serde_json::from_str(&new["spec"]["template"].to_string()) else { return Vec::new() };
     let then = settings(name, &new);
     let is_lost = |(setting, value): &(String, String)| match then.get(setting) {
         // The templates have no volumes.

@@ -29,7 +29,7 @@ pub(crate) fn of_container(container: &Json) -> Flags {
 }
 
 /// Returns the flags in a file with environment variables: `KUBELET_KUBEADM_ARGS="--a=b --c=d"`.
-pub(crate) fn of_environment(text: &str) -> Flags {
+pub fn of_environment(text: &str) -> Flags {
     of_line(&variables(text).into_iter().map(|(_, value)| value).collect::<Vec<_>>().join(" "))
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn of_line(line: &str) -> Flags {
 }
 
 /// Returns the flags in a PowerShell script that starts a component.
-pub(crate) fn of_script(text: &str) -> Flags {
+pub fn of_script(text: &str) -> Flags {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let words = lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "\"'`,()".contains(c)));
     of_words(words.map(str::to_string))

@@ -17,7 +17,7 @@ mod download_packages;
 pub(crate) mod emulation;
 mod etcd_remove_member;
 pub(crate) mod expected_pod;
-pub(crate) mod flags;
+pub mod flags;
 pub(crate) mod installer;
 mod join_node;
 pub(crate) mod kubelet_certificate;

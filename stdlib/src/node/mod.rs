@@ -10,7 +10,7 @@ pub(crate) mod install;
 pub(crate) mod old_workers;
 pub(crate) mod package_repository;
 pub(crate) mod reboot;
-pub(crate) mod restart_kubelet;
+pub mod restart_kubelet;
 mod uncordon;
 pub(crate) mod wait_gpus;
 mod wait_healthy;

@@ -17,9 +17,9 @@ use crate::verb::*;
 /// The systemd unit.
 const KUBELET: &str = "kubelet";
 /// How often the kubelet is polled.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the kubelet must stay healthy. A kubelet that cannot start exits within a second, and systemd restarts it after ten seconds.
-pub(crate) const SETTLE: Duration = Duration::from_secs(1);
+pub const SETTLE: Duration = Duration::from_secs(1);
 /// The same for a control plane node. After this time, the API shows which static pods the new kubelet
 /// restarts. Otherwise the last status from the old kubelet could be mistaken for their health.
 const SETTLE_STATIC_PODS: Duration = Duration::from_secs(3);
@@ -60,7 +60,7 @@ impl Action for RestartKubelet {
 }
 
 /// Returns the answer of a check before a restart. `note` is the evidence if the installed version runs already.
-pub(crate) fn compare(cx: &Context, running: Option<Version>, installed: &Version, note: String) -> Check {
+pub fn compare(cx: &Context, running: Option<Version>, installed: &Version, note: String) -> Check {
     match running {
         Some(running) if running == *installed => runs_installed(cx, note),
         running => {
@@ -79,7 +79,7 @@ pub(crate) async fn go_back(cx: &Context, host: &Host, version: Option<Version>)
 
 /// Waits until a kubelet that is restarted by a rollback reports its old version. Then the next step can return the node to
 /// service. After half a minute the rollback continues, because a later step may repair what stops the kubelet.
-pub(crate) async fn wait_for_version(cx: &Context, host: &Host, version: Option<Version>) {
+pub async fn wait_for_version(cx: &Context, host: &Host, version: Option<Version>) {
     let Some(version) = version.filter(|_| cx.ports.kube.is_some()) else { return };
     let since = cx.ports.clock.now();
     while !reports_version(cx, host, &version).await
@@ -101,25 +101,25 @@ pub(crate) async fn reports_version(cx: &Context, host: &Host, version: &Version
 }
 
 /// The state before the restart of a unit that runs a kubelet.
-pub(crate) struct KubeletState {
+pub struct KubeletState {
     installed: Version,
     lease: Option<Timestamp>,
 }
 
 /// Reads the state before a restart. `installed` is the version that the kubelet will have.
-pub(crate) async fn before_restart(cx: &Context, host: &Host, installed: Version) -> Result<KubeletState> {
+pub async fn before_restart(cx: &Context, host: &Host, installed: Version) -> Result<KubeletState> {
     Ok(KubeletState { installed, lease: renewed(cx, &host.name).await? })
 }
 
 impl KubeletState {
     /// Reads the state right after the restart, and starts to follow the new process.
-    pub(crate) async fn after(self, cx: &Context, host: &Host, unit: &str) -> Result<Progress> {
+    pub async fn after(self, cx: &Context, host: &Host, unit: &str) -> Result<Progress> {
         let restarts = Unit::of(host, unit).await?.restarts;
         Ok(self.follows(cx, host, restarts).await)
     }
 
     /// Starts to follow the new process. `restarts` is how often systemd has restarted the unit so far.
-    pub(crate) async fn follows(self, cx: &Context, host: &Host, restarts: u64) -> Progress {
+    pub async fn follows(self, cx: &Context, host: &Host, restarts: u64) -> Progress {
         // The old process has ended by now, so any later renewal of the lease comes from the new one.
         let after = renewed(cx, &host.name).await.unwrap_or(None);
         let mut handle =
@@ -132,13 +132,13 @@ impl KubeletState {
 }
 
 /// Checks twice, with a pause in between, whether the new kubelet of a unit works.
-pub(crate) async fn follow(cx: &Context, host: &Host, handle: &Value, unit: &str) -> Result<Progress> {
+pub async fn follow(cx: &Context, host: &Host, handle: &Value, unit: &str) -> Result<Progress> {
     let pause = if host.is_control_plane() { SETTLE_STATIC_PODS } else { SETTLE };
     settle(cx, handle, pause, || waits_for(cx, host, handle, unit)).await
 }
 
 /// Ends the step if a check of the new kubelet finds no problem before a pause and after it.
-pub(crate) async fn settle<F: Future<Output = Result<Problem>>>(
+pub async fn settle<F: Future<Output = Result<Problem>>>(
     cx: &Context,
     handle: &Value,
     pause: Duration,
@@ -190,7 +190,7 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
 }
 
 /// Returns what the API does not show yet for the new kubelet: its version, a renewed lease, or the condition Ready.
-pub(crate) async fn reports(cx: &Context, host: &Host, handle: &Value) -> Problem {
+pub async fn reports(cx: &Context, host: &Host, handle: &Value) -> Problem {
     let report = unreported(cx, &host.name, handle).await;
     // While apiservers restart, they may return any error, including 401 and 403. None of them is a failure.
     report.unwrap_or_else(|failure| Some(failure.reason()))
@@ -317,7 +317,8 @@ async fn renewed(cx: &Context, node: &str) -> Result<Option<Timestamp>> {
     Ok(lease.and_then(|lease| lease.spec?.renew_time).map(|time| time.0))
 }
 
-pub(crate) fn running_version(node: &LiveNode) -> Option<Version> {
+/// Returns the version that the kubelet of a node reports.
+pub fn running_version(node: &LiveNode) -> Option<Version> {
     node.kubelet_version.parse().ok()
 }
 

@@ -429,7 +429,7 @@ pub(crate) fn checked_name(name: &str) -> Result<String> {
 }
 
 /// Returns the numbers in a package version, for comparisons.
-pub(crate) fn numbers(version: &str) -> Vec<u64> {
+pub fn numbers(version: &str) -> Vec<u64> {
     version.split(|c: char| !c.is_ascii_digit()).filter_map(|part| part.parse().ok()).collect()
 }
 

@@ -188,7 +188,7 @@ fn of_configuration(cluster: &Json, known: &[String], to: Minor) -> Vec<String> 
 
 /// Returns the flags, feature gates and admission plugins of a component that the target does not accept. `kubeadms` means
 /// that kubeadm wrote the flags. kubeadm then drops some of them by itself during the upgrade.
-pub(crate) fn of_component(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> Vec<String> {
+pub fn of_component(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> Vec<String> {
     let mut found = removed_flags(component, flags, kubeadms, to);
     // etcd has feature gates that are independent of Kubernetes.
     let gates: IndexMap<&str, bool> = flags::switches(flags, GATES).filter(|_| component != "etcd").collect();

@@ -186,7 +186,7 @@ fn upward(low: &Version, unfinished: &str, to: &Version) -> Result<()> {
 
 /// Returns how many minor releases a kubelet may be older than the newest apiserver: three, or two
 /// before v1.25. https://kubernetes.io/releases/version-skew-policy/
-pub(crate) fn lag(kubelet: Minor) -> u32 {
+pub fn lag(kubelet: Minor) -> u32 {
     if kubelet.minor < 25 { 2 } else { 3 }
 }
 

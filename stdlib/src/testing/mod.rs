@@ -17,7 +17,6 @@ use sha2::{Digest, Sha256};
 
 pub(crate) mod bench;
 mod cluster;
-mod scenarios;
 
 pub(crate) use cluster::{Cluster, named};
 

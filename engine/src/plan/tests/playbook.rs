@@ -14,7 +14,7 @@ impl Loader for Folders {
     fn load(&self, path: &str) -> Result<String, LoadError> {
         let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
         let file = match path.strip_prefix("std/") {
-            Some(name) => module(&Path::new(root).join("stdlib/src"), &format!("{name}.kup")),
+            Some(name) => module(&Path::new(root).join("stdlib"), &format!("{name}.kup")),
             None => Some(Path::new(root).join(path)),
         };
         let file = file.ok_or(LoadError::NotFound)?;

@@ -9,7 +9,7 @@ use crate::verb::*;
 const VOTES: &str = "EtcdIsVoter";
 
 /// Returns the nodes with a member of an embedded etcd.
-pub(crate) fn members(inventory: &Inventory) -> Vec<&Node> {
+pub fn members(inventory: &Inventory) -> Vec<&Node> {
     let is_member = |node: &&Node| node.etcd && node.kubelet.as_ref().is_some_and(is_combined);
     inventory.nodes.values().filter(is_member).collect()
 }
@@ -25,7 +25,7 @@ pub(crate) fn refuse(host: &Host) -> Result<()> {
 }
 
 /// Checks that all members vote and their nodes are Ready. Returns a summary with the names of the nodes.
-pub(crate) async fn check(cx: &Context, members: &[&Node]) -> Result<String> {
+pub async fn check(cx: &Context, members: &[&Node]) -> Result<String> {
     for node in api::nodes(&api::client(&cx.ports)?).await? {
         let name = node.metadata.name.as_deref().unwrap_or_default();
         let Some(member) = members.iter().find(|member| member.name == name) else { continue };

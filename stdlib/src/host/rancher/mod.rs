@@ -3,29 +3,29 @@
 use crate::host::binary;
 use crate::verb::*;
 
-pub(crate) mod embedded_etcd;
+pub mod embedded_etcd;
 
 /// One of the two distributions.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Distribution {
+pub struct Distribution {
     /// The name of the distribution and its binary.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The ending of its versions, without the number.
-    pub(crate) mark: &'static str,
+    pub mark: &'static str,
     /// The systemd unit of a server.
-    pub(crate) server: &'static str,
+    pub server: &'static str,
     /// The systemd unit of an agent.
-    pub(crate) agent: &'static str,
+    pub agent: &'static str,
     /// The command that reaches the apiserver on the same server. If it is empty, the binary itself has `kubectl`.
     kubectl: &'static [&'static str],
 }
 
 /// k3s: <https://docs.k3s.io/upgrades/manual>
-pub(crate) const K3S: Distribution =
+pub const K3S: Distribution =
     Distribution { name: "k3s", mark: "+k3s", server: "k3s", agent: "k3s-agent", kubectl: &[] };
 
 /// RKE2: <https://docs.rke2.io/upgrades/manual_upgrade>
-pub(crate) const RKE2: Distribution = Distribution {
+pub const RKE2: Distribution = Distribution {
     name: "rke2",
     mark: "+rke2r",
     server: "rke2-server",
@@ -45,18 +45,18 @@ pub(crate) fn kubelet_unit(host: &Host) -> &'static str {
 }
 
 /// The files of a release for one CPU architecture.
-pub(crate) struct Release {
+pub struct Release {
     /// The URL of the binary.
-    pub(crate) binary: String,
+    pub binary: String,
     /// The URL of the list of hashes.
-    pub(crate) hashes: String,
+    pub hashes: String,
     /// The name of the binary in this list.
-    pub(crate) asset: String,
+    pub asset: String,
 }
 
 impl Distribution {
     /// Returns the version in an argument. Fails if it is not a version of this distribution, such as `v1.34.2+k3s1`.
-    pub(crate) fn version(&self, cx: &Context, name: &str) -> Result<Version> {
+    pub fn version(&self, cx: &Context, name: &str) -> Result<Version> {
         let version = args::version(cx, name)?;
         let number = version.vendor.strip_prefix(self.mark);
         if number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit())) {
@@ -69,7 +69,7 @@ impl Distribution {
 
     /// Returns the systemd unit of a node. A server may also run only an etcd member, without the rest of the
     /// control plane. <https://docs.k3s.io/installation/server-roles>, <https://docs.rke2.io/install/server_roles>
-    pub(crate) fn unit(&self, host: &Host) -> &'static str {
+    pub fn unit(&self, host: &Host) -> &'static str {
         match &host.node {
             Some(node) if node.control_plane || node.etcd => self.server,
             _ => self.agent,
@@ -77,12 +77,12 @@ impl Distribution {
     }
 
     /// Returns the path of the binary on a node. Installers use /usr/local/bin, and packages use /usr/bin.
-    pub(crate) async fn binary(&self, host: &Host) -> Result<String> {
+    pub async fn binary(&self, host: &Host) -> Result<String> {
         binary::of_unit(host, self.unit(host), self.name).await
     }
 
     /// Returns the files of a release for a node. `from` is the URL of the folder with all releases.
-    pub(crate) fn release(&self, from: &str, version: &Version, host: &Host) -> Release {
+    pub fn release(&self, from: &str, version: &Version, host: &Host) -> Release {
         let arch = binary::arch(host);
         let asset = match (self.name, arch) {
             ("k3s", "amd64") => "k3s".to_string(),
@@ -95,7 +95,7 @@ impl Distribution {
     }
 
     /// Queries the apiserver on a server. Returns `None` if it is ready.
-    pub(crate) async fn unready(&self, host: &Host, binary: &str) -> Option<Reason> {
+    pub async fn unready(&self, host: &Host, binary: &str) -> Option<Reason> {
         let kubectl = if self.kubectl.is_empty() { &[binary, "kubectl"] } else { self.kubectl };
         let argv = kubectl.iter().copied().chain(["get", "--raw", "/readyz"]);
         match host.shell.run(&Command::read(argv).as_root()).await {

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
 
-use crate::etcd::releases;
-use crate::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
-use crate::host::{binary, everywhere};
-use crate::preflight::scheduling::selects;
-use crate::providers::rancher::ingress;
-use crate::verb::*;
+use crate::rancher::ingress;
+use stdlib::etcd::releases;
+use stdlib::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
+use stdlib::host::{binary, everywhere};
+use stdlib::preflight::selects;
+use stdlib::verb::*;
 
 /// Implements `check k3s` and `check rke2`.
 pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> Result<Note> {

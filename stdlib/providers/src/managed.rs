@@ -9,7 +9,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use crate::verb::*;
+use stdlib::verb::*;
 
 /// How often an operation is polled. It takes minutes, and providers limit the rate of requests.
 const POLL_INTERVAL: Duration = Duration::from_secs(20);

@@ -1,21 +1,38 @@
-//! Clusters of other makers: managed ones (EKS, GKE, AKS), k3s and RKE2, and Windows workers. These verbs were only tested with
-//! recorded answers and simulated clusters. Each header file has the name of its module.
+//! Clusters of other makers: managed ones (EKS, GKE, AKS), k3s and RKE2, and Windows workers. These verbs are experimental:
+//! `docs/compatibility.md` says how they were tested. Each header file has the name of its module.
 
 use runtime::action::{Verb, verb};
 
-use crate::checks::check;
+use stdlib::checks::check;
 
 mod aks;
 mod eks;
 mod gke;
 mod managed;
 mod node_groups;
-pub(crate) mod rancher;
+mod rancher;
 mod same_cluster;
-pub(crate) mod windows;
+mod windows;
+
+#[cfg(test)]
+#[allow(dead_code, unused_imports, reason = "the tests of the standard library use the rest")]
+#[path = "../../src/testing/mod.rs"]
+mod testing;
+#[cfg(test)]
+use stdlib::inventory;
+
+/// The modules, as pairs of the path for `use` and the source text.
+pub const MODULES: &[(&str, &str)] = &[
+    ("std/aks", include_str!("aks.kup")),
+    ("std/eks", include_str!("eks.kup")),
+    ("std/gke", include_str!("gke.kup")),
+    ("std/k3s", include_str!("rancher/k3s.kup")),
+    ("std/rke2", include_str!("rancher/rke2.kup")),
+    ("std/windows", include_str!("windows/windows.kup")),
+];
 
 /// Returns the actions of the native verbs.
-pub(crate) fn verbs() -> Vec<Verb> {
+pub fn verbs() -> Vec<Verb> {
     let managed = vec![
         check("check eks", |cx| Box::pin(eks::check(cx))),
         verb("eks upgrade control plane", managed::Upgrade(eks::Part::ControlPlane)),

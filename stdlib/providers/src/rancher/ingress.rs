@@ -1,8 +1,8 @@
 //! Checks that an RKE2 cluster with ingress-nginx keeps its ingress. RKE2 replaces it by Traefik in two releases.
 
-use crate::finding::ADDON;
-use crate::host::everywhere;
-use crate::verb::*;
+use stdlib::finding::ADDON;
+use stdlib::host::everywhere;
+use stdlib::verb::*;
 
 /// From this minor version on, ingress-nginx has a separate archive of images. <https://docs.rke2.io/release-notes/v1.36.X>
 const SEPARATE_ARCHIVE: u32 = 36;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Node;
 
-use crate::providers::managed::{Managed, PartVersions, Upgrade};
-use crate::verb::*;
+use crate::managed::{Managed, PartVersions, Upgrade};
+use stdlib::verb::*;
 
 const HINT: &str = "run the playbook again: it upgrades what is left";
 
@@ -181,7 +181,7 @@ fn is_older(cx: &Context, kubelet: &Version) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::providers::aks::Part;
+    use crate::aks::Part;
     use crate::testing::bench::{Bench, perform};
     use serde_json::json;
 

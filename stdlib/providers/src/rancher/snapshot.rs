@@ -1,9 +1,9 @@
 //! `k3s snapshot` and `rke2 snapshot`: save the embedded etcd with the server's own command, copy the snapshot to the local
 //! machine, and compare the hashes. The server's token is also copied, because a snapshot cannot be restored without it.
 
-use crate::etcd::snapshot::{copy, is_copied, target};
-use crate::host::rancher::Distribution;
-use crate::verb::*;
+use stdlib::etcd::snapshot::{copy, is_copied, target};
+use stdlib::host::rancher::Distribution;
+use stdlib::verb::*;
 
 /// Implements `k3s snapshot` and `rke2 snapshot`.
 pub(crate) struct Snapshot(pub(crate) &'static Distribution);
@@ -55,8 +55,8 @@ async fn newest(host: &Host, folder: &str, base: &str) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::rancher::RKE2;
     use crate::testing::bench::{Bench, perform};
+    use stdlib::host::rancher::RKE2;
 
     const HASH: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
     const FOLDER: &str = "/var/lib/rancher/rke2/server/db/snapshots";

@@ -8,14 +8,14 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 
-use crate::preflight::check_version_skew::lag;
-use crate::preflight::scheduling::selects;
-use crate::providers::managed::{
+use crate::managed::{
     Managed, Operation, PartVersions, ask, change, cluster_version, items, target, text, too_old, version,
 };
-use crate::providers::node_groups::{NodeGroups, note_nodes_without_group};
-use crate::providers::same_cluster::{self, ProviderCluster};
-use crate::verb::*;
+use crate::node_groups::{NodeGroups, note_nodes_without_group};
+use crate::same_cluster::{self, ProviderCluster};
+use stdlib::preflight::check_version_skew::lag;
+use stdlib::preflight::selects;
+use stdlib::verb::*;
 
 /// `aks upgrade control plane` and `aks upgrade node pool`: the part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -324,7 +324,7 @@ impl NodeGroups for Part {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::providers::managed::Upgrade;
+    use crate::managed::Upgrade;
     use crate::testing::bench::{Bench, perform};
     use dsl::value::Value;
     use serde_json::json;
@@ -492,7 +492,7 @@ mod tests {
         let budget = json!({ "metadata": meta("db"), "spec": { "selector": { "matchLabels": { "app": "db" } } },
             "status": { "disruptionsAllowed": 0, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1 } });
         bench.cluster.put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/db", budget);
-        let failure = crate::providers::node_groups::check(Part::NodePool, &step(&bench)).await.unwrap_err();
+        let failure = crate::node_groups::check(Part::NodePool, &step(&bench)).await.unwrap_err();
         assert!(
             failure.message.ends_with("the disruption budget shop/db protects its pod shop/db-0"),
             "{failure:?}"

@@ -1,11 +1,11 @@
 //! `k3s restart` and `rke2 restart`: restart the systemd unit of a node with the installed binary, and wait until the new
 //! process works. Its kubelet must report the new version and renew its lease. On a server, its apiserver must also be ready.
 
-use crate::host::binary::version_of;
-use crate::host::rancher::Distribution;
-use crate::host::systemd;
-use crate::node::restart_kubelet::{POLL_INTERVAL, before_restart, compare, follow, running_version};
-use crate::verb::*;
+use stdlib::host::binary::version_of;
+use stdlib::host::rancher::Distribution;
+use stdlib::host::systemd;
+use stdlib::node::restart_kubelet::{POLL_INTERVAL, before_restart, compare, follow, running_version};
+use stdlib::verb::*;
 
 /// Implements `k3s restart` and `rke2 restart`.
 pub(crate) struct Restart(pub(crate) &'static Distribution);

@@ -1,7 +1,7 @@
 //! `windows install kubeadm`: replaces kubeadm.exe with that of a release, and keeps the old file.
 
-use crate::providers::windows::Program;
-use crate::verb::*;
+use crate::windows::Program;
+use stdlib::verb::*;
 
 pub(crate) struct InstallKubeadm;
 

@@ -5,15 +5,15 @@
 //! With `way_back`, the undo returns a control plane to the previous minor release, as long as its node groups have the old one:
 //! <https://docs.aws.amazon.com/eks/latest/userguide/rollback-cluster.html>
 
-use crate::packages::numbers;
-use crate::preflight::check_version_skew::lag;
-use crate::providers::managed::{
+use crate::managed::{
     Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text, too_old,
     way_back,
 };
-use crate::providers::node_groups::{NodeGroups, left_out, note_nodes_without_group};
-use crate::providers::same_cluster::{self, ProviderCluster};
-use crate::verb::*;
+use crate::node_groups::{NodeGroups, left_out, note_nodes_without_group};
+use crate::same_cluster::{self, ProviderCluster};
+use stdlib::packages::numbers;
+use stdlib::preflight::check_version_skew::lag;
+use stdlib::verb::*;
 
 /// The part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -362,7 +362,7 @@ async fn default_version(cx: &Context) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::providers::managed::Upgrade;
+    use crate::managed::Upgrade;
     use crate::testing::bench::{Bench, perform};
     use engine::event::Class;
     use runtime::action::{Action, Progress};

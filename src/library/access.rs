@@ -6,9 +6,9 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use dsl::program::Task;
-use dsl::source::{LoadError, Loader};
+use stdlib::PRELUDE;
 
-use crate::{PRELUDE, modules};
+use crate::library::{Modules, modules};
 
 /// The rights that every run needs, for the inventory and the lock.
 const RIGHTS_OF_EVERY_RUN: [&str; 5] = [
@@ -35,15 +35,6 @@ static ROOT_VERBS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
         .filter_map(|header| header.split(" (").next())
         .collect()
 });
-
-struct Modules;
-
-impl Loader for Modules {
-    fn load(&self, path: &str) -> Result<String, LoadError> {
-        let module = modules().iter().find(|(known, _)| *known == path);
-        module.map(|(_, text)| (*text).to_string()).ok_or(LoadError::NotFound)
-    }
-}
 
 /// The access that a user needs to run a playbook.
 #[derive(Clone, Debug, Default)]
@@ -126,13 +117,8 @@ pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> Access {
 }
 
 /// Returns whether a verb runs programs as root on a node.
-pub fn needs_root(verb: &str) -> bool {
+pub(crate) fn needs_root(verb: &str) -> bool {
     ROOT_VERBS.contains(verb)
-}
-
-/// Returns whether the header of a verb says which rights it needs.
-pub fn is_known(verb: &str) -> bool {
-    task(verb).is_some_and(|task| task.header.rights.is_some())
 }
 
 fn task(verb: &str) -> Option<&'static Task> {
@@ -148,7 +134,10 @@ mod tests {
         for Task { name, module, header, body, .. } in VERBS.iter() {
             assert_eq!(needs_root(name), !header.root.is_empty(), "{name}");
             if matches!(body, dsl::program::TaskBody::Native) {
-                assert!(is_known(name), "`{name}` has no `rights`; write `rights none` if it needs none");
+                assert!(
+                    header.rights.is_some(),
+                    "`{name}` has no `rights`; write `rights none` if it needs none"
+                );
                 // The verbs of `std/run` run the commands of the user.
                 assert!(module == "std/run" || !header.sources.is_empty(), "`{name}` has no `source`");
             }

@@ -1,12 +1,12 @@
 //! `windows upgrade kubelet`: stops the kubelet's service, replaces kubelet.exe with that of a release,
 //! and starts the service again. Then it waits until the new kubelet works, as `restart kubelet` does.
 
-use crate::host::windows::restart;
-use crate::node::restart_kubelet::{
+use crate::windows::{self, Program};
+use stdlib::host::windows::restart;
+use stdlib::node::restart_kubelet::{
     SETTLE, before_restart, reports, running_version, settle, wait_for_version,
 };
-use crate::providers::windows::{self, Program};
-use crate::verb::*;
+use stdlib::verb::*;
 
 pub(crate) struct UpgradeKubelet;
 

@@ -1,11 +1,11 @@
 //! `check windows nodes`: checks every Windows worker before an upgrade. Its programs must be in the expected place, its kubelet
 //! must run as a service without flags that the target has removed, and the node must be able to download the target release.
 
-use crate::host::{binary, try_together};
-use crate::kubeadm::flags;
-use crate::preflight::check_flags::of_component;
-use crate::providers::windows::{self, Program};
-use crate::verb::*;
+use crate::windows::{self, Program};
+use stdlib::host::{binary, try_together};
+use stdlib::kubeadm::flags;
+use stdlib::preflight::check_flags::of_component;
+use stdlib::verb::*;
 
 /// Implements `check windows nodes`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {

@@ -9,10 +9,10 @@
 //!
 //! <https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/upgrading-windows-nodes/>
 
-use crate::checks;
-use crate::host::binary;
-use crate::host::windows::{KUBELET, path_of, version_of};
-use crate::verb::*;
+use stdlib::checks;
+use stdlib::host::binary;
+use stdlib::host::windows::{KUBELET, path_of, version_of};
+use stdlib::verb::*;
 
 mod check;
 mod install_kubeadm;

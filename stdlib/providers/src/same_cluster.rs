@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use k8s_openapi::api::core::v1::ConfigMap;
 
-use crate::finding::{OTHER_CLUSTER, UNPROVEN_CLUSTER};
-use crate::verb::*;
+use stdlib::finding::{OTHER_CLUSTER, UNPROVEN_CLUSTER};
+use stdlib::verb::*;
 
 /// The label with the resource group of a node on AKS. A label value has at most 63 characters.
 const AKS_CLUSTER: &str = "kubernetes.azure.com/cluster";

@@ -1,10 +1,10 @@
 //! `k3s install` and `rke2 install`: replace the binary with that of a release, and verify its hash.
 //! The systemd unit and its settings do not change. The official installer would overwrite them.
 
-use crate::host::binary::{self, Binary, version_of};
-use crate::host::rancher::{Distribution, Release};
-use crate::node::restart_kubelet::wait_for_version;
-use crate::verb::*;
+use stdlib::host::binary::{self, Binary, version_of};
+use stdlib::host::rancher::{Distribution, Release};
+use stdlib::node::restart_kubelet::wait_for_version;
+use stdlib::verb::*;
 
 /// Implements `k3s install` and `rke2 install`.
 pub(crate) struct Install(pub(crate) &'static Distribution);
@@ -69,8 +69,8 @@ mod tests {
     use engine::event::Class;
 
     use super::*;
-    use crate::host::rancher::K3S;
     use crate::testing::bench::{Bench, perform};
+    use stdlib::host::rancher::K3S;
 
     const INSTALL: Install = Install(&K3S);
     const BIN: &str = "/usr/local/bin/k3s";

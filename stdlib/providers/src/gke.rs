@@ -5,13 +5,13 @@
 //! With `emulate=true`, GKE upgrades the control plane in two steps. After the first one, it behaves like the old minor version, and
 //! the undo can restore the old version. The next upgrade without `emulate` is the second step. After 7 days, GKE does it itself.
 
-use crate::providers::managed::{
+use crate::managed::{
     self, Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text,
     too_old, version, way_back,
 };
-use crate::providers::node_groups::{NodeGroups, note_nodes_without_group};
-use crate::providers::same_cluster::{self, ProviderCluster};
-use crate::verb::*;
+use crate::node_groups::{NodeGroups, note_nodes_without_group};
+use crate::same_cluster::{self, ProviderCluster};
+use stdlib::verb::*;
 
 /// `gke upgrade control plane` and `gke upgrade node pool`: the part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -285,7 +285,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::providers::managed::Upgrade;
+    use crate::managed::Upgrade;
     use crate::testing::bench::{Bench, perform};
     use dsl::value::Value;
 
