@@ -133,7 +133,7 @@ fn slot<'v>(values: &'v [Value], id: u32, expr: &Expr) -> Result<&'v Value, Diag
 }
 
 fn not_yet(expr: &Expr) -> Diagnostic {
-    Problem::OutOfRange("this value is known only during the run".to_string()).at(expr.span)
+    Problem::OutOfRange("this value is known only during the run").at(expr.span)
 }
 
 fn truth(expr: &Expr, env: &Env<'_>) -> Result<bool, Diagnostic> {
@@ -171,7 +171,7 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
         }
         (Func::Nodes, _) => return named_nodes(args, env),
         (Func::Groups, _) | (_, [] | [_, _, ..]) => {
-            let problem = Problem::WrongArguments { func: func.name(), takes: func.signature().0 };
+            let problem = Problem::WrongArguments { func: &func.entry().name, takes: &func.entry().takes };
             return Err(problem.at(expr.span));
         }
         (_, [arg]) => arg,
@@ -215,15 +215,15 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
         Func::Groups | Func::Nodes => Value::None,
         Func::Hops => match &*value {
             Value::Version(to) => {
-                let hops = env.facts.hops(to).map_err(|why| Problem::NoUpgradePath(why).at(expr.span))?;
+                let hops = env.facts.hops(to).map_err(|why| Problem::NoUpgradePath(&why).at(expr.span))?;
                 Value::List(hops)
             }
             _ => Value::List(Vec::new()),
         },
         Func::Env | Func::File | Func::Command => {
             let text = value.as_text().unwrap_or_default().to_string();
-            let is_empty = || Problem::OutOfRange("the location of the secret is empty".into()).at(arg.span);
-            Value::Secret(Secret::of(func.name(), text).ok_or_else(is_empty)?)
+            let is_empty = || Problem::OutOfRange("the location of the secret is empty").at(arg.span);
+            Value::Secret(Secret::of(&func.entry().name, text).ok_or_else(is_empty)?)
         }
         Func::Label => match (env.it, value.as_text()) {
             (Some(node), Some(key)) => Value::Text(env.facts.label(node, key).unwrap_or_default()),
@@ -239,7 +239,7 @@ fn named_nodes(names: &[Expr], env: &Env<'_>) -> Result<Value, Diagnostic> {
     for written in names {
         let name = eval_ref(written, env)?.to_string();
         if env.facts.fact(&name, "name").is_none() {
-            let problem = Problem::UnknownNode(name.clone()).at(written.span);
+            let problem = Problem::UnknownNode(&name).at(written.span);
             let known = env.facts.set(Set::Nodes);
             let problem = problem.suggest(&name, known.iter().map(String::as_str));
             return Err(Diagnostic { patch: None, ..problem });
@@ -313,7 +313,7 @@ fn sum(op: Op, left: Value, right: Value, expr: &Expr) -> Result<Value, Diagnost
         }
     };
     let why = if add { "the sum is too large" } else { "the difference is negative" };
-    value.ok_or_else(|| Problem::OutOfRange(why.to_string()).at(expr.span))
+    value.ok_or_else(|| Problem::OutOfRange(why).at(expr.span))
 }
 
 /// Compares two values. Strings, words, paths and node names are equal if their texts are equal.

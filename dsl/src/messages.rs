@@ -1,7 +1,6 @@
-//! All problems that the language reports. K01 is syntax, K02 names, K03 types, K04 structure, K05 tests, and K07
-//! scripts and hooks. To add a problem, add a variant here and its texts to `messages.toml`. The lints have their texts
-//! in their own files. Codes that need a plan are elsewhere: K06 in the planner of the engine, and K08, the laws, in
-//! the command.
+//! All problems that the language reports. K01 is syntax, K02 names, K03 types, K04 structure, K05 tests, K07 scripts
+//! and hooks, and K10 lints. To add a problem, add a variant here and its texts to `messages.toml`. Codes that need a
+//! plan are elsewhere: K06 in the planner of the engine, and K08, the laws, in the command.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -11,14 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::span::Span;
-use crate::vocabulary::{LAWS, describe, fact, fact_names, names, type_names};
+use crate::vocabulary::{LAWS, fact, fact_names, function_names, type_names};
 
 /// Describes the found token if a line ends too early.
 pub(crate) const END_OF_LINE: &str = "the end of the line";
 
-/// A problem in a playbook or a module.
+/// A problem in a playbook or a module. It borrows its texts until it becomes a diagnostic.
 #[derive(Debug, Serialize)]
-pub(crate) enum Problem {
+pub(crate) enum Problem<'t> {
     // A consequence of another error that is already reported. It is never shown.
     Consequence,
     // K01: syntax
@@ -26,102 +25,141 @@ pub(crate) enum Problem {
     MissingClose,
     StrayClose,
     UnclosedString,
-    StepAtTopLevel(String),
-    UnknownItem(String),
-    UnknownClause(String),
-    InvalidClause(String),
-    NotAClaim(String),
+    StepAtTopLevel(&'t str),
+    UnknownItem(&'t str),
+    UnknownClause(&'t str),
+    InvalidClause { word: &'t str, doc: &'t str },
+    NotAClaim(&'t str),
     InvalidQuantity { text: String, why: String },
     TooDeep,
     TooLong,
-    UnknownEscape(String),
-    InvalidInterpolation(String),
+    UnknownEscape(&'t str),
+    InvalidInterpolation(&'t str),
     ForeignSyntax { what: &'static str, instead: String },
+    OddSpace,
+    OddQuotes,
+    OddDash,
+    TemplateInString(&'t str),
     Binary,
     TooLarge { bytes: u64, limit: u64 },
     Empty,
-    Unreadable { path: String, why: String },
+    Unreadable { path: &'t str, why: &'t str },
     // K02: names.
-    UnknownVerb(String),
-    UnknownName { name: String, hint: String },
-    UnknownArgument { name: String, of: String, hint: String },
-    UnknownType(String),
-    UnknownStage { name: String, known: String },
-    UnknownModule { path: String, why: String },
-    UnknownNode(String),
-    UnknownFact(String),
-    UnknownFunction(String),
-    UnknownLaw(String),
-    UnknownField { name: String, known: String },
-    UnknownEvent(String),
-    Duplicate { what: &'static str, name: String },
-    Ambiguous { first: String, second: String },
-    KeywordAsVerb(String),
-    ReservedName(String),
-    UnusedParam(String),
-    UnusedTask(String),
-    UnusedModule(String),
-    HiddenByFact(String),
+    UnknownVerb(&'t str),
+    UnknownName { name: &'t str, hint: &'t str },
+    UnknownArgument { name: &'t str, of: &'t str, hint: &'t str },
+    UnknownType(&'t str),
+    UnknownStage { name: &'t str, known: &'t str },
+    UnknownModule { path: &'t str, why: &'t str },
+    UnknownNode(&'t str),
+    UnknownFact(&'t str),
+    UnknownFunction(&'t str),
+    UnknownLaw(&'t str),
+    UnknownField { name: &'t str, known: &'t str },
+    UnknownEvent(&'t str),
+    Duplicate { what: &'t str, name: &'t str },
+    Ambiguous { first: &'t str, second: &'t str },
+    KeywordAsVerb(&'t str),
+    ReservedName(&'t str),
+    UnusedParam(&'t str),
+    UnusedTask(&'t str),
+    UnusedModule(&'t str),
+    HiddenByFact(&'t str),
     // K03: types
-    WrongType { expected: String, found: String, example: String },
-    NotAMember { word: String, members: String, choices: String },
-    MissingArgument { name: String, ty: String, task: String, example: String },
-    MissingNode { name: String, task: String },
-    TooManyArguments { task: String, takes: String },
+    WrongType { expected: &'t str, found: &'t str, example: &'t str },
+    NotAMember { word: &'t str, members: &'t str, choices: &'t str },
+    MissingArgument { name: &'t str, ty: &'t str, task: &'t str, example: &'t str },
+    MissingNode { name: &'t str, task: &'t str },
+    TooManyArguments { task: &'t str, takes: &'t str },
     PositionalAfterNamed,
-    NamedOnly { task: String, name: String },
-    WrongOperands { op: &'static str, left: String, right: String },
-    NotACondition(String),
-    NotASet(String),
+    NamedOnly { task: &'t str, name: &'t str },
+    WrongOperands { op: &'t str, left: &'t str, right: &'t str },
+    NotACondition(&'t str),
+    NotASet(&'t str),
     HereOutsideEach,
-    OutOfRange(String),
-    WrongArguments { func: &'static str, takes: &'static str },
-    NotIterable(String),
+    OutOfRange(&'t str),
+    WrongArguments { func: &'t str, takes: &'t str },
+    NotIterable(&'t str),
     LabelOutsideWhere,
     SecretInString,
-    NoUpgradePath(String),
-    MissingField { name: String, ty: String, example: String },
+    NoUpgradePath(&'t str),
+    MissingField { name: &'t str, ty: &'t str, example: &'t str },
     EmptyList,
     EmptySet,
-    NotLiteral(&'static str),
+    NotLiteral(&'t str),
     // K04: structure
     NoPlaybook,
     TwoPlaybooks,
-    NotInAModule(&'static str),
+    NotInAModule(&'t str),
     PolicyNotFirst,
     PolicyNotAllowed,
     StepInStepBlock,
-    Recursion(String),
-    ModuleCycle(String),
-    StageCycle(String),
-    OnlyInHandlers(String),
+    Recursion(&'t str),
+    ModuleCycle(&'t str),
+    StageCycle(&'t str),
+    OnlyInHandlers(&'t str),
     HandlerNeedsDecision,
-    NoEffect(String),
+    NoEffect(&'t str),
     UnknownEffect,
     NoStages,
     EmptyUndo,
-    OnlyDuringTheRun { name: String, what: String },
-    ResultOutOfScope { name: String, why: &'static str },
-    NoResult(String),
+    OnlyDuringTheRun { name: &'t str, what: &'t str },
+    ResultOutOfScope { name: &'t str, why: &'t str },
+    NoResult(&'t str),
     MisplacedGives,
-    NotInAnUndo(&'static str),
+    NotInAnUndo(&'t str),
     ApproveNotAllowed,
-    InvalidWindow { why: String, hint: String },
+    InvalidWindow { why: &'t str, hint: &'t str },
     WindowInLane,
     WindowNotAllowed,
     // K05: tests
     NothingToTest,
     NothingExpected,
     TwoSubjects,
-    BrokenPlaybook { path: String, why: String },
-    MissingTestParam { name: String, ty: String, example: String },
-    AbsentVerb(String),
+    BrokenPlaybook { path: &'t str, why: &'t str },
+    MissingTestParam { name: &'t str, ty: &'t str, example: &'t str },
+    AbsentVerb(&'t str),
     // K07: scripts and hooks
-    InvalidScript(String),
-    InvalidHost(String),
+    InvalidScript(&'t str),
+    InvalidHost(&'t str),
     MisplacedHosts,
-    ChangeInHook(String),
-    ChangeInOrder(String),
+    ChangeInHook(&'t str),
+    ChangeInOrder(&'t str),
+    // K10: lints
+    HiddenName { name: &'t str, what: &'t str },
+    BatchOfAll(&'t str),
+    BatchOfServers(&'t str),
+    TimeoutBelowGrace { timeout: &'t str, grace: &'t str },
+    EmptyBlock,
+    BlockWithoutStep(&'t str),
+    EmptyCommandLine,
+    ConstantCondition,
+    ImpossibleRuntime(&'t str),
+    SoakWithoutCanary,
+    ZeroCanary,
+    MissingTimeout(&'t str),
+    UnsafeRetry(&'t str),
+    BackoffWithoutRetry,
+    ZeroRetry,
+    HandlerBeforeStage(&'t str),
+    UndoAndAllow(&'t str),
+    UndoOfSteps(&'t str),
+    UndoWithoutChange(&'t str),
+    SingleParallel,
+    UseOfPrelude(&'t str),
+    SecondUse(&'t str),
+    EmptyTitle,
+    EmptyReason(&'t str),
+    EmptyQuestion,
+    UnusedLoopVariable(&'t str),
+    UnusedTaskParam { task: &'t str, name: &'t str },
+    EmptyHook(&'t str),
+    NodeHookWithoutLoop(&'t str),
+    FailedHookOfPausedRun,
+    UnusedResult(&'t str),
+    WhenWithoutResult,
+    UnattendedApproval(&'t str),
+    DeadDrain { name: &'t str, end: &'t str },
 }
 
 /// The texts of a problem, with placeholders for its fields.
@@ -132,6 +170,8 @@ struct Texts {
     message: String,
     label: String,
     hint: Option<String>,
+    /// The hints that replace `hint`, by the names in [`Problem::special_case`].
+    special: HashMap<String, String>,
     warning: bool,
 }
 
@@ -141,19 +181,19 @@ static TEXTS: LazyLock<HashMap<String, Texts>> =
 /// The code of the error that a file is a module. Such a file is then checked as a module.
 pub(crate) const NO_PLAYBOOK: &str = "K0401";
 
-impl Problem {
+impl Problem<'_> {
     /// Reports syntax of another language, and what to write instead.
-    pub(crate) fn foreign(what: &'static str, instead: impl Into<String>) -> Problem {
+    pub(crate) fn foreign(what: &'static str, instead: impl Into<String>) -> Self {
         Problem::ForeignSyntax { what, instead: instead.into() }
     }
 
     /// Reports a literal that is not valid. `why` continues a sentence that starts with its text.
-    pub(crate) fn invalid(text: &str, why: impl Into<String>) -> Problem {
+    pub(crate) fn invalid(text: &str, why: impl Into<String>) -> Self {
         Problem::InvalidQuantity { text: text.to_string(), why: why.into() }
     }
 
     /// Reports that something else was found than the syntax requires.
-    pub(crate) fn expected(expected: impl Into<String>, found: impl Into<String>) -> Problem {
+    pub(crate) fn expected(expected: impl Into<String>, found: impl Into<String>) -> Self {
         Problem::Expected { expected: expected.into(), found: found.into() }
     }
 
@@ -171,57 +211,36 @@ impl Problem {
             None => (problem.as_str().unwrap_or_default(), &problem),
         };
         let texts = &TEXTS[name];
-        let hint = self.special_hint().or_else(|| texts.hint.as_ref().map(|hint| fill(hint, fields)));
+        let hint = self.special_case().map(|case| &texts.special[case]).or(texts.hint.as_ref());
         Diagnostic {
             code: &texts.code,
             severity: if texts.warning { Severity::Warning } else { Severity::Error },
             message: fill(&texts.message, fields),
             span: None,
             label: fill(&texts.label, fields),
-            hints: hint.into_iter().collect(),
+            hints: hint.into_iter().map(|hint| fill(hint, fields)).collect(),
             patch: None,
         }
     }
 
-    /// Returns the hint for a special case, which replaces the one in the table.
-    fn special_hint(&self) -> Option<String> {
+    /// Returns the name of the special hint for this problem, if the usual one does not fit.
+    fn special_case(&self) -> Option<&'static str> {
         Some(match self {
-            Problem::Expected { expected, found } if expected == "`{`" && found == END_OF_LINE => {
-                "put the `{` at the end of this line".into()
-            }
-            Problem::InvalidClause(word) => format!("`{word}`: {}", describe("word", word)?),
-            Problem::UnknownModule { path, .. } if path.starts_with("lib/") => {
-                "`kup add URL@TAG` adds a package to lib/ and kup.lock; `--path` gives the folder of a library".into()
-            }
+            Problem::Expected { expected, found } if expected == "`{`" && found == END_OF_LINE => "brace",
+            Problem::UnknownModule { path, .. } if path.starts_with("lib/") => "package",
             Problem::UnknownModule { path, .. } if !path.starts_with('.') && !path.starts_with("std/") => {
-                format!(
-                    "write `./{path}` for a file in the same folder; `--path` gives the folder of a library"
-                )
+                "file"
             }
-            Problem::UnusedParam(name) if fact(name).is_some() => format!(
-                "in a `where`, `{name}` is the fact of the node; give the parameter another name, such as `only_{name}`"
-            ),
-            Problem::WrongType { expected, found, .. }
-                if expected == "a version" && found == "a minor version" =>
-            {
-                "add the patch release, for example `v1.34.2`".into()
-            }
-            Problem::WrongType { expected, found, .. } if *found == format!("{expected}, or none") => {
-                "remove the `?` after its type, and give it a default if it is optional".into()
-            }
+            Problem::UnusedParam(name) if fact(name).is_some() => "fact",
+            Problem::WrongType { expected: "a version", found: "a minor version", .. } => "minor",
+            Problem::WrongType { expected, found, .. } if *found == format!("{expected}, or none") => "none",
             // A step that is not about a node usually runs with `on=local`.
-            Problem::MissingNode { name, .. } if name == "on" => {
-                "put the step into `each node in workers { }`, or run it here: `on=local`".into()
-            }
+            Problem::MissingNode { name: "on", .. } => "local",
             Problem::WrongOperands { op: "==" | "!=", left, right } if lacks_conversion(left, right) => {
-                "convert the other side to a string: `\"${name}\"`".into()
+                "string"
             }
-            Problem::NotACondition(found) if found.starts_with("a record") => {
-                "use one of its fields: `result.field`".into()
-            }
-            Problem::OnlyDuringTheRun { what, .. } if what.ends_with("`if`") => {
-                "use `when`, which is evaluated during the run".into()
-            }
+            Problem::NotACondition(found) if found.starts_with("a record") => "record",
+            Problem::OnlyDuringTheRun { what, .. } if what.ends_with("`if`") => "if",
             _ => return None,
         })
     }
@@ -252,7 +271,7 @@ fn placeholder(name: &str, fields: &toml::Value) -> Option<String> {
         "0" => return Some(text(fields)),
         "all types" => type_names().collect(),
         "all facts" => fact_names().collect(),
-        "all functions" => names("function").collect(),
+        "all functions" => function_names().collect(),
         "all laws" => LAWS.clone(),
         _ => return fields.get(name).map(text),
     };
@@ -279,5 +298,43 @@ pub(crate) fn alternatives<T: Borrow<str>>(texts: &[T]) -> String {
     match texts {
         [first @ .., last] if !first.is_empty() => format!("{} or {}", first.join(", "), last.borrow()),
         _ => texts.concat(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_has_exactly_the_problems() {
+        let source = include_str!("messages.rs").lines().skip_while(|line| !line.contains("enum Problem"));
+        let variants = source.skip(1).take_while(|line| *line != "}").filter(|line| !line.contains("//"));
+        let mut names: Vec<&str> =
+            variants.filter_map(|line| line.trim().split([' ', '(', ',']).next()).collect();
+        let mut keys: Vec<&str> = TEXTS.keys().map(String::as_str).collect();
+        names.sort_unstable();
+        keys.sort_unstable();
+        assert_eq!(names, keys);
+    }
+
+    #[test]
+    fn every_special_case_has_its_hint() {
+        let cases = [
+            Problem::expected("`{`", END_OF_LINE),
+            Problem::UnknownModule { path: "lib/a", why: "" },
+            Problem::UnknownModule { path: "a", why: "" },
+            Problem::UnusedParam("zone"),
+            Problem::WrongType { expected: "a version", found: "a minor version", example: "" },
+            Problem::WrongType { expected: "a node", found: "a node, or none", example: "" },
+            Problem::MissingNode { name: "on", task: "" },
+            Problem::WrongOperands { op: "==", left: "a string", right: "a number" },
+            Problem::NotACondition("a record"),
+            Problem::OnlyDuringTheRun { name: "", what: "the condition of an `if`" },
+        ];
+        assert_eq!(cases.len(), TEXTS.values().map(|texts| texts.special.len()).sum());
+        for problem in cases {
+            assert!(problem.special_case().is_some(), "{problem:?}");
+            assert_eq!(problem.of_file().hints.len(), 1);
+        }
     }
 }

@@ -111,7 +111,7 @@ fn source(expr: &Expr) -> String {
         ExprKind::Not(of) => format!("not {}", operand(of)),
         ExprKind::Binary(op, left, right) => format!("{} {} {}", operand(left), op.sign(), operand(right)),
         ExprKind::Call(func, args) => {
-            format!("{}({})", func.name(), joined(args, source))
+            format!("{}({})", func.entry().name, joined(args, source))
         }
         ExprKind::Text(parts) => {
             let part = |part: &Expr| match &part.kind {

@@ -684,7 +684,8 @@ pub enum ExprKind {
 }
 
 /// The node sets that every inventory has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Set {
     /// All nodes.
     Nodes,

@@ -9,6 +9,8 @@ use indexmap::IndexMap;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::vocabulary::{NamedType, VOCABULARY};
+
 /// The node name `local`, which means the machine where kup runs. No node of an inventory can have this name.
 pub const LOCAL: &str = "local";
 
@@ -104,35 +106,10 @@ pub enum Type {
     Secret,
 }
 
-/// A type that has a name, with its description and an example for messages.
-pub(crate) struct NamedType {
-    pub(crate) ty: Type,
-    pub(crate) name: &'static str,
-    pub(crate) description: &'static str,
-    pub(crate) example: &'static str,
-}
-
-/// The types that have a name. All other types are composed of them.
-pub(crate) static NAMED_TYPES: [NamedType; 13] = [
-    NamedType { ty: Type::Version, name: "version", description: "a version", example: "v1.34.2" },
-    NamedType { ty: Type::Minor, name: "minor", description: "a minor version", example: "v1.34" },
-    NamedType { ty: Type::Duration, name: "duration", description: "a duration", example: "10m" },
-    NamedType { ty: Type::Share, name: "share", description: "a percentage", example: "10%" },
-    NamedType { ty: Type::Number, name: "number", description: "a number", example: "3" },
-    NamedType { ty: Type::Batch, name: "batch", description: "a batch", example: "10%" },
-    NamedType { ty: Type::Size, name: "size", description: "a size", example: "2GiB" },
-    NamedType { ty: Type::Path, name: "path", description: "a path", example: "\"./file\"" },
-    NamedType { ty: Type::Text, name: "string", description: "a string", example: "\"text\"" },
-    NamedType { ty: Type::Bool, name: "bool", description: "true or false", example: "true" },
-    NamedType { ty: Type::Node, name: "node", description: "a node", example: "node" },
-    NamedType { ty: Type::Nodes, name: "nodes", description: "a set of nodes", example: "workers" },
-    NamedType { ty: Type::Secret, name: "secret", description: "a secret", example: "env(\"TOKEN\")" },
-];
-
 impl Type {
     /// Returns the type with this name.
     pub(crate) fn named(name: &str) -> Option<Type> {
-        NAMED_TYPES.iter().find(|named| named.name == name).map(|named| named.ty.clone())
+        VOCABULARY.types.iter().find(|named| named.name == name).map(|named| named.ty.clone())
     }
 
     /// Describes the type in a message: ``a version``, ``one of `a | b` ``.
@@ -142,7 +119,7 @@ impl Type {
             Type::List(of) => format!("a list of `{of}`"),
             Type::Optional(of) => of.describe(),
             Type::Record(_) => format!("a record `{self}`"),
-            named => named.entry().map_or_else(String::new, |named| named.description.to_string()),
+            named => named.entry().map_or_else(String::new, |named| named.description.clone()),
         }
     }
 
@@ -156,12 +133,12 @@ impl Type {
                 let needed = fields.iter().filter(|(_, ty)| !matches!(ty, Type::Optional(_)));
                 format!("{{ {} }}", joined(needed, |(name, ty)| format!("{name}: {}", ty.example())))
             }
-            named => named.entry().map_or_else(String::new, |named| named.example.to_string()),
+            named => named.entry().map_or_else(String::new, |named| named.example.clone()),
         }
     }
 
     fn entry(&self) -> Option<&'static NamedType> {
-        NAMED_TYPES.iter().find(|named| named.ty == *self)
+        VOCABULARY.types.iter().find(|named| named.ty == *self)
     }
 
     /// Returns whether a value of this type is a secret or contains one.
@@ -575,7 +552,7 @@ impl fmt::Display for Type {
             Type::Record(fields) => {
                 write!(f, "{{ {} }}", joined(fields, |(name, ty)| format!("{name}: {ty}")))
             }
-            named => f.write_str(named.entry().map_or("", |named| named.name)),
+            named => f.write_str(named.entry().map_or("", |named| &named.name)),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Checks blocks: loops, conditions, policy and the failure handler.
 
+use std::collections::HashMap;
+
 use crate::ast::{self, PolicyKind, Stmt as Written};
 use crate::literal::quantity;
 use crate::messages::Problem;
@@ -9,7 +11,7 @@ use crate::program::{
 };
 use crate::span::Span;
 use crate::value::{Type, Value};
-use crate::vocabulary::{EACH_OPTIONS, LAWS, fact, fact_names};
+use crate::vocabulary::{LAWS, fact, fact_names};
 use crate::window::{Window, WindowError};
 
 use super::expr::{Frame, Here};
@@ -196,7 +198,7 @@ impl<'a> Checker<'a> {
             Some(Type::Nodes) => Some(Type::Node),
             Some(Type::List(of)) => Some((**of).clone()),
             Some(other) => {
-                let mut problem = Problem::NotIterable(other.describe()).at(each.over.span);
+                let mut problem = Problem::NotIterable(&other.describe()).at(each.over.span);
                 if matches!(other, Type::Record(fields) if fields.iter().any(|(name, _)| name == "nodes")) {
                     problem.hints = vec![format!("write `{}.nodes`", self.text(each.over.span))];
                 }
@@ -205,58 +207,45 @@ impl<'a> Checker<'a> {
             }
             None => None,
         };
+        let variable = self.text(each.name);
         let mut order = Vec::with_capacity(each.order.len());
         for (span, last) in &each.order {
             let name = self.text(*span);
             if fact(name).is_some() {
                 self.references.add(*span, Meaning::Fact);
                 if element.as_ref().is_some_and(|e| *e != Type::Node) {
-                    self.report(Problem::NotASet("a list".to_string()), each.over.span);
+                    self.report(Problem::NotASet("a list"), each.over.span);
                 }
             } else {
-                let problem = Problem::UnknownFact(name.to_string()).at(*span);
+                let problem = Problem::UnknownFact(name).at(*span);
                 let problem = match self.scopes[frame.module].contains_key(name) {
-                    true => {
-                        let variable = self.text(each.name);
-                        problem.did_you_mean(&format!("order by {name}({variable}) last"))
-                    }
+                    true => problem.did_you_mean(&format!("order by {name}({variable}) last")),
                     false => problem.suggest(name, fact_names()),
                 };
                 self.found.push(problem);
             }
             order.push(OrderKey { fact: name.to_string(), last: *last });
         }
-        let (mut batch, mut canary, mut soak) = (None, None, None);
+        let mut options = HashMap::new();
         for (name, values) in &each.options {
-            let text = self.text(*name);
-            let (ty, place) = match text {
-                "batch" => (Type::Batch, &mut batch),
-                "canary" => (Type::Number, &mut canary),
-                "soak" => (Type::Duration, &mut soak),
-                _ => {
-                    let options = EACH_OPTIONS.map(|(option, _)| option);
-                    let problem = self.unknown_argument(text, *name, "`each`", &options);
-                    self.found.push(problem);
-                    continue;
-                }
-            };
-            self.references.add(*name, Meaning::Option);
-            if place.is_some() {
+            let Some(option) = self.option("each", *name) else { continue };
+            if options.remove(option.name.as_str()).is_some() {
                 self.duplicate("argument", *name);
             }
-            let value = self.joined(frame, values, &ty);
-            *place = self.keep(value);
-            self.must_be_in_time(frame, place.as_ref(), &format!("`{text}`"));
+            let value = self.joined(frame, values, &option.ty);
+            let value = self.keep(value);
+            self.must_be_in_time(frame, value.as_ref(), &format!("`{}`", option.name));
+            options.extend(value.map(|value| (option.name.as_str(), value)));
         }
-        let name = self.text(each.name);
+        let [batch, canary, soak] = ["batch", "canary", "soak"].map(|name| options.remove(name));
         let (slot, outside) = (frame.slots, frame.locals.len());
         frame.slots += 1;
         let is_node = element.as_ref().is_none_or(|e| *e == Type::Node);
         if let Some(element) = &element {
-            frame.locals.push(name, (element.clone(), slot));
-            self.references.declare(slot, name, element, each.name, each.block.span);
+            frame.locals.push(variable, (element.clone(), slot));
+            self.references.declare(slot, variable, element, each.name, each.block.span);
         }
-        let unknown = element.is_none() && self.broken_names.insert(name);
+        let unknown = element.is_none() && self.broken_names.insert(variable);
         let outer = frame.here;
         if is_node {
             frame.here = Here::Local(slot);
@@ -266,11 +255,11 @@ impl<'a> Checker<'a> {
         let (policy, body) = self.scope_of(frame, &each.block, in_lane);
         frame.here = outer;
         if unknown {
-            self.broken_names.remove(name);
+            self.broken_names.remove(variable);
         }
         element.as_ref()?;
         frame.locals.truncate(outside);
-        let name = name.to_string();
+        let name = variable.to_string();
         let over = over?;
         Some(Each { name, slot, over, order, asks, batch, canary, soak, policy, body, span: each.span })
     }
@@ -339,7 +328,7 @@ impl<'a> Checker<'a> {
                         let Some(name) = self.plain(host, "a host") else { continue };
                         match is_host(&name) {
                             true => policy.hosts.push(name),
-                            false => self.report(Problem::InvalidHost(name), host.span),
+                            false => self.report(Problem::InvalidHost(&name), host.span),
                         }
                     }
                     false
@@ -351,7 +340,7 @@ impl<'a> Checker<'a> {
                         name => name,
                     };
                     if !LAWS.contains(&name) {
-                        let problem = Problem::UnknownLaw(name.to_string()).at(*law);
+                        let problem = Problem::UnknownLaw(name).at(*law);
                         self.found.push(problem.suggest(name, LAWS.iter().copied()));
                     }
                     let reason = self.plain(reason, "the reason").unwrap_or_default();
@@ -369,7 +358,7 @@ impl<'a> Checker<'a> {
 
     /// Reports a line that occurs a second time. Its name is its first word.
     pub(super) fn duplicate_line(&mut self, what: &'static str, line: Span) {
-        let name = self.text(line).split_whitespace().next().unwrap_or_default().to_string();
+        let name = self.text(line).split_whitespace().next().unwrap_or_default();
         self.report(Problem::Duplicate { what, name }, line);
     }
 
@@ -393,7 +382,7 @@ impl<'a> Checker<'a> {
         // The offsets in the string match the source only if the source has no escapes.
         let is_exact = self.text(text.span).get(1..=window.len()) == Some(window.as_str());
         let part = if is_exact { text.span.range(at.start + 1..at.end + 1) } else { text.span };
-        let problem = Problem::InvalidWindow { why, hint }.at(part);
+        let problem = Problem::InvalidWindow { why: &why, hint: &hint }.at(part);
         self.found.push(problem.replace(replacement.as_deref().filter(|_| is_exact)));
         None
     }
@@ -430,7 +419,7 @@ impl<'a> Checker<'a> {
     fn duration(&mut self, span: Span) -> u64 {
         let text = self.text(span);
         let problem = match quantity(text) {
-            Ok(Value::Duration(0)) => Problem::OutOfRange("the duration must be longer than 0".to_string()),
+            Ok(Value::Duration(0)) => Problem::OutOfRange("the duration must be longer than 0"),
             Ok(Value::Duration(ms)) => return ms,
             Ok(Value::Number(n)) => Problem::invalid(text, format!("has no unit; write `{n}s` or `{n}m`")),
             Ok(_) => Problem::invalid(text, "is not a duration"),
@@ -444,16 +433,13 @@ impl<'a> Checker<'a> {
         let text = self.text(times);
         let count = match quantity(text) {
             Ok(Value::Number(n)) if n <= 1000 => Ok(n as u32),
-            Ok(Value::Number(_)) => {
-                Err(Problem::OutOfRange("a step can be retried at most 1000 times".into()))
-            }
+            Ok(Value::Number(_)) => Err(Problem::OutOfRange("a step can be retried at most 1000 times")),
             _ => Err(Problem::invalid(text, "is not a count; write `retry 3`")),
         };
         let times = self.keep(count.map_err(|problem| problem.at(times))).unwrap_or(0);
         let (min, max) = backoff.map_or(BACKOFF, |(min, max)| (self.duration(min), self.duration(max)));
         if let Some((first, last)) = backoff.filter(|_| min > max) {
-            let why = "the first delay is longer than the last one";
-            self.report(Problem::OutOfRange(why.into()), first.to(last));
+            self.report(Problem::OutOfRange("the first delay is longer than the last one"), first.to(last));
         }
         Retry { times, min, max: max.max(min) }
     }

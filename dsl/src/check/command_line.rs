@@ -1,7 +1,6 @@
 //! Warns about characters in a command line that look like a space, a quote or a `-`. For a shell, they are a part of a
 //! word. Web pages and word processors insert them.
 
-use crate::diagnostic::{Diagnostic, Severity};
 use crate::messages::Problem;
 use crate::program::Expr;
 
@@ -18,27 +17,18 @@ impl Checker<'_> {
         let plain = body.find(['\'', '"', '#']).unwrap_or(body.len());
         let found = body.char_indices().find_map(|(at, c)| {
             let begins_word = || at < plain && (at == 0 || body[..at].ends_with([' ', '\t', '=', '\n']));
-            let (what, instead) = match c {
-                c if is_odd_space(c) => {
-                    ("this character is not a plain space", "write a plain space, or remove it")
-                }
-                '\u{2018}'..='\u{201e}' if begins_word() => {
-                    ("these are typographic quotes", "write plain quotes: `'`")
-                }
-                '\u{2013}' | '\u{2014}'
-                    if begins_word() && body[at + c.len_utf8()..].starts_with(char::is_alphanumeric) =>
-                {
-                    ("this dash does not begin an option", "write `-` or `--`")
-                }
+            let begins_option =
+                || begins_word() && body[at + c.len_utf8()..].starts_with(char::is_alphanumeric);
+            let problem = match c {
+                c if is_odd_space(c) => Problem::OddSpace,
+                '\u{2018}'..='\u{201e}' if begins_word() => Problem::OddQuotes,
+                '\u{2013}' | '\u{2014}' if begins_option() => Problem::OddDash,
                 _ => return None,
             };
-            Some((at, c.len_utf8(), what, instead.to_string()))
+            let start = text.len() - body.len() + at;
+            Some(problem.at(line.range(start..start + c.len_utf8())))
         });
-        let Some((at, length, what, instead)) = found else { return };
-        let start = text.len() - body.len() + at;
-        let problem = Problem::foreign(what, instead).at(line.range(start..start + length));
-        let label = "for a shell, this is a part of a word".to_string();
-        self.found.push(Diagnostic { severity: Severity::Warning, label, ..problem });
+        self.found.extend(found);
     }
 }
 

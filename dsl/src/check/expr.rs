@@ -8,7 +8,7 @@ use crate::program::{Expr, ExprKind, Func, Op};
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, LOCAL, Minor, Type, Value, Version};
-use crate::vocabulary::{SETS, describe, fact, fact_names, is_taken, names, variant};
+use crate::vocabulary::{Function, VOCABULARY, fact, fact_names, function_names, is_taken, variant};
 
 use super::{Checker, Fallible, Meaning};
 
@@ -68,6 +68,14 @@ pub(super) fn literal(value: Value, ty: Type, span: Span) -> Expr {
     Expr { kind: ExprKind::Literal(value), ty, span }
 }
 
+/// Returns a list, which is a literal if all its parts are literals.
+fn list_of(parts: Vec<Expr>, ty: Type, span: Span) -> Expr {
+    match parts.iter().map(value).collect() {
+        Some(values) => literal(Value::List(values), ty, span),
+        None => Expr { kind: ExprKind::List(parts), ty, span },
+    }
+}
+
 impl<'a> Checker<'a> {
     /// Checks a condition and records its errors.
     pub(super) fn condition(&mut self, frame: &Frame<'a>, written: &ast::Expr) -> Option<Expr> {
@@ -79,7 +87,7 @@ impl<'a> Checker<'a> {
         let expr = self.expr(frame, written, None)?;
         match &expr.ty {
             Type::Bool => Ok(expr),
-            other => Err(Problem::NotACondition(other.describe()).at(expr.span)),
+            other => Err(Problem::NotACondition(&other.describe()).at(expr.span)),
         }
     }
 
@@ -144,8 +152,7 @@ impl<'a> Checker<'a> {
             return Ok(Expr { kind: ExprKind::Field(Box::new(of), text.to_string()), ty, span });
         }
         self.in_time(frame, &of, "the node of a fact")?;
-        let unknown = || Problem::UnknownFact(text.to_string()).at(name).suggest(text, fact_names());
-        let ty = fact(text).ok_or_else(unknown)?;
+        let ty = fact(text).ok_or_else(|| Problem::UnknownFact(text).at(name).suggest(text, fact_names()))?;
         self.references.add(name, Meaning::Fact);
         if *of.ty.bare() != Type::Node {
             return Err(wrong(&Type::Node, &of.ty, of.span));
@@ -181,11 +188,11 @@ impl<'a> Checker<'a> {
         if let Some(variable) = variable {
             return Ok(self.used(variable));
         }
-        if let Some((_, set)) = SETS.iter().find(|(set, ..)| *set == name) {
+        if let Some(set) = VOCABULARY.sets.names().find(|set| *set == name).and_then(variant) {
             self.references.add(span, Meaning::Set);
-            return Ok(Expr { kind: ExprKind::Set(*set), ty: Type::Nodes, span });
+            return Ok(Expr { kind: ExprKind::Set(set), ty: Type::Nodes, span });
         }
-        if describe("constant", name).is_some() {
+        if VOCABULARY.constants.doc(name).is_some() {
             self.references.add(span, Meaning::Constant);
         }
         let is_optional = matches!(want, Some(Type::Optional(_)));
@@ -230,7 +237,7 @@ impl<'a> Checker<'a> {
             return Ok(ty.clone());
         }
         let names = || fields.iter().map(|(field, _)| field.as_str());
-        let problem = Problem::UnknownField { name: text.to_string(), known: name_list(names()) };
+        let problem = Problem::UnknownField { name: text, known: &name_list(names()) };
         Err(problem.at(name).suggest(text, names()))
     }
 
@@ -288,12 +295,7 @@ impl<'a> Checker<'a> {
                 }
                 let parts = self.all(parts)?;
                 let Some(of) = of else { return Err(Problem::EmptyList.at(span)) };
-                let ty = Type::List(Box::new(of));
-                let values: Option<Vec<Value>> = parts.iter().map(value).collect();
-                Ok(match values {
-                    Some(values) => literal(Value::List(values), ty, span),
-                    None => Expr { kind: ExprKind::List(parts), ty, span },
-                })
+                Ok(list_of(parts, Type::List(Box::new(of)), span))
             }
         }
     }
@@ -303,7 +305,7 @@ impl<'a> Checker<'a> {
         let [_, second, ..] = values else { return self.expr(frame, &values[0], Some(want)) };
         if !matches!(want.bare(), Type::List(_) | Type::Batch | Type::Nodes) {
             let hint = "a comma joins the elements of a list; between two arguments, write only a space";
-            return Err(wrong_value(want, "a second value".to_string(), second.span).only_hint(hint));
+            return Err(wrong_value(want, "a second value", second.span).only_hint(hint));
         }
         fit(self.list(frame, values, ast::span_of(values), Some(want))?, want)
     }
@@ -311,10 +313,10 @@ impl<'a> Checker<'a> {
     fn call(&mut self, frame: &Frame<'a>, name: Span, args: &[ast::Expr], span: Span) -> Checked {
         let text = self.text(name);
         let Some(func) = variant::<Func>(text) else {
-            let problem = Problem::UnknownFunction(text.to_string()).at(name);
-            return Err(problem.suggest(text, names("function")));
+            return Err(Problem::UnknownFunction(text).at(name).suggest(text, function_names()));
         };
-        let (takes, mut want, mut ty) = func.signature();
+        let Function { takes, argument, result, .. } = func.entry();
+        let (mut want, mut ty) = (argument.clone(), result.clone());
         self.references.add(name, Meaning::Function);
         let name = args.iter().find_map(|arg| match &arg.kind {
             ast::ExprKind::Named(name, _) => Some(name),
@@ -324,18 +326,14 @@ impl<'a> Checker<'a> {
             && (func != Func::Hops || self.text(*name) != "to")
         {
             let known = if func == Func::Hops { "only the name `to`" } else { "no argument with a name" };
-            let problem = Problem::UnknownArgument {
-                name: self.text(*name).to_string(),
-                of: format!("`{text}`"),
-                hint: format!("`{text}` takes {known}"),
-            };
-            return Err(problem.at(*name));
+            let (of, hint) = (&format!("`{text}`"), &format!("`{text}` takes {known}"));
+            return Err(Problem::UnknownArgument { name: self.text(*name), of, hint }.at(*name));
         }
         let arg = match (func, args) {
             (Func::Groups, [set, key]) => return self.groups(frame, set, key, span),
             (Func::Nodes, [_, ..]) => return self.named_nodes(frame, args, span),
             (Func::Groups, _) | (_, [] | [_, _, ..]) => {
-                return Err(Problem::WrongArguments { func: func.name(), takes }.at(span));
+                return Err(Problem::WrongArguments { func: text, takes }.at(span));
             }
             (_, [arg]) => arg,
         };
@@ -388,11 +386,11 @@ impl<'a> Checker<'a> {
         let is_of_node =
             key.any(&mut |part| matches!(part.kind, ExprKind::It | ExprKind::Call(Func::Label, _)));
         if !is_of_node || matches!(key.ty.bare(), Type::Nodes | Type::List(_) | Type::Record(_)) {
-            let (expected, found) = ("a fact or a label of the nodes".to_string(), key.ty.describe());
-            let example = "groups(workers, label(\"rack\"))".to_string();
+            let (expected, found) = ("a fact or a label of the nodes", &key.ty.describe());
+            let example = "groups(workers, label(\"rack\"))";
             return Err(Problem::WrongType { expected, found, example }.at(key.span));
         }
-        let ty = Func::Groups.signature().2;
+        let ty = Func::Groups.entry().result.clone();
         Ok(Expr { kind: ExprKind::Call(Func::Groups, vec![set, key]), ty, span })
     }
 
@@ -402,8 +400,8 @@ impl<'a> Checker<'a> {
         let ty = match &written.kind {
             ast::ExprKind::Word => self.variable(frame, self.text(written.span), written.span)?.ty,
             ast::ExprKind::Call(name, args) => match (self.text(*name), args.as_slice()) {
-                ("hops", _) => Func::Hops.signature().2,
-                ("pools" | "zones" | "groups", _) => Func::Groups.signature().2,
+                ("hops", _) => Func::Hops.entry().result.clone(),
+                ("pools" | "zones" | "groups", _) => Func::Groups.entry().result.clone(),
                 ("rest", [of]) => self.listed(frame, of)?,
                 _ => return None,
             },
@@ -432,7 +430,7 @@ impl<'a> Checker<'a> {
             self.hidden_by_fact(frame, left, right).map_or_else(|| self.sides(frame, left, right), Err)?
         };
         let Some(ty) = op.result(left.ty.bare(), right.ty.bare()) else {
-            let (left, right) = (left.ty.describe(), right.ty.describe());
+            let (left, right) = (&left.ty.describe(), &right.ty.describe());
             return Err(Problem::WrongOperands { op: op.sign(), left, right }.at(span));
         };
         Ok(Expr { kind: ExprKind::Binary(op, Box::new(left), Box::new(right)), ty, span })
@@ -457,7 +455,7 @@ impl<'a> Checker<'a> {
         let expr = self.expr(&Frame { it: frame.it && is_list_fact, ..frame.clone() }, written, None)?;
         match &expr.ty {
             Type::Nodes | Type::List(_) => Ok(expr),
-            other => Err(Problem::NotASet(other.describe()).at(expr.span)),
+            other => Err(Problem::NotASet(&other.describe()).at(expr.span)),
         }
     }
 
@@ -540,11 +538,11 @@ fn wrong(want: &Type, found: &Type, span: Span) -> Diagnostic {
         }
         _ => found.describe(),
     };
-    wrong_value(want, found, span)
+    wrong_value(want, &found, span)
 }
 
-fn wrong_value(want: &Type, found: String, span: Span) -> Diagnostic {
-    Problem::WrongType { expected: want.describe(), found, example: want.example() }.at(span)
+fn wrong_value(want: &Type, found: &str, span: Span) -> Diagnostic {
+    Problem::WrongType { expected: &want.describe(), found, example: &want.example() }.at(span)
 }
 
 /// Converts a count or a share to the size of a batch.
@@ -553,7 +551,7 @@ pub(crate) fn batch_size(value: &Value, span: Span) -> Result<BatchSize, Diagnos
         Value::Number(n) if *n > i64::from(u32::MAX) => "this number is too large for a batch",
         _ => "a batch must be at least 1",
     };
-    BatchSize::from_value(value).ok_or_else(|| Problem::OutOfRange(why.to_string()).at(span))
+    BatchSize::from_value(value).ok_or_else(|| Problem::OutOfRange(why).at(span))
 }
 
 /// Converts an expression to the type `want` if an implicit conversion exists. An expression that is not a
@@ -597,76 +595,13 @@ fn fit(expr: Expr, want: &Type) -> Checked {
         (_, Type::List(of)) => {
             let found = expr.ty.clone();
             let one = fit(expr, of).map_err(|_| wrong(want, &found, span))?;
-            Ok(match value(&one) {
-                Some(value) => literal(Value::List(vec![value]), want.clone(), span),
-                None => Expr { kind: ExprKind::List(vec![one]), ty: want.clone(), span },
-            })
+            Ok(list_of(vec![one], want.clone(), span))
         }
         (found, want) => Err(wrong(want, found, span)),
     }
 }
 
-impl Func {
-    pub(crate) fn name(self) -> &'static str {
-        names("function").find(|name| variant(name) == Some(self)).unwrap_or_default()
-    }
-
-    /// Returns a description of the argument, its type if there is only one, and the type of the result.
-    pub(crate) fn signature(self) -> (&'static str, Option<Type>, Type) {
-        let records = |fields: &[(&str, Type)]| {
-            let fields = fields.iter().map(|(name, ty)| ((*name).to_string(), ty.clone()));
-            Type::List(Box::new(Type::Record(fields.collect())))
-        };
-        match self {
-            Func::First => ("one set of nodes", Some(Type::Nodes), Type::Node),
-            Func::Rest => ("one set of nodes", Some(Type::Nodes), Type::Nodes),
-            Func::Count => ("one set or list", None, Type::Number),
-            Func::Minor => ("one version", Some(Type::Version), Type::Minor),
-            Func::Bare => ("one version", Some(Type::Version), Type::Text),
-            Func::Nodes => ("the names of nodes, in quotes", Some(Type::Text), Type::Nodes),
-            Func::Label => ("the name of a label, in quotes", Some(Type::Text), Type::Text),
-            Func::Hops => {
-                let hop = [
-                    ("version", Type::Version),
-                    ("kubelets", Type::Bool),
-                    ("first", Type::Bool),
-                    ("last", Type::Bool),
-                ];
-                ("the version to reach", Some(Type::Version), records(&hop))
-            }
-            Func::Pools | Func::Zones | Func::Groups => {
-                let takes =
-                    if self == Func::Groups { "a set of nodes and a fact" } else { "one set of nodes" };
-                let group = [("name", Type::Text), ("nodes", Type::Nodes)];
-                (takes, Some(Type::Nodes), records(&group))
-            }
-            Func::Env => ("the name of a variable, in quotes", Some(Type::Text), Type::Secret),
-            Func::File => ("the path of a file, in quotes", Some(Type::Path), Type::Secret),
-            Func::Command => ("a command line, in quotes", Some(Type::Text), Type::Secret),
-        }
-    }
-}
-
 impl Op {
-    /// All operators with their signs.
-    pub(crate) const ALL: [(&'static str, Op); 11] = [
-        ("==", Op::Eq),
-        ("!=", Op::Ne),
-        ("<", Op::Lt),
-        ("<=", Op::Le),
-        (">", Op::Gt),
-        (">=", Op::Ge),
-        ("and", Op::And),
-        ("or", Op::Or),
-        ("in", Op::In),
-        ("+", Op::Add),
-        ("-", Op::Sub),
-    ];
-
-    pub(crate) fn sign(self) -> &'static str {
-        Op::ALL.iter().find(|(_, op)| *op == self).map_or("", |(sign, _)| sign)
-    }
-
     /// Returns the type of the result, or `None` if the operator does not accept these types.
     fn result(self, left: &Type, right: &Type) -> Option<Type> {
         let ordered = [Type::Number, Type::Duration, Type::Size, Type::Share, Type::Version, Type::Minor];

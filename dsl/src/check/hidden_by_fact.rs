@@ -32,7 +32,7 @@ impl<'a> Checker<'a> {
             })
         };
         let span = hides(right, left).or_else(|| hides(left, right))?;
-        Some(Problem::HiddenByFact(self.text(span).to_string()).at(span))
+        Some(Problem::HiddenByFact(self.text(span)).at(span))
     }
 }
 

@@ -25,24 +25,22 @@ impl<'a> Checker<'a> {
         let text = words.join(" ");
         let (Some(on), Some(when)) = (on, when) else {
             let near = similar_event(&words).map(|near| format!("on {near}"));
-            self.found.push(Problem::UnknownEvent(text).at(event).or_did_you_mean(near.as_deref()));
+            self.found.push(Problem::UnknownEvent(&text).at(event).or_did_you_mean(near.as_deref()));
             return None;
         };
         let mut frame = Frame { slots: Hook::NAMES.len() as u32, ..Frame::default() };
-        for (slot, name) in Hook::NAMES.into_iter().enumerate() {
+        let is_of_step = matches!(on, HookSubject::Step | HookSubject::Attempt);
+        for (slot, name) in (0..).zip(Hook::NAMES) {
             let known = match name {
-                "node" => matches!(on, HookSubject::Node | HookSubject::Step | HookSubject::Attempt),
+                "node" => is_of_step || on == HookSubject::Node,
                 "stage" => on != HookSubject::Run,
-                "step" => {
-                    matches!(on, HookSubject::Step | HookSubject::Attempt)
-                        || when == HookEvent::Failed && on != HookSubject::Run
-                }
+                "step" => is_of_step || when == HookEvent::Failed && on != HookSubject::Run,
                 _ => matches!(when, HookEvent::Failed | HookEvent::Waiting),
             };
             if known {
                 let ty = if name == "node" && on == HookSubject::Node { Type::Node } else { Type::Text };
-                self.references.declare(slot as u32, name, &ty, event, block.span);
-                frame.locals.push(name, (ty, slot as u32));
+                self.references.declare(slot, name, &ty, event, block.span);
+                frame.locals.push(name, (ty, slot));
             }
         }
         if on == HookSubject::Node {
@@ -69,7 +67,7 @@ impl<'a> Checker<'a> {
     fn no_changes(&mut self, block: &Block) {
         for step in block.steps() {
             if let Some(verb) = self.changes(step, 0) {
-                self.report(Problem::ChangeInHook(verb), step.span);
+                self.report(Problem::ChangeInHook(&verb), step.span);
             }
         }
     }
@@ -91,8 +89,8 @@ impl<'a> Checker<'a> {
             Some(gives) => gives.describe(),
             None => "no result".to_string(),
         };
-        let (expected, example) = (Type::Bool.describe(), "gives role == \"leader\"".to_string());
-        self.report(Problem::WrongType { expected, found, example }, written.span);
+        let (expected, example) = (&Type::Bool.describe(), "gives role == \"leader\"");
+        self.report(Problem::WrongType { expected, found: &found, example }, written.span);
         None
     }
 
@@ -100,7 +98,7 @@ impl<'a> Checker<'a> {
     pub(super) fn changes_in_orders(&mut self) {
         for step in std::mem::take(&mut self.orders) {
             if let Some(verb) = self.changes(&step, 0) {
-                self.report(Problem::ChangeInOrder(verb), step.span);
+                self.report(Problem::ChangeInOrder(&verb), step.span);
             }
         }
     }

@@ -51,7 +51,7 @@ pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str], implied: &
                 LoadError::NotUtf8 => Problem::Binary,
                 LoadError::TooLarge { bytes, limit } => Problem::TooLarge { bytes, limit },
                 LoadError::NotFound | LoadError::Io(_) => {
-                    Problem::Unreadable { path: root.to_string(), why: error.to_string() }
+                    Problem::Unreadable { path: root, why: &error.to_string() }
                 }
             };
             loaded.found.push(problem.of_file());
@@ -114,24 +114,20 @@ impl Loaded {
             match loader.load(path) {
                 _ if self.indexes.contains_key(*path) => {}
                 Ok(text) => self.add(path, text),
-                Err(error) => {
-                    let problem =
-                        Problem::UnknownModule { path: (*path).to_string(), why: error.to_string() };
-                    self.found.push(problem.of_file());
-                }
+                Err(why) => self.found.push(Problem::UnknownModule { path, why: &why.to_string() }.of_file()),
             }
         }
         paths.iter().filter_map(|path| self.indexes.get(*path).copied()).collect()
     }
 
     fn cannot_use(&mut self, span: Span, error: &LoadError) {
-        let path = self.sources.slice(span).to_string();
+        let path = self.sources.slice(span);
         let why = match error {
             LoadError::NotFound if path.starts_with("std/") => "kup ships no such module".to_string(),
             error => error.to_string(),
         };
-        let problem = Problem::UnknownModule { path: path.clone(), why }.at(span);
-        self.found.push(problem.suggest(&path, self.shipped.iter().copied()));
+        let problem = Problem::UnknownModule { path, why: &why }.at(span);
+        self.found.push(problem.suggest(path, self.shipped.iter().copied()));
     }
 
     /// Checks the scripts of all tasks with the loader.
@@ -141,7 +137,7 @@ impl Loaded {
             let text = self.sources.slice(*within);
             let names: Vec<&str> = task.params.iter().map(|(p, _)| self.sources.slice(p.name)).collect();
             if let Err(BadScript { at, message }) = loader.script(text, &names) {
-                self.found.push(Problem::InvalidScript(message).at(underlined(*within, text, at)));
+                self.found.push(Problem::InvalidScript(&message).at(underlined(*within, text, at)));
             }
         }
     }
@@ -151,7 +147,7 @@ impl Loaded {
         let uses = |module: usize| self.modules[module].used();
         for (cycle, span) in cycles(self.modules.len(), uses) {
             let names: Vec<&str> = cycle.iter().map(|module| self.modules[*module].path.as_str()).collect();
-            self.found.push(Problem::ModuleCycle(names.join(" -> ")).at(span));
+            self.found.push(Problem::ModuleCycle(&names.join(" -> ")).at(span));
         }
     }
 }

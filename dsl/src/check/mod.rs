@@ -142,8 +142,8 @@ struct Checker<'a> {
     early: HashSet<(u32, u32)>,
     /// Parameters that are passed as an argument to another task: caller and slot, callee and slot.
     passed: Vec<((u32, u32), (u32, u32))>,
-    /// Results that are passed as an argument: name, position, callee and slot.
-    late: Vec<(String, Span, (u32, u32))>,
+    /// Results that are passed as an argument: position, callee and slot.
+    late: Vec<(Span, (u32, u32))>,
     /// The calls after `order by`.
     orders: Vec<Step>,
     /// The tests, still without their programs.
@@ -218,13 +218,13 @@ impl<'a> Checker<'a> {
         self.found.iter().any(|d| d.severity == Severity::Error)
     }
 
-    fn report(&mut self, problem: Problem, span: Span) {
+    fn report(&mut self, problem: Problem<'_>, span: Span) {
         self.found.push(problem.at(span));
     }
 
     /// Reports a name that occurs a second time.
     fn duplicate(&mut self, what: &'static str, name: Span) {
-        self.report(Problem::Duplicate { what, name: self.text(name).to_string() }, name);
+        self.report(Problem::Duplicate { what, name: self.text(name) }, name);
     }
 
     fn text(&self, span: Span) -> &'a str {
@@ -371,7 +371,7 @@ impl<'a> Checker<'a> {
                 continue;
             }
             if is_taken(name) && name != "none" {
-                self.found.push(Problem::ReservedName(name.to_string()).at(param.name));
+                self.report(Problem::ReservedName(name), param.name);
                 continue;
             }
             let default = match &param.default {
@@ -430,10 +430,8 @@ impl<'a> Checker<'a> {
     fn unknown_stage(&mut self, span: Span, known: &[&str]) {
         let name = self.text(span);
         if !self.broken_names.contains(name) {
-            let problem =
-                Problem::UnknownStage { name: name.to_string(), known: name_list(known.iter().copied()) };
-            let compared = self.compared(known).iter().copied();
-            self.found.push(problem.at(span).suggest(name, compared));
+            let problem = Problem::UnknownStage { name, known: &name_list(known.iter().copied()) };
+            self.found.push(problem.at(span).suggest(name, self.compared(known).iter().copied()));
         }
     }
 
@@ -444,7 +442,7 @@ impl<'a> Checker<'a> {
         };
         if let Some((cycle, _)) = cycles(stages.len(), earlier).first() {
             let names: Vec<&str> = cycle.iter().rev().map(|stage| stages[*stage].name.as_str()).collect();
-            self.found.push(Problem::StageCycle(names.join(" -> ")).at(stages[cycle[0]].span));
+            self.found.push(Problem::StageCycle(&names.join(" -> ")).at(stages[cycle[0]].span));
         }
     }
 
@@ -453,7 +451,7 @@ impl<'a> Checker<'a> {
     fn unused(&mut self) {
         for (id, param) in self.params.iter().enumerate() {
             if !self.used_params.contains(&(id as u32)) {
-                self.found.push(Problem::UnusedParam(param.name.clone()).at(param.span));
+                self.found.push(Problem::UnusedParam(&param.name).at(param.span));
             }
         }
         let mut next: Vec<usize> = (0..self.tasks.len()).filter(|t| self.used_tasks[*t]).collect();
@@ -469,14 +467,13 @@ impl<'a> Checker<'a> {
             if self.used_tasks[i] {
                 used_modules[*module] = true;
             } else if *module == 0 {
-                self.found.push(Problem::UnusedTask(self.tasks[i].name.clone()).at(declaration.name()));
+                self.found.push(Problem::UnusedTask(&self.tasks[i].name).at(declaration.name()));
             }
         }
         for (module, span) in self.root().used() {
             if !used_modules[module] && module != 0 {
-                let problem = Problem::UnusedModule(self.text(span).to_string()).at(span);
                 let deletion = deletion::module(&self.loaded.sources, &self.root().ast, span);
-                self.found.push(problem.delete(deletion));
+                self.found.push(Problem::UnusedModule(self.text(span)).at(span).delete(deletion));
             }
         }
     }
@@ -538,7 +535,7 @@ impl<'a> Checker<'a> {
 
 /// Reports an unknown type. The type of another language has one equivalent, which is the fix.
 fn unknown_type(name: &str, span: Span) -> Diagnostic {
-    let problem = Problem::UnknownType(name.to_string()).at(span);
+    let problem = Problem::UnknownType(name).at(span);
     match synonym("type", name) {
         Some(equivalent) => problem.did_you_mean(equivalent).replace(Some(equivalent)),
         None => problem.suggest(name, type_names()),

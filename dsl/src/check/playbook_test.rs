@@ -15,7 +15,7 @@ use crate::program::{Expr, ExprKind, Func, Param, Program, Stage, Task, TaskBody
 use crate::source::Loader;
 use crate::span::Span;
 use crate::value::{Type, Value};
-use crate::vocabulary::{TEST_OPTIONS, variant};
+use crate::vocabulary::variant;
 
 use super::expr::Frame;
 use super::load::{Loaded, target};
@@ -76,7 +76,7 @@ impl<'a> Checker<'a> {
             let ast::Item::Test(test) = item else { continue };
             let name = self.plain(&test.name, "the name of a test").unwrap_or_default();
             if names.contains(&name) {
-                self.report(Problem::Duplicate { what: "test", name: name.clone() }, test.name.span);
+                self.report(Problem::Duplicate { what: "test", name: &name }, test.name.span);
             }
             names.push(name.clone());
             let test = self.test(test, name, is_playbook);
@@ -130,7 +130,7 @@ impl<'a> Checker<'a> {
                 let broken = || {
                     let first = checked.diagnostics.first().cloned();
                     let why = first.unwrap_or_else(|| Problem::NoPlaybook.of_file()).message;
-                    Problem::BrokenPlaybook { path: self.text(span).to_string(), why }.at(span)
+                    Problem::BrokenPlaybook { path: self.text(span), why: &why }.at(span)
                 };
                 let other = checked.program.clone().ok_or_else(broken);
                 other.map(|other| (Subject::Other(Arc::new(other)), path))
@@ -149,7 +149,7 @@ impl<'a> Checker<'a> {
             let Some(name) = self.plain(host, "the name of a host") else { continue };
             let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
             if names.contains(&name) {
-                self.report(Problem::Duplicate { what: "host", name: name.clone() }, host.span);
+                self.report(Problem::Duplicate { what: "host", name: &name }, host.span);
             } else if name.is_empty() || !name.chars().all(fits) {
                 self.report(Problem::invalid(&name, "is not the name of a host"), host.span);
             }
@@ -164,8 +164,7 @@ impl<'a> Checker<'a> {
         let options = self.options("answer", &answer.options);
         let exit = match options.get("exit") {
             Some(Value::Number(n)) => u8::try_from(*n).unwrap_or_else(|_| {
-                let why = "an exit code is a number from 0 to 255".to_string();
-                self.report(Problem::OutOfRange(why), answer.line.span);
+                self.report(Problem::OutOfRange("an exit code is a number from 0 to 255"), answer.line.span);
                 0
             }),
             _ => 0,
@@ -197,21 +196,14 @@ impl<'a> Checker<'a> {
 
     /// Returns the values of the options of a line, such as `after=10m`.
     fn options(&mut self, line: &str, written: &'a [ast::Named]) -> HashMap<&'static str, Value> {
-        let known = || TEST_OPTIONS.iter().filter(move |(lines, ..)| lines.contains(&line));
         let mut options = HashMap::new();
         for (name, values) in written {
-            let text = self.text(*name);
-            let Some((_, option, ty)) = known().find(|(_, option, ..)| *option == text) else {
-                let names: Vec<&str> = known().map(|(_, option, ..)| *option).collect();
-                self.found.push(self.unknown_argument(text, *name, &format!("`{line}`"), &names));
-                continue;
-            };
-            self.references.add(*name, Meaning::Option);
-            let value = self.joined(&Frame::default(), values, ty);
+            let Some(option) = self.option(line, *name) else { continue };
+            let value = self.joined(&Frame::default(), values, &option.ty);
             match self.keep(value) {
                 None => {}
                 Some(Expr { kind: ExprKind::Literal(value), .. }) => {
-                    let earlier = options.insert(*option, value);
+                    let earlier = options.insert(option.name.as_str(), value);
                     if earlier.is_some() {
                         self.duplicate("argument", *name);
                     }
@@ -260,9 +252,8 @@ impl<'a> Checker<'a> {
         for param in params.iter().filter(|p| needed && p.default.is_none()) {
             let given = values.iter().any(|(name, _)| self.text(*name) == param.name);
             if !given && !matches!(param.ty, Type::Optional(_)) {
-                let (name, ty) = (param.name.clone(), param.ty.describe());
-                let problem = Problem::MissingTestParam { name, ty, example: param.ty.example() };
-                self.found.push(problem.at(test));
+                let (ty, example) = (&param.ty.describe(), &param.ty.example());
+                self.report(Problem::MissingTestParam { name: &param.name, ty, example }, test);
             }
         }
         set
@@ -313,11 +304,10 @@ impl<'a> Checker<'a> {
         });
         let Some((id, count)) = verb else {
             let words = words.join(" ");
-            let problem = Problem::UnknownVerb(words.clone());
             let names = tasks.iter().map(|task| task.name.as_str());
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
-            let problem = problem.at(steps.step.span).suggest(&words, names.chain(outcomes));
-            self.found.push(problem.hint(
+            let problem = Problem::UnknownVerb(&words).at(steps.step.span);
+            self.found.push(problem.suggest(&words, names.chain(outcomes)).hint(
                 "the outcome of the run is `done`, `paused`, `undone` (rolled back), `failed` or `refused`",
             ));
             return None;
@@ -493,7 +483,7 @@ pub(super) fn absent_verbs(test: &Test) -> Vec<Diagnostic> {
         };
         let mut verbs = std::iter::once(first).chain(second).map(|steps| &steps.verb);
         let verb = verbs.find(|verb| !called.contains(verb.as_str()))?;
-        Some(Problem::AbsentVerb(verb.clone()).at(expected.span))
+        Some(Problem::AbsentVerb(verb).at(expected.span))
     };
     test.expected.iter().filter_map(absent).collect()
 }

@@ -31,7 +31,7 @@ impl<'a> Checker<'a> {
         for (name, value) in fields {
             let text = self.text(*name).to_string();
             if given.iter().any(|(known, _)| *known == text) {
-                return Err(Problem::Duplicate { what: "field", name: text }.at(*name));
+                return Err(Problem::Duplicate { what: "field", name: &text }.at(*name));
             }
             let ty = match wanted {
                 Some(wanted) => Some(self.field(wanted, *name)?),
@@ -66,8 +66,8 @@ fn complete(mut given: Fields, wanted: &[(String, Type)], span: Span) -> Fallibl
             Some(at) => given.swap_remove(at),
             None if matches!(ty, Type::Optional(_)) => (name.clone(), none(ty, span)),
             None => {
-                let (ty, example) = (ty.describe(), ty.example());
-                return Err(Problem::MissingField { name: name.clone(), ty, example }.at(span));
+                let (ty, example) = (&ty.describe(), &ty.example());
+                return Err(Problem::MissingField { name, ty, example }.at(span));
             }
         });
     }

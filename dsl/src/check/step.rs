@@ -12,7 +12,7 @@ use crate::program::{Effect, Expr, ExprKind, Policy, Step, Task, TaskId};
 use crate::similar_names::synonym;
 use crate::span::Span;
 use crate::value::Type;
-use crate::vocabulary::describe;
+use crate::vocabulary::{LineOption, VOCABULARY, options_of};
 
 use super::expr::{Frame, HEADER, here};
 use super::unknown_verb::IGNORE_ERRORS;
@@ -62,8 +62,7 @@ impl<'a> Checker<'a> {
                 let task = &self.tasks[id as usize];
                 format!("`{}` of `{}`", task.name, task.module)
             };
-            let (first, second) = (name(*first), name(*second));
-            return Err(Problem::Ambiguous { first, second }.at(step.span));
+            return Err(Problem::Ambiguous { first: &name(*first), second: &name(*second) }.at(step.span));
         }
         let Some((id, args)) = readings.pop() else {
             if let Some((id, words)) = likely {
@@ -78,8 +77,7 @@ impl<'a> Checker<'a> {
             self.command_line(id, &args);
         }
         if self.tasks[id as usize].header.effect == Effect::Decides && !frame.handler {
-            let name = self.tasks[id as usize].name.clone();
-            return Err(Problem::OnlyInHandlers(name).at(step.span));
+            return Err(Problem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));
         }
         match frame.task {
             Some(HEADER) => {}
@@ -156,8 +154,7 @@ impl<'a> Checker<'a> {
                         continue;
                     };
                     if tried[at] {
-                        let problem = Problem::Duplicate { what: "argument", name: text.to_string() };
-                        wrong.push(problem.at(*name));
+                        wrong.push(Problem::Duplicate { what: "argument", name: text }.at(*name));
                         continue;
                     }
                     if let Some(problem) = self.separate_unit(values, next) {
@@ -179,7 +176,6 @@ impl<'a> Checker<'a> {
         let task = &self.tasks[id as usize];
         let mut complete = Vec::with_capacity(count);
         for ((param, given), tried) in task.params.iter().zip(given).zip(tried) {
-            let names = || (param.name.clone(), task.name.clone());
             complete.push(match (given, &param.default) {
                 (Some(given), _) => given,
                 // The errors are already recorded, or another argument was meant for this parameter.
@@ -187,8 +183,7 @@ impl<'a> Checker<'a> {
                 (None, Some(default)) if matches!(default.kind, ExprKind::Here) => {
                     let optional = matches!(param.ty, Type::Optional(_));
                     let Some(mut node) = here(frame.here, step, optional) else {
-                        let (name, task) = names();
-                        wrong.push(Problem::MissingNode { name, task }.at(step));
+                        wrong.push(Problem::MissingNode { name: &param.name, task: &task.name }.at(step));
                         continue;
                     };
                     // If it is not known yet whether there is a node, the type stays optional.
@@ -199,8 +194,8 @@ impl<'a> Checker<'a> {
                 }
                 (None, Some(default)) => default.clone(),
                 (None, None) => {
-                    let ((name, task), ty, example) = (names(), param.ty.describe(), param.ty.example());
-                    wrong.push(Problem::MissingArgument { name, ty, task, example }.at(step));
+                    let (name, ty, example) = (&param.name, &param.ty.describe(), &param.ty.example());
+                    wrong.push(Problem::MissingArgument { name, ty, task: &task.name, example }.at(step));
                     continue;
                 }
             });
@@ -250,9 +245,21 @@ impl<'a> Checker<'a> {
             takes => format!("only {takes} arguments"),
         };
         match open.as_slice() {
-            [name] => Problem::NamedOnly { task: task.name.clone(), name: (*name).to_string() }.at(span),
-            _ => Problem::TooManyArguments { task: task.name.clone(), takes }.at(span),
+            [name] => Problem::NamedOnly { task: &task.name, name }.at(span),
+            _ => Problem::TooManyArguments { task: &task.name, takes: &takes }.at(span),
         }
+    }
+
+    /// Resolves the name of an option of `each` or of a line of a test, or reports that the line does not have it.
+    pub(super) fn option(&mut self, line: &str, name: Span) -> Option<&'static LineOption> {
+        let text = self.text(name);
+        let Some(option) = options_of(line).find(|option| option.name == text) else {
+            let known: Vec<&str> = options_of(line).map(|option| option.name.as_str()).collect();
+            self.found.push(self.unknown_argument(text, name, &format!("`{line}`"), &known));
+            return None;
+        };
+        self.references.add(name, Meaning::Option);
+        Some(option)
     }
 
     /// Reports an argument that is not a parameter of a task.
@@ -263,22 +270,21 @@ impl<'a> Checker<'a> {
 
     /// Reports an argument that does not exist. `of` describes the owner of the known arguments.
     pub(super) fn unknown_argument(&self, name: &str, span: Span, of: &str, known: &[&str]) -> Diagnostic {
-        let problem =
-            |hint| Problem::UnknownArgument { name: name.to_string(), of: of.to_string(), hint }.at(span);
         if let Some(hint) = instead_of_argument(name, known) {
-            return problem(hint);
+            return Problem::UnknownArgument { name, of, hint: &hint }.at(span);
         }
         let hint = match known {
             [] => format!("{of} takes no arguments"),
             _ => format!("{of} takes {}", name_list(known.iter().copied())),
         };
-        problem(hint).suggest(name, self.compared(known).iter().copied())
+        let problem = Problem::UnknownArgument { name, of, hint: &hint }.at(span);
+        problem.suggest(name, self.compared(known).iter().copied())
     }
 }
 
 /// Returns what kup has instead of an argument, if it is a policy, or an argument of Ansible or kubectl.
 fn instead_of_argument(name: &str, known: &[&str]) -> Option<String> {
-    if let Some(line) = describe("policy", name) {
+    if let Some(line) = VOCABULARY.policies.doc(name) {
         return Some(format!("write it as a line of the block: `{{ {line} }}`"));
     }
     let hint = match name {

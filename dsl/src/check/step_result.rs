@@ -35,12 +35,12 @@ impl<'a> Checker<'a> {
         }
         let task = &self.tasks[step.task.0 as usize];
         let Some(ty) = task.header.gives.clone() else {
-            self.report(Problem::NoResult(task.name.clone()), written.span);
+            self.found.push(Problem::NoResult(&task.name).at(written.span));
             self.broken_names.insert(text);
             return Some(around.around_step(step));
         };
         if is_taken(text) {
-            self.report(Problem::ReservedName(text.to_string()), name);
+            self.report(Problem::ReservedName(text), name);
         }
         if frame.locals.named(text).any(|(_, slot)| frame.results.contains(slot)) {
             self.duplicate("result", name);
@@ -76,8 +76,7 @@ impl<'a> Checker<'a> {
     pub(super) fn in_time(&mut self, frame: &Frame<'a>, expr: &Expr, what: &str) -> Fallible<()> {
         for (slot, span) in expr.slots() {
             if frame.results.contains(&slot) {
-                let name = self.text(span).to_string();
-                return Err(Problem::OnlyDuringTheRun { name, what: what.to_string() }.at(span));
+                return Err(Problem::OnlyDuringTheRun { name: self.text(span), what }.at(span));
             }
             if let Some(task) = frame.task {
                 self.early.insert((task, slot));
@@ -100,9 +99,7 @@ impl<'a> Checker<'a> {
             for (slot, span) in &arg.slots() {
                 let to = (called, at as u32);
                 match frame.task {
-                    _ if frame.results.contains(slot) => {
-                        self.late.push((self.text(*span).to_string(), *span, to));
-                    }
+                    _ if frame.results.contains(slot) => self.late.push((*span, to)),
                     Some(task) => self.passed.push(((task, *slot), to)),
                     None => {}
                 }
@@ -141,11 +138,11 @@ impl<'a> Checker<'a> {
                 }
             }
         }
-        for (name, span, to) in std::mem::take(&mut self.late) {
+        for (span, to) in std::mem::take(&mut self.late) {
             if early.contains(&to) {
                 let task = &self.tasks[to.0 as usize];
                 let what = format!("`{}` of `{}`", task.params[to.1 as usize].name, task.name);
-                self.report(Problem::OnlyDuringTheRun { name, what }, span);
+                self.report(Problem::OnlyDuringTheRun { name: self.text(span), what: &what }, span);
             }
         }
     }

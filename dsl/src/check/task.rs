@@ -9,7 +9,7 @@ use crate::program::{Claim, Effect, Expr, ExprKind, Header, Task, TaskBody, Task
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Type, Value};
-use crate::vocabulary::{KEYWORDS, variant};
+use crate::vocabulary::{VOCABULARY, variant};
 
 use super::expr::{Frame, HEADER, Here, literal, none};
 use super::{Checker, Meaning, Progress, Verbs, cycles};
@@ -52,7 +52,7 @@ impl<'a> Checker<'a> {
                 let module = |t: u32| self.declarations[t as usize].0;
                 if module(*id) == m && same.iter().any(|t| module(*t) == m) {
                     let Task { name, span, .. } = &self.tasks[*id as usize];
-                    self.report(Problem::Duplicate { what: "task", name: name.clone() }, *span);
+                    self.found.push(Problem::Duplicate { what: "task", name }.at(*span));
                 } else {
                     same.push(*id);
                 }
@@ -72,8 +72,8 @@ impl<'a> Checker<'a> {
     fn declare_task(&mut self, module: usize, task: &'a ast::Task) -> u32 {
         let name = task.words.iter().map(|w| self.text(*w)).collect::<Vec<_>>().join(" ");
         let first = self.text(task.words[0]);
-        if KEYWORDS.contains(&first) {
-            self.report(Problem::KeywordAsVerb(first.to_string()), task.words[0]);
+        if VOCABULARY.reserved.contains(first) {
+            self.report(Problem::KeywordAsVerb(first), task.words[0]);
         }
         let mut params: Vec<TaskParam> = Vec::new();
         for (param, positional) in &task.params {
@@ -218,7 +218,9 @@ impl<'a> Checker<'a> {
             } else if let ast::Clause::Detail(word, values) = clause
                 && self.detail(&mut header, self.text(*word), values).is_none()
             {
-                self.report(Problem::InvalidClause(self.text(*word).to_string()), ast::span_of(values));
+                let word = self.text(*word);
+                let doc = VOCABULARY.keywords.doc(word).unwrap_or_default();
+                self.report(Problem::InvalidClause { word, doc }, ast::span_of(values));
             }
         }
         header
@@ -247,7 +249,7 @@ impl<'a> Checker<'a> {
             effect = effect.or(read).or(Some(Effect::Reads));
         }
         if effect.is_none() {
-            self.report(Problem::NoEffect(self.tasks[id].name.clone()), self.tasks[id].span);
+            self.found.push(Problem::NoEffect(&self.tasks[id].name).at(self.tasks[id].span));
         }
         effect.unwrap_or(Effect::Reads)
     }
@@ -338,7 +340,7 @@ impl<'a> Checker<'a> {
         let calls = |task: usize| self.calls[task].iter().map(|(called, span)| (*called as usize, *span));
         for (cycle, span) in cycles(self.tasks.len(), calls) {
             let names: Vec<String> = cycle.iter().map(|t| format!("`{}`", self.tasks[*t].name)).collect();
-            self.report(Problem::Recursion(names.join(" -> ")), span);
+            self.report(Problem::Recursion(&names.join(" -> ")), span);
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Warns about `{{ name }}` in a string: other tools replace it, but kup passes it on as it is.
 
-use crate::diagnostic::{Diagnostic, Severity};
 use crate::messages::Problem;
 use crate::program::{Expr, ExprKind};
 use crate::span::Span;
@@ -44,9 +43,7 @@ impl<'a> Checker<'a> {
                 let variable = self.variable(frame, name, place);
                 // Do not propose `${name}` for a secret, because a string cannot contain one.
                 if variable.is_some_and(|found| !found.ty.is_secret()) && !GO_WORDS.contains(&name) {
-                    let what = "kup does not replace `{{ }}` in a string";
-                    let problem = Problem::foreign(what, format!("write `${{{name}}}`"));
-                    self.found.push(Diagnostic { severity: Severity::Warning, ..problem.at(place) });
+                    self.report(Problem::TemplateInString(name), place);
                 }
             }
             before = piece;

@@ -5,7 +5,7 @@ use crate::messages::{Problem, alternatives};
 use crate::similar_names::{starts_with_words, synonym};
 use crate::span::Span;
 use crate::value::Type;
-use crate::vocabulary::{KEYWORDS, describe, fact, fact_names};
+use crate::vocabulary::{VOCABULARY, fact, fact_names};
 
 use super::Checker;
 use super::expr::Frame;
@@ -17,14 +17,14 @@ impl<'a> Checker<'a> {
         if let Some(Type::Word(members)) = want.map(Type::element) {
             let choices = alternatives(&members.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>());
             let problem =
-                Problem::NotAMember { word: name.to_string(), members: members.join(" | "), choices };
+                Problem::NotAMember { word: name, members: &members.join(" | "), choices: &choices };
             return problem.at(span).suggest(name, members.iter().map(String::as_str));
         }
         if self.broken_names.contains(name) {
             return Problem::Consequence.at(span);
         }
         if let Some(why) = self.result_elsewhere(name, span) {
-            return Problem::ResultOutOfScope { name: name.to_string(), why }.at(span);
+            return Problem::ResultOutOfScope { name, why }.at(span);
         }
         let mut known: Vec<&str> = frame.locals.iter().map(|(name, _)| *name).collect();
         if frame.module == 0 {
@@ -35,7 +35,7 @@ impl<'a> Checker<'a> {
             known.extend(fact_names().map(|fact| -> &str { fact }));
         }
         if let Some(hint) = self.meaning_elsewhere(frame, name) {
-            return Problem::UnknownName { name: name.to_string(), hint }.at(span);
+            return Problem::UnknownName { name, hint: &hint }.at(span);
         }
         let hint = match want {
             Some(Type::Text | Type::Path) => format!("write strings in quotes: `\"{name}\"`"),
@@ -47,7 +47,7 @@ impl<'a> Checker<'a> {
             Some(_) | None if name.starts_with(|c: char| c.is_ascii_uppercase()) => keep_in_text(name),
             Some(_) | None => format!("declare it: `param {name}: TYPE`"),
         };
-        Problem::UnknownName { name: name.to_string(), hint }.at(span).suggest(name, known)
+        Problem::UnknownName { name, hint: &hint }.at(span).suggest(name, known)
     }
 
     /// Returns a hint if the name has a meaning in another place or in another language.
@@ -59,10 +59,10 @@ impl<'a> Checker<'a> {
         if let Some(constant) = synonym("constant", name) {
             return Some(format!("write `{constant}`"));
         }
-        if let Some(line) = describe("policy", name).filter(|_| name != "name") {
+        if let Some(line) = VOCABULARY.policies.doc(name).filter(|_| name != "name") {
             return Some(format!("write it in the block after the step: `{{ {line} }}`"));
         }
-        if KEYWORDS.contains(&name) {
+        if VOCABULARY.reserved.contains(name) {
             return Some(format!("`{name}` is a keyword and has no value"));
         }
         if let Some(hint) = self.next_step(frame, name) {

@@ -6,7 +6,7 @@ use crate::messages::{Problem, name_list};
 use crate::parse::program;
 use crate::similar_names::{begins_with, certain, nearest, starts_with_words, synonyms};
 use crate::span::Span;
-use crate::vocabulary::{describe, names};
+use crate::vocabulary::VOCABULARY;
 
 use super::expr::Frame;
 use super::load::shipped_verbs;
@@ -63,7 +63,7 @@ impl<'a> Checker<'a> {
         let good = (1..=typed.len()).take_while(|n| !continuing(&typed[..*n], &verbs).is_empty()).count();
         let words = near.map_or((good + 1).min(typed.len()), |near| width(typed, near));
         let span = spans[good.min(words - 1)].to(spans[words - 1]);
-        let unknown = |words: usize| Problem::UnknownVerb(typed[..words].join(" "));
+        let unknown = |words: usize, at| Problem::UnknownVerb(&typed[..words].join(" ")).at(at);
         if let (0, Some(problem)) = (good, command_of_program(scope, typed)) {
             return problem.at(spans[0]);
         }
@@ -75,21 +75,21 @@ impl<'a> Checker<'a> {
         let near = near.or_else(|| synonyms("verb").find(is_meant).map(|(_, verb)| verb));
         if let Some(verb) = self.similar_shipped_verb(frame, typed, near.is_none()) {
             let words = width(typed, verb);
-            return unknown(words).at(spans[0].to(spans[words - 1])).did_you_mean(verb);
+            return unknown(words, spans[0].to(spans[words - 1])).did_you_mean(verb);
         }
         // The start of several verbs does not say which one is meant.
         let longer = continuing(&typed[..good], &verbs);
         let near = near.filter(|near| good < typed.len() || longer.len() < 2 || !longer.contains(near));
         if near.is_none() && !longer.is_empty() {
             let hint = format!("verbs that begin with `{}`: {}", typed[..good].join(" "), name_list(longer));
-            return unknown(words).at(span).only_hint(hint);
+            return unknown(words, span).only_hint(hint);
         }
-        if let (None, Some(line)) = (near, describe("test-line", typed[0])) {
-            return unknown(1).at(spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
+        if let (None, Some(line)) = (near, VOCABULARY.test_lines.doc(typed[0])) {
+            return unknown(1, spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
         }
         // It can also be a line of a block or of a test, such as `timeout 5m`.
-        let lines = names("policy").chain(names("test-line"));
-        let problem = unknown(words).at(span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
+        let lines = VOCABULARY.policies.names().chain(VOCABULARY.test_lines.names());
+        let problem = unknown(words, span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
         match is_compared.then(|| certain_verb(scope, typed)).flatten() {
             Some((verb, words)) => problem.fix(spans[0].to(spans[words - 1]), verb),
             None => problem,
@@ -166,7 +166,7 @@ fn continuing<'v>(words: &[&str], verbs: &[&'v str]) -> Vec<&'v str> {
 }
 
 /// Recognizes a step that begins with the name of a program. There may be a verb for its command.
-fn command_of_program(scope: &Verbs, typed: &[&str]) -> Option<Problem> {
+fn command_of_program(scope: &Verbs, typed: &[&str]) -> Option<Problem<'static>> {
     let problem = program(typed[0])?;
     let mut verbs = (1..typed.len()).rev().map(|end| typed[1..=end].join(" "));
     let with_verb = |verb| Problem::foreign("kup has a verb for this command", format!("write `{verb}`"));

@@ -4,10 +4,10 @@
 use super::completion_context::{BlockKind, Context, POLICY, Purpose, context};
 use super::{Analysis, FILE};
 use crate::check::Meaning;
-use crate::program::{Effect, Func, Task, TaskBody};
+use crate::program::{Effect, Task, TaskBody};
 use crate::span::Span;
-use crate::value::{NAMED_TYPES, Type};
-use crate::vocabulary::{FACTS, TEST_OPTIONS, describe, described, fact, variant};
+use crate::value::Type;
+use crate::vocabulary::{Entry, Fact, Function, LineOption, VOCABULARY, fact, option_doc, options_of};
 
 /// A completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,8 +68,8 @@ impl Analysis {
             Context::Keywords(words) => list.keywords(words),
             Context::Module => self.modules(&mut list),
             Context::Type => {
-                for named in &NAMED_TYPES {
-                    list.add(named.name, CompletionKind::Type, named.example, "");
+                for named in &VOCABULARY.types {
+                    list.add(&named.name, CompletionKind::Type, &named.example, "");
                 }
             }
             Context::Stage => self.stages(&mut list),
@@ -98,8 +98,7 @@ impl Analysis {
                 }
             }
             Context::TestOption(line) => {
-                for (_, name, ty) in TEST_OPTIONS.iter().filter(|(lines, ..)| lines.contains(&line)) {
-                    let doc = describe("option", name).unwrap_or_default();
+                for LineOption { name, ty, doc, .. } in options_of(line) {
                     list.add(&format!("{name}="), CompletionKind::Argument, &ty.to_string(), doc);
                 }
             }
@@ -197,10 +196,7 @@ impl Analysis {
     fn expected_type(&self, purpose: Purpose<'_>, byte: usize) -> Option<Type> {
         match purpose {
             Purpose::Any => None,
-            Purpose::Type(words) => match words.as_slice() {
-                [one] => Type::named(one),
-                words => Some(Type::Word(words.iter().map(|w| (*w).to_string()).collect())),
-            },
+            Purpose::Type(ty) => Some(ty),
             Purpose::SameAs(name) => self.variable_type(name, byte).cloned().or_else(|| fact(name)),
             Purpose::Argument { words, verb, name } => {
                 let (_, task, used) = self.verb(&words[..verb])?;
@@ -235,12 +231,12 @@ impl Analysis {
             }
         }
         if fits(&Type::Nodes) {
-            for (name, doc) in described("set") {
+            for Entry { name, doc } in &VOCABULARY.sets.0 {
                 list.add(name, CompletionKind::Constant, "nodes", doc);
             }
         }
-        for (name, doc) in described("constant") {
-            let ty = match name {
+        for Entry { name, doc } in &VOCABULARY.constants.0 {
+            let ty = match name.as_str() {
                 "true" | "false" => Type::Bool,
                 "none" => continue,
                 _ => Type::Node,
@@ -249,11 +245,10 @@ impl Analysis {
                 list.add(name, CompletionKind::Constant, &ty.to_string(), doc);
             }
         }
-        for (name, doc) in described("function") {
-            let Some((_, _, ty)) = variant(name).map(Func::signature) else { continue };
-            let is_allowed = ty != Type::Secret || expected.is_some();
-            if fits(&ty) && is_allowed && (name != "label" || in_where) {
-                list.add(name, CompletionKind::Function, &ty.to_string(), doc);
+        for Function { name, result, doc, .. } in &VOCABULARY.functions {
+            let is_allowed = *result != Type::Secret || expected.is_some();
+            if fits(result) && is_allowed && (name != "label" || in_where) {
+                list.add(name, CompletionKind::Function, &result.to_string(), doc);
             }
         }
         let is_named = |ty: &Type| matches!(ty, Type::Bool | Type::Word(_) | Type::Node | Type::Nodes);
@@ -309,13 +304,13 @@ impl List {
     fn keywords(&mut self, words: &[&str]) {
         for word in words {
             let first = word.split([' ', '=']).next().unwrap_or_default();
-            let doc = describe("word", first).or_else(|| describe("option", first));
+            let doc = VOCABULARY.keywords.doc(first).or_else(|| option_doc(first));
             self.add(word, CompletionKind::Keyword, "", doc.unwrap_or_default());
         }
     }
 
     fn facts(&mut self) {
-        for (name, ty, _) in FACTS.iter() {
+        for Fact { name, ty, .. } in &VOCABULARY.facts {
             self.add(name, CompletionKind::Fact, &ty.to_string(), "");
         }
     }

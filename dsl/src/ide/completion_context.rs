@@ -2,7 +2,8 @@
 //! before this position.
 
 use crate::lexer::{Kind, Token, tokens};
-use crate::vocabulary::{CLAIMS, CLAUSES, EACH_OPTIONS, LAWS};
+use crate::value::Type;
+use crate::vocabulary::{CLAIMS, CLAUSES, LAWS, options_of};
 
 /// The first words of the top-level items.
 const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native task", "on failure", "test"];
@@ -70,8 +71,8 @@ pub(super) enum BlockKind {
 pub(super) enum Purpose<'t> {
     /// Any type is accepted.
     Any,
-    /// The name of a type, or the members of an enumeration.
-    Type(Vec<&'t str>),
+    /// A value of this type.
+    Type(Type),
     /// The same type as this variable.
     SameAs(&'t str),
     /// An argument of the verb at the start of `words`. Without a name, it is the next positional argument.
@@ -246,15 +247,21 @@ fn item<'t>(text: &'t str, begin: usize, line: &[Token<'t>], start: usize) -> Co
                 Some(at) if words[at] == ":" => Context::Type,
                 Some(at) if words[at] == "=" && at + 1 == words.len() => {
                     let colon = words[..at].iter().rposition(|w| *w == ":").map_or(at, |colon| colon + 1);
-                    let ty = words[colon..at].iter().copied();
-                    let ty = ty.filter(|w| !matches!(*w, "|" | "?" | "[" | "]")).collect();
-                    Context::Value { purpose: Purpose::Type(ty), in_where: false }
+                    let purpose = written_type(&words[colon..at]).map_or(Purpose::Any, Purpose::Type);
+                    Context::Value { purpose, in_where: false }
                 }
                 _ => Context::Nothing,
             }
         }
         _ => Context::Nothing,
     }
+}
+
+/// Returns the type of the single values of a parameter. Several words are an enumeration.
+fn written_type(words: &[&str]) -> Option<Type> {
+    let names = words.iter().filter(|w| !matches!(**w, "|" | "?" | "[" | "]"));
+    let names: Vec<String> = names.map(|name| name.to_string()).collect();
+    if let [one] = names.as_slice() { Type::named(one) } else { Some(Type::Word(names)) }
 }
 
 fn statement<'t>(line: &[Token<'t>], block: BlockKind) -> Context<'t> {
@@ -322,15 +329,15 @@ fn each<'t>(line: &[Token<'t>], words: &[&'t str]) -> Context<'t> {
         };
     }
     if let Some(equals) = words.iter().rposition(|w| *w == "=") {
-        let option = EACH_OPTIONS.iter().find(|(name, ..)| *name == words[equals - 1]);
-        let ty = option.map_or("duration", |(_, ty)| ty);
+        let option = options_of("each").find(|option| option.name == words[equals - 1]);
+        let ty = option.map_or(Type::Duration, |option| option.ty.clone());
         return match equals + 1 == words.len() || needs_operand(last) {
-            true => expression(&line[equals + 1..], Purpose::Type(vec![ty])),
+            true => expression(&line[equals + 1..], Purpose::Type(ty)),
             false => Context::Keywords(&AFTER_SET),
         };
     }
     if at + 1 == words.len() || needs_operand(last) {
-        return expression(&line[at + 1..], Purpose::Type(vec!["nodes"]));
+        return expression(&line[at + 1..], Purpose::Type(Type::Nodes));
     }
     match words.contains(&"where") {
         true => Context::Keywords(&["and", "or", "order", "batch=", "canary=", "soak="]),
@@ -379,8 +386,8 @@ fn expression<'t>(line: &[Token<'t>], purpose: Purpose<'t>) -> Context<'t> {
     let purpose = match (call.map(|at| words[at]), words.as_slice()) {
         (_, [.., left, "==" | "!="]) => Purpose::SameAs(left),
         (Some("groups"), [.., ","]) => return Context::Fact(None),
-        (Some("first" | "rest" | "count" | "pools" | "zones" | "groups"), _) => Purpose::Type(vec!["nodes"]),
-        (Some("minor"), _) => Purpose::Type(vec!["version"]),
+        (Some("first" | "rest" | "count" | "pools" | "zones" | "groups"), _) => Purpose::Type(Type::Nodes),
+        (Some("minor"), _) => Purpose::Type(Type::Version),
         (Some("label"), _) => return Context::Nothing,
         (_, [.., "where" | "and" | "or" | "not" | "<" | ">" | "<=" | ">="]) => Purpose::Any,
         _ => purpose,

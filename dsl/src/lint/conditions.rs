@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use crate::messages::Problem;
 use crate::program::{Expr, ExprKind, Func, Op, Stmt};
 use crate::value::Value;
 
@@ -20,14 +21,11 @@ pub(super) fn constant_condition(subject: &Subject<'_>, found: &mut Found) {
             Stmt::Step(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => return,
         };
         if !depends(cond) {
-            let hint = "compare a parameter, a fact or the loop variable, or remove the condition";
-            found.add(cond.span, "this condition is always the same", "a constant", hint);
+            found.push(Problem::ConstantCondition.at(cond.span));
         }
         cond.any(&mut |part| {
             if let Some(text) = impossible_runtime(part) {
-                let message = format!("`runtime` contains the version, so it is never `{text}`");
-                let hint = "compare with the whole value, such as `containerd://1.7.27`, or compare `runtime_version`";
-                found.add(part.span, message, "always the same", hint);
+                found.push(Problem::ImpossibleRuntime(text).at(part.span));
             }
             false
         });
@@ -89,8 +87,7 @@ pub(super) fn when_without_result(subject: &Subject<'_>, found: &mut Found) {
                     if depends(&choice.cond)
                         && !choice.cond.slots().iter().any(|(slot, _)| results.contains(slot)) =>
                 {
-                    let hint = "use `if`, so that the plan contains only the steps that run";
-                    found.add(choice.cond.span, "this is known when the plan is made", "no result", hint);
+                    found.push(Problem::WhenWithoutResult.at(choice.cond.span));
                 }
                 Stmt::Each(_) | Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => {}
             }

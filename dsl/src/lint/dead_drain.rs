@@ -1,11 +1,9 @@
 //! K1022: a `drain` that never runs, because the `uncordon` comes before any step that needs it.
 
+use crate::messages::Problem;
 use crate::program::{Block, Claim, Effect, Expr, ExprKind, Step, Stmt, Task};
 
 use super::{Found, Subject};
-
-const HINT: &str = "write the steps that need it between them; to only move the pods, write a check there, such as \
-                    `check nodes ready`";
 
 pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
     // An `undo` block can call a task, and then runs all its steps. So only stages are checked.
@@ -39,9 +37,7 @@ fn check_block(subject: &Subject<'_>, block: &Block, found: &mut Found) {
         // `delete node` also ends a drain, but needs it.
         if !header.ends.is_empty() && header.needs.is_empty() {
             for earlier in unused.iter().copied().filter(|earlier| ends((step, verb), *earlier)) {
-                let (name, end) = (&earlier.1.name, &verb.name);
-                let message = format!("`{name}` never runs, because no step before `{end}` needs it");
-                found.add(earlier.0.span, message, "never runs", HINT);
+                found.push(Problem::DeadDrain { name: &earlier.1.name, end: &verb.name }.at(earlier.0.span));
             }
         }
         let only_follows = header.effect == Effect::Reads && !header.follows.is_empty();

@@ -1,6 +1,7 @@
 //! Lints about blocks and texts that contain too little.
 
 use crate::ast::{Expr, Item, PolicyKind, Stmt};
+use crate::messages::Problem;
 use crate::program::ExprKind;
 use crate::value::Value;
 
@@ -16,7 +17,7 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Found) {
             // A policy can be a comment, until the user needs it.
             Owner::Playbook if subject.text(block.span).contains('#') => return,
             Owner::Playbook | Owner::Step if block.stmts.is_empty() => {
-                found.add(block.span, "this block is empty", "empty", "remove it, or add a policy");
+                found.push(Problem::EmptyBlock.at(block.span));
                 return;
             }
             Owner::Playbook | Owner::Step | Owner::Undo | Owner::Handler => return,
@@ -29,16 +30,14 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Found) {
             Owner::Else => (block.span, "this `else`".to_string()),
             Owner::Parallel => (block.span, "this `parallel`".to_string()),
         };
-        let message = format!("{what} has no step, so it does nothing");
-        found.add(span, message, "no step", "remove it, or add a step");
+        found.push(Problem::BlockWithoutStep(&what).at(span));
     });
     steps(subject, &mut |step, task, _| {
         if task.has_command_line()
             && let ExprKind::Literal(Value::Text(text)) = &step.args[0].kind
             && text.trim().is_empty()
         {
-            let message = "this command line is empty, so the step does nothing";
-            found.add(step.args[0].span, message, "no command", "write the command, or remove the step");
+            found.push(Problem::EmptyCommandLine.at(step.args[0].span));
         }
     });
 }
@@ -49,9 +48,7 @@ pub(super) fn single_parallel(subject: &Subject<'_>, found: &mut Found) {
         if let (Owner::Parallel, [Stmt::Step(_) | Stmt::Let(..) | Stmt::Each(_)]) =
             (owner, block.stmts.as_slice())
         {
-            let message = "this `parallel` has only one step";
-            let hint = "add a step that can run at the same time, or remove `parallel`";
-            found.add(block.span, message, "only one step", hint);
+            found.push(Problem::SingleParallel.at(block.span));
         }
     });
 }
@@ -63,16 +60,15 @@ pub(super) fn empty_message(subject: &Subject<'_>, found: &mut Found) {
         if let Item::Playbook { title, .. } = item
             && is_empty(title)
         {
-            found.add(title.span, "the title is empty", "empty", "write what the playbook does");
+            found.push(Problem::EmptyTitle.at(title.span));
         }
     }
     policy_lines(subject.tree, &mut |policy| match &policy.kind {
         PolicyKind::Allow(law, reason) if is_empty(reason) => {
-            let message = format!("`{}` is disabled without a reason", subject.text(*law));
-            found.add(reason.span, message, "empty", "write the reason for the readers of the report");
+            found.push(Problem::EmptyReason(subject.text(*law)).at(reason.span));
         }
         PolicyKind::Approve(question) if is_empty(question) => {
-            found.add(question.span, "this question is empty", "empty", "write what the person should check");
+            found.push(Problem::EmptyQuestion.at(question.span));
         }
         _ => {}
     });

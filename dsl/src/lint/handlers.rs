@@ -1,6 +1,7 @@
 //! Lints about handlers and hooks.
 
 use crate::ast::Item;
+use crate::messages::Problem;
 use crate::program::{OnFailure, Stmt, TaskBody};
 
 use super::{Found, Subject};
@@ -11,9 +12,7 @@ pub(super) fn handler_before_stage(subject: &Subject<'_>, found: &mut Found) {
     let last = items.iter().rposition(|item| matches!(item, Item::Stage { .. }));
     for item in &items[..last.unwrap_or(0)] {
         if let Item::On { event, .. } = item {
-            let message =
-                format!("`on {}` applies to the whole playbook, but stages follow it", subject.text(*event));
-            found.add(*event, message, "there are stages below", "move it after the last stage");
+            found.push(Problem::HandlerBeforeStage(subject.text(*event)).at(*event));
         }
     }
 }
@@ -42,26 +41,14 @@ pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Found) {
         let Item::On { event, block } = item else { continue };
         let words = words_of(*event);
         let text = words.join(" ");
-        match words.as_slice() {
-            ["failure"] => {}
-            _ if block.stmts.is_empty() => {
-                let message = format!("`on {text}` has no step, so it does nothing");
-                found.add(*event, message, "no step", "add a step, or remove the hook");
-            }
-            ["node", ..] if !has_loop() => {
-                let message = format!("`on {text}` never happens, because there is no `each` over nodes");
-                let hint = "write `on step`, or put the steps into `each node in ... { }`";
-                found.add(*event, message, "never happens", hint);
-            }
-            ["run", "failed"] if pauses && !is_handled() => {
-                let message =
-                    "`on run failed` does not happen when a step fails, because the run then pauses";
-                let hint = "write `on run waiting`; `on run failed` happens only after `kup rollback`, or after \
-                            `kup abort` of a run that is not paused";
-                found.add(*event, message, "not when a step fails", hint);
-            }
-            _ => {}
-        }
+        let problem = match words.as_slice() {
+            ["failure"] => continue,
+            _ if block.stmts.is_empty() => Problem::EmptyHook(&text),
+            ["node", ..] if !has_loop() => Problem::NodeHookWithoutLoop(&text),
+            ["run", "failed"] if pauses && !is_handled() => Problem::FailedHookOfPausedRun,
+            _ => continue,
+        };
+        found.push(problem.at(*event));
     }
 }
 

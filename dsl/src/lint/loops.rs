@@ -1,5 +1,6 @@
 //! Lints about the options of an `each`.
 
+use crate::messages::Problem;
 use crate::program::{Block, Effect, Expr, ExprKind, Func, Op, Set, Task, TaskBody};
 use crate::value::{Batch, BatchSize, Type, Value};
 
@@ -18,9 +19,7 @@ pub(super) fn batch_of_all(subject: &Subject<'_>, found: &mut Found) {
             && disrupts(&subject.program.tasks, &each.body)
         {
             let nodes = if sizes[0] == ALL_NODES { "all of these nodes" } else { "all remaining nodes" };
-            let message = format!("this takes {nodes} out of service at the same time");
-            let hint = "use a smaller batch, such as `batch=10%`";
-            found.add(batch.span, message, "no node stays in service", hint);
+            found.push(Problem::BatchOfAll(nodes).at(batch.span));
         }
     });
 }
@@ -49,9 +48,8 @@ pub(super) fn control_plane_batch(subject: &Subject<'_>, found: &mut Found) {
         let is_allowed = policies.any(|policy| policy.allow.iter().any(|(law, _)| law == LAW));
         // In a task, the caller can disable the law.
         if let Some(servers) = only_servers(&each.over).filter(|_| !around.in_task && !is_allowed) {
-            let message = format!("{servers} always run one at a time, so `batch` has no effect");
             let deletion = deletion::argument(subject, "batch", batch.span);
-            found.add_removable(batch.span, &message, "no effect", "remove `batch`", deletion);
+            found.push(Problem::BatchOfServers(servers).at(batch.span).delete(deletion));
         }
     });
 }
@@ -71,16 +69,10 @@ fn only_servers(set: &Expr) -> Option<&'static str> {
 /// K1007: a `soak` or a `canary` without effect, because there are no canary lanes.
 pub(super) fn soak_without_canary(subject: &Subject<'_>, found: &mut Found) {
     loops(subject, &mut |each, _| match (&each.canary, &each.soak) {
-        (None, Some(soak)) => {
-            let message = "`soak` waits after the canaries, but there are none";
-            let hint = "add `canary=1`, or end the block with the step `soak TIME` to wait after each lane";
-            found.add(soak.span, message, "no effect", hint);
-        }
+        (None, Some(soak)) => found.push(Problem::SoakWithoutCanary.at(soak.span)),
         (Some(canary), _) if matches!(canary.kind, ExprKind::Literal(Value::Number(0))) => {
-            let message = "`canary=0` has no effect, because no lane runs first";
             let deletion = deletion::argument(subject, "canary", canary.span);
-            let hint = "write `canary=1`, or remove it";
-            found.add_removable(canary.span, message, "no effect", hint, deletion);
+            found.push(Problem::ZeroCanary.at(canary.span).delete(deletion));
         }
         (Some(_) | None, _) => {}
     });

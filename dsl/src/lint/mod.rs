@@ -1,5 +1,5 @@
-//! Lints: warnings about valid code that is probably a mistake. Each lint is a function with its
-//! messages and its test, in the file for its subject. A lint must not have false positives.
+//! Lints: warnings about valid code that is probably a mistake. Each lint is a function with its test, in the file
+//! for its subject. Its texts are in `messages.toml`. A lint must not have false positives.
 
 mod conditions;
 mod dead_drain;
@@ -16,7 +16,7 @@ mod visit;
 pub use unattended_approval::unattended;
 
 use crate::ast;
-use crate::diagnostic::{Diagnostic, Severity};
+use crate::diagnostic::Diagnostic;
 use crate::program::Program;
 use crate::source::Sources;
 use crate::span::{FileId, Span};
@@ -24,29 +24,29 @@ use crate::span::{FileId, Span};
 /// A function that finds one kind of mistake.
 type Lint = fn(&Subject<'_>, &mut Found);
 
-/// All lints with their codes. Add new lints here.
-pub(crate) const LINTS: &[(&str, Lint)] = &[
-    ("K1001", shadowed_name::check),
-    ("K1002", loops::batch_of_all),
-    ("K1003", loops::control_plane_batch),
-    ("K1004", policies::timeout_below_grace),
-    ("K1005", empty::empty_block),
-    ("K1006", conditions::constant_condition),
-    ("K1007", loops::soak_without_canary),
-    ("K1008", policies::missing_timeout),
-    ("K1009", policies::unsafe_retry),
-    ("K1010", policies::zero_retry),
-    ("K1011", handlers::handler_before_stage),
-    ("K1012", policies::dead_undo),
-    ("K1013", empty::single_parallel),
-    ("K1014", unused::redundant_use),
-    ("K1015", empty::empty_message),
-    ("K1016", unused::unused_loop_variable),
-    ("K1017", unused::unused_task_param),
-    ("K1018", handlers::dead_hook),
-    ("K1019", unused::unused_result),
-    ("K1020", conditions::when_without_result),
-    ("K1022", dead_drain::check),
+/// All lints, in the order of their codes. Add new lints here.
+const LINTS: &[Lint] = &[
+    shadowed_name::check,
+    loops::batch_of_all,
+    loops::control_plane_batch,
+    policies::timeout_below_grace,
+    empty::empty_block,
+    conditions::constant_condition,
+    loops::soak_without_canary,
+    policies::missing_timeout,
+    policies::unsafe_retry,
+    policies::zero_retry,
+    handlers::handler_before_stage,
+    policies::dead_undo,
+    empty::single_parallel,
+    unused::redundant_use,
+    empty::empty_message,
+    unused::unused_loop_variable,
+    unused::unused_task_param,
+    handlers::dead_hook,
+    unused::unused_result,
+    conditions::when_without_result,
+    dead_drain::check,
 ];
 
 /// The playbook or module to check, as a syntax tree and as a checked program. Lints report only problems in
@@ -62,20 +62,16 @@ pub(crate) struct Subject<'a> {
     pub(crate) program: &'a Program,
 }
 
-/// Collects the warnings of one lint.
-pub(crate) struct Found {
-    code: &'static str,
-    all: Vec<Diagnostic>,
-}
+/// The warnings that the lints have found so far.
+type Found = Vec<Diagnostic>;
 
 /// Runs all lints.
 pub(crate) fn lint(subject: &Subject<'_>) -> Vec<Diagnostic> {
-    let mut found = Found { code: "", all: Vec::new() };
-    for (code, lint) in LINTS {
-        found.code = code;
+    let mut found = Found::new();
+    for lint in LINTS {
         lint(subject, &mut found);
     }
-    found.all
+    found
 }
 
 impl Subject<'_> {
@@ -85,21 +81,4 @@ impl Subject<'_> {
     fn text(&self, span: Span) -> &str {
         self.sources.slice(span)
     }
-}
-
-impl Found {
-    /// Adds a warning. `label` is printed next to the underlined text.
-    fn add(&mut self, span: Span, message: impl Into<String>, label: &str, hint: &str) {
-        self.all.push(warning(self.code, span, message.into(), label, hint));
-    }
-
-    /// Adds a warning with a fix that deletes a text if it is known.
-    fn add_removable(&mut self, span: Span, message: &str, label: &str, hint: &str, deletion: Option<Span>) {
-        self.all.push(warning(self.code, span, message.to_string(), label, hint).delete(deletion));
-    }
-}
-
-fn warning(code: &'static str, span: Span, message: String, label: &str, hint: &str) -> Diagnostic {
-    let (label, hints) = (label.to_string(), vec![hint.to_string()]);
-    Diagnostic { code, severity: Severity::Warning, message, span: Some(span), label, hints, patch: None }
 }

@@ -1,6 +1,7 @@
 //! Lints about the policy of a step: its timeout, its retries and its undo.
 
 use crate::ast::PolicyKind;
+use crate::messages::Problem;
 use crate::program::{Effect, ExprKind, TaskBody, UndoClass};
 use crate::span::Span;
 use crate::value::{Value, duration};
@@ -23,11 +24,8 @@ pub(super) fn timeout_below_grace(subject: &Subject<'_>, found: &mut Found) {
         let header = task.header.policy.timeout.filter(|_| !around.in_task);
         let Some(timeout) = policies.find_map(|policy| policy.timeout).or(header) else { return };
         if timeout < grace {
-            let (timeout, grace) = (duration(timeout), duration(grace));
-            let message =
-                format!("the step times out after {timeout}, but pods may take {grace} to terminate");
-            let hint = "give the step a longer `timeout`, or the pods a shorter `grace`";
-            found.add(step.args[at].span, message, &format!("longer than {timeout}"), hint);
+            let (timeout, grace) = (&duration(timeout), &duration(grace));
+            found.push(Problem::TimeoutBelowGrace { timeout, grace }.at(step.args[at].span));
         }
     });
 }
@@ -39,9 +37,7 @@ pub(super) fn missing_timeout(subject: &Subject<'_>, found: &mut Found) {
         let is_native = task.is_native() && task.header.effect != Effect::Decides;
         // In a task, the caller can set the timeout.
         if is_native && !around.in_task && policies.all(|policy| policy.timeout.is_none()) {
-            let message = format!("`{}` has no timeout", task.name);
-            let hint = "add `{ timeout 10m }`, or a `timeout` to the header of the verb";
-            found.add(step.span, message, "may run forever", hint);
+            found.push(Problem::MissingTimeout(&task.name).at(step.span));
         }
     });
 }
@@ -55,10 +51,8 @@ pub(super) fn unsafe_retry(subject: &Subject<'_>, found: &mut Found) {
         let is_retried = step.policy.retry.is_some_and(|retry| retry.times > 0);
         let is_repeatable = header.policy.retry.is_some() || step.policy.undo.is_some();
         if task.is_native() && is_retried && is_one_way && header.long && !is_repeatable {
-            let message = format!("`{}` cannot be undone, and its header allows no retries", task.name);
-            let hint = "remove `retry`, so that a failure pauses the run";
             let deletion = blocks.retry(subject, step.span);
-            found.add_removable(step.span, &message, "not safe to repeat", hint, deletion);
+            found.push(Problem::UnsafeRetry(&task.name).at(step.span).delete(deletion));
         }
     });
 }
@@ -69,10 +63,8 @@ pub(super) fn zero_retry(subject: &Subject<'_>, found: &mut Found) {
         if let PolicyKind::Retry(times, Some((from, to))) = policy.kind
             && subject.text(times) == "0"
         {
-            let message = "`backoff` has no effect with `retry 0`";
-            let hint = "remove `backoff`, or increase the number of retries";
             let deletion = without_comment(subject.sources, Span { start: times.end, ..policy.span });
-            found.add_removable(from.to(to), message, "no effect", hint, deletion);
+            found.push(Problem::BackoffWithoutRetry.at(from.to(to)).delete(deletion));
         }
     });
     let blocks = StepBlocks::of(subject);
@@ -80,10 +72,7 @@ pub(super) fn zero_retry(subject: &Subject<'_>, found: &mut Found) {
         let is_zero = step.policy.retry.is_some_and(|retry| retry.times == 0);
         let mut others = around.policies.iter().copied().chain([&task.header.policy]);
         if is_zero && task.is_native() && !around.in_task && others.all(|policy| policy.retry.is_none()) {
-            let message = "this step has no retries anyway";
-            let hint = "remove `retry 0`, or increase the number of retries";
-            let deletion = blocks.retry(subject, step.span);
-            found.add_removable(step.span, message, "no effect", hint, deletion);
+            found.push(Problem::ZeroRetry.at(step.span).delete(blocks.retry(subject, step.span)));
         }
     });
 }
@@ -96,18 +85,14 @@ pub(super) fn dead_undo(subject: &Subject<'_>, found: &mut Found) {
             return;
         }
         if let Some((law, _)) = step.policy.allow.iter().find(|(law, _)| law == "undo-or-say-so") {
-            let message = format!("the step has an `undo`, so `allow {law}` has no effect");
-            found.add(step.span, message, "has both", "remove the `undo` or the `allow`");
+            found.push(Problem::UndoAndAllow(law).at(step.span));
         }
-        let why = match &task.body {
-            TaskBody::Steps { .. } => "consists of steps that have their own undo, so this one never runs",
-            TaskBody::Native | TaskBody::Script(_) if task.header.effect == Effect::Reads => {
-                "changes nothing, so there is nothing to undo"
-            }
-            TaskBody::Native | TaskBody::Script(_) => return,
+        let problem = match &task.body {
+            TaskBody::Steps { .. } => Problem::UndoOfSteps(&task.name),
+            TaskBody::Native | TaskBody::Script(_) if task.header.effect != Effect::Reads => return,
+            TaskBody::Native | TaskBody::Script(_) => Problem::UndoWithoutChange(&task.name),
         };
-        let hint = "put the `undo` block after the step that it undoes";
-        found.add(step.span, format!("`{}` {why}", task.name), "its `undo` never runs", hint);
+        found.push(problem.at(step.span));
     });
 }
 

@@ -1,15 +1,16 @@
 //! K1001: a loop variable or a result that hides another name, or a task parameter that hides a set.
 
 use crate::ast::{self, Item};
+use crate::messages::Problem;
 use crate::scope::Scope;
 use crate::span::Span;
-use crate::vocabulary::names;
+use crate::vocabulary::VOCABULARY;
 
 use super::{Found, Subject};
 
 pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
     let mut scope = Scope::default();
-    names("set").for_each(|set| scope.push(set, "the set"));
+    VOCABULARY.sets.names().for_each(|set| scope.push(set, "the set"));
     let sets = scope.clone();
     subject.program.params.iter().for_each(|param| scope.push(&param.name, "the parameter"));
     for item in &subject.tree.items {
@@ -58,8 +59,7 @@ fn within<'s>(subject: &'s Subject<'_>, block: &ast::Block, scope: &mut Scope<'s
 fn report(subject: &Subject<'_>, span: Span, scope: &Scope<'_, &str>, found: &mut Found) {
     let name = subject.text(span);
     if let Some(what) = scope.get(name) {
-        let message = format!("`{name}` hides {what} `{name}`");
-        found.add(span, message, "the same name again", "rename one of the two");
+        found.push(Problem::HiddenName { name, what }.at(span));
     }
 }
 

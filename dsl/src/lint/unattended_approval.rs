@@ -4,9 +4,8 @@
 use std::collections::HashSet;
 
 use crate::diagnostic::Diagnostic;
+use crate::messages::Problem;
 use crate::program::{Block, Expr, Policy, Program, Stmt, TaskBody, TaskId};
-
-use super::warning;
 
 /// Returns a warning at the first approval of a playbook that is run with `--yes`. `asks` is the part of the
 /// message that says how often the playbook asks, for example `asks once`.
@@ -15,9 +14,7 @@ pub fn unattended(program: &Program, asks: &str) -> Option<Diagnostic> {
     let mut stages = program.stages.iter();
     let asked = || stages.find_map(|stage| search.scope(&stage.policy, &stage.body));
     let question = program.policy.approve.as_deref().or_else(asked)?;
-    let message = format!("the playbook {asks} during the run, and `--yes` does not answer that");
-    let hint = "stay at the terminal, or answer a paused run with `kup approve`";
-    Some(warning("K1021", question.span, message, "asked during the run", hint))
+    Some(Problem::UnattendedApproval(asks).at(question.span))
 }
 
 /// Searches the stages, and the tasks that they call, for the first approval in the order of the steps.

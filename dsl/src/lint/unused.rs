@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use crate::messages::Problem;
 use crate::program::{ExprKind, Policy, Task, TaskBody};
 use crate::span::Span;
 use crate::value::Type;
@@ -14,16 +15,15 @@ pub(super) fn redundant_use(subject: &Subject<'_>, found: &mut Found) {
     let mut seen: Vec<&str> = Vec::new();
     for span in subject.tree.uses().flatten() {
         let path = subject.text(*span);
-        let message = if subject.always.contains(&path) {
-            format!("the verbs of `{path}` are always in scope")
+        let problem = if subject.always.contains(&path) {
+            Problem::UseOfPrelude(path)
         } else if seen.contains(&path) {
-            format!("`{path}` is already in use")
+            Problem::SecondUse(path)
         } else {
             seen.push(path);
             continue;
         };
-        let deletion = deletion::module(subject.sources, subject.tree, *span);
-        found.add_removable(*span, &message, "no effect", "remove it", deletion);
+        found.push(problem.at(*span).delete(deletion::module(subject.sources, subject.tree, *span)));
     }
 }
 
@@ -36,9 +36,7 @@ pub(super) fn unused_loop_variable(subject: &Subject<'_>, found: &mut Found) {
             return;
         }
         if !used_slots(&each.policy, &each.body, []).contains(&each.slot) {
-            let message = format!("no step uses `{}`, so all lanes do the same", each.name);
-            let hint = "use the loop variable, or remove the loop";
-            found.add(each.span, message, "all lanes do the same", hint);
+            found.push(Problem::UnusedLoopVariable(&each.name).at(each.span));
         }
     });
 }
@@ -57,8 +55,7 @@ pub(super) fn unused_task_param(subject: &Subject<'_>, found: &mut Found) {
             let default = task.params[slot].default.as_ref();
             let is_here = default.is_some_and(|default| matches!(default.kind, ExprKind::Here));
             if !is_here && !body.0.is_empty() && !used.contains(&(slot as u32)) {
-                let message = format!("`{}` never uses its parameter `{name}`", task.name);
-                found.add(param.name, message, "never used", "remove it, or use it");
+                found.push(Problem::UnusedTaskParam { task: &task.name, name }.at(param.name));
             }
         }
     }
@@ -80,8 +77,7 @@ pub(super) fn unused_result(subject: &Subject<'_>, found: &mut Found) {
         let used = used_slots(&Policy::default(), body, gives);
         for result in results {
             if !used.contains(&result.slot) {
-                let message = format!("the result `{}` is never used", result.name);
-                found.add(result.span, message, "never used", "use it, or write the step without `let`");
+                found.push(Problem::UnusedResult(&result.name).at(result.span));
             }
         }
     }

@@ -428,8 +428,8 @@ impl<'t> Builder<'t> {
             .map_infix(|left, op, right| {
                 let span = left.span.to(right.span);
                 let (left, right) = (Box::new(left), Box::new(right));
-                let kind = match Op::ALL.iter().find(|(sign, _)| *sign == op.as_str()) {
-                    Some((_, op)) => ExprKind::Binary(*op, left, right),
+                let kind = match Op::of(op.as_str()) {
+                    Some(op) => ExprKind::Binary(op, left, right),
                     None => ExprKind::Where(left, right),
                 };
                 Expr { kind, span }
@@ -500,7 +500,7 @@ impl<'t> Builder<'t> {
                     '"' | '\\' | '$' => text.push(escaped),
                     other => {
                         let place = self.span(base + i, base + i + 1 + other.len_utf8());
-                        self.found.push(Problem::UnknownEscape(other.escape_debug().to_string()).at(place));
+                        self.found.push(Problem::UnknownEscape(&other.escape_debug().to_string()).at(place));
                     }
                 }
                 i += 1 + escaped.len_utf8();
@@ -567,7 +567,7 @@ impl<'t> Builder<'t> {
             (closed, _) => {
                 self.found.push(match foreign.filter(|_| closed.is_some()) {
                     Some(foreign) => foreign.diagnostic(Span { start: start as u32, ..place }),
-                    None => Problem::InvalidInterpolation(written.to_string()).at(place),
+                    None => Problem::InvalidInterpolation(written).at(place),
                 });
                 None
             }

@@ -10,11 +10,11 @@ use crate::lexer::{Kind, first};
 use crate::messages::Problem;
 use crate::similar_names::synonym;
 use crate::span::Span;
-use crate::vocabulary::{ITEMS, describe};
+use crate::vocabulary::{ITEMS, VOCABULARY};
 
 /// Foreign syntax with its position, and a fix if it is certain.
 pub(super) struct ForeignSyntax {
-    problem: Problem,
+    problem: Problem<'static>,
     at: Range<usize>,
     fix: Option<(Range<usize>, String)>,
 }
@@ -65,7 +65,7 @@ const PROGRAMS: [&str; 9] =
     ["apt", "apt-get", "crictl", "ctr", "dnf", "etcdctl", "kubectl", "systemctl", "yum"];
 
 /// Explains how to run a program, if a step starts with the name of a program.
-pub(crate) fn program(step: &str) -> Option<Problem> {
+pub(crate) fn program(step: &str) -> Option<Problem<'static>> {
     let name = PROGRAMS.into_iter().find(|name| *name == first_word(step))?;
     let place = if name == "kubectl" { " on=local" } else { "" };
     let instead =
@@ -404,7 +404,7 @@ pub(crate) const SEPARATE_UNIT: &str = "write the unit directly after the number
 
 /// Returns whether a line of policy begins with a word.
 fn is_policy(word: &str) -> bool {
-    word != "backoff" && describe("policy", word).is_some()
+    word != "backoff" && VOCABULARY.policies.doc(word).is_some()
 }
 
 /// Returns the offsets of the tokens and blanks of a line that are neither strings nor comments. It reads only as much

@@ -46,7 +46,7 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         return Problem::expected("an item such as `stage`", found(text, 0))
             .at(span.range(0..token(text, 0)));
     }
-    let problem = Problem::UnknownItem(word.to_string()).at(span.range(0..word.len()));
+    let problem = Problem::UnknownItem(word).at(span.range(0..word.len()));
     if let Some(item) = separated(word) {
         let is_certain = item == "on failure" && line[word.len()..].trim_start().starts_with('{');
         return problem.did_you_mean(&item).replace(is_certain.then_some(item.as_str()));
@@ -55,9 +55,7 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         (None, Some("use")) => problem.did_you_mean("use").replace(Some("use")),
         (None, Some(item)) => problem.did_you_mean(item),
         _ if line[word.len()..].starts_with(':') => problem,
-        (None, None) if is_stmt(text) => {
-            Problem::StepAtTopLevel(word.to_string()).at(span.range(0..word.len()))
-        }
+        (None, None) if is_stmt(text) => Problem::StepAtTopLevel(word).at(span.range(0..word.len())),
         (Some(_) | None, _) => problem.suggest(word, ITEMS),
     }
 }
@@ -123,7 +121,7 @@ pub(super) fn clause(text: &str, span: Span) -> Diagnostic {
         return explain(Rule::clause, text, span);
     }
     let end = token(text, 0);
-    Problem::UnknownClause(text[..end].to_string()).at(span.range(0..end)).suggest(word, CLAUSES)
+    Problem::UnknownClause(&text[..end]).at(span.range(0..end)).suggest(word, CLAUSES.iter().copied())
 }
 
 /// Explains a line between the head and the block of a task that is not a claim. `at` is where the block is missing.
@@ -140,7 +138,7 @@ fn not_a_claim(text: &str, at: usize, span: Span) -> Option<Diagnostic> {
     let is_clause =
         matches!(word, "reads" | "changes" | "disrupts" | "decides" | "follows" | "prepares" | "preflight")
             || (line.contains('(') && nearest(word, CLAIMS).is_some());
-    let problem = Problem::NotAClaim(word.to_string()).at(span.range(start..start + word.len()));
+    let problem = Problem::NotAClaim(word).at(span.range(start..start + word.len()));
     is_clause.then(|| problem.suggest(word, CLAIMS))
 }
 

@@ -74,9 +74,7 @@ fn a_page_has_a_heading_and_a_short_text() {
 
 #[test]
 fn every_code_has_a_page() {
-    let problems = include_str!("../messages.toml").split('"').filter(|word| is_code(word));
-    let lints = crate::lint::LINTS.iter().map(|(code, _)| *code);
-    for code in problems.chain(lints) {
+    for code in include_str!("../messages.toml").split('"').filter(|word| is_code(word)) {
         assert!(explanations().iter().any(|p| p.code == code), "write dsl/pages/{code}.md");
     }
 }

@@ -39,5 +39,5 @@ fn the_reference_names_all_types_facts_functions_and_laws() {
         vocabulary::type_names().chain(vocabulary::LAWS.iter().copied()).chain(vocabulary::fact_names());
     let missing: Vec<_> = all.filter(|name| !reference.contains(&format!("`{name}`"))).collect();
     assert!(missing.is_empty(), "{missing:?}");
-    assert!(vocabulary::names("function").all(|name| reference.contains(&format!("`{name}("))));
+    assert!(vocabulary::function_names().all(|name| reference.contains(&format!("`{name}("))));
 }
