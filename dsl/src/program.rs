@@ -504,7 +504,9 @@ impl Program {
     /// Returns all tasks that a run can call.
     pub(crate) fn called(&self) -> impl Iterator<Item = &Task> {
         let bodies = self.stages.iter().map(|s| &s.body).chain(self.hooks.iter().map(|h| &h.body));
-        let mut next: Vec<TaskId> = bodies.flat_map(called_by).collect();
+        let policies = self.stages.iter().map(|s| &s.policy).chain([&self.policy]);
+        let undos = policies.filter_map(|policy| policy.undo.as_ref());
+        let mut next: Vec<TaskId> = bodies.chain(undos).flat_map(called_by).collect();
         let mut seen = BTreeSet::new();
         while let Some(id) = next.pop() {
             if !seen.insert(id.0) {
@@ -518,7 +520,9 @@ impl Program {
                         UndoClass::Repeatable | UndoClass::Itself | UndoClass::OneWay(_) => None,
                     }));
                 }
-                TaskBody::Steps { body, .. } => next.extend(called_by(body)),
+                TaskBody::Steps { body, policy, .. } => {
+                    next.extend(policy.undo.iter().chain([body]).flat_map(called_by))
+                }
                 TaskBody::Script(_) => {}
             }
         }
@@ -526,14 +530,19 @@ impl Program {
     }
 }
 
-/// Returns the tasks that the steps of a block, their `undo` blocks and `order by TASK(node) last` call.
+/// Returns the tasks that a block calls: in its steps, in `order by TASK(node) last`, and in all `undo` blocks.
 fn called_by(block: &Block) -> Vec<TaskId> {
-    let undo = |step: &Step| step.policy.undo.as_ref().map(called_by).unwrap_or_default();
-    let asked = block.all().into_iter().filter_map(|stmt| match stmt {
-        Stmt::Each(each) => each.asks.as_ref(),
-        Stmt::Step(_) | Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => None,
-    });
-    block.steps().chain(asked).flat_map(|step| std::iter::once(step.task).chain(undo(step))).collect()
+    let mut tasks = Vec::new();
+    for stmt in block.all() {
+        let (step, policy) = match stmt {
+            Stmt::Step(step) => (Some(step), &step.policy),
+            Stmt::Each(each) => (each.asks.as_ref(), &each.policy),
+            Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => continue,
+        };
+        tasks.extend(step.map(|step| step.task));
+        tasks.extend(policy.undo.iter().flat_map(called_by));
+    }
+    tasks
 }
 
 impl Hook {

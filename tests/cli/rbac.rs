@@ -112,6 +112,24 @@ fn rbac_includes_the_rights_of_a_task_that_only_orders_the_nodes() {
 }
 
 #[test]
+fn rbac_includes_the_rights_of_every_undo_block() {
+    let (undo, step) = ("undo { uncordon node }", r#"run command "true" on=node"#);
+    let playbooks = [
+        format!("stage one {{\n  each node in workers {{\n    {undo}\n    {step}\n  }}\n}}\n"),
+        format!(
+            "stage one {{ each node in workers {{ work }} }}\n\ntask work (node: node) {{\n  {undo}\n  {step}\n}}\n"
+        ),
+        format!(
+            "stage one {{\n  undo {{ each node in workers {{ uncordon }} }}\n  each node in workers {{ {step} }}\n}}\n"
+        ),
+    ];
+    for text in playbooks {
+        let kup = Kup::new().with("undo.kup", format!("playbook \"Undo\"\n\n{text}"));
+        kup.run("rbac undo.kup").exits(0).prints("resources: [\"nodes\"]\n  verbs: [get, list, patch]");
+    }
+}
+
+#[test]
 fn rbac_refuses_an_invalid_playbook_or_user() {
     let kup = Kup::new().with("wrong.kup", "playbook \"x\"\n\nstage one { drian }\n").with_main_job();
     kup.run("rbac wrong.kup").exits(2).says("drian");
