@@ -126,7 +126,8 @@ pub fn check(text: &str, names: &[&str]) -> Result<(), BadScript> {
 /// Returns whether a script is a gate: a script that can make the run wait or stop. If a gate fails, the run
 /// does not continue.
 pub fn is_gate(text: &str) -> bool {
-    sandbox::calls(text, &["wait", "stop"])
+    // In doubt it is one, because this is the safe side.
+    on_large_stack(|| sandbox::calls(text, &["wait", "stop"])).flatten().unwrap_or(true)
 }
 
 /// Runs a script with its variables and the answers so far. This uses the CPU for a short time, which the

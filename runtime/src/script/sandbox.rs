@@ -12,7 +12,7 @@ use dsl::source::BadScript;
 use dsl::value::Value;
 use indexmap::IndexMap;
 use rhai::packages::{Package, StandardPackage};
-use rhai::{AST, Dynamic, Engine, EvalAltResult, Module, ParseError, Position, Scope, Shared};
+use rhai::{AST, Dynamic, Engine, EvalAltResult, Module, ParseError, Position, Scope, Shared, Token};
 
 use super::{Answer, NAMES, Request, ScriptResult, Verdict, functions, value};
 
@@ -184,57 +184,20 @@ fn broken(mut error: EvalAltResult, took: Duration) -> String {
     why.chars().take(1000).collect::<String>() + &at
 }
 
-/// Returns whether a script calls one of these functions. Outside strings and comments, a call is a name
-/// followed by `(`. The text inside `${...}` of a string in backquotes is code, too.
-pub(super) fn calls(text: &str, functions: &[&str]) -> bool {
-    let mut rest = text;
-    let mut word_before = false;
-    // For each open brace, whether a string continues after its end.
-    let mut braces = Vec::new();
-    while let Some(c) = rest.chars().next() {
-        let continues_string = c == '}' && braces.pop() == Some(true);
-        let skipped = match c {
-            _ if c == '`' || continues_string => {
-                let length = quoted(rest, '`');
-                if rest[..length].ends_with("${") {
-                    braces.push(true);
-                }
-                length
-            }
-            '{' => {
-                braces.push(false);
-                1
-            }
-            '"' | '\'' => quoted(rest, c),
-            '/' if rest.starts_with("//") => rest.find('\n').unwrap_or(rest.len()),
-            '/' if rest.starts_with("/*") => rest.find("*/").map_or(rest.len(), |end| end + 2),
-            _ if c.is_alphabetic() || c == '_' => {
-                let end = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
-                let called = rest[end..].trim_start().starts_with('(');
-                if called && !word_before && functions.contains(&&rest[..end]) {
-                    return true;
-                }
-                end
-            }
-            c => c.len_utf8(),
-        };
-        word_before = c.is_ascii_digit();
-        rest = &rest[skipped..];
-    }
-    false
-}
-
-/// Returns the length of the quoted string at the start of `text`. In backquotes, the next `${` also ends it.
-fn quoted(text: &str, mark: char) -> usize {
-    let mut escaped = false;
-    for (i, c) in text.char_indices().skip(1) {
-        match c {
-            _ if escaped => escaped = false,
-            '\\' if mark != '`' => escaped = true,
-            '{' if mark == '`' && text[..i].ends_with('$') && !text[..i].ends_with("\\$") => return i + 1,
-            c if c == mark => return i + c.len_utf8(),
-            _ => {}
-        }
-    }
-    text.len()
+/// Returns whether a script calls one of these functions anywhere, or `None` if it cannot be parsed. It reads the tokens,
+/// because `AST::walk` leaves out some expressions, such as the value after `break`.
+pub(super) fn calls(text: &str, functions: &[&str]) -> Option<bool> {
+    let (sender, tokens) = std::sync::mpsc::channel();
+    let mut engine = engine(&Transcript::new(Vec::new()));
+    #[expect(deprecated, reason = "rhai uses this mark for interfaces that may change")]
+    engine.set_strict_variables(false).on_parse_token(move |token, _, _| {
+        let _ = sender.send(token.clone());
+        token
+    });
+    engine.compile(text).ok()?;
+    let is_call = |pair: &[Token]| match pair {
+        [Token::Identifier(name), Token::LeftParen | Token::Unit] => functions.contains(&name.as_str()),
+        _ => false,
+    };
+    Some(tokens.try_iter().collect::<Vec<_>>().windows(2).any(is_call))
 }

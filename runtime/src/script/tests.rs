@@ -128,16 +128,22 @@ fn who_waits_or_stops_is_a_gate() {
 }
 
 #[test]
-fn a_call_in_the_code_of_a_string_makes_a_gate() {
+fn a_call_in_any_code_makes_a_gate() {
     let gates = [
         r#"`a ${stop("no")}`"#,
         r#"`${1} and ${if true { 1 } else { 2 }; wait("x")}`"#,
         r#"`${`inner ${stop("no")}`}`"#,
         r#"`${"}"; stop("no")}`"#,
         r#"if true { say(`${"`"}`) } stop("no")"#,
+        r##"say(#"a " b"#); stop("no")"##,
+        r#"/* /* */ " */ stop("no")"#,
+        r#"fn check() { "no".stop() } check()"#,
+        r#"switch 1 { 1 if x => 2, _ => { try { stop("no") } catch { 3 } } }"#,
+        r#"for i in 0..2 { if false { return #{ a: [stop("no")] } } }"#,
+        r#"loop { break stop("no") }"#,
     ];
     for script in gates {
-        assert!(is_gate(script), "{script}");
+        assert_eq!(sandbox::calls(script, &["wait", "stop"]), Some(true), "{script}");
     }
     let others = [
         r#"`stop(1) ${2} stop(3)`"#,
