@@ -65,7 +65,7 @@ mod tests {
         let Progress::Pending { handle, reason, .. } = Soak.start(&cx, &Value::None).await.unwrap() else {
             panic!("it does not wait")
         };
-        assert_eq!(reason, "the end of the soak at 2027-01-15 08:30 UTC");
+        assert_eq!(reason, "the end of the soak at 2026-11-21 12:30 UTC");
         cx.ports.clock.sleep(Duration::from_secs(30 * 60 - 5)).await;
         let rest = Soak.poll(&cx, &handle).await.unwrap();
         assert_eq!(rest, pending(&handle, reason, Duration::from_secs(5)));

@@ -68,12 +68,11 @@ pub async fn drain_time(ports: &Ports, plan: &Plan, step: StepId) -> Option<u64>
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{Cluster, Scripted, named, ports};
+    use crate::testing::bench::Bench;
+    use crate::testing::{Cluster, named};
 
     #[tokio::test]
     async fn finds_the_owners_of_the_pods_that_leave_a_node() {
@@ -97,7 +96,7 @@ mod tests {
         {
             cluster.pod(namespace, name, node, |_| {});
         }
-        let ports = ports(Some(&cluster), &Scripted::default(), &Arc::default());
+        let ports = Bench::unreachable().ports(Some(&cluster));
         let moved = |name: &str, owners: Option<&str>, pods| MovedNamespace {
             name: name.to_string(),
             owners: owners.map(str::to_string),

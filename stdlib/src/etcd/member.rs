@@ -235,8 +235,7 @@ impl Member {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Scripted;
-    use runtime::port::Shells;
+    use crate::testing::bench::Bench;
 
     const PS: &str = "crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q";
     const PID: &str = "systemctl show etcd.service -p MainPID";
@@ -246,15 +245,16 @@ mod tests {
     }
 
     /// Returns a host whose etcd service was started with this command and environment.
-    fn host(command: &str, environment: &str) -> Scripted {
-        Scripted::default()
-            .says("e1", PID, "MainPID=731\n")
-            .file("e1", "/proc/731/cmdline", &command.replace(' ', "\0"))
-            .file("e1", "/proc/731/environ", &environment.replace(' ', "\0"))
+    fn host(command: &str, environment: &str) -> Bench {
+        Bench::default()
+            .on("e1")
+            .says(PID, "MainPID=731\n")
+            .file("/proc/731/cmdline", &command.replace(' ', "\0"))
+            .file("/proc/731/environ", &environment.replace(' ', "\0"))
     }
 
-    async fn command(host: &Scripted, node: &Node) -> String {
-        match find(&*host.on("e1"), Some(node)).await.unwrap() {
+    async fn command(host: &Bench, node: &Node) -> String {
+        match find(&*host.ports(None).shells.on("e1"), Some(node)).await.unwrap() {
             MemberSearch::Member(member) => member.tool("etcdctl", &["member", "list"]).join(" "),
             other => format!("{other:?}"),
         }
@@ -275,13 +275,13 @@ mod tests {
         assert_eq!(command(&flags, &beside()).await, wanted);
         let file = "name: e1\nadvertise-client-urls: https://10.0.0.5:2379\nclient-transport-security:\n  \
                     cert-file: /pki/e1.crt\n  key-file: /pki/e1.key\n  trusted-ca-file: /pki/ca.crt\n  client-cert-auth: true\n";
-        let by_file = host("etcd --config-file=/etc/etcd.yml", "").file("e1", "/etc/etcd.yml", file);
+        let by_file = host("etcd --config-file=/etc/etcd.yml", "").file("/etc/etcd.yml", file);
         assert_eq!(command(&by_file, &beside()).await, wanted);
     }
 
     #[tokio::test]
     async fn an_external_member_may_be_a_container() {
-        let pod = Scripted::default().says("e1", PID, "MainPID=0\n").says("e1", PS, "abc123\n");
+        let pod = Bench::default().on("e1").says(PID, "MainPID=0\n").says(PS, "abc123\n");
         let said = command(&pod, &beside()).await;
         assert!(said.starts_with("crictl exec abc123 etcdctl --endpoints=https://127.0.0.1:2379 "), "{said}");
         // A host from a plain hosts file, without a cluster or a container runtime.
@@ -294,14 +294,14 @@ mod tests {
         let apiserver = "v1.34.2".parse().ok();
         let plane = Node { control_plane: true, etcd: true, apiserver, ..Node::default() };
         // As with Kubespray: the apiserver is a static pod, and etcd is a service.
-        let service = host("/usr/local/bin/etcd", "ETCD_ADVERTISE_CLIENT_URLS=https://10.0.0.1:2379");
-        let service = service.says("e1", PS, "");
-        assert!(command(&service, &plane).await.starts_with("etcdctl --endpoints=https://10.0.0.1:2379"));
+        let service =
+            || host("/usr/local/bin/etcd", "ETCD_ADVERTISE_CLIENT_URLS=https://10.0.0.1:2379").says(PS, "");
+        assert!(command(&service(), &plane).await.starts_with("etcdctl --endpoints=https://10.0.0.1:2379"));
         for path in ["/etc/kubernetes/manifests/etcd.yaml", "/etc/kubernetes/kup-stopped/etcd.yaml"] {
-            assert_eq!(command(&service.clone().file("e1", path, ""), &plane).await, "Nothing", "{path}");
+            assert_eq!(command(&service().file(path, ""), &plane).await, "Nothing", "{path}");
         }
         // Without a client of the container runtime, kup cannot find out whether etcd runs.
-        let blind = host("etcd", "").file("e1", "/etc/kubernetes/manifests/etcd.yaml", "");
+        let blind = host("etcd", "").file("/etc/kubernetes/manifests/etcd.yaml", "");
         assert_eq!(command(&blind, &plane).await, "NoClient");
     }
 }

@@ -107,15 +107,14 @@ impl Container {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Scripted;
-    use runtime::port::Shells;
+    use crate::testing::bench::Bench;
 
     const PS: &str = "crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q";
     const LS: &str = "ctr -n k8s.io containers ls -q labels.\"io.kubernetes.container.name\"==etcd,labels.\"io.kubernetes.pod.namespace\"==kube-system";
     const TASKS: &str = "ctr -n k8s.io tasks ls";
 
-    async fn look(machine: Scripted) -> ContainerSearch {
-        find(&*machine.on("cp1"), "etcd").await.unwrap()
+    async fn look(machine: Bench) -> ContainerSearch {
+        find(&*machine.ports(None).shells.on("cp1"), "etcd").await.unwrap()
     }
 
     /// Returns the errors of a shell and of sudo about a missing program.
@@ -128,22 +127,19 @@ mod tests {
 
     #[tokio::test]
     async fn uses_ctr_without_crictl() {
-        assert_eq!(look(Scripted::default().says("cp1", PS, "")).await, ContainerSearch::Nothing);
+        assert_eq!(look(Bench::default().on("cp1").says(PS, "")).await, ContainerSearch::Nothing);
         for (code, said) in without("crictl") {
-            let machine = Scripted::default().ends("cp1", PS, code, &said);
+            let machine = || Bench::default().on("cp1").ends(PS, code, "", &said);
             let tasks = "TASK    PID    STATUS    \nold1    0      STOPPED\nnew1    731    RUNNING\n";
-            let runs = machine.clone().says("cp1", LS, "old1\nnew1\n").says("cp1", TASKS, tasks);
+            let runs = machine().says(LS, "old1\nnew1\n").says(TASKS, tasks);
             let ContainerSearch::Running(container) = look(runs).await else { panic!("a container") };
             let exec = container.exec(&["etcdctl", "version"]).join(" ");
             assert!(exec.starts_with("ctr -n k8s.io tasks exec --exec-id kup-"), "{exec}");
             assert!(exec.ends_with(" new1 etcdctl version"), "{exec}");
             assert_eq!(container.stop("30").join(" "), "ctr -n k8s.io tasks kill -s SIGTERM new1");
-            assert_eq!(look(machine.clone().says("cp1", LS, "")).await, ContainerSearch::Nothing);
+            assert_eq!(look(machine().says(LS, "")).await, ContainerSearch::Nothing);
             for (code, said) in without("ctr") {
-                assert_eq!(
-                    look(machine.clone().ends("cp1", LS, code, &said)).await,
-                    ContainerSearch::NoClient
-                );
+                assert_eq!(look(machine().ends(LS, code, "", &said)).await, ContainerSearch::NoClient);
             }
         }
     }

@@ -367,7 +367,8 @@ pub fn limit(inventory: &mut Inventory, only: &[String]) -> Result<(), Inventory
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Cluster, Scripted, ports};
+    use crate::testing::Cluster;
+    use crate::testing::bench::Bench;
     use engine::inventory::PackageManager;
     use presence::ApiPresence;
     use runtime::action::NodePresence;
@@ -379,31 +380,31 @@ mod tests {
         format!("id-{name}\n6.12.38\n0::/user.slice\n{system}")
     }
 
-    fn cluster() -> (Cluster, Scripted) {
+    fn cluster() -> (Cluster, Bench) {
         let cluster = Cluster::new();
-        let mut shells = Scripted::default();
+        let mut bench = Bench::default();
         for name in ["w10", "w2", "cp1"] {
             cluster.node(name, "v1.33.4", name == "cp1");
-            shells = shells.says(name, ASK, &machine_of(name));
+            bench = bench.on(name).says(ASK, &machine_of(name));
         }
         cluster.control_plane("cp1", "v1.34.2");
-        (cluster, shells)
+        (cluster, bench)
     }
 
     async fn look(
         cluster: &Cluster,
-        shells: &Scripted,
+        bench: &Bench,
         hosts: Option<&str>,
     ) -> Result<Inventory, InventoryError> {
         let hosts = hosts.map(|text| hosts::parse(text).unwrap());
-        read(&ports(Some(cluster), shells, &Default::default()), hosts.as_deref(), &[]).await
+        read(&bench.ports(Some(cluster)), hosts.as_deref(), &[]).await
     }
 
     #[tokio::test]
     async fn finds_nodes_that_joined_later() {
-        let (cluster, shells) = cluster();
-        let inventory = look(&cluster, &shells, None).await.unwrap();
-        let ports = ports(Some(&cluster), &shells, &Default::default());
+        let (cluster, bench) = cluster();
+        let inventory = look(&cluster, &bench, None).await.unwrap();
+        let ports = bench.ports(Some(&cluster));
         assert!(ApiPresence.joined_nodes(&inventory, &ports, &|_| false).await.is_empty());
         cluster.node("w11", "v1.33.4", false);
         assert_eq!(ApiPresence.joined_nodes(&inventory, &ports, &|_| false).await, ["w11"]);
@@ -422,8 +423,8 @@ mod tests {
 
     #[tokio::test]
     async fn sorts_control_planes_first_and_numbers_as_numbers() {
-        let (cluster, shells) = cluster();
-        let inventory = look(&cluster, &shells, None).await.unwrap();
+        let (cluster, bench) = cluster();
+        let inventory = look(&cluster, &bench, None).await.unwrap();
         assert_eq!(inventory.nodes.keys().collect::<Vec<_>>(), ["cp1", "w2", "w10"]);
         assert_eq!(inventory.cluster, "cluster-1");
         assert_eq!(inventory.version, Some("v1.34.2".parse().unwrap()));
@@ -438,8 +439,8 @@ mod tests {
     #[tokio::test]
     async fn reports_all_unreachable_nodes() {
         let (cluster, _) = cluster();
-        let shells = Scripted::default().says("cp1", ASK, &machine_of("cp1"));
-        let error = look(&cluster, &shells, None).await.unwrap_err();
+        let bench = Bench::default().on("cp1").says(ASK, &machine_of("cp1"));
+        let error = look(&cluster, &bench, None).await.unwrap_err();
         assert_eq!(
             error.to_string(),
             "cannot reach w2, w10: connection refused\n\
@@ -450,44 +451,44 @@ mod tests {
     #[tokio::test]
     async fn does_not_suggest_to_leave_out_a_control_plane_node() {
         let (cluster, _) = cluster();
-        let shells = Scripted::default().says("w2", ASK, &machine_of("w2"));
-        let error = look(&cluster, &shells, None).await.unwrap_err().to_string();
+        let bench = Bench::default().on("w2").says(ASK, &machine_of("w2"));
+        let error = look(&cluster, &bench, None).await.unwrap_err().to_string();
         assert!(error.contains("cannot reach cp1, w10: "), "{error}");
         assert!(!error.contains("--without"), "{error}");
     }
 
     #[tokio::test]
     async fn reports_ssh_that_reaches_another_host() {
-        let (cluster, shells) = cluster();
-        let shells = shells.says("other", ASK, &machine_of("w10"));
+        let (cluster, bench) = cluster();
+        let bench = bench.on("other").says(ASK, &machine_of("w10"));
         let hosts = "[[host]]\nname = \"w2\"\nssh = \"other\"";
-        let error = look(&cluster, &shells, Some(hosts)).await.unwrap_err();
+        let error = look(&cluster, &bench, Some(hosts)).await.unwrap_err();
         let text = error.to_string();
         assert!(text.starts_with("ssh other reaches another machine than node w2\n"), "{text}");
     }
 
     #[tokio::test]
     async fn suggests_the_nearest_node_name() {
-        let (cluster, shells) = cluster();
-        let error = look(&cluster, &shells, Some("[[host]]\nname = \"cp2\"")).await.unwrap_err();
+        let (cluster, bench) = cluster();
+        let error = look(&cluster, &bench, Some("[[host]]\nname = \"cp2\"")).await.unwrap_err();
         let text = "host `cp2` is not a node of the cluster\nhint: did you mean node `cp1`?";
         assert_eq!(error.to_string(), text);
-        let error = look(&cluster, &shells, Some("[[host]]\nname = \"w2.example.com\"")).await.unwrap_err();
+        let error = look(&cluster, &bench, Some("[[host]]\nname = \"w2.example.com\"")).await.unwrap_err();
         assert!(error.to_string().contains("did you mean node `w2`?"));
     }
 
     #[tokio::test]
     async fn an_etcd_host_need_not_be_a_node() {
-        let (cluster, shells) = cluster();
-        let shells = shells.says("root@e1", ASK, &machine_of("e1"));
+        let (cluster, bench) = cluster();
+        let bench = bench.on("root@e1").says(ASK, &machine_of("e1"));
         let hosts = "[[host]]\nname = \"e1\"\nssh = \"root@e1\"\nroles = [\"etcd\"]";
-        let inventory = look(&cluster, &shells, Some(hosts)).await.unwrap();
+        let inventory = look(&cluster, &bench, Some(hosts)).await.unwrap();
         assert_eq!(inventory.nodes.keys().collect::<Vec<_>>(), ["cp1", "e1", "w2", "w10"]);
         let e1 = &inventory.nodes["e1"];
         assert!(e1.etcd && e1.outside_cluster && !e1.control_plane && e1.kubelet.is_none());
         assert_eq!((e1.ssh.as_str(), e1.packages), ("root@e1", Some(PackageManager::Apt)));
         let both = hosts.replace("\"etcd\"", "\"etcd\", \"worker\"");
-        let error = look(&cluster, &shells, Some(&both)).await.unwrap_err();
+        let error = look(&cluster, &bench, Some(&both)).await.unwrap_err();
         assert!(error.to_string().contains("host `e1` is not a node of the cluster"), "{error}");
     }
 
@@ -497,14 +498,14 @@ mod tests {
         cluster.node("w1", "v1.33.4", false);
         cluster.version("v1.33.4");
         let start = "ExecStart={ path=/opt/kube/kube-apiserver ; argv[]=/opt/kube/kube-apiserver ; }";
-        let shells =
-            Scripted::default().says("w1", ASK, &machine_of("w1")).says("m1", ASK, &machine_of("m1"));
-        let shells =
-            shells.says("m1", "systemctl show api -p ExecStart", start).says("m1", "uname -m", "aarch64\n");
+        let bench =
+            Bench::default().on("w1").says(ASK, &machine_of("w1")).on("m1").says(ASK, &machine_of("m1"));
+        let bench =
+            bench.on("m1").says("systemctl show api -p ExecStart", start).says("uname -m", "aarch64\n");
         let host = |units: &str| {
             format!("[[host]]\nname = \"m1\"\nroles = [\"control-plane\"]\nunits = {{ {units} }}")
         };
-        let inventory = look(&cluster, &shells, Some(&host("kube-apiserver = \"api\""))).await.unwrap();
+        let inventory = look(&cluster, &bench, Some(&host("kube-apiserver = \"api\""))).await.unwrap();
         let m1 = &inventory.nodes["m1"];
         assert!(m1.control_plane && m1.outside_cluster && !m1.etcd);
         assert_eq!((m1.folder(), m1.arch.as_str()), (Some("/opt/kube"), "arm64"));
@@ -514,12 +515,12 @@ mod tests {
             ("kube-apiserver = \"other\"", "m1: there is no unit other that runs kube-apiserver"),
         ];
         for (units, text) in wrong {
-            let error = look(&cluster, &shells, Some(&host(units))).await.unwrap_err().to_string();
+            let error = look(&cluster, &bench, Some(&host(units))).await.unwrap_err().to_string();
             assert!(error.starts_with(text), "{error}");
         }
         // Static pods need a kubelet, so the name is a mistake.
-        let (kubeadm, shells) = self::cluster();
-        let error = look(&kubeadm, &shells, Some(&host(""))).await.unwrap_err().to_string();
+        let (kubeadm, bench) = self::cluster();
+        let error = look(&kubeadm, &bench, Some(&host(""))).await.unwrap_err().to_string();
         assert!(error.lines().next() == Some("host `m1` is not a node of the cluster"), "{error}");
     }
 
@@ -530,10 +531,10 @@ mod tests {
             cluster.node(name, "v1.33.4", name == "cp1");
         }
         cluster.control_plane("cp1", "v1.33.4");
-        let shells = ["cp1", "w1"]
+        let bench = ["cp1", "w1"]
             .into_iter()
-            .fold(Scripted::default(), |shells, name| shells.says(name, ASK, &machine_of(name)));
-        let ports = ports(Some(&cluster), &shells, &Default::default());
+            .fold(Bench::default(), |bench, name| bench.on(name).says(ASK, &machine_of(name)));
+        let ports = bench.ports(Some(&cluster));
         let without = async |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| name.to_string()).collect();
             let read = read(&ports, None, &names).await;
@@ -556,28 +557,28 @@ mod tests {
     #[tokio::test]
     async fn hosts_without_a_cluster_become_nodes() {
         let says = "id-a\n4.18.0-553\n2:cpu,cpuacct:/\n1:name=systemd:/\n0::/\nID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"";
-        let shells = Scripted::default().says("root@a", ASK, says);
+        let bench = Bench::default().on("root@a").says(ASK, says);
         let hosts = hosts::parse("[[host]]\nname = \"a\"\nssh = \"root@a\"\nroles = [\"etcd\"]").unwrap();
-        let inventory = read(&ports(None, &shells, &Default::default()), Some(&hosts), &[]).await.unwrap();
+        let inventory = read(&bench.ports(None), Some(&hosts), &[]).await.unwrap();
         let a = &inventory.nodes["a"];
         assert_eq!((a.packages, a.etcd, a.control_plane), (Some(PackageManager::Dnf), true, false));
         assert_eq!((a.kernel.as_str(), a.cgroup.as_str()), ("4.18.0-553", "v1"));
         assert_eq!((inventory.cluster.as_str(), inventory.version), ("", None));
-        let nothing = read(&ports(None, &shells, &Default::default()), None, &[]).await;
+        let nothing = read(&bench.ports(None), None, &[]).await;
         assert_eq!(nothing, Err(error::nothing()));
     }
 
     #[tokio::test]
     async fn the_hosts_file_adds_labels() {
-        let (cluster, shells) = cluster();
+        let (cluster, bench) = cluster();
         let file = "[[host]]\nname = \"cp1\"\nlabels = { group = \"web\", port = \"8080\" }";
         let labels = |inventory: Inventory| {
             let labels = inventory.nodes["cp1"].labels.iter();
             labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
         };
-        let nodes = look(&cluster, &shells, Some(file)).await.unwrap();
+        let nodes = look(&cluster, &bench, Some(file)).await.unwrap();
         assert_eq!(labels(nodes), "node-role.kubernetes.io/control-plane= group=web port=8080");
-        let (ports, hosts) = (ports(None, &shells, &Default::default()), hosts::parse(file).unwrap());
+        let (ports, hosts) = (bench.ports(None), hosts::parse(file).unwrap());
         assert_eq!(labels(read(&ports, Some(&hosts), &[]).await.unwrap()), "group=web port=8080");
     }
 
@@ -585,11 +586,11 @@ mod tests {
     async fn does_not_log_in_to_managed_nodes_without_a_hosts_file() {
         let cluster = Cluster::new();
         cluster.node("w1", "v1.33.4", false);
-        let shells = Scripted::default();
-        let inventory = look(&cluster, &shells, None).await.unwrap();
+        let bench = Bench::unreachable();
+        let inventory = look(&cluster, &bench, None).await.unwrap();
         assert_eq!(inventory.nodes.keys().collect::<Vec<_>>(), ["w1"]);
-        assert!(shells.sent().is_empty());
-        let error = look(&cluster, &shells, Some("[[host]]\nname = \"w1\"")).await.unwrap_err();
+        assert!(bench.sent().is_empty());
+        let error = look(&cluster, &bench, Some("[[host]]\nname = \"w1\"")).await.unwrap_err();
         assert!(error.to_string().starts_with("cannot reach w1"), "{error}");
     }
 

@@ -219,17 +219,16 @@ fn problem(name: &str, object: Option<&LiveNode>, broken: &[&Pod]) -> Option<Str
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{Cluster, Scripted, named, ports};
+    use crate::testing::bench::Bench;
+    use crate::testing::{Cluster, named};
 
     /// Returns whether kup regards the node as gone, given one fact that a step ensures.
     async fn is_gone(node: Node, cluster: &Cluster, ensured: &str) -> bool {
         let inventory = Inventory { cluster: "cluster-1".into(), ..Inventory::default() };
-        let ports = ports(Some(cluster), &Scripted::default(), &Arc::default());
+        let ports = Bench::unreachable().ports(Some(cluster));
         ApiPresence.is_gone(&node, &inventory, &ports, &|fact| fact == ensured).await
     }
 
@@ -260,7 +259,7 @@ mod tests {
             let node = Node { control_plane: name == "cp1", ..worker(name) };
             inventory.nodes.insert(name.to_string(), node);
         }
-        let ports = ports(Some(&cluster), &Scripted::default(), &Arc::default());
+        let ports = Bench::unreachable().ports(Some(&cluster));
         assert_eq!(ApiPresence.gone_nodes(&inventory, &ports, &|_| false).await, ["w2"]);
         cluster.down(true);
         assert!(ApiPresence.gone_nodes(&inventory, &ports, &|_| false).await.is_empty());
@@ -302,7 +301,7 @@ mod tests {
             inventory.nodes.insert(name.to_string(), node);
         }
         let live = async |ensured: &str| {
-            let ports = ports(Some(&cluster), &Scripted::default(), &Arc::default());
+            let ports = Bench::unreachable().ports(Some(&cluster));
             ApiPresence.live_cluster(&inventory, &ports, &|fact| fact == ensured).await
         };
         let problems = async |ensured: &str| {

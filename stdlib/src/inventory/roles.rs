@@ -155,21 +155,22 @@ mod tests {
 
     use super::*;
     use crate::inventory::read;
-    use crate::testing::{Cluster, Scripted, ports};
+    use crate::testing::Cluster;
+    use crate::testing::bench::Bench;
 
     const ASK: &str = "cat /etc/machine-id /proc/sys/kernel/osrelease /proc/self/cgroup /etc/os-release";
 
     /// Returns a cluster with `cp1`, which runs an apiserver, and `w1`.
-    fn cluster() -> (Cluster, Scripted) {
+    fn cluster() -> (Cluster, Bench) {
         let cluster = Cluster::new();
-        let mut shells = Scripted::default();
+        let mut bench = Bench::default();
         for name in ["cp1", "w1"] {
             cluster.node(name, "v1.34.2", name == "cp1");
             let says = format!("id-{name}\n6.12\n0::/\nID=debian\n");
-            shells = shells.says(name, ASK, &says);
+            bench = bench.on(name).says(ASK, &says);
         }
         cluster.control_plane("cp1", "v1.34.2");
-        (cluster, shells)
+        (cluster, bench)
     }
 
     fn relabel(cluster: &Cluster, node: &str, labels: serde_json::Value) {
@@ -180,9 +181,9 @@ mod tests {
     }
 
     /// Returns the roles of all nodes, or the error.
-    async fn roles(cluster: &Cluster, shells: &Scripted, hosts: &str) -> String {
+    async fn roles(cluster: &Cluster, bench: &Bench, hosts: &str) -> String {
         let hosts = (!hosts.is_empty()).then(|| crate::hosts::parse(hosts).unwrap());
-        match read(&ports(Some(cluster), shells, &Default::default()), hosts.as_deref(), &[]).await {
+        match read(&bench.ports(Some(cluster)), hosts.as_deref(), &[]).await {
             Ok(found) => {
                 let role = |node: &Node| format!("{} {}", node.name, node.role());
                 found.nodes.values().map(role).collect::<Vec<_>>().join(", ")
@@ -193,11 +194,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_apiserver_proves_the_role_without_a_label() {
-        let (cluster, shells) = cluster();
+        let (cluster, bench) = cluster();
         relabel(&cluster, "cp1", json!({}));
-        assert_eq!(roles(&cluster, &shells, "").await, "cp1 control_plane, w1 worker");
+        assert_eq!(roles(&cluster, &bench, "").await, "cp1 control_plane, w1 worker");
         assert_eq!(
-            shells.sent().len(),
+            bench.sent().lines().count(),
             4,
             "each machine shows its identity and its kubelet, and nothing else"
         );
@@ -205,7 +206,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_address_of_an_apiserver_proves_the_role_without_static_pods() {
-        let (cluster, shells) = cluster();
+        let (cluster, bench) = cluster();
         relabel(&cluster, "cp1", json!({}));
         for pod in ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"] {
             cluster.remove(&format!("/api/v1/namespaces/kube-system/pods/{pod}-cp1"));
@@ -217,19 +218,20 @@ mod tests {
             "endpoints": [{ "addresses": ["10.0.0.1"] }] });
         slice["metadata"]["labels"] = json!({ "kubernetes.io/service-name": "kubernetes" });
         cluster.put("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes", slice);
-        assert_eq!(roles(&cluster, &shells, "").await, "cp1 control_plane, w1 worker");
+        assert_eq!(roles(&cluster, &bench, "").await, "cp1 control_plane, w1 worker");
         // A user who may not read the addresses still gets the rest of the inventory.
         let path = "GET /apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
         cluster.answer(path, 403, json!({ "kind": "Status", "code": 403, "message": "forbidden" }));
-        assert_eq!(roles(&cluster, &shells, "").await, "cp1 worker, w1 worker");
+        assert_eq!(roles(&cluster, &bench, "").await, "cp1 worker, w1 worker");
     }
 
     #[tokio::test]
     async fn reports_contradictions_with_a_hint() {
-        let (cluster, shells) = cluster();
+        let (cluster, bench) = cluster();
         relabel(&cluster, "w1", json!({ "node-role.kubernetes.io/control-plane": "" }));
         let look = format!("sh -c {LIST_PROCESSES}");
-        let worker = shells.clone().says("w1", &look, "systemd\nkubelet\n");
+        let w1_runs = |processes: &str| self::cluster().1.on("w1").says(&look, processes);
+        let worker = w1_runs("systemd\nkubelet\n");
         let text = roles(&cluster, &worker, "").await;
         assert!(
             text.starts_with("node w1 has the label node-role.kubernetes.io/control-plane, but"),
@@ -247,12 +249,12 @@ mod tests {
             "k3s-server\n",
             "/etc/kubernetes/kup-stopped:\nkube-apiserver.yaml\n",
         ] {
-            let plane = shells.clone().says("w1", &look, said);
+            let plane = w1_runs(said);
             assert_eq!(roles(&cluster, &plane, "").await, "cp1 control_plane, w1 control_plane", "{said}");
             let text = roles(&cluster, &plane, &host("worker")).await;
             assert!(text.starts_with("the hosts file gives w1 the role worker, but"), "{text}");
         }
-        let text = roles(&cluster, &shells, "[[host]]\nname = \"cp1\"\nroles = [\"worker\"]").await;
+        let text = roles(&cluster, &bench, "[[host]]\nname = \"cp1\"\nroles = [\"worker\"]").await;
         assert!(text.starts_with("the hosts file gives cp1 the role worker, but"), "{text}");
     }
 
@@ -262,15 +264,15 @@ mod tests {
         cluster.node("w1", "v1.34.2-eks-1", false);
         let labels = json!({ "eks.amazonaws.com/nodegroup": "a", "node-role.kubernetes.io/master": "" });
         relabel(&cluster, "w1", labels);
-        let shells = Scripted::default();
-        let text = roles(&cluster, &shells, "").await;
+        let bench = Bench::unreachable();
+        let text = roles(&cluster, &bench, "").await;
         assert!(text.contains("`kubectl label node w1 node-role.kubernetes.io/master-`"), "{text}");
-        assert!(shells.sent().is_empty());
+        assert!(bench.sent().is_empty());
     }
 
     #[tokio::test]
     async fn finds_an_external_etcd_by_the_flags_of_the_apiservers() {
-        let (cluster, shells) = cluster();
+        let (cluster, bench) = cluster();
         cluster.remove("/api/v1/namespaces/kube-system/pods/etcd-cp1");
         let path = "/api/v1/namespaces/kube-system/pods/kube-apiserver-cp1";
         let mut pod = cluster.get(path);
@@ -281,7 +283,7 @@ mod tests {
             let mut node = cluster.get("/api/v1/nodes/cp1");
             node["status"]["addresses"] = json!([{ "type": "InternalIP", "address": address }]);
             cluster.put("/api/v1/nodes/cp1", node);
-            let found = read(&ports(Some(&cluster), &shells, &Default::default()), None, &[]).await.unwrap();
+            let found = read(&bench.ports(Some(&cluster)), None, &[]).await.unwrap();
             (found.nodes["cp1"].etcd, found.nodes["cp1"].stacked())
         };
         assert_eq!(at("10.0.0.1").await, (true, false));

@@ -220,7 +220,7 @@ mod tests {
     #[tokio::test]
     async fn downloads_an_expired_key_before_it_reads_the_index() {
         let bench = with_key(OVER, RENEWED);
-        // The test clock is set to 2027.
+        // The test clock is set to 2026.
         perform(&PackageRepository, &bench.step(&[minor(), fetch()])).await.unwrap();
         let sent = bench.sent();
         assert!(

@@ -242,7 +242,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::testing::{self, Cluster, Scripted, Still, context, named};
+    use crate::testing::bench::Bench;
+    use crate::testing::{self, Cluster, context, named};
 
     const POD: &str = "/api/v1/namespaces/kube-system/pods";
 
@@ -363,8 +364,7 @@ mod tests {
                 "1795262400\n5000.00 9000.00\nNRestarts=0\nExecMainStatus=1\nLoadState=loaded\n{state}\n\
                  ActiveEnterTimestampMonotonic=1000000000\n"
             );
-            let shells = Scripted::default().says("cp1", LOOK, &said);
-            testing::ports(Some(&cluster), &shells, &Arc::new(Still::default()))
+            Bench::default().on("cp1").says(LOOK, &said).ports(Some(&cluster))
         };
         let ready = |status: &'static str| {
             change(&cluster, "/api/v1/nodes/cp1", |node| {
@@ -470,7 +470,7 @@ mod tests {
             "GET /api/v1/namespaces/kube-system/pods/https:kube-apiserver-cp1:6443/proxy/readyz";
         const HEALTH: &str = "crictl exec abc1 etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key endpoint health -w json";
         let well = "control plane looks healthy; is it stable?";
-        let look = async |pod: &str, state: Json, readyz: u16, shells: Scripted| {
+        let look = async |pod: &str, state: Json, readyz: u16, bench: Bench| {
             let cluster = cluster();
             let (mut cx, mut handle) = waiting(&cluster, "control_plane").await;
             change(&cluster, &format!("{POD}/{pod}"), |pod| {
@@ -478,29 +478,24 @@ mod tests {
                 pod["status"]["containerStatuses"][0]["state"] = state;
             });
             cluster.answer(READYZ, readyz, json!("ok"));
-            cx.ports = testing::ports(Some(&cluster), &shells, &Arc::new(Still::default()));
+            cx.ports = bench.ports(Some(&cluster));
             poll(&cx, &mut handle).await
         };
         let running = || json!({ "running": { "startedAt": "2026-11-21T12:00:00Z" } });
         let member = || {
-            Scripted::default().says(
-                "cp1",
-                "crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q",
-                "abc1\n",
-            )
+            Bench::default()
+                .on("cp1")
+                .says("crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q", "abc1\n")
         };
-        assert_eq!(look("kube-apiserver-cp1", running(), 200, Scripted::default()).await, well);
+        assert_eq!(look("kube-apiserver-cp1", running(), 200, Bench::unreachable()).await, well);
         let starting = "kube-apiserver-cp1 is not Ready";
-        assert_eq!(look("kube-apiserver-cp1", running(), 500, Scripted::default()).await, starting);
-        assert_eq!(
-            look("etcd-cp1", running(), 200, member().says("cp1", HEALTH, "is healthy\n")).await,
-            well
-        );
+        assert_eq!(look("kube-apiserver-cp1", running(), 500, Bench::unreachable()).await, starting);
+        assert_eq!(look("etcd-cp1", running(), 200, member().says(HEALTH, "is healthy\n")).await, well);
         assert_eq!(look("etcd-cp1", running(), 200, member()).await, "etcd-cp1 is not Ready");
-        assert_eq!(look("etcd-cp1", running(), 200, Scripted::default()).await, "etcd-cp1 is not Ready");
+        assert_eq!(look("etcd-cp1", running(), 200, Bench::unreachable()).await, "etcd-cp1 is not Ready");
         // kup does not ask a component if its kubelet reports that the container has ended.
         let ended = json!({ "waiting": { "reason": "CrashLoopBackOff" } });
-        let finding = look("kube-apiserver-cp1", ended, 200, Scripted::default()).await;
+        let finding = look("kube-apiserver-cp1", ended, 200, Bench::unreachable()).await;
         assert_eq!(finding, "kube-apiserver-cp1 is not Ready (CrashLoopBackOff)");
     }
 
@@ -594,9 +589,9 @@ mod tests {
         assert_eq!(poll(&cx, &mut handle).await, "cluster looks healthy; is it stable?");
     }
 
-    /// Returns a cluster whose leases are valid for a day, and a clock.
-    async fn long_wait() -> (Cluster, Arc<Still>, Context, Value) {
-        let (cluster, clock) = (cluster(), Arc::new(Still::default()));
+    /// Returns a cluster whose leases are valid for a day, and a step that waits for it.
+    async fn long_wait() -> (Cluster, Context, Value) {
+        let cluster = cluster();
         for (namespace, name) in [
             ("kube-system", "kube-controller-manager"),
             ("kube-system", "kube-scheduler"),
@@ -606,33 +601,32 @@ mod tests {
         ] {
             cluster.lease(namespace, name, "2026-11-22T12:00:00.000000Z");
         }
-        let (mut cx, handle) = waiting(&cluster, "cluster").await;
-        cx.ports = testing::ports(Some(&cluster), &Scripted::default(), &clock);
-        (cluster, clock, cx, handle)
+        let (cx, handle) = waiting(&cluster, "cluster").await;
+        (cluster, cx, handle)
     }
 
     #[tokio::test]
     async fn lists_nodes_only_if_a_rollout_makes_no_progress() {
-        let (cluster, clock, cx, mut handle) = long_wait().await;
+        let (cluster, cx, mut handle) = long_wait().await;
         cluster.lease("kube-node-lease", "w1", "2026-11-21T11:00:00.000000Z");
         for updated in [1, 2] {
             daemon_set(&cluster, updated, 3);
             for _ in 0..10 {
                 let rollout = format!("DaemonSet kube-system/kube-proxy: {updated} of 3 pods are updated");
                 assert_eq!(poll(&cx, &mut handle).await, rollout);
-                clock.advance(Duration::from_secs(3));
+                cx.ports.clock.sleep(Duration::from_secs(3)).await;
             }
         }
         for _ in 0..3 {
             let why = "the kubelet of w1 has not been heard of for 40s";
             assert_eq!(poll(&cx, &mut handle).await, why);
-            clock.advance(Duration::from_secs(3));
+            cx.ports.clock.sleep(Duration::from_secs(3)).await;
         }
     }
 
     #[tokio::test]
     async fn a_rollout_with_hundreds_of_old_pods_is_checked_less_often() {
-        let (cluster, _, cx, handle) = long_wait().await;
+        let (cluster, cx, handle) = long_wait().await;
         for (updated, seconds) in [(0, 30), (2499, 30), (2500, 2), (2999, 2), (3000, 2)] {
             rollout(&cluster, 3000, updated, 3000);
             let Ok(Progress::Pending { again, .. }) = WaitHealthy.poll(&cx, &handle).await else { panic!() };
@@ -642,14 +636,14 @@ mod tests {
 
     #[tokio::test]
     async fn names_the_pod_that_holds_up_a_rollout() {
-        let (cluster, clock, cx, mut handle) = long_wait().await;
+        let (cluster, cx, mut handle) = long_wait().await;
         daemon_set(&cluster, 2, 3);
         change(&cluster, &format!("{POD}/kube-proxy-w1"), |pod| {
             pod["status"]["conditions"][0]["status"] = json!("False");
         });
         for _ in 0..15 {
             poll(&cx, &mut handle).await;
-            clock.advance(Duration::from_secs(3));
+            cx.ports.clock.sleep(Duration::from_secs(3)).await;
         }
         let text = poll(&cx, &mut handle).await;
         let cause = "kube-proxy: 2 of 3 pods are updated <- pod kube-system/kube-proxy-w1 on w1 is not Ready";
@@ -658,12 +652,12 @@ mod tests {
 
     #[tokio::test]
     async fn waits_as_long_as_a_rollout_makes_progress() {
-        let (cluster, clock, cx, mut handle) = long_wait().await;
+        let (cluster, cx, mut handle) = long_wait().await;
         for updated in [1, 2] {
             daemon_set(&cluster, updated, 3);
             for _ in 0..15 {
                 poll(&cx, &mut handle).await;
-                clock.advance(Duration::from_secs(60));
+                cx.ports.clock.sleep(Duration::from_secs(60)).await;
             }
         }
         let failure = WaitHealthy.poll(&cx, &handle).await.unwrap_err();

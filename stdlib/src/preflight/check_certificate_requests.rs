@@ -57,7 +57,7 @@ mod tests {
 
     #[tokio::test]
     async fn reports_an_old_request() {
-        let text = check("2027-01-01T00:00:00Z", json!({})).await.unwrap_err();
+        let text = check("2026-11-07T04:00:00Z", json!({})).await.unwrap_err();
         assert_eq!(
             text,
             "certificate request csr-1 of system:node:w1 (kubernetes.io/kubelet-serving) waits for approval"
@@ -66,11 +66,11 @@ mod tests {
 
     #[tokio::test]
     async fn ignores_new_and_decided_requests() {
-        // The test clock is set to 2027-01-15T08:00:00Z.
-        assert!(check("2027-01-15T07:59:30Z", json!({})).await.is_ok());
+        // The test clock is set to 2026-11-21T12:00:00Z.
+        assert!(check("2026-11-21T11:59:30Z", json!({})).await.is_ok());
         let approved = json!({ "conditions": [{ "type": "Approved", "status": "True" }] });
         assert_eq!(
-            check("2027-01-01T00:00:00Z", approved).await.unwrap(),
+            check("2026-11-07T04:00:00Z", approved).await.unwrap(),
             "no certificate request waits for approval"
         );
     }

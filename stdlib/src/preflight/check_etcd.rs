@@ -59,33 +59,29 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::testing::{Cluster, Scripted, Still, context, ports, with};
+    use crate::testing::bench::Bench;
+    use crate::testing::{Cluster, context, with};
     use engine::inventory::Inventory;
     use serde_json::json;
 
     const CTL: &str = "etcdctl --endpoints=http://e1:2379";
 
-    fn external(version: &str, members: &str) -> Scripted {
+    fn external(version: &str, members: &str) -> Bench {
         let status =
             r#"[{"Endpoint":"http://e1:2379","Status":{"header":{"revision":9},"version":"VERSION"}}]"#;
         let status = &status.replace("VERSION", version);
-        Scripted::default()
-            .says("e1", "systemctl show etcd.service -p MainPID", "MainPID=7\n")
-            .file("e1", "/proc/7/cmdline", "etcd\0--advertise-client-urls=http://e1:2379\0")
-            .says("e1", &format!("{CTL} alarm list -w json"), "{}")
-            .says("e1", &format!("{CTL} member list -w json"), members)
-            .says(
-                "e1",
-                &format!("{CTL} endpoint health --cluster -w json"),
-                r#"[{"endpoint":"x","health":true}]"#,
-            )
-            .says("e1", &format!("{CTL} endpoint status --cluster -w json"), status)
+        Bench::default()
+            .on("e1")
+            .says("systemctl show etcd.service -p MainPID", "MainPID=7\n")
+            .file("/proc/7/cmdline", "etcd\0--advertise-client-urls=http://e1:2379\0")
+            .says(&format!("{CTL} alarm list -w json"), "{}")
+            .says(&format!("{CTL} member list -w json"), members)
+            .says(&format!("{CTL} endpoint health --cluster -w json"), r#"[{"endpoint":"x","health":true}]"#)
+            .says(&format!("{CTL} endpoint status --cluster -w json"), status)
     }
 
-    async fn judge(shells: &Scripted, hosts: &[&str], args: &[(&str, Value)]) -> String {
+    async fn judge(bench: &Bench, hosts: &[&str], args: &[(&str, Value)]) -> String {
         let node = |name: &&str| {
             let node = Node {
                 name: (*name).into(),
@@ -97,7 +93,7 @@ mod tests {
             (node.name.clone(), node)
         };
         let inventory = Inventory { nodes: hosts.iter().map(node).collect(), ..Inventory::default() };
-        let cx = with(ports(None, shells, &Arc::<Still>::default()), inventory, "", args);
+        let cx = with(bench.ports(None), inventory, "", args);
         match check(&cx).await.map(|note| note.to_string()) {
             Ok(text) => text,
             Err(failure) => format!("no: {}", failure.message),

@@ -327,6 +327,7 @@ mod tests {
     use super::*;
     use crate::kubeadm::kubelet_certificate::tests::{EXPIRED, kubeconfig};
     use crate::kubeadm::settings::tests::{SHOW, unit};
+    use crate::testing::NOW;
     use crate::testing::bench::Bench;
     use dsl::value::Value;
 
@@ -371,7 +372,7 @@ mod tests {
         let bench = disks
             .iter()
             .fold(bench, |bench, disk| bench.says(&format!("df {disk}"), &df))
-            .says(TIME.1, &format!("{}\n", 1_800_000_000.0 + machine.clock))
+            .says(TIME.1, &format!("{}\n", NOW as f64 + machine.clock))
             .says("du -sB1 /var/lib/etcd/", &format!("{}\t/var/lib/etcd/\n", machine.etcd))
             .file("/proc/swaps", &format!("Filename Type Size Used Priority\n{}", machine.swap))
             .file("/var/lib/kubelet/config.yaml", machine.config);

@@ -236,9 +236,9 @@ mod tests {
         // The hint fits this finding, and not one about a client.
         let text = check(&bench(""), "v1.34", "allow").await.unwrap();
         assert!(text.contains("To do: ask there") && !text.contains("change these clients"), "{text}");
-        // The test clock is set to 1.8e9.
+        // The test clock is set to 1.7952624e9.
         let text =
-            check(&bench("process_start_time_seconds 1.799989e+09\n"), "v1.34", "refuse").await.unwrap();
+            check(&bench("process_start_time_seconds 1.7952514e+09\n"), "v1.34", "refuse").await.unwrap();
         assert!(text.contains("note: the apiserver of n1 has counted for 3 hours only"), "{text}");
     }
 

@@ -1,9 +1,9 @@
-//! Test doubles for verbs: nodes with prepared responses, the fake API server of `testing`, and a
-//! clock that only moves during a sleep. Tests compare the commands that a verb sent, line by line.
+//! The bench for the tests of verbs: hosts with prepared responses, the fake API server, and a clock that
+//! only moves during a sleep. Tests compare the commands that a verb sent, line by line.
 
 use std::collections::{HashMap, VecDeque};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,26 +15,51 @@ use runtime::action::{Action, Check, Context};
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells, encrypt};
 use runtime::secret::{SecretSource, Secrets};
 
-use crate::testing::{Cluster, finish, listed, with};
+use crate::testing::{Cluster, NOW, finish, with};
 
-/// The environment of a verb in a test.
+/// The name of the machine on which kup itself runs.
+const HERE: &str = "here";
+
+/// The environment of a verb in a test. Clones share their responses, files and clock.
+///
+/// In `Bench::default().says(..)`, every ssh name leads to the same host. Routine commands such as `mkdir`
+/// succeed there without a prepared response.
+///
+/// In `Bench::default().on("w1").says(..)`, only the named hosts are reachable. They are strict: every
+/// command except `ls` needs a prepared response, and a verb cannot write or fetch their files.
 #[derive(Clone, Default)]
 pub(crate) struct Bench {
     world: Arc<Mutex<World>>,
-    /// The cluster that the fake API server serves.
+    /// The ssh name from the last call of `on`.
+    selected: String,
+    /// The cluster that the fake API server serves in a `step`.
     pub(crate) cluster: Cluster,
 }
 
 #[derive(Default)]
 struct World {
-    /// The responses by command. The last response of a command is repeated.
-    answers: HashMap<String, VecDeque<Result<Output, ShellError>>>,
-    files: HashMap<String, Vec<u8>>,
+    /// The only host of a bench without named hosts.
+    any: Host,
+    named: Option<HashMap<String, Host>>,
     sent: Vec<String>,
     now: Duration,
 }
 
 impl World {
+    /// Returns the host with this ssh name, or `None` if it is unreachable.
+    fn host(&mut self, ssh: &str) -> Option<&mut Host> {
+        self.named.as_mut().map_or(Some(&mut self.any), |named| named.get_mut(ssh))
+    }
+}
+
+#[derive(Default)]
+struct Host {
+    /// The responses by command. The last response of a command is repeated.
+    answers: HashMap<String, VecDeque<Result<Output, ShellError>>>,
+    files: HashMap<String, Vec<u8>>,
+}
+
+impl Host {
     /// Returns the output of one command in a script of `host::facts`: its response without quotes, or the files.
     fn output(&self, command: &str) -> String {
         let command = command.replace('\'', "");
@@ -57,13 +82,48 @@ impl World {
         match command.split_once(' ') {
             Some(("echo", words)) => format!("{words}\n"),
             Some(("cat", path)) => text(path),
-            Some(("ls", rest)) => listed(self.files.keys(), rest.trim_start_matches("-A ")).stdout,
+            Some(("ls", rest)) => self.list(rest.trim_start_matches("-A ")).stdout,
             _ => String::new(),
+        }
+    }
+
+    /// Returns the output of `ls -A` for a folder. A folder without files does not exist.
+    fn list(&self, folder: &str) -> Output {
+        let mut names: Vec<&str> = self
+            .files
+            .keys()
+            .filter_map(|path| path.strip_prefix(folder)?.strip_prefix('/')?.split('/').next())
+            .collect();
+        names.sort_unstable();
+        names.dedup();
+        match names.is_empty() {
+            true => Output {
+                code: 2,
+                stderr: format!("ls: {folder}: No such file or directory"),
+                ..Output::default()
+            },
+            false => Output { stdout: names.join("\n") + "\n", ..Output::default() },
         }
     }
 }
 
 impl Bench {
+    /// Creates a bench in which no host is reachable.
+    pub(crate) fn unreachable() -> Bench {
+        let world = World { named: Some(HashMap::new()), ..World::default() };
+        Bench { world: Arc::new(Mutex::new(world)), ..Bench::default() }
+    }
+
+    /// Names a host. The responses and files that follow are only for this host.
+    pub(crate) fn on(self, ssh: &str) -> Bench {
+        self.world.lock().unwrap().named.get_or_insert_default().entry(ssh.to_string()).or_default();
+        Bench { selected: ssh.to_string(), ..self }
+    }
+
+    fn with_host<T>(&self, act: impl FnOnce(&mut Host) -> T) -> T {
+        act(self.world.lock().unwrap().host(&self.selected).expect("name a host with `on` first"))
+    }
+
     /// Adds the response of a successful command. Several responses to one command are returned in order.
     pub(crate) fn says(self, command: &str, stdout: &str) -> Bench {
         self.ends(command, 0, stdout, "")
@@ -93,42 +153,47 @@ impl Bench {
     }
 
     fn answer(self, command: &str, answer: Result<Output, ShellError>) -> Bench {
-        self.world.lock().unwrap().answers.entry(command.to_string()).or_default().push_back(answer);
+        self.with_host(|host| host.answers.entry(command.to_string()).or_default().push_back(answer));
         self
     }
 
     /// Adds the responses of another bench for commands that this one does not have.
     pub(crate) fn beside(self, other: Bench) -> Bench {
-        let others = std::mem::take(&mut other.world.lock().unwrap().answers);
-        let mut world = self.world.lock().unwrap();
-        for (command, answers) in others {
-            world.answers.entry(command).or_insert(answers);
-        }
-        drop(world);
+        let mut answers = other.with_host(|host| std::mem::take(&mut host.answers));
+        self.with_host(|host| {
+            answers.extend(host.answers.drain());
+            host.answers = answers;
+        });
         self
     }
 
-    /// Adds a file to every host.
+    /// Adds a file.
     pub(crate) fn file(self, path: &str, content: &str) -> Bench {
         self.bytes(path, content.as_bytes())
     }
 
-    /// Adds a file that is not text to every host.
+    /// Adds a file that is not text.
     pub(crate) fn bytes(self, path: &str, content: &[u8]) -> Bench {
-        self.world.lock().unwrap().files.insert(path.to_string(), content.to_vec());
+        self.with_host(|host| host.files.insert(path.to_string(), content.to_vec()));
         self
     }
 
     /// Returns the current content of a file.
     pub(crate) fn content(&self, path: &str) -> Option<String> {
-        let world = self.world.lock().unwrap();
-        world.files.get(path).map(|bytes| String::from_utf8(bytes.clone()).unwrap())
+        self.with_host(|host| host.files.get(path).map(|bytes| String::from_utf8(bytes.clone()).unwrap()))
     }
 
-    /// Returns the commands that were sent since the last call, one per line.
+    /// Returns the commands that were sent since the last call, one per line. The line of a named host
+    /// begins with its name, as in `w1: uname -m`.
     pub(crate) fn sent(&self) -> String {
         let lines = std::mem::take(&mut self.world.lock().unwrap().sent);
         lines.iter().map(|line| format!("{line}\n")).collect()
+    }
+
+    /// Returns ports with the hosts and the clock of this bench, and with the API of a cluster.
+    pub(crate) fn ports(&self, cluster: Option<&Cluster>) -> Ports {
+        let (shells, clock) = (Arc::new(self.clone()), Arc::new(self.clone()));
+        Ports { kube: cluster.map(Cluster::client), server: String::new(), shells, clock, http: None }
     }
 
     /// Returns the context of a step on the node `n1`, which uses apt.
@@ -144,10 +209,7 @@ impl Bench {
             nodes: IndexMap::from([("n1".to_string(), node)]),
             ..Inventory::default()
         };
-        let (shells, clock) = (Arc::new(self.clone()), Arc::new(self.clone()));
-        let ports =
-            Ports { kube: Some(self.cluster.client()), server: String::new(), shells, clock, http: None };
-        let mut cx = with(ports, inventory, "n1", args);
+        let mut cx = with(self.ports(Some(&self.cluster)), inventory, "n1", args);
         cx.key = "workers/n1/step".into();
         cx.run_id = "r1".into();
         cx.playbook_dir = "/playbooks".into();
@@ -182,12 +244,12 @@ pub(crate) async fn perform(action: &dyn Action, cx: &Context) -> Result<Value, 
 }
 
 impl Shells for Bench {
-    fn on(&self, _: &str) -> Arc<dyn Shell> {
-        Arc::new(Machine { bench: self.clone(), mark: "" })
+    fn on(&self, ssh: &str) -> Arc<dyn Shell> {
+        Arc::new(Machine { bench: self.clone(), ssh: ssh.to_string() })
     }
 
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(Machine { bench: self.clone(), mark: "here: " })
+        Shells::on(self, HERE)
     }
 }
 
@@ -198,7 +260,7 @@ impl Clock for Bench {
     }
 
     fn wall(&self) -> Duration {
-        Duration::from_secs(1_800_000_000) + self.now()
+        Duration::from_secs(NOW) + self.now()
     }
 
     async fn sleep(&self, time: Duration) {
@@ -206,16 +268,29 @@ impl Clock for Bench {
     }
 }
 
+/// The shell for one ssh name.
 struct Machine {
     bench: Bench,
-    mark: &'static str,
+    ssh: String,
 }
 
 impl Machine {
-    fn world(&self, sent: String) -> std::sync::MutexGuard<'_, World> {
+    /// Records what a verb sent, and returns the world.
+    fn record(&self, sent: &str) -> MutexGuard<'_, World> {
         let mut world = self.bench.world.lock().unwrap();
-        world.sent.push(format!("{}{sent}", self.mark));
+        let has_name = world.named.is_some() || self.ssh == HERE;
+        world.sent.push(if has_name { format!("{}: {sent}", self.ssh) } else { sent.to_string() });
         world
+    }
+
+    /// Records the transfer of a file, which named hosts refuse.
+    fn transfer(&self, sent: &str) -> Result<MutexGuard<'_, World>, ShellError> {
+        let world = self.record(sent);
+        if world.named.is_some() {
+            Err(ShellError::Refused(format!("a test sent `{sent}`")))
+        } else {
+            Ok(world)
+        }
     }
 }
 
@@ -223,30 +298,38 @@ impl Machine {
 impl Shell for Machine {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
         let line = command.argv.join(" ");
-        let mut world = self.world(line.clone());
-        if let Some(queue) = world.answers.get_mut(&line) {
+        let mut world = self.record(&line);
+        let is_strict = world.named.is_some();
+        let host = world.host(&self.ssh).ok_or_else(|| ShellError::Unreachable {
+            host: self.ssh.clone(),
+            reason: "connection refused".into(),
+            by_hand: format!("ssh {}", self.ssh),
+        })?;
+        if let Some(queue) = host.answers.get_mut(&line) {
             let answer = if queue.len() > 1 { queue.pop_front() } else { queue.front().cloned() };
             return answer.expect("a script has at least one answer");
         }
+        let unknown = Output { code: 127, stderr: format!("{line}: not scripted"), ..Output::default() };
         match command.argv[0].as_str() {
+            "ls" => Ok(host.list(&command.argv[command.argv.len() - 1])),
+            _ if is_strict => Ok(unknown),
             "sh" if line.starts_with("sh -c echo '== ") => {
-                let stdout = command.argv[2].split("; ").map(|part| world.output(part)).collect();
+                let stdout = command.argv[2].split("; ").map(|part| host.output(part)).collect();
                 Ok(Output { stdout, ..Output::default() })
             }
             "mkdir" | "systemd-run" | "rm" | "tail" | "env" => Ok(Output::default()),
             "systemctl" if command.argv[1] != "show" => Ok(Output::default()),
-            "ls" => Ok(listed(world.files.keys(), &command.argv[command.argv.len() - 1])),
-            _ => Ok(Output { code: 127, stderr: format!("{line}: not scripted"), ..Output::default() }),
+            _ => Ok(unknown),
         }
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
-        Ok(self.bench.world.lock().unwrap().files.get(path).cloned())
+        Ok(self.bench.world.lock().unwrap().host(&self.ssh).and_then(|host| host.files.get(path).cloned()))
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
-        let mut world = self.world(format!("write {path} {mode:o}"));
-        world.files.insert(path.to_string(), content.to_vec());
+        let mut world = self.transfer(&format!("write {path} {mode:o}"))?;
+        world.any.files.insert(path.to_string(), content.to_vec());
         Ok(())
     }
 
@@ -257,13 +340,13 @@ impl Shell for Machine {
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
         let how = if encryption.is_some() { "fetch sealed" } else { "fetch" };
-        let mut world = self.world(format!("{how} {path} {}", into.display()));
-        let mut content = world.files.get(path).cloned().unwrap_or_default();
+        let mut world = self.transfer(&format!("{how} {path} {}", into.display()))?;
+        let mut content = world.any.files.get(path).cloned().unwrap_or_default();
         if let Some(encryption) = encryption {
             content = encrypt(encryption, &content).map_err(|e| ShellError::Refused(e.to_string()))?;
         }
         let size = content.len() as u64;
-        world.files.insert(into.display().to_string(), content);
+        world.any.files.insert(into.display().to_string(), content);
         Ok(size)
     }
 }

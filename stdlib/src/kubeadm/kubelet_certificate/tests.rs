@@ -4,7 +4,7 @@ use super::*;
 use crate::kubeadm::settings::tests::{SHOW, unit};
 use crate::testing::bench::Bench;
 
-/// Certificates that openssl made. The clock of the tests shows 2027-01-15.
+/// Certificates that openssl made. The clock of the tests shows 2026-11-21.
 pub(crate) const EXPIRED: &str = include_str!("../tests/n1-until-2020.pem");
 const VALID: &str = include_str!("../tests/n1-until-2060.pem");
 const ADMIN: &str = include_str!("../tests/admin-until-2060.pem");

@@ -58,15 +58,14 @@ fn returns(pod: &Pod) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::testing::{Cluster, Scripted, ports};
+    use crate::testing::Cluster;
+    use crate::testing::bench::Bench;
 
     #[tokio::test]
     async fn counts_only_the_pods_that_a_drain_would_remove() {
         let cluster = Cluster::new();
-        let ports = ports(Some(&cluster), &Scripted::default(), &Arc::default());
+        let ports = Bench::unreachable().ports(Some(&cluster));
         cluster.pod("shop", "elsewhere", "w2", |_| {});
         cluster.pod("shop", "done", "w1", |pod| pod["status"]["phase"] = json!("Succeeded"));
         cluster.pod("shop", "anywhere", "w1", |pod| {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::testing::{self, Cluster, Scripted, Still, context, named};
+use crate::testing::bench::Bench;
+use crate::testing::{Cluster, context, named};
 use serde_json::{Value as Json, json};
 
 const EVICT_DB: &str = "POST /api/v1/namespaces/shop/pods/db-1/eviction";
@@ -186,19 +187,17 @@ async fn a_drain_of_a_large_cluster_notices_pods_that_are_ending_or_blocked() {
 #[tokio::test]
 async fn a_blocked_pod_does_not_delay_the_others() {
     let cluster = cluster();
-    let clock = Arc::new(Still::default());
-    let mut cx = context(&cluster, "w1", &[]).await;
-    cx.ports = testing::ports(Some(&cluster), &Scripted::default(), &clock);
+    let cx = context(&cluster, "w1", &[]).await;
     cluster.answer(EVICT_DB, 429, held());
     let handle = begin(&cx).await;
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
     assert_eq!(reason, "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2");
     assert_eq!(cluster.get("/api/v1/namespaces/shop/pods/web-2"), Json::Null);
     // No new request after four seconds, but one after five seconds.
-    clock.advance(Duration::from_secs(4));
+    cx.ports.clock.sleep(Duration::from_secs(4)).await;
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     assert_eq!(cluster.sent(EVICT_DB).len(), 1);
-    clock.advance(Duration::from_secs(1));
+    cx.ports.clock.sleep(Duration::from_secs(1)).await;
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     assert_eq!(cluster.sent(EVICT_DB).len(), 2);
     assert_eq!(poll(&cx, &handle).await, None);
@@ -488,14 +487,13 @@ const SILENT: &str =
 
 #[tokio::test]
 async fn waits_two_minutes_for_a_silent_kubelet() {
-    let (cluster, clock) = (cluster(), Arc::new(Still::default()));
-    let mut cx = context(&cluster, "w1", &[]).await;
-    cx.ports = testing::ports(Some(&cluster), &Scripted::default(), &clock);
+    let cluster = cluster();
+    let cx = context(&cluster, "w1", &[]).await;
     let handle = begin(&cx).await;
     set_ready(&cluster, "Unknown", "NodeStatusUnknown");
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
     assert_eq!(reason, SILENT);
-    clock.advance(Duration::from_secs(119));
+    cx.ports.clock.sleep(Duration::from_secs(119)).await;
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
     assert_eq!(reason, SILENT);
     assert_eq!(cluster.sent(EVICT_DB), Vec::<Json>::new());
@@ -506,9 +504,9 @@ async fn waits_two_minutes_for_a_silent_kubelet() {
     assert_eq!(reason, "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2");
     set_ready(&cluster, "Unknown", "NodeStatusUnknown");
     let (handle, _) = poll(&cx, &handle).await.unwrap();
-    clock.advance(Duration::from_secs(119));
+    cx.ports.clock.sleep(Duration::from_secs(119)).await;
     let (handle, _) = poll(&cx, &handle).await.unwrap();
-    clock.advance(Duration::from_secs(1));
+    cx.ports.clock.sleep(Duration::from_secs(1)).await;
     let failure = Drain.poll(&cx, &handle).await.unwrap_err();
     assert_eq!((failure.class, failure.message.as_str()), (Class::Final, SILENT));
     assert_eq!(failure.hint, "`kubectl describe node w1` shows more");
@@ -516,21 +514,21 @@ async fn waits_two_minutes_for_a_silent_kubelet() {
 
 #[tokio::test]
 async fn a_failed_drain_says_what_the_node_says_about_its_kubelet() {
-    let answers = Scripted::default().says("w1", "systemctl is-active kubelet", "inactive\n");
+    let answers = Bench::default().on("w1").says("systemctl is-active kubelet", "inactive\n");
     let repair =
         "on w1, `journalctl -u kubelet` shows the cause, and `systemctl restart kubelet` often repairs it";
-    for (shells, cause, hint) in [
+    for (bench, cause, hint) in [
         (answers, "its service kubelet is inactive", repair),
-        (Scripted::default(), "cannot reach w1: connection refused", "try `ssh w1 true` from here"),
+        (Bench::unreachable(), "cannot reach w1: connection refused", "try `ssh w1 true` from here"),
     ] {
-        let (cluster, clock) = (cluster(), Arc::new(Still::default()));
+        let cluster = cluster();
         let mut cx = context(&cluster, "w1", &[]).await;
-        cx.ports = testing::ports(Some(&cluster), &shells, &clock);
+        cx.ports = bench.ports(Some(&cluster));
         Arc::make_mut(&mut cx.inventory).nodes["w1"].cgroup = "v2".to_string();
         let handle = begin(&cx).await;
         set_ready(&cluster, "Unknown", "NodeStatusUnknown");
         let (handle, _) = poll(&cx, &handle).await.unwrap();
-        clock.advance(Duration::from_secs(120));
+        cx.ports.clock.sleep(Duration::from_secs(120)).await;
         let failure = Drain.poll(&cx, &handle).await.unwrap_err();
         assert_eq!((failure.message, failure.hint.as_str()), (format!("{SILENT} <- {cause}"), hint));
     }
