@@ -80,7 +80,7 @@ impl Notify {
             }
             // A secret is written as in a values file.
             let neither = format!("`{name}` is neither a text nor a place such as `{{ env = \"NAME\" }}`");
-            let mut secret = stdlib::hosts::place(value).ok_or_else(|| wrong(&neither))?;
+            let mut secret = stdlib::hosts::secret_reference(value).ok_or_else(|| wrong(&neither))?;
             if let Secret::File(file) = &mut secret {
                 *file = folder.join(&*file).to_string_lossy().into_owned();
             }

@@ -12,31 +12,31 @@ const MARK: &str = "== ";
 pub(crate) type NamedCommand = (&'static str, &'static str);
 
 /// The same for a command that is built at run time.
-pub(crate) type Look = (String, String);
+pub(crate) type Query = (String, String);
 
 /// Returns the commands as a list that can grow.
-pub(crate) fn looks(commands: &[NamedCommand]) -> Vec<Look> {
+pub(crate) fn queries(commands: &[NamedCommand]) -> Vec<Query> {
     commands.iter().map(|(name, line)| (name.to_string(), line.to_string())).collect()
 }
 
 /// Returns a command that ends with a path. The path may come from the node, so it is quoted.
-pub(crate) fn with_path(name: String, command: &str, path: &str) -> Look {
+pub(crate) fn with_path(name: String, command: &str, path: &str) -> Query {
     (name, format!("{command} {}", quoted(path)))
 }
 
 /// Returns the command that reads a file. Its name is the path.
-pub(crate) fn file(path: &str) -> Look {
+pub(crate) fn file(path: &str) -> Query {
     with_path(path.to_string(), "cat", path)
 }
 
 /// Returns the command that reads the lines of a file that contain one of the words. Its name is the path.
-pub(crate) fn lines(path: &str, words: &[&str]) -> Look {
+pub(crate) fn lines(path: &str, words: &[&str]) -> Query {
     let (name, line) = file(path);
     (name, format!("{line} | grep {}", quoted(&words.join("\\|"))))
 }
 
 /// Returns the command that reads all files below a folder, for [`Facts::files_in`].
-pub(crate) fn folder(path: &str) -> Look {
+pub(crate) fn folder(path: &str) -> Query {
     with_path(path.to_string(), "grep -Ra ''", path)
 }
 
@@ -55,24 +55,24 @@ pub(crate) struct Facts {
 
 impl Facts {
     /// Runs the commands as root on a node. A missing file is not a failure.
-    pub(crate) async fn read(cx: &Context, node: &Node, looks: Vec<Look>) -> Result<Facts> {
+    pub(crate) async fn read(cx: &Context, node: &Node, queries: Vec<Query>) -> Result<Facts> {
         let mut facts = Facts { node: node.clone(), ahead: None, answers: BTreeMap::new() };
         let sent = cx.ports.clock.wall();
-        facts.add(cx, looks).await?;
+        facts.add(cx, queries).await?;
         let time = facts.of(TIME.0).trim().parse().ok();
-        facts.ahead = time.and_then(|time| ahead(time, sent, cx.ports.clock.wall()));
+        facts.ahead = time.and_then(|time| clock_offset(time, sent, cx.ports.clock.wall()));
         Ok(facts)
     }
 
     /// Runs those of the commands that have not run yet.
-    pub(crate) async fn add(&mut self, cx: &Context, mut looks: Vec<Look>) -> Result<()> {
-        looks.retain(|(name, _)| {
+    pub(crate) async fn add(&mut self, cx: &Context, mut queries: Vec<Query>) -> Result<()> {
+        queries.retain(|(name, _)| {
             !self.answers.contains_key(name) && self.answers.insert(name.clone(), String::new()).is_none()
         });
-        if looks.is_empty() {
+        if queries.is_empty() {
             return Ok(());
         }
-        let command = Command::read(["sh", "-c", &script(&looks)]).as_root();
+        let command = Command::read(["sh", "-c", &script(&queries)]).as_root();
         let said = Host::named(cx, &self.node).ask(command).await.map_err(|failure| {
             let message = format!("{}: {}", self.node.name, failure.message);
             Failure { message, ..failure }
@@ -91,8 +91,8 @@ impl Facts {
     }
 
     /// Returns the output of a command; empty if it read a file that does not exist.
-    pub(crate) fn of(&self, look: &str) -> &str {
-        self.answers.get(look).map_or("", String::as_str)
+    pub(crate) fn of(&self, query: &str) -> &str {
+        self.answers.get(query).map_or("", String::as_str)
     }
 }
 
@@ -104,13 +104,13 @@ pub(crate) fn control_planes(cx: &Context) -> impl Iterator<Item = &Node> {
     cx.inventory.nodes.values().filter(|node| node.control_plane && !node.outside_cluster)
 }
 
-fn script(looks: &[Look]) -> String {
-    let look = |(name, line): &Look| format!("echo {}; {line}", quoted(&format!("{MARK}{name}")));
-    looks.iter().map(look).collect::<Vec<_>>().join("; ") + "; true"
+fn script(queries: &[Query]) -> String {
+    let query = |(name, line): &Query| format!("echo {}; {line}", quoted(&format!("{MARK}{name}")));
+    queries.iter().map(query).collect::<Vec<_>>().join("; ") + "; true"
 }
 
 /// Returns how far a clock is ahead, and the uncertainty. It assumes that the clock was read in the middle of the round trip.
-fn ahead(there: f64, sent: Duration, came: Duration) -> Option<(f64, f64)> {
+fn clock_offset(there: f64, sent: Duration, came: Duration) -> Option<(f64, f64)> {
     let half = came.checked_sub(sent)?.as_secs_f64() / 2.0;
     Some((there - sent.as_secs_f64() - half, half))
 }
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn splits_the_output_of_several_commands() {
-        let script = script(&looks(&[TIME, ("swaps", "cat /proc/swaps")]));
+        let script = script(&queries(&[TIME, ("swaps", "cat /proc/swaps")]));
         assert_eq!(script, "echo '== time'; date +%s.%N; echo '== swaps'; cat /proc/swaps; true");
         let mut answers = ["time", "empty", "swaps"].map(|name| (name.to_string(), String::new())).into();
         split("== time\n17.5== empty\n== swaps\na\n== b\n", &mut answers);
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn compares_the_clock_with_the_middle_of_the_round_trip() {
         let (sent, came) = (Duration::from_secs(100), Duration::from_secs(102));
-        assert_eq!(ahead(161.0, sent, came), Some((60.0, 1.0)));
+        assert_eq!(clock_offset(161.0, sent, came), Some((60.0, 1.0)));
     }
 
     #[test]

@@ -89,8 +89,9 @@ pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
                  `roles = [\"control-plane\", \"etcd\"]`",
             ));
         }
-        let sudo_password =
-            sudo_password.map(|value| place(value).ok_or_else(|| not_a_reference(&name))).transpose()?;
+        let sudo_password = sudo_password
+            .map(|value| secret_reference(value).ok_or_else(|| not_a_reference(&name)))
+            .transpose()?;
         check_labels(&name, &labels)?;
         check_units(&name, &units)?;
         hosts.push(Host { name, ssh, roles, sudo_password, labels, units });
@@ -99,7 +100,7 @@ pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
 }
 
 /// Reads a reference to a secret, written as in a values file: `{ env = "NAME" }`.
-pub fn place(value: toml::Value) -> Option<Secret> {
+pub fn secret_reference(value: toml::Value) -> Option<Secret> {
     let toml::Value::Table(table) = value else { return None };
     let mut places = table.into_iter();
     match (places.next(), places.next()) {

@@ -9,7 +9,7 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
 use crate::finding::KUBELET_CERTIFICATE;
-use crate::host::facts::{self, Look};
+use crate::host::facts::{self, Query};
 use crate::kubeadm::settings::{self, Holds, Kubelet};
 use crate::verb::*;
 
@@ -20,12 +20,12 @@ const CURRENT: &str = "kubelet-client-current.pem";
 pub(crate) const SOON: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Returns the command that reads the usual kubeconfig.
-pub(crate) fn look() -> Look {
-    look_at(settings::usual("kubelet", Holds::Kubeconfig))
+pub(crate) fn query() -> Query {
+    query_for(settings::usual("kubelet", Holds::Kubeconfig))
 }
 
 /// Leaves the key on the node.
-fn look_at(kubeconfig: &str) -> Look {
+fn query_for(kubeconfig: &str) -> Query {
     facts::lines(kubeconfig, &["client-certificate"])
 }
 
@@ -38,7 +38,7 @@ pub(crate) async fn check(
     refuse: bool,
 ) -> Result<Findings> {
     let path = kubelet.path(Holds::Kubeconfig);
-    kubelet.facts.add(cx, vec![look_at(&path)]).await?;
+    kubelet.facts.add(cx, vec![query_for(&path)]).await?;
     let is_fixed = |file: &&str| file.starts_with('/') && !file.ends_with(CURRENT);
     let named = settings::values(kubelet.facts.of(&path), "client-certificate").filter(is_fixed);
     let named: Vec<String> = named.map(str::to_string).collect();

@@ -4,7 +4,7 @@
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::ConfigMap;
 
-use crate::host::facts::{self, Facts, Look};
+use crate::host::facts::{self, Facts, Query};
 use crate::host::{systemd, try_together};
 use crate::kubeadm::configuration::merge;
 use crate::kubeadm::flags::{self, Flags};
@@ -97,9 +97,9 @@ pub(crate) struct Kubelet {
 }
 
 /// Reads the kubelets of many nodes, except on Windows. The first command also runs `looks`.
-pub(crate) async fn kubelets(cx: &Context, nodes: Vec<&Node>, looks: &[Look]) -> Result<Vec<Kubelet>> {
+pub(crate) async fn kubelets(cx: &Context, nodes: Vec<&Node>, queries: &[Query]) -> Result<Vec<Kubelet>> {
     let nodes = nodes.into_iter().filter(|node| !node.windows);
-    try_together(nodes.map(|node| Kubelet::read(cx, node, looks.to_vec())).collect()).await
+    try_together(nodes.map(|node| Kubelet::read(cx, node, queries.to_vec())).collect()).await
 }
 
 /// The name of the command that shows the unit.
@@ -107,15 +107,15 @@ const UNIT: &str = "unit";
 
 impl Kubelet {
     /// Reads the kubelet of a node. The first command also runs `looks`.
-    pub(crate) async fn read(cx: &Context, node: &Node, mut looks: Vec<Look>) -> Result<Kubelet> {
+    pub(crate) async fn read(cx: &Context, node: &Node, mut queries: Vec<Query>) -> Result<Kubelet> {
         const PROPERTIES: &str =
             "ExecStart,Environment,EnvironmentFiles,DropInPaths,MainPID,NeedDaemonReload";
-        looks.push((UNIT.to_string(), format!("systemctl show {} -p {PROPERTIES}", TABLE.kubelet.unit)));
-        looks.extend(environment_files("").into_iter().map(facts::file));
-        looks.push(facts::file(usual(KUBELET, Holds::Configuration)));
-        let mut facts = Facts::read(cx, node, looks).await?;
+        queries.push((UNIT.to_string(), format!("systemctl show {} -p {PROPERTIES}", TABLE.kubelet.unit)));
+        queries.extend(environment_files("").into_iter().map(facts::file));
+        queries.push(facts::file(usual(KUBELET, Holds::Configuration)));
+        let mut facts = Facts::read(cx, node, queries).await?;
         let unit = facts.of(UNIT);
-        let mut more: Vec<Look> = environment_files(unit).into_iter().map(facts::file).collect();
+        let mut more: Vec<Query> = environment_files(unit).into_iter().map(facts::file).collect();
         more.extend(running(unit).as_deref().map(facts::file));
         facts.add(cx, more).await?;
         let sources = flag_sources(&facts);
@@ -291,7 +291,7 @@ fn through_mounts(component: &str, pod: &Json, inside: &str) -> PodPath {
 
 /// Returns the commands that read the configuration files of a static pod. Of a file with keys, they only read the lines
 /// that describe its providers.
-pub(crate) fn looks_of_pod(component: &str, pod: &Json) -> Vec<Look> {
+pub(crate) fn queries_of_pod(component: &str, pod: &Json) -> Vec<Query> {
     let whole =
         of_pod(component, pod, Holds::Configuration).into_iter().map(|path| facts::file(&path.on_node));
     let keys = of_pod(component, pod, Holds::Keys).into_iter();

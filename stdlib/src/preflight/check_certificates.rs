@@ -58,7 +58,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 }
 
 async fn of_kubelet(cx: &Context, node: &Node, left: Duration, refuse: bool) -> Result<Findings> {
-    let mut kubelet = Kubelet::read(cx, node, vec![kubelet_certificate::look()]).await?;
+    let mut kubelet = Kubelet::read(cx, node, vec![kubelet_certificate::query()]).await?;
     kubelet_certificate::check(cx, &mut kubelet, left, refuse).await
 }
 

@@ -100,10 +100,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 /// Reads the settings of the kubelet and of the static pods of a node.
 async fn read(cx: &Context, node: &Node) -> Result<Kubelet> {
-    let manifests = if node.control_plane { facts::looks(&MANIFESTS) } else { Vec::new() };
+    let manifests = if node.control_plane { facts::queries(&MANIFESTS) } else { Vec::new() };
     let mut kubelet = Kubelet::read(cx, node, manifests).await?;
     let files =
-        pods(&kubelet.facts).flat_map(|(component, pod)| settings::looks_of_pod(component, &pod)).collect();
+        pods(&kubelet.facts).flat_map(|(component, pod)| settings::queries_of_pod(component, &pod)).collect();
     kubelet.facts.add(cx, files).await?;
     Ok(kubelet)
 }

@@ -39,9 +39,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(is_meant).collect();
     let then = next.as_ref().unwrap_or(&kept.value);
     let reads = nodes.iter().map(|node| wanted(cx, node, folder, then)).collect();
-    let looks = facts::looks(&[SWAPS]);
+    let queries = facts::queries(&[SWAPS]);
     let (mut all, wanted) =
-        futures::try_join!(settings::kubelets(cx, nodes.clone(), &looks), try_together(reads))?;
+        futures::try_join!(settings::kubelets(cx, nodes.clone(), &queries), try_together(reads))?;
     let mut findings = Findings::default();
     // Settings from the old configuration may change. Only the others can be lost.
     let before = next.as_ref().map(|_| &kept.value);

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, RUNTIME, SWAP};
-use crate::host::facts::{self, Facts, Look, NamedCommand, TIME};
+use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
 use crate::host::try_together;
 use crate::kubeadm::flags::{self, MANIFESTS};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
@@ -41,11 +41,11 @@ impl Folders {
     }
 
     /// Returns the commands that measure the folders. If one does not exist, they print nothing to their standard output.
-    fn looks(&self) -> Vec<Look> {
-        let mut looks = vec![measure(SPACE, &self.kubelet), measure(INODES, &self.kubelet)];
-        looks.extend(self.images.iter().map(|folder| measure(SPACE, folder)));
-        looks.extend(self.etcd.iter().flat_map(|folder| [measure(SIZE, folder), measure(SPACE, KUBEADM)]));
-        looks
+    fn queries(&self) -> Vec<Query> {
+        let mut queries = vec![measure(SPACE, &self.kubelet), measure(INODES, &self.kubelet)];
+        queries.extend(self.images.iter().map(|folder| measure(SPACE, folder)));
+        queries.extend(self.etcd.iter().flat_map(|folder| [measure(SIZE, folder), measure(SPACE, KUBEADM)]));
+        queries
     }
 }
 
@@ -53,7 +53,7 @@ const SPACE: &str = "df -PB1";
 const INODES: &str = "df -Pi";
 const SIZE: &str = "du -sB1";
 
-fn measure(command: &str, folder: &str) -> Look {
+fn measure(command: &str, folder: &str) -> Query {
     // With the slash, `du` follows a symbolic link.
     let path = if command == SIZE { format!("{folder}/") } else { folder.to_string() };
     facts::with_path(format!("{command} {folder}"), command, &path)
@@ -143,14 +143,15 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 /// Reads the settings of a node, measures its folders, and checks the certificate of its kubelet.
 async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)> {
-    let mut looks = facts::looks(&[TIME, SWAPS]);
-    looks.extend(facts::looks(&MANIFESTS).into_iter().filter(|(name, _)| name == "etcd" && node.stacked()));
-    looks.extend(settings::Runtime::of(node).map(|runtime| facts::file(&runtime.file)));
-    looks.extend(Folders::of(node, None).looks());
-    looks.push(kubelet_certificate::look());
-    let mut kubelet = Kubelet::read(cx, node, looks).await?;
+    let mut queries = facts::queries(&[TIME, SWAPS]);
+    queries
+        .extend(facts::queries(&MANIFESTS).into_iter().filter(|(name, _)| name == "etcd" && node.stacked()));
+    queries.extend(settings::Runtime::of(node).map(|runtime| facts::file(&runtime.file)));
+    queries.extend(Folders::of(node, None).queries());
+    queries.push(kubelet_certificate::query());
+    let mut kubelet = Kubelet::read(cx, node, queries).await?;
     let folders = Folders::of(node, Some(&kubelet));
-    kubelet.facts.add(cx, folders.looks()).await?;
+    kubelet.facts.add(cx, folders.queries()).await?;
     let certificate = kubelet_certificate::check(cx, &mut kubelet, SOON, true).await?;
     Ok((kubelet, folders, certificate))
 }

@@ -80,11 +80,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 /// Reads all files in the folder of manifests, and the files that the flags of the API server name.
 async fn read(cx: &Context, node: &Node) -> Result<Facts> {
-    let looks = [&MANIFESTS[..], &[FOLDER, (USUAL, "ls -A /etc/kubernetes/patches")]].concat();
-    let mut facts = Facts::read(cx, node, facts::looks(&looks)).await?;
+    let queries = [&MANIFESTS[..], &[FOLDER, (USUAL, "ls -A /etc/kubernetes/patches")]].concat();
+    let mut facts = Facts::read(cx, node, facts::queries(&queries)).await?;
     let mut more: Vec<_> = other_files(&facts).iter().map(|path| facts::file(path)).collect();
     let pod = document::object(facts.of(APISERVER)).unwrap_or_default();
-    more.extend(settings::looks_of_pod(APISERVER, &pod));
+    more.extend(settings::queries_of_pod(APISERVER, &pod));
     facts.add(cx, more).await?;
     Ok(facts)
 }

@@ -61,7 +61,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 /// Reads the metrics of the apiserver of a node. Its manifest can name another address and port than the usual ones.
 async fn metrics(cx: &Context, node: &Node) -> Result<Facts> {
-    let mut facts = Facts::read(cx, node, facts::looks(&MANIFESTS[1..2])).await?;
+    let mut facts = Facts::read(cx, node, facts::queries(&MANIFESTS[1..2])).await?;
     let (component, _) = MANIFESTS[1];
     let pod = document::object(facts.of(component)).unwrap_or_default();
     let flags = settings::flags_of(component, &pod);

@@ -17,7 +17,7 @@ pub(crate) fn kubeconfig(pem: &str) -> String {
 
 async fn judged(bench: Bench, left: Duration) -> Result<String, Failure> {
     let cx = bench.step(&[]);
-    let mut kubelet = Kubelet::read(&cx, &cx.inventory.nodes[0], vec![look()]).await?;
+    let mut kubelet = Kubelet::read(&cx, &cx.inventory.nodes[0], vec![query()]).await?;
     let findings = check(&cx, &mut kubelet, left, true).await?;
     assert!(
         !kubelet.facts.of("/etc/kubernetes/kubelet.conf").contains("c2VjcmV0"),
