@@ -117,7 +117,7 @@ fn rbac_includes_the_rights_of_every_undo_block() {
     let playbooks = [
         format!("stage one {{\n  each node in workers {{\n    {undo}\n    {step}\n  }}\n}}\n"),
         format!(
-            "stage one {{ each node in workers {{ work }} }}\n\ntask work (node: node) {{\n  {undo}\n  {step}\n}}\n"
+            "stage one {{ each node in workers {{ work node=node }} }}\n\ntask work (node: node) {{\n  {undo}\n  {step}\n}}\n"
         ),
         format!(
             "stage one {{\n  undo {{ each node in workers {{ uncordon }} }}\n  each node in workers {{ {step} }}\n}}\n"
