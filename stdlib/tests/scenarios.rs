@@ -16,11 +16,15 @@ use runtime::port::Ports;
 use runtime::session::Session;
 use sim::{Cluster, Fault, Shape};
 
+fn modules() -> impl Iterator<Item = &'static (&'static str, &'static str)> {
+    stdlib::MODULES.iter().chain(providers::MODULES)
+}
+
 struct Shipped;
 
 impl Loader for Shipped {
     fn load(&self, path: &str) -> Result<String, LoadError> {
-        let text = stdlib::MODULES.iter().find(|(known, _)| *known == path).map(|(_, text)| text.to_string());
+        let text = modules().find(|(known, _)| *known == path).map(|(_, text)| text.to_string());
         text.ok_or(LoadError::NotFound)
     }
 }
@@ -43,12 +47,12 @@ fn simulate<F: Future<Output = ()>>(shape: &str, faults: &[&str], act: impl FnOn
         let ports = cluster.ports();
         let inventory = stdlib::inventory::read(&ports, None, &[]).await.unwrap();
         let mut long = HashMap::new();
-        for (path, _) in stdlib::MODULES {
+        for (path, _) in modules() {
             let (_, tasks, _) = dsl::check_module(path, &Shipped, stdlib::PRELUDE);
             let native = tasks.into_iter().filter(|task| matches!(task.body, TaskBody::Native));
             long.extend(native.map(|task| (task.name, task.header.long)));
         }
-        let actions = stdlib::actions();
+        let actions = providers::verbs().into_iter().fold(stdlib::actions(), Actions::with);
         act(Scenario { ports, inventory: Arc::new(inventory), actions, long, retried: Vec::new() }).await;
     });
 }
