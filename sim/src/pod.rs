@@ -66,7 +66,7 @@ pub(crate) fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> 
     object.as_object().into_iter().flatten()
 }
 
-/// Returns an object without those of its own fields that are null, as Go leaves out empty fields.
+/// Returns an object without the null fields of its top level, as Go leaves out empty fields.
 pub(crate) fn without_nulls(mut object: Value) -> Value {
     if let Value::Object(fields) = &mut object {
         fields.retain(|_, value| !value.is_null());

@@ -262,7 +262,7 @@ pub(crate) fn to_stdout(write: impl FnOnce() -> io::Result<()>) {
     }
 }
 
-/// Returns an error if a part of stdout is lost. It is no error if the reader has closed the pipe.
+/// Returns an error if a part of stdout is lost. A pipe that the reader has closed is not an error.
 pub(crate) fn lost_output() -> Option<Error> {
     let error = STDOUT_ERROR.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)?;
     Some(Error::environment(format!("the output is incomplete: cannot write to stdout: {}", reason(error))))

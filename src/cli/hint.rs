@@ -48,7 +48,7 @@ pub(crate) enum Part<'h> {
     Command(Proposal),
 }
 
-/// What the text of a hint contains.
+/// The data in the text of a hint.
 pub(crate) struct Hint<'h> {
     /// The whole hint, in its order.
     pub(crate) parts: Vec<Part<'h>>,

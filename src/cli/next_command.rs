@@ -23,7 +23,7 @@ use crate::run::simulation::on_same_cluster;
 /// The file in the folder of the run. It contains local paths, so `kup runs pack` leaves it out.
 const FILE: &str = "command.json";
 
-/// What the proposed commands do after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
+/// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
 /// with `always=true` and a command without `unless` have work in each run.
 const AFTER_ABORT: &str = "a new run checks each step again and does the work that it finds; a rollback undoes the \
                            changes of this run";

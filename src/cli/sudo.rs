@@ -50,7 +50,7 @@ pub(crate) async fn passwords(cli: &Cli, of_nodes: &[NodePassword]) -> Result<Pa
     Ok(passwords)
 }
 
-/// Returns whether kup should connect and ask again, because the typed password was wrong. Tells the user about it.
+/// Returns whether kup should connect and ask again, because the typed password was wrong. It also prints this.
 pub(crate) fn asks_again(console: Console) -> bool {
     let typed = TYPED.lock().unwrap_or_else(PoisonError::into_inner);
     let wrong = typed.iter().rev().take_while(|passwords| passwords.is_wrong()).count();

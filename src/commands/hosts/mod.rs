@@ -32,7 +32,7 @@ struct Host {
     addresses: Vec<String>,
 }
 
-/// What the name of a group says about its hosts.
+/// The meaning of the name of a group for its hosts.
 #[derive(PartialEq)]
 enum Meaning {
     Role(Role),
