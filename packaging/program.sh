@@ -12,5 +12,5 @@ if [ "$target" != "$host" ]; then
   export "CC_${target//-/_}=musl-gcc"
 fi
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}
-cargo build --profile dist --locked --target "$target"
-cp "$CARGO_TARGET_DIR/$target/dist/kup" "$file"
+cargo build --release --locked --target "$target"
+cp "$CARGO_TARGET_DIR/$target/release/kup" "$file"
