@@ -22,7 +22,7 @@ programs() { # programs VERSION
   "$HERE/go.sh" k8s "$1" "$B/v$1" "${PROGRAMS[@]}"
   local etcd dns; etcd=$(image "$1" etcd) dns=$(image "$1" coredns)
   "$HERE/go.sh" etcd "${etcd%-*}" "$B/etcd-${etcd%-*}" server
-  "$HERE/go.sh" module "$B/coredns-$dns" . "github.com/coredns/coredns@$dns"
+  "$HERE/go.sh" install "$B/coredns-$dns" "github.com/coredns/coredns@$dns"
 }
 
 release() { # release VERSION: the programs as files with checksums, with the layout of dl.k8s.io
@@ -159,7 +159,6 @@ t "debootstrap" base
 keys
 t "node root filesystem" rootfs
 for v in "${@#v}"; do
-  if [[ $v = *+k3s* ]]; then t "v$v" "$HERE/extras.sh" k3s "$v"; v=$K3S_IMAGES; fi
   t "v$v: programs" programs "$v"
   release "$v"
   t "v$v: packages" "$HERE/debs.sh" "$v"

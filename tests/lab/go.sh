@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
 # go.sh k8s VERSION OUTDIR CMD...               commands of Kubernetes
 #       etcd VERSION OUTDIR [server]            etcd, and without "server" etcdctl and etcdutl
-#       module OUTFILE PACKAGE MODULE@VERSION   one command of any published module; LINK has further flags for the linker
-# Builds commands from the Go module proxy, unless they exist. Kubernetes and etcd binaries of the right version are
+#       prometheus MODULE_VERSION OUTFILE       Prometheus without service discovery
+#       install OUTFILE PACKAGE@VERSION         one command with `go install`; LINK has further flags for the linker
+# Builds commands, unless they exist. `go install` refuses the first three, because their modules have `replace` or
+# `exclude` lines, so a small module of ours depends on them. Kubernetes and etcd binaries of the right version are
 # copied from $KUBEBUILDER_ASSETS if they are there.
 set -euo pipefail
 kind=$1; shift
 work=$(mktemp -d); trap 'chmod -R u+w "$work"; rm -rf "$work"' EXIT
 # The compiler is faster without debug data and with fewer garbage collections.
-build() { GOGC=800 nice -n 10 go build -trimpath -gcflags=all=-dwarf=false "$@"; }
+compile() { GOGC=800 nice -n 10 go "$1" -trimpath -gcflags=all=-dwarf=false "${@:2}"; }
+build() { compile build -mod=mod "$@"; }
 asset() { # asset NAME VERSION OUTFILE: copies a binary from KUBEBUILDER_ASSETS if it has this version
   local a=${KUBEBUILDER_ASSETS:-}/$1
   [ -n "${KUBEBUILDER_ASSETS:-}" ] && [ -x "$a" ] || return 1
@@ -30,8 +33,6 @@ k8s)
     echo "require k8s.io/kubernetes v$v"
     sed -n 's#^\t\(k8s.io/[a-z-]*\) => ./staging/.*#replace \1 => \1 v0.'"${v#1.}"'#p' "$mod"
   } > go.mod
-  { echo "package tools"; echo 'import ('; for c in "${todo[@]}"; do echo "_ \"k8s.io/kubernetes/cmd/$c\""; done; echo ')'; } > tools.go
-  go mod tidy -e > tidy.log 2>&1 || true
   mkdir -p "$out"
   ld="-s -w"
   for pkg in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
@@ -49,24 +50,24 @@ etcd)
   cd "$work"
   gov=$(go env GOVERSION | sed 's/^go//')
   { echo "module lab"; echo "go ${gov%.*}"; for m in "${todo[@]}"; do echo "require go.etcd.io/etcd/$m/v3 v$v"; done; } > go.mod
-  { echo 'package tools'; for m in "${todo[@]}"; do echo "import _ \"go.etcd.io/etcd/$m/v3\""; done; } > tools.go
-  go mod tidy -e > tidy.log 2>&1 || true
   mkdir -p "$out"
   for m in "${todo[@]}"; do build -ldflags "-s -w" -o "$out/${m/server/etcd}" "go.etcd.io/etcd/$m/v3"; done
   ;;
-module)
-  # The module is copied, because Go follows the `replace` lines of a main module only.
-  out=$1 pkg=$2 mod=$3
+prometheus)
+  v=$1 out=$2
   [ -x "$out" ] && exit 0
-  dir=$(cd "$work" && go mod download -json "$mod" | sed -n 's/.*"Dir": "\(.*\)",/\1/p')
-  cp -r "$dir" "$work/src"; chmod -R u+w "$work/src"; cd "$work/src"
+  cd "$work"
+  go mod init lab
+  go mod edit -require "github.com/prometheus/prometheus@v$v"
   mkdir -p "$(dirname "$out")"
-  # These plugins of CoreDNS take most of its time to build, and a cluster does not use them.
-  [ ! -e core/plugin/zplugin.go ] || sed -i -E '/plugin\/(azure|clouddns|etcd|nomad|route53|trace)"/d' core/plugin/zplugin.go
-  # A release of k3s has a launcher around this program, which removes the first word of `k3s kubectl`.
-  [ ! -e pkg/cli/kubectl/kubectl.go ] || sed -i 's/^import (/& "os"/; s/kubectl.Main()/os.Args = os.Args[1:]; &/' pkg/cli/kubectl/kubectl.go
-  build -mod=mod -ldflags "-s -w ${LINK:-}" -o "$out.tmp" "$pkg"
-  mv "$out.tmp" "$out"
+  build -tags remove_all_sd -ldflags "-s -w" -o "$out" github.com/prometheus/prometheus/cmd/prometheus
   ;;
-*) echo "usage: go.sh k8s|etcd|module ..." >&2; exit 2;;
+install)
+  out=$1 package=$2
+  [ -x "$out" ] && exit 0
+  GOBIN=$work compile install -ldflags "-s -w ${LINK:-}" "$package"
+  mkdir -p "$(dirname "$out")"
+  mv "$work"/* "$out"
+  ;;
+*) echo "usage: go.sh k8s|etcd|prometheus|install ..." >&2; exit 2;;
 esac

@@ -21,9 +21,9 @@ export KUBEBUILDER_ASSETS=${KUBEBUILDER_ASSETS:-${LAB:-/var/lib/kup-lab}/bin/v$k
 tests/lab/go.sh etcd $etcd "$cache/tools/etcd-$etcd" server || die "etcd $etcd cannot be built; this needs Go 1.24 and the Go module proxy"
 tests/lab/go.sh k8s $kubernetes "$cache/tools/kubernetes-$kubernetes" kube-apiserver kube-controller-manager kube-scheduler \
   || die "Kubernetes $kubernetes cannot be built; this needs Go 1.24 and the Go module proxy"
-tests/lab/go.sh module "$cache/tools/kwok-$kwok/kwok" ./cmd/kwok "sigs.k8s.io/kwok@v$kwok" \
+tests/lab/go.sh install "$cache/tools/kwok-$kwok/kwok" "sigs.k8s.io/kwok/cmd/kwok@v$kwok" \
   || die "kwok $kwok cannot be built; this needs Go 1.26, or a Go that may download it (GOTOOLCHAIN=auto)"
-compare=(cargo test --workspace --release --locked --test testbed)
+compare=(cargo test --workspace --locked --test testbed)
 "${compare[@]}" --no-run || die "the test cannot be compiled"
 
 dir=$(mktemp -d)

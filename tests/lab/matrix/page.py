@@ -12,7 +12,7 @@ RESULTS = Path(__file__).resolve().parent / "results.jsonl"
 ROOT = RESULTS.parents[3]
 PAGE = ROOT / "docs/compatibility.md"
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.S)
-LAYOUTS = {"kubeadm": "kubeadm", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray", "k3s": "k3s"}
+LAYOUTS = {"kubeadm": "kubeadm", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
 
 
 def minor(version: str) -> int:

@@ -117,11 +117,6 @@ def etcd(trial: Trial) -> None:
     trial.run("std/os-patch")
 
 
-def k3s(trial: Trial) -> None:
-    """with LAYOUT=k3s: std/k3s from 1.35.0+k3s1 to 1.35.1+k3s1"""
-    trial.upgrade("std/k3s", **{"from": "http://pkgs.k8s.lab/k3s"})
-
-
 def reboot(trial: Trial) -> None:
     """a reboot of all nodes"""
     boots = trial.boots()
@@ -180,4 +175,4 @@ def rotate_key(trial: Trial) -> None:
     assert "k8s:enc:aescbc:v1:new:" in stored, "the Secret does not have the new key"
 
 
-ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, k3s, reboot, containerd, nodes]}
+ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, reboot, containerd, nodes]}
