@@ -9,11 +9,16 @@ use serde_saphyr::{Error, Options};
 /// A character for private use. After a number, it makes the parser read a text.
 const NO_NUMBER: char = '\u{10fffd}';
 
+/// The stack for the YAML parser, in bytes. Each level of a document can take more than 20 KB, depending on the build, and
+/// most threads have only 2 MiB.
+const STACK: usize = 6 << 20;
+
 /// Parses all YAML documents in a text. As in kubectl, a word such as the commit `12e4567` is a text, because it is too
 /// large for a number. The text of an error can quote the file, so only print its position.
 pub fn yaml(text: &str, options: Options) -> Result<Vec<Json>, Box<Error>> {
     let parse = |text: &str| {
-        serde_saphyr::from_multiple_with_options::<Json>(text, options.clone()).map_err(Box::new)
+        let read = || serde_saphyr::from_multiple_with_options::<Json>(text, options.clone());
+        stacker::maybe_grow(STACK, STACK, read).map_err(Box::new)
     };
     match parse(text) {
         Err(error) if matches!(cause(&error), Error::NonFiniteFloat { .. }) && !text.contains(NO_NUMBER) => {
