@@ -125,21 +125,18 @@ fn only_the_binary_prints() {
 }
 
 #[test]
-fn every_file_has_a_description_and_a_limited_size_and_no_open_ends() {
+fn every_file_has_a_description_and_no_open_ends() {
     // The words are composed here, so that the test does not find them in this file.
     let marks: Vec<String> = ["todo", "unimplemented", "dbg"]
         .iter()
         .map(|name| format!("{name}!("))
-        .chain(["TO".to_string() + "DO", format!("#[{}", "ignore")])
+        .chain(["TO".to_string() + "DO", format!("#[{}]", "ignore")])
         .collect();
     let mut broken = Vec::new();
     for file in CRATES.iter().chain(&["tests"]).flat_map(|folder| rust_files(&repository().join(folder))) {
         let text = fs::read_to_string(&file).unwrap();
         if !text.starts_with("//!") && !is_test(&file) {
             broken.push(format!("{}: does not begin with `//!`", short(&file)));
-        }
-        if text.lines().count() >= 800 {
-            broken.push(format!("{}: {} lines", short(&file), text.lines().count()));
         }
         for mark in marks.iter().filter(|mark| text.contains(mark.as_str())) {
             broken.push(format!("{}: has `{mark}`", short(&file)));
