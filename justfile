@@ -2,13 +2,17 @@
 ci:
     .ci/run
 
+# The check for each change.
+check:
+    tests/change.sh
+
 # The tests on a real cluster.
 lab:
     tests/lab/run.sh
 
-# The main job on the embedded cluster.
+# The main job on a simulated cluster.
 demo:
-    cargo run --release -- run playbooks/kubeadm-minor.kup --sim 3+5@v1.33.4 --set target=v1.34.2 --yes
+    cargo run --release -- run playbooks/kubeadm-minor.kup --sim 3+5@v1.36.8 --set target=v1.37.3 --yes
 
 # The figures of the benches' README.
 bench:

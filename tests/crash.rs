@@ -5,8 +5,8 @@
 //! other playbooks are only killed at some points. Afterwards, a second run must find nothing to do.
 //! Upgrades with a way back are also rolled back from such points.
 //!
-//! An optimized build, such as the one of `tests/run.sh`, tests all points of the main playbook. Other builds
-//! and the other playbooks test one point in `SPARSE`.
+//! The main playbook is tested at all points, except in the quick tier. There, and for the other playbooks,
+//! one point in `SPARSE` is tested.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use runtime::journal::Store;
 use runtime::lock::LockOwner;
 
 use crate::support::simulation::{End, Job, Point, SimulatedRun, ann, planned, shipped};
-use crate::support::{playbooks, side_by_side};
+use crate::support::{playbooks, side_by_side, tier};
 
 /// If not all points are tested, this is the distance between them.
 const SPARSE: usize = 37;
@@ -136,7 +136,7 @@ fn a_run_that_is_killed_at_any_point_ends_like_an_undisturbed_one() {
     assert_eq!(undisturbed(&job, &program), whole, "two equal runs must have the same result");
     let kubeadm = whole.begun.iter().filter(|line| line.contains("kubeadm upgrade")).count();
     assert_eq!(kubeadm, 6, "one for each node: {:#?}", whole.begun);
-    survives(&job, &program, &whole, if cfg!(debug_assertions) { SPARSE } else { 1 });
+    survives(&job, &program, &whole, if tier::is_quick() { SPARSE } else { 1 });
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
             };
             (before, at(&is_first), at(&|event| matches!(event, Event::ApprovalAsked { .. })))
         });
-        let most = if cfg!(debug_assertions) { 4 } else { 25 };
+        let most = if tier::is_quick() { 4 } else { 25 };
         let points: Vec<usize> =
             (begins..=ends).rev().step_by((ends - begins).div_ceil(most).max(1)).collect();
         assert!(points.len() > 2, "{}: {points:?}", job.playbook);

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # tests/install.sh: installs kup from the packages of its crates, outside of the checkout, and runs the main job with it.
-# Then it makes the packages for users, and checks them. About five minutes on two cores after `tests/all.sh`, because
-# only the crates of kup are compiled again.
-#   KUP_INSTALL_GIT=1          also installs kup with `cargo install --git`, in five more minutes
+# Then it makes the packages for users, and checks them.
+#   KUP_INSTALL_GIT=1          also installs kup with `cargo install --git`, which builds it a second time
 set -euo pipefail
 trap 'echo "tests/install.sh:$LINENO: failed: $BASH_COMMAND" >&2' ERR
 cd "$(dirname "$0")/.."

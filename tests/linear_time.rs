@@ -75,6 +75,7 @@ fn lines(number: usize, line: impl Fn(usize) -> String) -> String {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn checking_many_findings_takes_linear_time() {
     type Write<'w> = &'w dyn Fn(usize) -> String;
     let stage = |inner: String| format!("playbook \"p\"\nstage s {{\n{inner}}}\n");
@@ -107,6 +108,7 @@ fn checking_many_findings_takes_linear_time() {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn checking_a_long_line_with_errors_takes_linear_time() {
     // The start of a line in a stage, a piece that is repeated, and the end of the line.
     let cases = [
@@ -190,6 +192,7 @@ fn hosts(number: usize) -> Vec<Host> {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn reading_many_hosts_takes_linear_time() {
     let [small, large] = [1000, 10_000].map(|n| {
         let ports = Ports {
@@ -208,6 +211,7 @@ fn reading_many_hosts_takes_linear_time() {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn refusing_many_unknown_hosts_takes_linear_time() {
     let [small, large] = [200, 2000].map(|n| {
         sim::runtime().block_on(async {
@@ -223,6 +227,7 @@ fn refusing_many_unknown_hosts_takes_linear_time() {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn a_simulated_plan_and_run_take_linear_time() {
     const SMALL: &str = "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 20\nversion = \"v1.33.4\"\n";
     const LARGE: &str = "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 200\nversion = \"v1.33.4\"\n";
@@ -243,6 +248,7 @@ fn a_simulated_plan_and_run_take_linear_time() {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn starting_and_copying_a_cluster_with_many_budgets_takes_linear_time() {
     let [small, large] = [150, 1500].map(|n| {
         let app = |i| {
@@ -268,6 +274,7 @@ fn starting_and_copying_a_cluster_with_many_budgets_takes_linear_time() {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn many_results_in_one_block_take_linear_time() {
     let [small, large] = [1000, 10_000].map(|n| {
         let steps = lines(n, |i| {
@@ -282,6 +289,7 @@ fn many_results_in_one_block_take_linear_time() {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn hiding_many_secrets_takes_linear_time() {
     struct Named;
     #[async_trait]
@@ -304,6 +312,7 @@ fn hiding_many_secrets_takes_linear_time() {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn opening_and_removing_all_runs_takes_linear_time() {
     let [small, large] = [100, 1000].map(|n| {
         let root = tempfile::tempdir().unwrap();
@@ -357,6 +366,7 @@ fn planned(program: &Program, given: &[(&str, &str)], inventory: &Inventory) -> 
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn judging_a_plan_takes_less_than_a_fifth_of_the_time_of_building_it() {
     // Each stage waits for two stages of the previous hundred.
     let stages = lines(10_000, |i| match i {

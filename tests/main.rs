@@ -16,6 +16,7 @@ mod rehearsal;
 mod released;
 mod rights;
 mod run_secrets;
+mod selection;
 mod spelled_out;
 mod support;
 mod tools;

@@ -1,11 +1,25 @@
 #!/usr/bin/env bash
-# tests/run.sh: builds kup, and tests its commands, playbooks and documentation on simulated clusters. It needs only Rust, a C
-# compiler and git, and installs nothing. A test whose tool is missing is skipped. tests/all.sh runs all other tests too.
-#   KUP_CACHE=DIR              the folder for build results (default ~/.cache/kup)
+# tests/run.sh [NAME...]: builds kup and runs its tests, or those whose names contain one of the NAMEs. It needs only Rust, a
+# C compiler and git, and installs nothing. It uses cargo-nextest if that is installed.
+#   KUP_TIER=quick    the default: long tests try a sample of their cases, and a test whose tool is missing is skipped
+#   KUP_TIER=full     all cases, and a missing tool is a failure
+#   KUP_TIER=long     only the tests that measure time, one after the other
+#   KUP_CACHE=DIR     the folder for build results and tools (default ~/.cache/kup)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
+use_this_checkout
 
-say "tests"
-short_tests
-say "done"
+export KUP_TIER=${KUP_TIER:-quick}
+case $KUP_TIER in
+  quick | full) ;;
+  long) threads=1; set -- --ignored "$@" ;;
+  *) echo "KUP_TIER must be quick, full or long, not \`$KUP_TIER\`" >&2; exit 2 ;;
+esac
+
+# Always the whole workspace: for a single package, cargo selects other features and builds the libraries again.
+if runner=$(nextest); then
+  "$runner" nextest run --workspace --locked --test-threads "$threads" -- "$@"
+else
+  cargo test --workspace --locked --tests --no-fail-fast -- --test-threads "$threads" "$@"
+fi

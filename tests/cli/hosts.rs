@@ -195,7 +195,7 @@ fn a_run_is_not_resumed_on_another_machine_with_the_same_name() {
     let kup = with_playbook(Kup::new(), "wait.kup", &more).with("id", "0123\n");
     let kup = with_playbook(kup, "only.kup", text);
     if !Command::new("unshare").args(["--mount", "true"]).status().is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: this machine has no mount namespaces");
+        return tool::missing("mount namespace");
     }
     // Each login sees the id of the machine that the file has.
     let bind = format!("mount --bind {} /etc/machine-id", kup.path("id").display());

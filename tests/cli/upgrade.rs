@@ -123,13 +123,10 @@ fn forty_workers_are_upgraded() {
 
 /// Checks how the time of a simulated run grows with the number of nodes. 500 nodes should take less than 10
 /// s on the computer of `benches/README.md`. Because computers differ, the test compares 500 workers with 100
-/// workers; quadratic growth would take 25 times as long. Only an optimized build is tested. If the tests
-/// themselves are not optimized, `KUP` can contain the path of an optimized binary.
+/// workers; quadratic growth would take 25 times as long.
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn five_hundred_workers_take_less_than_fifteen_times_as_long_as_a_hundred() {
-    if cfg!(debug_assertions) && std::env::var_os("KUP").is_none() {
-        return eprintln!("skipped: this build is not optimized, and KUP is not set");
-    }
     let took = |workers: u32| {
         let kup = Kup::new().with_main_job();
         let begun = std::time::Instant::now();

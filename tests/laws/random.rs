@@ -14,10 +14,10 @@ use sim::Observer;
 use sim::random::Random;
 
 use super::{broken_laws, inventory, judge, program};
-use crate::support::side_by_side;
 use crate::support::simulation::{Job, SimulatedRun};
+use crate::support::{side_by_side, tier};
 
-/// The number of accepted playbooks in a normal test.
+/// The number of accepted playbooks in the full check.
 const SEEDS: u64 = 200;
 
 /// How many playbooks are tried for each seed until the laws accept one.
@@ -138,11 +138,7 @@ async fn run(program: &Program, shape: &'static str) -> Option<(Outcome, Observe
 
 #[test]
 fn an_accepted_playbook_breaks_no_law_on_a_simulated_cluster() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let seeds: Vec<u64> = match number("KUP_SEED") {
-        Some(seed) => vec![seed],
-        None => (0..number("KUP_SEEDS").unwrap_or(SEEDS)).collect(),
-    };
+    let seeds = tier::seeds(SEEDS);
     let done = AtomicUsize::new(0);
     let inventories: Vec<Inventory> = SHAPES.iter().map(|shape| inventory(shape)).collect();
     let wrong = side_by_side(&seeds, |seed| {

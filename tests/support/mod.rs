@@ -8,6 +8,7 @@ pub(crate) mod playbooks;
 pub(crate) mod simulation;
 pub(crate) mod sshd;
 pub(crate) mod terminal;
+pub(crate) mod tier;
 pub(crate) mod tool;
 pub(crate) mod web;
 

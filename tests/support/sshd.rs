@@ -60,9 +60,7 @@ impl Hosts {
     pub(crate) fn start_with_sudo(kup: &Kup, hosts: &[(&str, &str)]) -> Option<Hosts> {
         let can = Command::new("unshare").args(["--mount", "sudo", "-V"]).stdout(Stdio::null()).status();
         if !can.is_ok_and(|status| status.success()) {
-            eprintln!(
-                "skipped: there is no sudo on this machine, or no mount namespace for a user of its own"
-            );
+            tool::missing("sudo in a mount namespace");
             return None;
         }
         // sshd reads the keys of a user as that user.
@@ -134,7 +132,7 @@ fn can_start() -> bool {
     let root = Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout == b"0\n");
     match (Path::new(PROGRAM).exists(), root) {
         (false, _) => tool::missing("sshd"),
-        (true, false) => eprintln!("skipped: only root has hosts that let root in"),
+        (true, false) => tool::missing("sshd that lets root in"),
         (true, true) => return true,
     }
     false

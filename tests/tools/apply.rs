@@ -347,7 +347,7 @@ impl Server {
 
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Returns the etcd that `tests/all.sh` installed, or the one of the lab, or the one on the PATH.
+/// Returns the etcd that `tests/get-tools.sh` installed, or the one of the lab, or the one on the PATH.
 fn etcd() -> Option<PathBuf> {
     let lab = super::lab().join("bin/etcd-3.6.5/etcd");
     let places = kept().map(|tools| tools.join("etcd-3.6.5/etcd")).into_iter().chain([lab, "etcd".into()]);

@@ -6,16 +6,13 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{Server, program, wait_for};
-use crate::support::Kup;
 use crate::support::sshd::free_port;
+use crate::support::{Kup, tool};
 
 #[test]
 fn a_real_collector_accepts_the_traces_and_metrics_of_a_run() {
     let Some(collector) = program("otelcol-0.165.0/otelcol") else {
-        eprintln!(
-            "skipped: there is no OpenTelemetry Collector, which `KUP_COLLECTOR=1 tests/all.sh` builds"
-        );
-        return;
+        return tool::missing("OpenTelemetry Collector");
     };
     let (kup, port) = (Kup::new().with_main_job(), free_port());
     let received = kup.path("received.jsonl");

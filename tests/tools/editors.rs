@@ -51,7 +51,7 @@ fn the_extension_is_valid_javascript() {
     }
 }
 
-/// Returns the directory in which `tests/all.sh` installs the tools that compile and package the extension.
+/// Returns the directory in which `tests/get-tools.sh` installs the tools that compile and package the extension.
 fn packager() -> Option<PathBuf> {
     let modules = kept()?.join("vscode/node_modules");
     modules.join(".bin/vsce").exists().then_some(modules)

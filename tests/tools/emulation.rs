@@ -1,4 +1,4 @@
-//! Compares the simulated API server with the real v1.34.4, first as itself, and then as v1.33 with the flag
+//! Compares the simulated API server with the real v1.34, first as itself, and then as v1.33 with the flag
 //! `--emulated-version`. Both keep their objects in between.
 
 use std::collections::BTreeSet;

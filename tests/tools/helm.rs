@@ -1,4 +1,4 @@
-//! Tests `helm upgrade` with the real helm, which `tests/all.sh` builds. It uses a local chart repository,
+//! Tests `helm upgrade` with the real helm, which `tests/get-tools.sh` installs. It uses a local chart repository,
 //! and the simulated API server over HTTP. The chart versions start with a `v`, as those of cert-manager do.
 
 use std::fs;
@@ -24,9 +24,9 @@ struct Machine {
 }
 
 impl Machine {
-    /// Finds helm. Returns `None` if `tests/all.sh` could not build it.
+    /// Finds helm. Returns `None` if it is not installed.
     fn new() -> Option<Machine> {
-        let helm = kept()?.join("helm-3.16.4/helm");
+        let helm = kept()?.join("conda/bin/helm");
         if !helm.exists() {
             tool::missing("helm");
             return None;

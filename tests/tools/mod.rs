@@ -1,5 +1,6 @@
 //! Tests with real external programs that kup calls or generates files for. They check the accepted input and
-//! the output of these programs. `tests/all.sh` installs them. If one is missing, its test is skipped, or fails with `KUP_ALL_TOOLS`.
+//! the output of these programs. `tests/get-tools.sh` installs them. If one is missing, its test is skipped, or fails
+//! in the full check.
 
 mod alertmanager;
 mod apply;
@@ -13,6 +14,7 @@ mod etcd;
 mod fleet;
 mod helm;
 mod kubeconfigs;
+mod lint;
 mod lock;
 mod powershell;
 mod prometheus;
@@ -35,7 +37,7 @@ use runtime::session::Session;
 
 use crate::support::tool;
 
-/// Returns the directory in which `tests/all.sh` installs the programs.
+/// Returns the directory in which `tests/get-tools.sh` installs the programs.
 fn kept() -> Option<PathBuf> {
     let cache = std::env::var_os("KUP_CACHE").map(PathBuf::from);
     let home = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/kup"));
@@ -110,7 +112,7 @@ fn lab() -> PathBuf {
 /// Returns a Kubernetes program: the installed one, the one of the lab, or the one on the PATH. Prints a
 /// message if there is none.
 fn kubernetes(name: &str) -> Option<PathBuf> {
-    let kept = kept().map(|tools| tools.join("kubernetes-1.34.4").join(name));
+    let kept = kept().map(|tools| tools.join("conda/bin").join(name));
     let places = kept.into_iter().chain([lab().join("bin/v1.34.4").join(name), PathBuf::from(name)]);
     // kubectl does not support `--version`, and the other programs do not support `version`.
     let answers = |p: &PathBuf| Command::new(p).arg("--help").output().is_ok_and(|o| o.status.success());

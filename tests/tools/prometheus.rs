@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-use super::{Server, wait_for};
+use super::{Server, kept, wait_for};
 use crate::support::sshd::{Hosts, OPTIONS, free_port};
 use crate::support::tool;
 use crate::support::{Kup, Ran, repository};
@@ -19,12 +19,13 @@ fn run(text: &str) -> Option<Ran> {
 /// Starts a Prometheus that only monitors itself. It also accepts metrics, if its version can do this.
 fn start(kup: &Kup) -> Option<Server> {
     let port = free_port();
-    let mut command = Command::new("prometheus");
+    // The Prometheus of Debian 12 is too old to accept metrics, so the one on the PATH is not tried.
+    let mut command = Command::new(kept()?.join("prometheus-3.9.1/prometheus"));
     command
         .arg(format!("--config.file={}", kup.path("prometheus.yml").display()))
         .arg(format!("--storage.tsdb.path={}", kup.path("data").display()))
         .arg(format!("--web.listen-address=127.0.0.1:{port}"))
-        .arg("--enable-feature=otlp-write-receiver");
+        .arg("--web.enable-otlp-receiver");
     Server::start(&mut command, port)
 }
 
@@ -59,10 +60,6 @@ fn a_real_prometheus_stores_the_metrics_of_a_run() {
     let url = format!("http://127.0.0.1:{}/api/v1/otlp/v1/metrics", prometheus.port);
     let kup = kup.env("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", url);
     let ran = kup.run("run up.kup --sim 1+2@v1.33.4 --set target=v1.34.2 --yes").exits(0);
-    if ran.stderr.contains("the last metrics were not sent") && ran.stderr.contains("the status is 404") {
-        eprintln!("skipped: this Prometheus accepts no metrics; version 2.47 and later do");
-        return;
-    }
     assert!(!ran.stderr.contains("OpenTelemetry"), "{}", ran.stderr);
     let query = "/api/v1/query?query=%7Bjob%3D%22kup%22%7D";
     let series = wait_for("metrics", || {

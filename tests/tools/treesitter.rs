@@ -1,5 +1,5 @@
 //! Checks the tree-sitter grammar against the language. Generates the parser, and tests it with its own
-//! corpus and with every valid kup file. `tests/all.sh` installs the required program.
+//! corpus and with every valid kup file. `tests/get-tools.sh` installs the required program.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ struct Grammar {
 impl Grammar {
     /// Generates the parser. Returns `None` if `tree-sitter` is missing.
     fn generated() -> Option<Grammar> {
-        let Some(program) = program("bin/tree-sitter") else {
+        let Some(program) = program("conda/bin/tree-sitter") else {
             tool::missing("tree-sitter");
             return None;
         };

@@ -3,7 +3,7 @@
 //! number of inputs, and `KUP_FUZZ_FROM` the number of the first one. An input depends only on its number.
 //!
 //! ```sh
-//! KUP_FUZZ=10000000 cargo test --release -p kup-dsl --test fuzz -- --nocapture
+//! KUP_FUZZ=10000000 cargo test --workspace --test fuzz -- --nocapture
 //! ```
 
 mod inputs;

@@ -1,4 +1,4 @@
-//! Tests the ssh port with a real sshd on the local host. If there is none, they are skipped, or fail with `KUP_ALL_TOOLS`.
+//! Tests the ssh port with a real sshd on the local host. If there is none, they are skipped, or fail in the full check.
 
 mod bastion;
 mod sshd;

@@ -33,9 +33,7 @@ impl Sshd {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/support/with-ops.sh");
         let can = Process::new("unshare").args(["--mount", "sudo", "-V"]).stdout(Stdio::null()).status();
         if !can.is_ok_and(|status| status.success()) {
-            eprintln!(
-                "skipped: there is no sudo on this machine, or no mount namespace for a user of its own"
-            );
+            tool::missing("sudo in a mount namespace");
             return None;
         }
         Sshd::begin("ops", &[script, "FOLDER", hash, sudoers], &[])

@@ -637,10 +637,11 @@ fn time_of_a_forecast(size: usize) -> f64 {
 }
 
 #[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn a_forecast_for_150_000_pods_takes_linear_time() {
     // A fixed limit in seconds would fail on a slow or busy machine. With quadratic growth, ten times the pods
     // would take a hundred times as long.
-    let largest = if cfg!(debug_assertions) { 1000 } else { 5000 };
+    let largest = 5000;
     let [small, large] = [largest / 10, largest].map(|size| {
         let times = [(), ()].map(|()| time_of_a_forecast(size));
         times[0].min(times[1])

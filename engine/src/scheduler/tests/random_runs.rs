@@ -675,9 +675,7 @@ impl World {
 #[test]
 fn random_runs_keep_every_promise() {
     let mut ends: HashMap<String, usize> = HashMap::new();
-    // tests/all.sh tries ten thousand seeds after the simulated tests. Before a change of the scheduler, try
-    // a million:
-    // KUP_SEEDS=1000000 cargo test --release -p kup-engine random_runs
+    // tests/long.sh tries more seeds.
     let number = |name: &str| std::env::var(name).ok().map(|n| n.parse::<u64>().expect("a number"));
     let seeds = match number("KUP_SEED") {
         Some(one) => one..one + 1,

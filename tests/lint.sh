@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# tests/lint.sh: checks the formatting, runs the linters of each language, and checks the dependencies.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. tests/setup.sh
+use_this_checkout
+
+tests/get-tools.sh conda
+cargo fmt --all --check
+tests/lint-scripts.sh
+tests/lab/matrix/page.py --check
+with_tools cargo-deny --locked --log-level error check licenses bans sources
+cargo clippy --workspace --all-targets --locked --quiet -- -D warnings

@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# tests/long.sh [PART...]: the long tier, for the night and before a release. It needs what tests/all.sh needs.
+#   install     installs kup from its packages and from git, and checks the packages for users
+#   seeds       the random tests with many more seeds
+#   timing      the tests that measure time; nothing else should run on the machine
+#   clusters    the tests on a real API server and on a real cluster
+# Without a PART, it runs all four.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. tests/setup.sh
+use_this_checkout
+
+[ $# -gt 0 ] || set -- install seeds timing clusters
+for part in "$@"; do
+  case $part in
+    install | seeds | timing | clusters) ;;
+    *) echo "there is no part \`$part\`; the parts are install, seeds, timing and clusters" >&2; exit 2 ;;
+  esac
+done
+
+tests/get-tools.sh
+for part in "$@"; do
+  say "$part"
+  case $part in
+    install) KUP_INSTALL_GIT=1 tests/install.sh ;;
+    seeds)
+      KUP_TIER=full KUP_SEEDS=10000 KUP_FUZZ=100000 tests/run.sh random_runs random_plans no_input_causes
+      KUP_TIER=full KUP_SEEDS=1000 tests/run.sh laws::random many_seeds
+      ;;
+    timing) KUP_TIER=long tests/run.sh ;;
+    clusters)
+      tests/testbed/run.sh
+      tests/lab/run.sh
+      ;;
+  esac
+done
+say "done"

@@ -1,0 +1,46 @@
+#!/usr/bin/env bash
+# tests/select.sh: reads the paths of changed files, and prints the tests that matter for them as a filter for cargo-nextest.
+set -euo pipefail
+
+# The tests of the command whose names begin with one of these patterns.
+commands=(architecture::)
+# The crates whose own tests run, with those of all crates that use them.
+crates=()
+
+while IFS= read -r path; do
+  case $path in
+    *.md) commands+=(docs::); continue ;;
+    tests/support/* | tests/main.rs) commands+=(cli::upgrade:: support::) ;;
+    tests/laws/*.kup) commands+=(laws::corpus::) ;;
+    tests/runbooks/*) commands+=(cli::judge::) ;;
+    tests/released/*) commands+=(released::) ;;
+    tests/lint*) commands+=(tools::lint::) ;;
+    tests/select.sh) commands+=(selection::) ;;
+    tests/*.rs)
+      module=${path#tests/} module=${module%.rs} module=${module%/mod}
+      commands+=("${module//\//::}::")
+      ;;
+    editors/*) commands+=(language:: tools::editors:: tools::treesitter::) ;;
+    playbooks/*) commands+=(cli::upgrade:: cli::test::the_shipped spelled_out::) ;;
+    stdlib/providers/*) crates+=(kup-providers) ;;
+    dsl/* | engine/* | runtime/* | sim/* | stdlib/*) crates+=("kup-${path%%/*}") ;;
+    src/*) crates+=(kup) ;;
+    Cargo.*) crates+=(kup-dsl) ;;
+  esac
+  # The tests of a command or of a subject have the name of its file or folder.
+  if [[ $path =~ ^(.*/)?src/(.*)\.(rs|kup)$ ]]; then
+    IFS=/ read -ra names <<< "${BASH_REMATCH[2]}"
+    for name in "${names[@]}"; do
+      case $name in cli | commands | lib | mod | tests) ;; *) commands+=("cli::${name%s}") ;; esac
+    done
+  fi
+done
+
+units=
+if [ ${#crates[@]} -gt 0 ]; then
+  commands+=(cli::upgrade::)
+  users=$(printf 'rdeps(%s)\n' "${crates[@]}" | sort -u | paste -sd '|' -)
+  # The rehearsals with many seeds take minutes.
+  units=" | (($users) - binary_id(kup::kup) - test(/^rehearsal::tests::/))"
+fi
+echo "(binary_id(kup::kup) & test(/^($(printf '%s\n' "${commands[@]}" | sort -u | paste -sd '|' -))/))$units"
