@@ -17,7 +17,6 @@ mod released;
 mod rights;
 mod run_secrets;
 mod selection;
-mod skips;
 mod spelled_out;
 mod support;
 mod tools;

@@ -92,7 +92,6 @@ impl OutOfService {
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
-            | Event::UnplannedWork { .. }
             | Event::WindowAwaited { .. }
             | Event::ApprovalAsked { .. }
             | Event::ApprovalGiven { .. }

@@ -130,7 +130,6 @@ impl Metrics {
             | Event::FindingAccepted(_)
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
-            | Event::UnplannedWork { .. }
             | Event::WindowAwaited { .. }
             | Event::HookStarted { .. }
             | Event::HookWaiting { .. }

@@ -188,7 +188,6 @@ impl Spans {
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
-            | Event::UnplannedWork { .. }
             | Event::WindowAwaited { .. }
             | Event::ApprovalAsked { .. }
             | Event::ApprovalGiven { .. }

@@ -21,7 +21,6 @@ use crate::verb::*;
 
 mod error;
 mod listing;
-mod live_cluster;
 mod node_identity;
 pub(crate) mod presence;
 mod programs;

@@ -8,11 +8,7 @@ use crate::verb::*;
 /// Implements `check health`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {
     let (mut starts, mut rollouts) = (PodStarts::new(), health::cluster::Rollouts::default());
-    let problem = match health::cluster::check(cx, &mut starts, &mut rollouts).await? {
-        None => health::cluster::confirm(cx).await?,
-        found => found,
-    };
-    match problem {
+    match health::cluster::check(cx, &mut starts, &mut rollouts).await? {
         None => Ok("the cluster is healthy".to_string()),
         // A pod may just be starting.
         Some(finding) => Err(failure_of(&finding, Failure::transient)
@@ -23,7 +19,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Cluster, context, servers};
+    use crate::testing::{Cluster, context};
     use engine::event::Class;
 
     #[tokio::test]
@@ -31,10 +27,7 @@ mod tests {
         let cluster = Cluster::new();
         cluster.node("cp1", "v1.34.4", true);
         cluster.control_plane("cp1", "v1.34.4");
-        let mut cx = context(&cluster, "", &[]).await;
-        let failure = check(&cx).await.unwrap_err();
-        assert_eq!(failure.message, "the etcd of cp1 is not ready <- cannot reach cp1: connection refused");
-        cx.ports = servers::healthy(&["cp1"]).ports(Some(&cluster));
+        let cx = context(&cluster, "", &[]).await;
         assert_eq!(check(&cx).await.unwrap(), "the cluster is healthy");
         cluster.remove("/api/v1/namespaces/kube-system/pods/kube-scheduler-cp1");
         let failure = check(&cx).await.unwrap_err();
