@@ -1,5 +1,5 @@
 //! Checks that the work grows linearly: ten times the input must take about ten times the processor time. With
-//! quadratic growth it would take a hundred times. The tests measure the time of their own thread, so they also
+//! quadratic growth it would take a hundred times. The tests measure the time of one thread, so they also
 //! work on a busy machine. One test compares the work of the laws with that of planning.
 
 use std::collections::HashMap;

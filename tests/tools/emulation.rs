@@ -106,7 +106,7 @@ async fn resources(client: &kube::Client) -> BTreeSet<String> {
     resources
 }
 
-/// What an API server answers in one round.
+/// The answers of an API server in one round.
 struct Round {
     resources: BTreeSet<String>,
     answers: Vec<(String, Answer)>,
