@@ -160,9 +160,14 @@ fn a_node_in_quotes_is_checked_like_a_node_without_them() {
 }
 
 #[test]
-fn a_batch_includes_control_plane_nodes_if_it_only_writes_harmless_files() {
+fn a_batch_includes_control_plane_nodes_only_if_the_playbook_allows_it() {
     for (steps, is_serial) in [
-        ("write file \"/etc/motd\" text=\"x\"", false),
+        (
+            "allow one-control-plane-at-a-time \"only for people\"\n write file \"/etc/motd\" text=\"x\"",
+            false,
+        ),
+        ("write file \"/etc/motd\" text=\"x\"", true),
+        ("write file \"/etc/containerd/config.toml\" text=\"x\"", true),
         ("write file \"/etc/kubernetes/audit.yaml\" text=\"x\"", true),
         ("write file \"/etc/motd\" text=\"x\"\n run command \"date\"", true),
     ] {

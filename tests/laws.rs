@@ -6,6 +6,7 @@ mod live;
 mod mutants;
 mod random;
 mod rollback;
+mod stale_reports;
 mod uncordoned;
 
 use std::collections::HashMap;
@@ -18,6 +19,7 @@ use engine::params::{self, GivenValue};
 use engine::plan::{self, Plan};
 use sim::{Cluster, Shape};
 
+pub(crate) use self::uncordoned::uncordon;
 use crate::support::service_hosts;
 
 /// A playbook in memory that can use the standard library.
@@ -33,7 +35,7 @@ impl Loader for Text<'_> {
 }
 
 /// Checks the text of a playbook.
-fn program(text: &str) -> Program {
+pub(crate) fn program(text: &str) -> Program {
     let checked = dsl::check("book.kup", &Text(text), stdlib::PRELUDE);
     checked.program.unwrap_or_else(|| panic!("{text}\n{:?}", checked.diagnostics))
 }
@@ -77,7 +79,7 @@ fn judge(program: &Program, given: &[(&str, &str)], inventory: &Inventory) -> Ju
 }
 
 /// Returns the broken laws that prevent a run. A missing undo is only a warning.
-fn broken_laws(plan: &Plan, inventory: &Inventory) -> Vec<String> {
+pub(crate) fn broken_laws(plan: &Plan, inventory: &Inventory) -> Vec<String> {
     let mut violations = law::violations(plan, inventory);
     violations.retain(|violation| violation.law != Law::UndoOrSaySo);
     for violation in &violations {

@@ -17,6 +17,7 @@ mod released;
 mod rights;
 mod run_secrets;
 mod selection;
+mod skips;
 mod spelled_out;
 mod support;
 mod tools;

@@ -71,9 +71,10 @@ version = "v1.32.4"
 "#;
 
 /// Programs and API calls that are not used on this cluster. They are only needed for pods with volumes, pods
-/// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, and a directory
-/// of patches.
-const RARE: [&str; 9] = [
+/// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, a directory
+/// of patches, and a control plane node without curl.
+const RARE: [&str; 10] = [
+    "kubectl",
     "chown",
     "grep",
     "get persistentvolumeclaims",

@@ -160,6 +160,7 @@ pub(crate) enum Problem<'t> {
     WhenWithoutResult,
     UnattendedApproval(&'t str),
     DeadDrain { name: &'t str, end: &'t str },
+    MissingResult(&'t str),
 }
 
 /// The texts of a problem, with placeholders for its fields.

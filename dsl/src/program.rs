@@ -185,6 +185,8 @@ pub enum Kind {
     Drain,
     /// Waits for the duration in its argument `time`.
     Soak,
+    /// Waits until something is healthy. It runs even if nothing that it follows has changed.
+    Wait,
     /// Checks before the run whether drains can succeed.
     DrainCheck,
 }

@@ -201,41 +201,20 @@ impl Type {
         }
     }
 
-    /// Returns the result of a step whose check has found its work done. The step has still changed something if an
-    /// earlier attempt did the work, for example before kup was killed. The field `changed` is then true.
-    pub fn implied_result(&self, changed: bool) -> Value {
-        let mut result = self.nothing();
-        if let Value::Record(fields) = &mut result
-            && let Some(Value::Bool(field)) = fields.get_mut("changed")
-        {
-            *field = changed;
-        }
-        result
-    }
-
-    /// Returns the result of a step of this type that was skipped because its work was already done: an empty
-    /// string, 0, false, an empty list, or a record of these. For all other types this is `none`.
-    pub fn nothing(&self) -> Value {
+    /// Returns the result of a change that had no work, or was skipped. Only a result that counts what the step has done is
+    /// known then. The field `changed` is true if an earlier attempt did the work, for example before kup was killed.
+    pub fn implied_result(&self, changed: bool) -> Option<Value> {
         match self {
-            Type::Bool => Value::Bool(false),
-            Type::Number => Value::Number(0),
-            Type::Text => Value::Text(String::new()),
-            Type::Duration => Value::Duration(0),
-            Type::Share => Value::Share(0),
-            Type::Size => Value::Size(0),
-            Type::Nodes => Value::Nodes(Vec::new()),
-            Type::List(_) => Value::List(Vec::new()),
+            Type::Bool => Some(Value::Bool(false)),
+            Type::Number => Some(Value::Number(0)),
             Type::Record(fields) => {
-                Value::Record(fields.iter().map(|(name, ty)| (name.clone(), ty.nothing())).collect())
+                let field = |(name, ty): &(String, Type)| match (name.as_str(), ty) {
+                    ("changed", Type::Bool) => Some((name.clone(), Value::Bool(changed))),
+                    _ => Some((name.clone(), ty.implied_result(changed)?)),
+                };
+                Some(Value::Record(fields.iter().map(field).collect::<Option<_>>()?))
             }
-            Type::Path
-            | Type::Version
-            | Type::Minor
-            | Type::Batch
-            | Type::Word(_)
-            | Type::Node
-            | Type::Secret
-            | Type::Optional(_) => Value::None,
+            _ => None,
         }
     }
 }

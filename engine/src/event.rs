@@ -11,6 +11,7 @@ use crate::finding::{Accepted, Finding};
 use crate::keys::{known_hook, omits};
 use crate::plan::{Gate, ScopeId, StepId};
 use crate::reason::Reason;
+use crate::stop::{StopAction, StopCause};
 
 /// Something that happened or is about to happen. An event is on disk before its effect starts.
 ///
@@ -81,6 +82,23 @@ pub enum Event {
         then: String,
         /// The data that the action needs to undo its change.
         before: Value,
+    },
+    /// The check found work that the plan did not show. The step starts a new attempt after its preparations.
+    /// `{"type":"unplanned_work","step":"workers/w1/install","attempt":1,"now":"v1.33.4","then":"v1.34.2",
+    /// "steps":["workers/w1/drain","workers/w1/install","workers/w1/uncordon"],"first":["workers/w1/drain"]}`
+    UnplannedWork {
+        /// The step that has work.
+        step: StepId,
+        /// The number of the attempt.
+        attempt: u32,
+        /// The current state.
+        now: String,
+        /// The state after the step.
+        then: String,
+        /// All steps that get work because of it.
+        steps: Vec<StepId>,
+        /// The steps whose turn was over, and that now run first, in this order.
+        first: Vec<StepId>,
     },
     /// The step has started work that continues in the background.
     /// `{"type":"work_began","step":"workers/w1/drain","attempt":1}`
@@ -356,13 +374,20 @@ pub enum Event {
         why: String,
     },
     /// The run starts nothing new, and running steps may finish.
-    /// `{"type":"stopping","by":"ann@laptop"}`
+    /// `{"type":"stopping","by":"ann@laptop","then":"pause","cause":"person"}`
     Stopping {
         /// The user or the cause.
         by: String,
         /// The reason, or an empty string.
         #[serde(default, skip_serializing_if = "omits")]
         why: String,
+        /// `pause`, `rollback` or `abort`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        then: Option<StopAction>,
+        /// `person`, `signal`, `window`, `lock`, `failure`, or `guard` (a law, a hook, a check or a refused approval). Runs of
+        /// older versions have neither field.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<StopCause>,
     },
     /// The run has ended.
     /// `{"type":"run_finished","outcome":"paused"}`
@@ -444,6 +469,9 @@ pub struct Failure {
     /// API. The step is then retried as long as its timeout allows, even if its policy allows fewer attempts.
     #[serde(default, skip_serializing_if = "omits")]
     pub busy: bool,
+    /// Whether kup had no connection to the node, so that the command did not start.
+    #[serde(default, skip_serializing_if = "omits")]
+    pub unreachable: bool,
 }
 
 /// Whether a retry can help. A step with an unknown outcome is never retried blindly.
@@ -470,6 +498,7 @@ impl Failure {
             certain: false,
             findings: Vec::new(),
             busy: false,
+            unreachable: false,
         }
     }
 

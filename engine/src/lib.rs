@@ -20,6 +20,7 @@ pub mod reason;
 pub mod retry;
 pub mod scheduler;
 mod shell_template;
+pub mod stop;
 pub mod text;
 pub mod upgrade_path;
 

@@ -140,6 +140,15 @@ impl DerefMut for Context {
 /// Returns whether any step of the plan ensures a fact.
 pub type Ensured<'p> = dyn Fn(&str) -> bool + Sync + 'p;
 
+/// Where the state of a cluster comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sources {
+    /// From the API. This is enough for the steps on workers.
+    Api,
+    /// Also from each member of etcd and each API server, even if the API does not answer.
+    Servers,
+}
+
 /// Finds out which nodes still exist and which are in service. The implementation belongs to the standard library,
 /// like the verbs, because it depends on how nodes join and leave.
 #[async_trait]
@@ -158,13 +167,14 @@ pub trait NodePresence: Send + Sync {
     async fn gone_nodes(&self, inventory: &Inventory, ports: &Ports, is_ensured: &Ensured<'_>)
     -> Vec<String>;
 
-    /// Returns the state of the cluster, or `None` if it is unknown, for example because the API does not answer. Steps
-    /// wait for this, so the implementation must answer within 20 seconds.
+    /// Returns the state of the cluster, or `None` if no source answers. Steps wait for this, so the implementation needs
+    /// timeouts.
     async fn live_cluster(
         &self,
         inventory: &Inventory,
         ports: &Ports,
         is_ensured: &Ensured<'_>,
+        sources: Sources,
     ) -> Option<LiveCluster>;
 
     /// Returns the nodes that joined the cluster after the inventory was read, also those with the name of an earlier node.
@@ -196,7 +206,8 @@ pub trait Announcer: Send + Sync {
 #[derive(Clone, Default)]
 pub struct Actions {
     verbs: IndexMap<&'static str, Arc<dyn Action>>,
-    pub(crate) node_presence: Option<Arc<dyn NodePresence>>,
+    /// Finds out whether a node is still in its cluster.
+    pub node_presence: Option<Arc<dyn NodePresence>>,
     pub(crate) drain_check: Option<Arc<dyn DrainCheck>>,
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
 }

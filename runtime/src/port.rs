@@ -194,6 +194,8 @@ pub enum ShellError {
         reason: String,
         /// A command with which the user can try the same connection; may be empty.
         by_hand: String,
+        /// What has prevented the connection.
+        obstacle: Obstacle,
     },
     /// The connection was lost while the command ran, so its result is unknown.
     #[error("lost {host} while a command ran: {reason}")]
@@ -206,6 +208,17 @@ pub enum ShellError {
     /// The port refuses the operation, for example a change while planning, or a file that cannot be written.
     #[error("{0}")]
     Refused(String),
+}
+
+/// The reason why kup has no connection to a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The host does not answer, for example because it reboots.
+    NoAnswer,
+    /// The host or its bastion has refused the login. A key can be renewed while a run continues.
+    Login,
+    /// ssh does not trust the key of the host or of its bastion. Only a person can change this.
+    HostKey,
 }
 
 /// A clock. The real one is that of the system. The simulated one jumps to the next deadline when all tasks are idle.

@@ -12,6 +12,15 @@ use tokio::time::Instant;
 /// Seconds from the Unix epoch to 2026-01-01T00:00:00Z, the start time of every simulated cluster.
 const EPOCH: u64 = 1_767_225_600;
 
+/// How long the hosts have been running when the cluster starts.
+pub(crate) const UPTIME: Duration = Duration::from_secs(24 * 3600);
+
+/// Returns the time since the boot of a host, for something that happened this long after the start of the cluster. All that
+/// exists at the start is as old as the boot.
+pub(crate) fn since_boot(time: Duration) -> Duration {
+    if time.is_zero() { Duration::from_secs(10) } else { UPTIME + time }
+}
+
 /// The clock of one cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {

@@ -88,6 +88,9 @@ pub struct Member {
     pub full: bool,
 }
 
+/// The error of a client that gets no answer.
+const DEADLINE: &str = "context deadline exceeded";
+
 /// The part of each database that is in use, in bytes.
 pub const IN_USE: u64 = 40_960;
 /// The size of a database on the disk after weeks of changes, in bytes.
@@ -216,12 +219,31 @@ impl Etcd {
 
     /// Answers `endpoint health -w json` on a node, which checks only the node's own member.
     pub(crate) fn own_health(&self, node: &str, endpoint: &str) -> Output {
-        health([(endpoint.to_string(), self.answers(node))], "8.917412ms")
+        let error = match self.members.get(node) {
+            Some(member) => self.health_error(member),
+            None => (!self.quorum()).then_some(DEADLINE),
+        };
+        health([(endpoint.to_string(), error)], "8.917412ms")
     }
 
     /// Answers `endpoint health --cluster -w json`.
     pub(crate) fn health(&self) -> Output {
-        health(self.members.values().map(|member| (member.endpoint(), self.is_healthy(member))), "9.482731ms")
+        health(
+            self.members.values().map(|member| (member.endpoint(), self.health_error(member))),
+            "9.482731ms",
+        )
+    }
+
+    /// Returns why etcdctl calls a member unhealthy. It reads a key, which a learner refuses, and since 3.5 it then lists the
+    /// alarms (etcd: etcdctl/ctlv3/command/ep_command.go).
+    fn health_error(&self, member: &Member) -> Option<&'static str> {
+        if !self.is_healthy(member) {
+            Some(DEADLINE)
+        } else if member.learner {
+            Some("etcdserver: rpc not supported for learner")
+        } else {
+            (self.is_full() && !member.version.starts_with("3.4.")).then_some("Active Alarm(s): NOSPACE ")
+        }
     }
 
     /// Answers `endpoint status --cluster -w json`. Members that do not respond appear only on stderr.
@@ -323,11 +345,12 @@ impl Member {
     }
 }
 
-/// Formats whether endpoints are healthy. `took` is the time of a response.
-fn health(endpoints: impl IntoIterator<Item = (String, bool)>, took: &str) -> Output {
-    let show = |(endpoint, is_healthy)| match is_healthy {
-        true => json!({"endpoint": endpoint, "health": true, "took": took}),
-        false => object!("etcd.unhealthy", endpoint),
+/// Formats the health of endpoints, each with its error if it has one. `took` is the time of a response.
+fn health(endpoints: impl IntoIterator<Item = (String, Option<&'static str>)>, took: &str) -> Output {
+    let show = |(endpoint, error)| match error {
+        None => json!({"endpoint": endpoint, "health": true, "took": took}),
+        Some(DEADLINE) => object!("etcd.unhealthy", endpoint),
+        Some(error) => json!({"endpoint": endpoint, "health": false, "took": took, "error": error}),
     };
     let all: Vec<Value> = endpoints.into_iter().map(show).collect();
     let output =
@@ -341,7 +364,7 @@ fn no_status(endpoint: &str) -> String {
 
 /// Returns the error of etcdctl without a leader.
 pub(crate) fn no_quorum() -> Output {
-    error("context deadline exceeded")
+    error(DEADLINE)
 }
 
 #[cfg(test)]
@@ -380,6 +403,15 @@ mod tests {
         let all: Value = serde_json::from_str(&answer.stdout).unwrap();
         assert_eq!(all[0]["health"], true);
         assert_eq!(all[2]["error"], "context deadline exceeded");
+    }
+
+    #[test]
+    fn a_learner_and_an_alarm_are_not_healthy() {
+        let mut etcd = three();
+        etcd.members["cp3"].learner = true;
+        assert!(etcd.own_health("cp1", "a").ok() && etcd.own_health("cp3", "a").stdout.contains("learner"));
+        etcd.members["cp2"].full = true;
+        assert!(etcd.own_health("cp1", "a").stdout.contains("Active Alarm(s): NOSPACE"));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::api::{ChangeKind, remove_stopped_pod};
 use crate::cli::object;
 use crate::clock::{micro_stamp, stamp};
 use crate::etcd::Member;
-use crate::faults::{FaultKind, connection, hidden_pod, pod_start};
+use crate::faults::{FaultKind, connection, hidden_pod, pod_start, stale_reports};
 use crate::node::{Node, manifest_path};
 use crate::pod;
 use crate::world::{Shared, StaticPod, StaticPodKey, StaticPods, World, lock};
@@ -148,7 +148,8 @@ pub(crate) async fn watch_nodes(shared: Shared) {
 
 /// Returns whether the kubelet of a node reports its status.
 fn reports(node: &Node) -> bool {
-    node.up && node.kubelet_active && node.kubelet_failure.is_none() && !connection::is_lost(node)
+    let is_connected = !connection::is_lost(node) && !stale_reports::is_cut_off(node);
+    node.up && node.kubelet_active && node.kubelet_failure.is_none() && is_connected
 }
 
 /// Detects kubelets that stopped, started or restarted. `accesses` is the number of accesses to nodes at the last call.
@@ -483,9 +484,11 @@ pub(crate) async fn api_up(shared: &Shared) {
     wait_until(shared, World::api_up).await;
 }
 
+/// Waits until a kubelet can write the status of its pods. On a control plane node, it uses the API server of this node, which
+/// needs the etcd member next to it (kubeadm since 1.33, KEP-4471).
 async fn kubelet_and_api_up(shared: &Shared, node: &str) {
     let alive = |world: &World| world.nodes.get(node).is_some_and(reports);
-    wait_until(shared, |world| alive(world) && world.api_up()).await;
+    wait_until(shared, |world| alive(world) && world.api_up() && world.reaches_etcd(node)).await;
 }
 
 async fn wait_until(shared: &Shared, reached: impl Fn(&World) -> bool) {

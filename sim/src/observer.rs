@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use engine::law::Law;
 use indexmap::IndexMap;
 use rustc_hash::FxHashMap;
 use serde_json::Value;
@@ -24,9 +25,6 @@ const KUBELET_SKEW: u16 = 3;
 /// The same for the controller manager and the scheduler.
 const CONTROLLER_SKEW: u16 = 1;
 
-/// The law about control plane nodes that are out of service.
-const ONE_CONTROL_PLANE: &str = "one-control-plane-at-a-time";
-
 /// Watches a cluster from [`Observer::start`] on. Clones share their findings.
 #[derive(Clone, Default)]
 pub struct Observer(Arc<Mutex<Findings>>);
@@ -34,8 +32,8 @@ pub struct Observer(Arc<Mutex<Findings>>);
 /// A moment in which the cluster broke a law.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breach {
-    /// The name of the law.
-    pub law: &'static str,
+    /// The law.
+    pub law: Law,
     /// The node whose change broke the law, or an empty text.
     pub node: String,
     /// The sentence that describes it.
@@ -46,7 +44,7 @@ pub struct Breach {
 
 impl fmt::Display for Breach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}, after {} s", self.law, self.reason, self.at.as_secs())
+        write!(f, "{}: {}, after {} s", self.law.name(), self.reason, self.at.as_secs())
     }
 }
 
@@ -204,8 +202,8 @@ impl Findings {
         };
     }
 
-    fn breaks(&mut self, law: &'static str, node: &str, reason: String) {
-        let text = format!("{law}: {reason}");
+    fn breaks(&mut self, law: Law, node: &str, reason: String) {
+        let text = format!("{}: {reason}", law.name());
         if !self.before.contains(&text) {
             self.broken.entry(text).or_insert(Breach { law, node: node.to_string(), reason, at: self.now });
         }
@@ -236,7 +234,7 @@ impl Findings {
         if let (Some(oldest), Some(newest)) = (versions().min(), versions().max())
             && newest > oldest + 1
         {
-            self.breaks("no-skew", "", format!("API servers run v1.{oldest} and v1.{newest}"));
+            self.breaks(Law::NoSkew, "", format!("API servers run v1.{oldest} and v1.{newest}"));
         }
     }
 
@@ -273,7 +271,7 @@ impl Findings {
             if version > *server || version + skew < *server {
                 let reason =
                     format!("{component} v1.{version} on {} uses an API server v1.{server}", node.name);
-                self.breaks("no-skew", if version > *server { &node.name } else { "" }, reason);
+                self.breaks(Law::NoSkew, if version > *server { &node.name } else { "" }, reason);
             }
         }
     }
@@ -309,10 +307,10 @@ impl Findings {
         }
         if has_new_kubelet {
             let reason = format!("{} got a new kubelet and was not drained", node.name);
-            self.breaks("drain-first", &node.name, reason);
+            self.breaks(Law::DrainFirst, &node.name, reason);
         }
         if has_rebooted && !self.lost.contains(&node.name) {
-            self.breaks("drain-first", &node.name, format!("{} went down and was not drained", node.name));
+            self.breaks(Law::DrainFirst, &node.name, format!("{} went down and was not drained", node.name));
         }
     }
 
@@ -320,14 +318,14 @@ impl Findings {
     fn check_upgrade(&mut self, world: &World, node: &Node, old: u16, new: u16) {
         if new > old + 1 {
             let reason = format!("the API server on {} went from v1.{old} to v1.{new}", node.name);
-            self.breaks("one-minor-at-a-time", &node.name, reason);
+            self.breaks(Law::OneMinorAtATime, &node.name, reason);
         }
         // kup does not save the external etcd of k3s and RKE2. That of a provider has no members here.
         let is_rancher = world.shape.distribution().is_rancher();
         let is_foreign = world.managed.is_some() || (is_rancher && world.shape.external_etcd().is_some());
         if world.snapshots.is_empty() && !world.has_own_snapshot && !is_foreign {
             let reason = format!("{} got an API server v1.{new}, and etcd was not saved before", node.name);
-            self.breaks("snapshot-first", &node.name, reason);
+            self.breaks(Law::SnapshotFirst, &node.name, reason);
         }
     }
 
@@ -352,7 +350,7 @@ impl Findings {
             let is_last =
                 workers.clone().nth(1).is_some() && workers.all(|node| self.out.contains(&node.name));
             if is_last && self.lost.is_empty() {
-                self.breaks("budget", &node.name, "no worker is in service".to_string());
+                self.breaks(Law::Budget, &node.name, "no worker is in service".to_string());
             }
         }
         self.most_out = self.most_out.max(self.out.len());
@@ -377,11 +375,11 @@ impl Findings {
             let same = |name: &&String| is_server(name) == is_server(changed);
             let same: Vec<&str> = down.iter().filter(same).map(String::as_str).collect();
             if same.len() > 1 {
-                self.breaks(ONE_CONTROL_PLANE, changed, format!("{} are down", same.join(" and ")));
+                self.breaks(Law::OneControlPlaneAtATime, changed, format!("{} are down", same.join(" and ")));
             }
             // One or two members always lose their quorum when one of them restarts.
             if world.etcd.members.len() > 2 && !world.etcd.quorum() {
-                self.breaks(ONE_CONTROL_PLANE, changed, "etcd has no quorum".to_string());
+                self.breaks(Law::OneControlPlaneAtATime, changed, "etcd has no quorum".to_string());
             }
         }
         self.lost.retain(|name| world.nodes.get(name).is_some_and(|node| !node.up));
@@ -392,7 +390,7 @@ impl Findings {
         // A restore needs all members to be down.
         let data = world.etcd.data();
         if self.data.replace(data).is_some_and(|old| old != data) {
-            self.broken.retain(|_, breach| breach.law != ONE_CONTROL_PLANE);
+            self.broken.retain(|_, breach| breach.law != Law::OneControlPlaneAtATime);
         }
     }
 
@@ -402,7 +400,7 @@ impl Findings {
         // The pods of a lost host are missing, and the run did not evict them.
         if healthy < desired && self.lost.is_empty() && !world.has_own_drains {
             let reason = format!("{} needs {desired} healthy pods and has {healthy}", pod::name(budget));
-            self.breaks("budget", "", reason);
+            self.breaks(Law::Budget, "", reason);
         }
     }
 }
@@ -428,7 +426,7 @@ fn running(world: &World, node: &str, component: &str) -> Option<u16> {
 
 /// Returns whether a node is cordoned and has only pods that a drain leaves there. A node that is not in the API has
 /// no pods.
-fn is_drained(world: &World, node: &str) -> bool {
+pub fn is_drained(world: &World, node: &str) -> bool {
     !world.store.has("nodes", "", node) || (world.is_cordoned(node) && world.pods_to_evict(node).is_empty())
 }
 

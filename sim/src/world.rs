@@ -15,6 +15,7 @@ use crate::etcd::Etcd;
 use crate::faults::Fault;
 use crate::helm::Releases;
 use crate::managed::Managed;
+use crate::node::Gap;
 use crate::node::{Files, Node};
 use crate::pod;
 use crate::random::Random;
@@ -57,8 +58,8 @@ pub struct World {
     pub(crate) on_crash: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Whether fault F42 occurs at the first change of its node, and not at a random one.
     pub(crate) crashes_at_first_change: bool,
-    /// The programs in changing commands of the user that the simulator does not know.
-    pub unknown_commands: BTreeSet<String>,
+    /// What the simulator has left out of changing commands, in order.
+    pub gaps: Vec<Gap>,
     /// The read-only lines that succeed after some time if the simulator does not know them. Others fail.
     pub trusted_probes: BTreeSet<String>,
     /// Whether a command of the user has saved etcd.
@@ -178,6 +179,14 @@ impl World {
     /// Returns whether the API can respond: an apiserver is running and etcd has a quorum.
     pub fn api_up(&self) -> bool {
         self.first_up("kube-apiserver").is_some() && self.etcd.quorum()
+    }
+
+    /// Returns whether the API server of a node gets answers from etcd.
+    pub(crate) fn reaches_etcd(&self, node: &str) -> bool {
+        match self.nodes.get(node).is_some_and(Node::has_stacked_etcd) {
+            true => self.etcd.answers(node),
+            false => self.etcd.quorum(),
+        }
     }
 
     /// Restores the objects of the API if etcd has a quorum with restored data. If the snapshot was saved

@@ -168,6 +168,9 @@ pub(crate) enum Command {
         /// The reason, for the journal and the report.
         #[arg(long, value_name = "TEXT")]
         why: Option<String>,
+        /// Starts although kup cannot reach this node; its undos can then fail.
+        #[arg(long, value_name = "NODE")]
+        unreachable: Vec<String>,
         /// Does not ask before the start.
         #[arg(long, short)]
         yes: bool,

@@ -1,6 +1,6 @@
 //! Adds the options to proposed commands that they need to reach the same cluster, nodes and runs. Each run
-//! stores its options, so that `kup status` can propose complete commands. The options contain local paths
-//! and names, so `kup runs pack` leaves them out.
+//! stores its options, so that `kup status` can propose complete commands, and later commands can continue it. The options
+//! contain local paths and names, so `kup runs pack` leaves them out.
 //!
 //! The hints of verbs name commands without these options. They are completed where kup gets them: for a plan in
 //! `RunRequest`, for the events of a run in `RunRecord`, for an error in `Console`, and for a test in
@@ -11,8 +11,9 @@ use std::path::PathBuf;
 use engine::event::{Event, Failure};
 use runtime::journal::RunDir;
 use runtime::live::Connect;
+use serde::{Deserialize, Serialize};
 
-use crate::cli::config::{absolute, short};
+use crate::cli::config::{absolute, short, who};
 use crate::cli::hint::{Hint, Kind, Part, Proposal};
 use crate::cli::{Global, RunArgs, next_command, one_line, shell_word};
 use crate::record::run_record::save_for_proposals;
@@ -32,12 +33,48 @@ const CONNECTING: [&str; 9] =
 /// Commands that need no runs.
 const WITHOUT_RUNS: [&str; 8] = ["check", "doc", "explain", "fmt", "hosts", "new", "rbac", "test"];
 
+/// The options of a run, as its folder has them.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredOptions {
+    #[serde(flatten)]
+    pub(crate) global: Global,
+    /// The machine on which the paths are valid. Empty in runs of older versions.
+    pub(crate) machine: String,
+    /// Whether `$KUBECONFIG` has named the kubeconfig, and not an option.
+    pub(crate) is_kubeconfig_of_environment: bool,
+}
+
+impl StoredOptions {
+    /// Prepares options for the folder of a run.
+    pub(crate) fn new(global: &Global) -> StoredOptions {
+        let whole = |path: &Option<PathBuf>| path.as_deref().and_then(|path| absolute(path).ok());
+        let kubeconfig = whole(&global.kubeconfig).or_else(from_environment);
+        let ssh_config = whole(&global.ssh_config);
+        let notify = whole(&global.notify_file());
+        StoredOptions {
+            global: Global { kubeconfig, ssh_config, notify, ..global.clone() },
+            machine: who().host,
+            is_kubeconfig_of_environment: global.kubeconfig.is_none(),
+        }
+    }
+
+    /// Reads the options of a run. Packed runs and those of older versions have none.
+    pub(crate) fn read(folder: &RunDir) -> Option<StoredOptions> {
+        folder.read_json(FILE).ok()
+    }
+
+    /// Stores the options in the folder of a run.
+    pub(crate) fn save(&self, folder: &RunDir) {
+        save_for_proposals(folder, FILE, self);
+    }
+}
+
 impl Global {
     /// Returns the options for an existing run. Options of the current command line take precedence over the
     /// stored ones.
     pub(crate) fn of_run(&self, folder: &RunDir) -> Global {
-        // Runs of older versions of kup have no such file.
-        let saved: Global = folder.read_json(FILE).unwrap_or_default();
+        let saved = StoredOptions::read(folder).unwrap_or_default().global;
         // Omit an option if the environment already selects its file.
         let kubeconfig = saved.kubeconfig.filter(|file| from_environment().as_ref() != Some(file));
         let notify = saved.notify.filter(|file| notify_from_environment().as_ref() != Some(file));
@@ -62,13 +99,16 @@ impl Global {
         }
     }
 
-    /// Stores the options in the folder of a run.
-    pub(crate) fn save(&self, folder: &RunDir) {
-        let whole = |path: &Option<PathBuf>| path.as_deref().and_then(|path| absolute(path).ok());
-        let (kubeconfig, ssh_config) = (whole(&self.kubeconfig), whole(&self.ssh_config));
-        let kubeconfig = kubeconfig.or_else(from_environment);
-        let notify = whole(&self.notify_file());
-        save_for_proposals(folder, FILE, &Global { kubeconfig, ssh_config, notify, ..self.clone() });
+    /// Returns the given options that lead to the cluster, the nodes and the monitoring, each with its value.
+    pub(crate) fn access_options(&self) -> Vec<(&'static str, String)> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+        let options = [
+            ("--kubeconfig", path(&self.kubeconfig)),
+            ("--context", self.context.clone()),
+            ("--ssh-config", path(&self.ssh_config)),
+            ("--notify", path(&self.notify)),
+        ];
+        options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 
     /// Returns the kubeconfig and the context that the user has chosen.

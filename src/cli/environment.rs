@@ -15,12 +15,14 @@ use stdlib::inventory::ChangedNode;
 use tokio::runtime::Runtime;
 
 use crate::cli::config::folder_of;
+use crate::cli::connection_options::StoredOptions;
 use crate::cli::sudo::{self, NodePassword};
 use crate::cli::tool_env::with_cluster;
 use crate::cli::{Cli, Error, Exit, Result, RunArgs, loader};
 use crate::library::access::needs_root;
 use crate::record::cluster_name::ClusterName;
 use crate::record::run_record::{RunRecord, SIMULATED};
+use crate::run::reachability::{Required, must_reach_nodes};
 use crate::run::simulation::{Simulation, runs_on_cluster};
 
 /// The environment of a run.
@@ -131,7 +133,7 @@ impl Environment {
     /// Stores in the folder of a new run what another kup process needs to continue it.
     pub(crate) fn save(&self, cli: &Cli, folder: &RunDir) -> Result<()> {
         match self {
-            Environment::Real { .. } => cli.global.save(folder),
+            Environment::Real { .. } => StoredOptions::new(&cli.global).save(folder),
             Environment::Simulated(simulation) => simulation.save(folder)?,
         }
         Ok(())
@@ -184,9 +186,16 @@ impl Environment {
     }
 
     /// Connects to the cluster and the nodes of a saved run. Fails if they are not those on which it began, or if
-    /// kup cannot become root there.
-    pub(crate) async fn reconnect(&self, cli: &Cli, saved: &RunRecord, inputs: &[Input]) -> Result<Ports> {
-        let undoes = inputs.iter().any(|input| matches!(input, Input::Rollback { .. }));
+    /// kup cannot log in or become root there.
+    pub(crate) async fn reconnect(
+        &self,
+        cli: &Cli,
+        saved: &RunRecord,
+        inputs: &[Input],
+        required: &Required,
+    ) -> Result<Ports> {
+        let undoes =
+            saved.state().goes_back() || inputs.iter().any(|input| matches!(input, Input::Rollback { .. }));
         if let Environment::Simulated(simulation) = self {
             let ports = simulation.connect(cli, Some(saved)).await?;
             // A drill continues, but must not hide what happens on real machines.
@@ -201,10 +210,13 @@ impl Environment {
         let ports = self.connect(cli).await?;
         must_be_same_cluster(cli, &ports, saved).await?;
         must_be_same_machines(&ports, saved, undoes).await?;
+        must_reach_nodes(&ports, saved, undoes, required).await?;
         let (plan, inventory) = (&saved.stored.plan, &saved.stored.inventory);
         match stdlib::sudo::nodes_without_root(&ports, plan, inventory, needs_root).await {
             closed if closed.is_empty() => Ok(ports),
-            _ if sudo::asks_again(cli.console) => Box::pin(self.reconnect(cli, saved, inputs)).await,
+            _ if sudo::asks_again(cli.console) => {
+                Box::pin(self.reconnect(cli, saved, inputs, required)).await
+            }
             closed => Err(sudo::error(cli.console, closed)),
         }
     }
@@ -266,7 +278,6 @@ async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &RunRecord) -> Re
 /// name, or ssh may lead elsewhere than before.
 async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undoes: bool) -> Result<()> {
     let (run, stored, scheduler) = (saved.id(), &saved.stored, saved.scheduler());
-    let undoes = undoes || scheduler.state().rollback_started;
     let mut changed =
         stdlib::inventory::changed_nodes(ports, &stored.inventory, &|fact| stored.plan.ensures(fact)).await;
     // Excluded nodes are not changed any more, but a rollback undoes what was done there before.

@@ -40,6 +40,11 @@ pub(crate) fn proposals(cli: &Cli, saved: &RunRecord, alive: bool) -> Vec<Propos
     if alive && state.mode != Mode::Finished(Outcome::Paused) {
         return Vec::new();
     }
+    if state.stops.rollback.is_some() {
+        // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
+        let is_possible = saved.scheduler().point_of_no_return().is_none();
+        return vec![Proposal::new(if is_possible { Kind::Rollback } else { Kind::Resume }, saved.id())];
+    }
     let can_add_nodes = !state.rollback_started && !state.aborted;
     let joined = can_add_nodes.then(|| only_for(cli, saved, saved.summary().joined.clone())).flatten();
     let decisions = decisions(saved);

@@ -20,6 +20,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     let options = [("--code", code.unwrap_or_default()), ("--why", why.as_str())];
     let saved = RunRecord::open_unfinished(cli, run, "approve", &options)?;
     saved.must_not_be_aborted()?;
+    saved.must_not_await_rollback()?;
     let (name, mut approvals) = (saved.id(), saved.state().open_approvals.clone());
     if approvals.is_empty() {
         return Err(saved.refusal("waits for no approval"));

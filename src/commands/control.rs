@@ -5,28 +5,46 @@
 use engine::law;
 use engine::plan::StepId;
 use engine::scheduler::{Input, Mode, StepState};
+use engine::stop::StopCause;
 
 use crate::cli::config::whoami;
 use crate::cli::{Cli, Console, Error, Exit, Result, next_command, one_line, shell_word};
 use crate::plan::accept::check_reason;
+use crate::record::key;
+use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 use crate::report::step_state;
-use crate::run::control_socket::{Request, send};
+use crate::run::control_socket::{PAUSED, Request, send};
 use crate::run::execute::{self, Claim};
+use crate::run::stay;
 
-/// Pauses an active run: no new steps start, as after the first Ctrl-C.
+/// Pauses a run: no new steps start, as after the first Ctrl-C. A run with a key needs no process for this, because its Job or
+/// its fleet would start the next one.
 pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<Exit> {
     let why = reason(why)?;
-    let saved = RunRecord::open_unfinished(cli, run, "pause", &[("--why", why.as_str())])?;
+    let mut saved = RunRecord::open_unfinished(cli, run, "pause", &[("--why", why.as_str())])?;
+    let cause = StopCause::Person;
+    let by = whoami();
     if !saved.has_other_process() {
-        return Err(saved.refusal("is not running, so there is nothing to pause"));
+        let can_continue = key::key_of(&saved.folder).is_some() && !stay::waits_for_a_person(&saved);
+        if !can_continue || !saved.append_if_new(Input::Pause { cause, by, why })? {
+            return Err(saved.refusal("is not running, so there is nothing to pause"));
+        }
+        cli.console.say(&format!("run {} starts no new steps until a person continues it", saved.id()));
+        cli.console.next(&saved.command("resume"));
+        return Ok(Exit::Done);
     }
-    // A second request would act like a second Ctrl-C, which cancels running steps.
-    if saved.state().mode == Mode::Stopping {
+    // A process that stays answers this itself, because the pause also replaces the decisions that it has just received.
+    if matches!(saved.place, Place::Elsewhere(_)) && stay::waits_for_a_person(&saved) {
+        return Err(Error::usage(PAUSED).see_status(saved.id()));
+    }
+    let only_ends_process =
+        saved.state().stops.pause.as_ref().is_some_and(|pause| !pause.cause.needs_a_person());
+    if saved.state().mode == Mode::Stopping && !only_ends_process {
         return Err(saved.refusal("is already stopping: running steps will finish"));
     }
     let text = "asked to pause: running steps will finish, and no new ones will start";
-    hand_over(cli, &saved, &[Request::Pause { by: whoami(), why }], text)
+    hand_over(cli, &saved, &[Request::Pause { by, why, cause }], text)
 }
 
 /// Ends a run permanently.
@@ -56,6 +74,7 @@ fn open_step(cli: &Cli, verb: &str, step: &str, run: Option<&str>, why: &str) ->
     let words = format!("{verb} {}", shell_word(step));
     let saved = RunRecord::open_unfinished(cli, run, &words, &[("--why", why)])?;
     saved.must_not_be_aborted()?;
+    saved.must_not_await_rollback()?;
     find_step(&saved, step).map(|id| (saved, id))
 }
 

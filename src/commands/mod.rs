@@ -54,7 +54,9 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
         Command::Run(command) => run::run(cli, &command),
         Command::Resume(args) => resume::resume(cli, &args),
-        Command::Rollback { run, why, yes } => resume::rollback(cli, run.as_deref(), why.as_deref(), yes),
+        Command::Rollback { run, why, unreachable, yes } => {
+            resume::rollback(cli, run.as_deref(), why.as_deref(), unreachable, yes)
+        }
         Command::Pause { run, why } => control::pause(cli, run.as_deref(), why.as_deref()),
         Command::Abort { run, why, yes } => control::abort(cli, run.as_deref(), &why, yes),
         Command::Skip { step, run, why } => control::skip(cli, &step, run.as_deref(), &why),

@@ -2,6 +2,7 @@
 
 use engine::event::Outcome;
 use engine::finding::{Accepted, named};
+use engine::inventory::Node;
 use engine::scheduler::{Input, Mode};
 
 use crate::cli::args::ResumeArgs;
@@ -13,6 +14,7 @@ use crate::plan::accept;
 use crate::record::run_record::RunRecord;
 use crate::run::control_socket::{Request, send};
 use crate::run::execute::{self, Claim};
+use crate::run::reachability::Required;
 
 /// Continues a run.
 pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
@@ -31,7 +33,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     }
     let accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
     console.must_be_able_to_ask(*yes, "kup status")?;
-    print_approvals(console, &saved);
+    print_what_follows(console, &saved);
     without.iter().try_for_each(|node| can_exclude(&saved, node))?;
     must_keep_work(&saved, without)?;
     saved.must_have_same_files()?;
@@ -71,7 +73,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
         return Ok(exit);
     }
     cli.console.must_be_able_to_ask(yes, "kup status")?;
-    print_approvals(cli.console, &saved);
+    print_what_follows(cli.console, &saved);
     let run = saved.in_question();
     let question = match force {
         Some(_) => {
@@ -84,6 +86,14 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     execute::resume(cli, saved, inputs, Claim::TakeOver { force })
 }
 
+/// Prints the rollback that the run starts when it continues, or else the approvals that it waits for.
+fn print_what_follows(console: Console, saved: &RunRecord) {
+    match saved.awaited_rollback() {
+        Some(state) => console.alarm(&format!("run {} {state}", saved.id())),
+        None => print_approvals(console, saved),
+    }
+}
+
 /// Fails if another process is executing the run.
 fn must_be_idle(saved: &RunRecord) -> Result<()> {
     if saved.is_alive() {
@@ -93,17 +103,20 @@ fn must_be_idle(saved: &RunRecord) -> Result<()> {
     Ok(())
 }
 
+/// Finds a node that a user has named. Returns `None` if it was left out before the run started.
+fn find_node<'r>(saved: &'r RunRecord, name: &str) -> Result<Option<&'r Node>> {
+    let inventory = &saved.stored.inventory;
+    let node = inventory.nodes.get(name);
+    if node.is_none() && !inventory.excluded.iter().any(|excluded| excluded == name) {
+        let names = inventory.nodes.keys().map(String::as_str);
+        return Err(Error::usage(format!("the run has no node `{name}`")).did_you_mean(name, names, ""));
+    }
+    Ok(node)
+}
+
 /// Fails if the run cannot continue without a node.
 fn can_exclude(saved: &RunRecord, node: &str) -> Result<()> {
-    let nodes = &saved.stored.inventory.nodes;
-    let Some(known) = nodes.get(node) else {
-        if saved.stored.inventory.excluded.iter().any(|excluded| excluded == node) {
-            return Ok(());
-        }
-        let names = nodes.keys().map(String::as_str);
-        return Err(Error::usage(format!("the run has no node `{node}`")).did_you_mean(node, names, ""));
-    };
-    if known.role() == "worker" {
+    if find_node(saved, node)?.is_none_or(|known| known.role() == "worker") {
         return Ok(());
     }
     let hint =
@@ -146,10 +159,17 @@ fn print_unreported(console: Console, saved: &RunRecord, accepted: &[Accepted]) 
     }
 }
 
-/// Rolls back a run.
-pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: bool) -> Result<Exit> {
+/// Rolls back a run. It starts even if kup cannot reach the `unreachable` nodes.
+pub(crate) fn rollback(
+    cli: &Cli,
+    run: Option<&str>,
+    why: Option<&str>,
+    unreachable: Vec<String>,
+    yes: bool,
+) -> Result<Exit> {
     let (console, why) = (cli.console, reason(why)?);
     let saved = RunRecord::open_for_rollback(cli, run)?;
+    unreachable.iter().try_for_each(|node| find_node(&saved, node).map(drop))?;
     let (name, scheduler) = (saved.id(), saved.scheduler());
     if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
         console.say(&format!("run {name} was rolled back already"));
@@ -174,5 +194,7 @@ pub(crate) fn rollback(cli: &Cli, run: Option<&str>, why: Option<&str>, yes: boo
             "asked to roll back: running steps will finish, no new ones will start, and then all are undone";
         return hand_over(cli, &saved, &[Request::Rollback { by: whoami(), why }], text);
     }
-    execute::resume(cli, saved.with_repaired_files(), vec![Input::Rollback { by: whoami(), why }], Claim::Own)
+    let inputs = vec![Input::Rollback { by: whoami(), why }];
+    let required = Required::AllNodes { except: unreachable };
+    execute::resume_if_reachable(cli, saved.with_repaired_files(), inputs, Claim::Own, &required)
 }

@@ -47,11 +47,9 @@ fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord)
     }
     next_command::save(&saved.folder, args);
     // A person may have answered after the last process had ended.
-    if saved.is_stopped() {
-        let answers = key.answers(&saved)?;
-        if !answers.is_empty() {
-            return stay::carry_out(cli, key, saved, answers);
-        }
+    let answers = key.answers(&saved)?;
+    if !answers.is_empty() {
+        return stay::carry_out(cli, key, saved, answers);
     }
     if let Some(exit) = stay::ended(&saved) {
         check_cluster(cli, &saved)?;
@@ -63,7 +61,8 @@ fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord)
         next_command::print(cli, &saved);
         return Ok(exit);
     }
-    if command.stay && stay::waits_for_a_person(&saved) {
+    // Without `--stay`, the same command retries a failed step. But a script repeats it too, so it never ends a person's pause.
+    if stay::waits_for_a_person(&saved) && (command.stay || saved.state().stops.is_paused_by_person()) {
         let why = one_line(saved.summary().pause().unwrap_or_default());
         console.say(&format!("run {run} is paused: {why}"));
         next_command::print_with_nodes(cli, &saved);
@@ -71,13 +70,14 @@ fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord)
     }
     saved.must_have_same_files()?;
     next_command::report_changed_files(cli, &saved);
+    saved.awaited_rollback().inspect(|state| console.alarm(&format!("run {run} {state}")));
     console.confirm(command.yes, &format!("Continue {}?", saved.in_question()))?;
     let accepted = accept::read(&args.accept, &args.why)?;
     let mut accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
     let known = saved.plan().accepted.iter().chain(&saved.state().accepted);
     accepted.retain(|new| !known.clone().any(|known| known.finding == new.finding));
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
-    inputs.push(Input::StartRun { by: whoami(), why: String::new() });
+    inputs.push(Input::Continue { by: whoami() });
     execute::resume(cli, saved, inputs, key.claim())
 }
 
@@ -103,7 +103,8 @@ fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&Run
             };
             return Err(Error::new(Exit::Blocked, message).hint("look at it again with `kup plan`"));
         }
-        if wanted.is_some() {
+        // kup asks for no confirmation if a plan has no work, so such a run must not make unplanned changes either.
+        if wanted.is_some() || !(yes || planned.plan.has_work()) {
             Arc::make_mut(&mut planned.plan).files.are_fixed = true;
         }
         // `--yes` does not give the approvals that the playbook asks for.

@@ -92,6 +92,9 @@ fn print_decisions(console: Console, saved: &RunRecord) {
     if let Some(why) = saved.pause() {
         console.result(&format!("{YELLOW}paused{RESET}: {}", one_line(why)));
     }
+    if let Some(state) = saved.awaited_rollback() {
+        console.result(&format!("the run {state}"));
+    }
     for Accepted { finding, by, why, .. } in plan.accepted.iter().chain(&state.accepted) {
         console.result(&format!("accepted: {}", one_line(&format!("{finding} by {by}: {why}"))));
     }

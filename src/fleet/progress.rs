@@ -193,7 +193,7 @@ impl ClusterLine {
         }
         let next = next.iter().map(|command| saved.options.complete(&command.line)).collect();
         let is_held = alive || state == ClusterState::Failed || stay::waits_for_a_person(saved);
-        let is_parked = !is_held && awaits_window(saved);
+        let is_parked = !is_held && !saved.state().goes_back() && awaits_window(saved);
         ClusterLine { state, why: why.unwrap_or_default(), next, needs_new_run, is_held, is_parked, ..self }
     }
 

@@ -10,6 +10,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use engine::scheduler::Mode;
+use engine::stop::StopCause;
 use jiff::Timestamp;
 use runtime::action::LONG_WAIT;
 use rustix::process::{Pid, Signal, kill_process};
@@ -28,6 +29,7 @@ use crate::cli::{Cli, Error, Exit, Result, one_line};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::report::count;
+use crate::run::control_socket::{Request, send};
 use crate::run::signal::Signals;
 
 /// How long kup waits if another process works on a cluster, before it tries again. The time doubles after each attempt.
@@ -407,7 +409,14 @@ impl ClusterCommand {
                     ended = child.wait() => break ended?.code(),
                     signal = signals.next() => signal,
                     // The run pauses, and a later command continues it. No process has to wait for days.
-                    () = self.only_waits_for_window(), if self.pauses_for_windows && !is_stopping => Signal::TERM,
+                    run = self.only_waits_for_window(), if self.pauses_for_windows && !is_stopping => {
+                        if pause_for_window(&run).is_ok() {
+                            is_stopping = true;
+                            continue;
+                        }
+                        // A run has no control socket if the path of its folder is too long.
+                        Signal::TERM
+                    }
                 };
                 is_stopping = true;
                 let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
@@ -430,14 +439,14 @@ impl ClusterCommand {
         }
     }
 
-    /// Returns when the run waits for a window, and has finished the nodes that it had begun.
-    async fn only_waits_for_window(&self) {
+    /// Returns the run when it waits for a window, and has finished the nodes that it had begun.
+    async fn only_waits_for_window(&self) -> RunRecord {
         loop {
             tokio::time::sleep(WINDOW_INTERVAL).await;
             // A paused run still names the window of its last process.
-            let waits = |run: RunRecord| run.state().mode == Mode::Going && awaits_window(&run);
-            if key::open(&self.cli, &self.key).is_ok_and(|run| run.is_some_and(waits)) {
-                return;
+            let waits = |run: &RunRecord| run.state().mode == Mode::Going && awaits_window(run);
+            if let Some(run) = key::open(&self.cli, &self.key).ok().flatten().filter(waits) {
+                return run;
             }
         }
     }
@@ -459,6 +468,12 @@ impl ClusterCommand {
         let bytes = fs::read(&self.log).unwrap_or_default();
         first_error(&String::from_utf8_lossy(bytes.get(start..).unwrap_or_default())).to_string()
     }
+}
+
+/// Asks a run to pause until its window opens.
+fn pause_for_window(run: &RunRecord) -> Result<()> {
+    let by = "the closed window".to_string();
+    send(run, &[Request::Pause { by, why: String::new(), cause: StopCause::Window }])
 }
 
 /// Reads the first error in the log of a process. Before its run has a journal, a process leaves only this text.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
 
-use dsl::program::Task;
+use dsl::program::{Effect, Task};
 use stdlib::PRELUDE;
 
 use crate::library::{Modules, modules};
@@ -18,6 +18,12 @@ const RIGHTS_OF_EVERY_RUN: [&str; 5] = [
     "list endpointslices.discovery.k8s.io in default",
     "get create patch leases.coordination.k8s.io in kube-system",
 ];
+
+/// The right with which the laws find a worker that only looks Ready, before a step changes a node.
+const RIGHT_OF_THE_LAWS: &str = "list leases.coordination.k8s.io in kube-node-lease";
+
+/// The programs with which the laws ask etcd and the API servers, before a step changes a control plane node.
+const PROGRAMS_OF_THE_LAWS: [&str; 4] = ["crictl", "ctr", "etcdctl", "kubectl"];
 
 /// The program that every run starts as root.
 const SHELL: &str = "sh";
@@ -108,6 +114,14 @@ pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> Access {
     for Task { name, header, .. } in verbs.into_iter().filter_map(task) {
         all.api.extend(header.rights.iter().flatten().flat_map(|line| Right::read(line)));
         all.root.extend(header.root.iter().cloned());
+        let changes_node = matches!(header.effect, Effect::ChangesNode | Effect::DisruptsNode);
+        if changes_node {
+            all.root.extend(PROGRAMS_OF_THE_LAWS.map(String::from));
+        }
+        // The laws also read the cluster before a verb changes its versions.
+        if changes_node || (header.effect == Effect::ChangesCluster && !header.ensures.is_empty()) {
+            all.api.extend(Right::read(RIGHT_OF_THE_LAWS));
+        }
         all.notes.extend(header.notes.iter().map(|note| format!("`{name}` needs {note}")));
     }
     // A right in all namespaces makes the same right in a single namespace redundant.

@@ -1,14 +1,18 @@
 //! Reads the findings that a person accepts with `--accept FINDING --why TEXT`, and proposes these commands.
 
+use std::sync::Arc;
+
 use engine::event::Failure;
 use engine::finding::{Accepted, Finding, named};
 use engine::inventory::Inventory;
 use indexmap::IndexSet;
-use stdlib::finding::{Kind, Place};
+use stdlib::finding::{Kind, Place, UNJUDGED_STEPS};
 
 use crate::cli::config::whoami;
 use crate::cli::console::{CYAN, RESET};
 use crate::cli::{Console, Error, Result, printable, shell_word};
+use crate::plan::output::step_name;
+use crate::plan::planning::Planned;
 
 /// How many findings of a blocked run are listed with a separate command. One more command accepts all of
 /// them.
@@ -114,6 +118,24 @@ pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result
         }
     }
     Ok(all)
+}
+
+/// Lets the steps that the rehearsal could not judge block the run. They are only warnings if a person has accepted this, and in
+/// a shipped playbook, which has its own tests.
+pub(crate) fn require_for_unjudged(planned: &mut Planned, is_shipped: bool) {
+    let hint = "check yourself that these steps break no law, for example that they need no drain";
+    for (id, why) in std::mem::take(&mut planned.rehearsed.unjudged) {
+        let finding = UNJUDGED_STEPS.here(format!("not judged: {why}")).with_hint(hint);
+        let place = planned.plan.accepted.iter().position(|accepted| accepted.finding == finding.name());
+        if let Some(place) = place {
+            Arc::make_mut(&mut planned.plan).accepted[place].found = true;
+        }
+        if place.is_some() || is_shipped {
+            planned.rehearsed.warnings.push(format!("{}: {}", step_name(&planned.plan, id), finding.text));
+        } else {
+            planned.blockers.push((id, Failure::of(vec![finding])));
+        }
+    }
 }
 
 /// Returns the names of the findings that can be accepted, without duplicates.

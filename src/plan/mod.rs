@@ -4,6 +4,8 @@ pub(crate) mod accept;
 pub(crate) mod estimate;
 pub(crate) mod example_clusters;
 pub(crate) mod laws;
+pub(crate) mod outages;
 pub(crate) mod output;
+pub(crate) mod own_commands;
 pub(crate) mod params;
 pub mod planning;

@@ -33,6 +33,11 @@ impl ClusterName {
         ClusterName { name, server: String::new(), simulated: args.sim.is_some() }
     }
 
+    /// Returns whether these options select the address of this cluster.
+    pub(crate) fn is_selected_by(&self, options: &live::Connect) -> bool {
+        live::server_of(options).is_some_and(|server| without_login(&server) == self.server)
+    }
+
     /// Returns the name without the address.
     pub(crate) fn short(&self) -> String {
         let name = if self.name.is_empty() { "an unnamed cluster".to_string() } else { one_line(&self.name) };

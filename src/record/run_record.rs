@@ -9,6 +9,7 @@ use engine::event::{Event, Outcome};
 use engine::params::Origin;
 use engine::plan::Plan;
 use engine::scheduler::{Input, Mode, Scheduler, State};
+use engine::stop::Stop;
 use runtime::journal::{Journal, JournalError, Records, RunDir, SecretsError, StoredPlan};
 use runtime::local_files;
 use runtime::lock::LockError;
@@ -18,7 +19,7 @@ use crate::cli::{Cli, Error, Exit, Global, Result, one_line};
 use crate::record::cluster_name::ClusterName;
 use crate::record::key;
 use crate::record::place::Place;
-use crate::report::RunSummary;
+use crate::report::{RunSummary, said_by};
 
 /// The record of a run.
 pub(crate) struct RunRecord {
@@ -105,6 +106,14 @@ impl RunRecord {
     /// Writes a decision to the journal of an inactive run, which does not continue. `otherwise` explains why a decision
     /// has no effect.
     pub(crate) fn append(&mut self, input: Input, otherwise: &str) -> Result<()> {
+        match self.append_if_new(input)? {
+            true => Ok(()),
+            false => Err(self.refusal(&format!("was not changed: {otherwise}"))),
+        }
+    }
+
+    /// Does the same as [`RunRecord::append`], but only returns whether the decision has an effect.
+    pub(crate) fn append_if_new(&mut self, input: Input) -> Result<bool> {
         let mut journal = self.open_journal()?;
         let (at, mut scheduler) = (journal.last_at(), self.scheduler.clone());
         scheduler.handle(at, input);
@@ -114,13 +123,13 @@ impl RunRecord {
             events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
         let events: Vec<_> = events.map(|event| (at, event)).collect();
         if events.is_empty() {
-            return Err(self.refusal(&format!("was not changed: {otherwise}")));
+            return Ok(false);
         }
         journal.append(&events)?;
         for (at, event) in events {
             self.add(at, journal.times()(at), event);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Returns the ID of the run.
@@ -289,6 +298,19 @@ impl RunRecord {
         })
     }
 
+    /// Describes a rollback that was requested and has not started. Every command that continues the run starts it.
+    pub(crate) fn awaited_rollback(&self) -> Option<String> {
+        let Stop { by, why, .. } = self.state().stops.rollback.as_ref()?;
+        Some(one_line(&format!("is to be rolled back, asked by {}", said_by(by, why))))
+    }
+
+    /// Fails if the run is to be rolled back, for commands that would let it go forward.
+    pub(crate) fn must_not_await_rollback(&self) -> Result<()> {
+        let Some(state) = self.awaited_rollback().filter(|_| !self.is_alive()) else { return Ok(()) };
+        let error = Error::usage(format!("run {} {state}", self.id()));
+        Err(error.hint(format!("start the rollback: `{}`", self.command("resume"))))
+    }
+
     /// Returns the time since the start of the run in milliseconds. For an active run this is the current
     /// time.
     pub(crate) fn now(&self, alive: bool) -> u64 {
@@ -335,8 +357,7 @@ fn replay(plan: &Plan, recorded: &mut Records, options: &Global) -> (Scheduler, 
 /// The host name in the journal of a simulated run.
 pub(crate) const SIMULATED: &str = "simulated";
 
-/// Stores options in the folder of a run. They are only used to propose commands, so an error does not stop the
-/// run.
+/// Stores options in the folder of a run. A user can also give them again, so an error does not stop the run.
 pub(crate) fn save_for_proposals(folder: &RunDir, file: &str, options: &impl Serialize) {
     if let Err(error) = folder.write_json(file, options) {
         tracing::warn!(file, %error, "the options of the run were not saved");

@@ -6,6 +6,10 @@ use sim::{Fault, Shape};
 
 use crate::cli::args::FaultCount;
 
+/// One of so many seeds has a fault during which the API shows an old report. It needs the right node, so an even choice would
+/// be too rare.
+const SEEDS_PER_STALE_REPORT: u64 = 20;
+
 /// Returns the faults of a seed. Seed 0 has none. Without a fixed number, odd seeds have one fault, and even seeds have two.
 pub(crate) fn choose(shape: &Shape, seed: u64, count: Option<FaultCount>) -> Vec<Fault> {
     let count = match (seed, count) {
@@ -23,13 +27,33 @@ pub(crate) fn choose(shape: &Shape, seed: u64, count: Option<FaultCount>) -> Vec
     while !groups.is_empty() && faults.len() < count as usize {
         let nodes = pick(&mut random, &groups);
         let node = pick(&mut random, nodes).clone();
-        let kinds: Vec<FaultKind> = FaultKind::all().collect();
+        let kinds: Vec<FaultKind> = FaultKind::all().filter(|kind| !kind.leaves_stale_report()).collect();
         let fault = Fault { kind: *pick(&mut random, &kinds), node };
         if shape.has_cluster() || fault.check_host().is_ok() {
             faults.push(fault);
         }
     }
+    if let Some(first) =
+        faults.first_mut().filter(|_| seed % SEEDS_PER_STALE_REPORT == SEEDS_PER_STALE_REPORT - 1)
+        && let Some(fault) = stale_report(shape, seed / SEEDS_PER_STALE_REPORT, &mut random)
+    {
+        *first = fault;
+    }
     faults
+}
+
+/// Returns a fault with an old report: in turn of a member of etcd, and of a node. Returns `None` without a cluster.
+fn stale_report(shape: &Shape, turn: u64, random: &mut Random) -> Option<Fault> {
+    let members =
+        if shape.etcd_hosts().is_empty() { shape.control_plane_names() } else { shape.etcd_hosts() };
+    // Fewer members lose their quorum, and then the API shows nothing.
+    let (kind, nodes) = match turn.is_multiple_of(2) && members.len() > 2 {
+        true => (FaultKind::SilentMember, members),
+        false => (FaultKind::SilentNode, [shape.control_plane_names(), shape.worker_names()].concat()),
+    };
+    // A run usually begins with the first node, and the fault follows the return of another one.
+    let later = nodes.get(1..).filter(|later| shape.has_cluster() && !later.is_empty())?;
+    Some(Fault { kind, node: pick(random, later).clone() })
 }
 
 /// Returns one of some items.
@@ -61,6 +85,14 @@ mod tests {
         assert_eq!(nodes.len(), 8);
         assert!(FaultKind::all().all(|kind| faults.iter().any(|fault| fault.kind == kind)));
         assert!(faults.iter().all(|fault| shape.has_node(&fault.node)));
+    }
+
+    #[test]
+    fn the_usual_hundred_seeds_have_both_kinds_of_old_reports() {
+        let shape = Shape::parse("3+5@v1.33.4").unwrap();
+        let faults: Vec<Fault> = (1..=100).flat_map(|seed| choose(&shape, seed, None)).collect();
+        let count = |kind| faults.iter().filter(|fault| fault.kind == kind).count();
+        assert_eq!((count(FaultKind::SilentMember), count(FaultKind::SilentNode)), (3, 2));
     }
 
     #[test]

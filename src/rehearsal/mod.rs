@@ -1,10 +1,14 @@
 //! Runs a playbook on a simulated cluster in virtual time, with faults that depend on a seed, and without writing to disk. The
 //! observers of `sim` judge each run. They watch the simulated cluster, and know nothing of what kup reports.
 
+mod assumptions;
+mod branches;
 pub(crate) mod capture;
+mod claims;
 mod faults;
 mod judge;
 mod model;
+mod pass;
 pub(crate) mod playbook_test;
 mod report;
 #[cfg(test)]
@@ -215,7 +219,7 @@ impl Rehearsals<'_> {
                 Ok(Planned { plan, session, .. }) => {
                     let mut witness = Witness::start(&cluster, &plan, &[]);
                     let approvals = plan.approvals.keys().copied().collect();
-                    let ended = self.build.run(&mut witness, session, seed, approvals).await;
+                    let ended = self.build.run(&mut witness, session, seed, approvals, &mut |_| {}).await;
                     broken.extend(witness.breaches().iter().map(Breach::to_string));
                     if matches!(ended.0, End::Finished | End::RolledBack) {
                         broken.extend(witness.leftovers());
@@ -230,12 +234,20 @@ impl Rehearsals<'_> {
 }
 
 impl Build {
-    /// Runs the plan of a witness on its cluster, and waits for the effects.
-    async fn run(&self, witness: &mut Witness, session: Session, seed: u64, approvals: Vec<Gate>) -> Ended {
+    /// Runs the plan of a witness on its cluster, and waits for the effects. `watch` gets each event.
+    async fn run(
+        &self,
+        witness: &mut Witness,
+        session: Session,
+        seed: u64,
+        approvals: Vec<Gate>,
+        watch: &mut (dyn FnMut(&Event) + Send),
+    ) -> Ended {
         let plan = witness.plan.clone();
         let (mut time, mut reason, mut is_stopping) = (0, Reason::default(), false);
         let mut read = |at: u64, event: &Event| {
             time = at;
+            watch(event);
             match event {
                 // The last failure before the run stops is the one that stops it.
                 Event::StepFailed { step, failure, .. } if !is_stopping => {

@@ -11,6 +11,7 @@ use dsl::value::{Secret, Value};
 use engine::inventory::{Inventory, Node};
 use engine::law::Law;
 use engine::plan::{self, Lanes, Plan, ScopeKind, Step, Work};
+use runtime::action::{Actions, Check};
 use runtime::driver;
 use runtime::secret::{SecretSource, Secrets};
 use runtime::session::Session;
@@ -32,6 +33,9 @@ const MAX_WORKERS: usize = 24;
 
 /// The longest soak, in milliseconds. After it, all effects of earlier steps have shown.
 const LONGEST_WAIT: u64 = 10 * 60 * 1000;
+
+/// The parameter of a command that says whether its work is done.
+const UNLESS: &str = "unless";
 
 /// The model of the cluster of a plan.
 pub(super) struct Model<'p> {
@@ -191,11 +195,29 @@ impl<'p> Model<'p> {
         // The checks have asked the real cluster already.
         let is_skipped = |step: &mut Step| std::mem::take(&mut step.preflight) || !self.has(step);
         let skipped: Vec<bool> = plan.steps.iter_mut().map(is_skipped).collect();
-        let (mut plan, _) = driver::forecast(plan, &crate::library::actions(), &session).await;
+        let actions = crate::library::actions();
+        self.follow_real_probes(&mut plan, &actions, &session).await;
+        let (mut plan, _) = driver::forecast(plan, &actions, &session).await;
         for (step, _) in plan.steps.iter_mut().zip(skipped).filter(|(_, is_skipped)| *is_skipped) {
             step.work = Work::NotNeeded(String::new());
         }
         Ok((cluster, session, plan))
+    }
+
+    /// Removes each `unless` that would hide a command: it finds work on the real node, and none in the model.
+    async fn follow_real_probes(&self, plan: &mut Plan, actions: &Actions, session: &Session) {
+        let has_unless = |step: &&Step| step.args.get(UNLESS).is_some_and(|line| *line != Value::None);
+        let guarded = self.plan.steps.iter().filter(has_unless).filter(|step| step.changes());
+        let with_work: HashSet<&str> = guarded.map(|step| step.key.as_str()).collect();
+        if with_work.is_empty() {
+            return;
+        }
+        for (id, probe) in driver::probe(&Arc::new(plan.clone()), actions, session).await {
+            let step = &mut plan.steps[id.0 as usize];
+            if matches!(probe, Ok(Check::Done(_))) && with_work.contains(step.key.as_str()) {
+                Arc::make_mut(&mut step.args).insert(UNLESS.to_string(), Value::None);
+            }
+        }
     }
 
     /// Expands the playbook for the nodes of the model. Its conditions read the real inventory, so they have the real results.

@@ -1,19 +1,19 @@
-//! Follows a run on a simulated cluster with the observers, and finds the step that broke each law. It also gives the cluster
-//! the effects that the tasks of the user claim, if the simulator does not know their commands.
+//! Follows a run on a simulated cluster with the observers, and finds the step that broke each law.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::{Effect, Kind};
+use dsl::program::Kind;
 use dsl::value::Value;
-use engine::claim::Name;
 use engine::event::Event;
 use engine::law::{Law, Violation};
-use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
+use engine::plan::{Plan, StepId};
 use runtime::action::Actions;
 use sim::world::lock;
 use sim::{Baseline, Breach, Cluster, Observer};
+
+use super::claims::Claims;
 
 /// How long the observers watch after the run, because static pods restart some time after their kubelet.
 const SETTLE_TIME: Duration = Duration::from_secs(300);
@@ -22,7 +22,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(300);
 const MAX_SCHEDULE: usize = 4;
 
 /// The laws that compare versions.
-pub(super) const VERSION_LAWS: [Law; 2] = [Law::NoSkew, Law::OneMinorAtATime];
+pub(super) const VERSION_LAWS: [Law; 3] = [Law::ControlPlaneFirst, Law::NoSkew, Law::OneMinorAtATime];
 
 /// The observers of one run.
 pub(crate) struct Witness {
@@ -31,13 +31,9 @@ pub(crate) struct Witness {
     baseline: Baseline,
     pub(super) plan: Arc<Plan>,
     actions: Actions,
-    /// The tasks that run a command of the user, each with whether the simulator cannot know its effect in any case. This is so
-    /// for a script in Rhai, and for a step that waits for a program of the user.
-    own_tasks: HashMap<ScopeId, bool>,
+    pub(super) claims: Claims,
     /// The changes of the run, in order.
     changes: Vec<Change>,
-    /// The claims that the simulated cluster does not confirm.
-    wrong_claims: Vec<Breach>,
     /// The laws that the observers cannot judge in this run.
     pub(super) unknown_laws: HashSet<Law>,
 }
@@ -59,15 +55,6 @@ impl Witness {
     /// Starts to watch. `earlier` has the events of other processes of the run. This must be called inside the runtime of the
     /// cluster.
     pub(crate) fn start(cluster: &Cluster, plan: &Arc<Plan>, earlier: &[(u64, Event)]) -> Witness {
-        let actions = crate::library::actions();
-        let mut own_tasks = HashMap::new();
-        for step in plan.steps.iter().filter(|step| matches!(plan.scope(step.scope).kind, ScopeKind::Task(_)))
-        {
-            let is_script = plan.scripts.contains_key(&step.action);
-            if is_script || is_own(&actions, &step.action) {
-                *own_tasks.entry(step.scope).or_default() |= is_script || step.effect == Effect::Reads;
-            }
-        }
         // A restore needs all members of etcd to be down, and it may come only after a pause.
         let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
         let mut witness = Witness {
@@ -75,20 +62,28 @@ impl Witness {
             observer: Observer::default(),
             baseline: Baseline::of(cluster),
             plan: plan.clone(),
-            own_tasks,
-            actions,
+            actions: crate::library::actions(),
+            claims: Claims::new(plan),
             changes: Vec::new(),
-            wrong_claims: Vec::new(),
             unknown_laws: restores.then_some(Law::OneControlPlaneAtATime).into_iter().collect(),
         };
-        earlier.iter().for_each(|(_, event)| witness.event(event));
-        Witness { observer: Observer::start(cluster), wrong_claims: Vec::new(), ..witness }
+        earlier.iter().for_each(|(_, event)| witness.read(event));
+        witness.claims.wrong.clear();
+        Witness { observer: Observer::start(cluster), ..witness }
     }
 
-    /// Reads an event of the run.
+    /// Reads an event of the run, before its effect starts.
     pub(crate) fn event(&mut self, event: &Event) {
+        if let Event::WorkFound { step, .. } = *event {
+            self.claims.step_started(&self.plan, step, &lock(&self.cluster.world));
+        }
+        self.read(event);
+    }
+
+    /// Reads an event of this process or of an earlier one.
+    fn read(&mut self, event: &Event) {
         if let Event::StepDone { step, .. } = *event {
-            self.apply_claims(&self.plan.clone(), step);
+            self.claims.step_done(&self.plan, step, &mut lock(&self.cluster.world));
         } else if let Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } = *event
             && self.plan.step(step).changes()
         {
@@ -97,33 +92,10 @@ impl Witness {
         }
     }
 
-    /// Believes the claims of a task with commands that the simulator does not know. Checks those of other tasks.
-    fn apply_claims(&mut self, plan: &Plan, id: StepId) {
-        let step = plan.step(id);
-        let mut world = lock(&self.cluster.world);
-        let own = self.own_tasks.get(&step.scope);
-        let is_believed = own.is_some_and(|is_unknown| *is_unknown || !world.unknown_commands.is_empty());
-        let ensures = step.ensures.iter().map(|claim| (claim, true));
-        for (claim, holds) in ensures.chain(step.ends.iter().map(|claim| (claim, false))) {
-            let node = claim.subject();
-            match (claim.name, holds, is_believed) {
-                (Name::Drained, true, true) => world.drain(node),
-                (Name::Drained | Name::Cordoned, _, true) => world.cordon(node, holds),
-                (Name::Snapshot, true, true) => world.has_own_snapshot = true,
-                (Name::ApiServer | Name::Controllers | Name::Kubelet | Name::Proxy, true, true) => {
-                    self.unknown_laws.extend(VERSION_LAWS);
-                }
-                // A drain verb waits for its pods itself, so its claim needs no check.
-                (Name::Drained, true, false)
-                    if step.kind != Kind::Drain && !world.pods_to_evict(node).is_empty() =>
-                {
-                    let reason = format!("{node} still had pods after a task with `ensures drained`");
-                    let (law, node) = (Law::DrainFirst.name(), node.to_string());
-                    self.wrong_claims.push(Breach { law, node, reason, at: world.now() });
-                }
-                _ => {}
-            }
-        }
+    /// Returns whether the simulated cluster shows if the run keeps a law.
+    pub(super) fn can_judge(&self, law: Law) -> bool {
+        let is_hidden = self.claims.hides_versions && VERSION_LAWS.contains(&law);
+        !is_hidden && !self.unknown_laws.contains(&law)
     }
 
     /// Waits until the changes of the run have had their effects.
@@ -138,8 +110,8 @@ impl Witness {
 
     /// Returns the broken laws, also those that the playbook allows.
     pub(super) fn breaches(&self) -> Vec<Breach> {
-        let mut all = [self.wrong_claims.clone(), self.observer.breaches()].concat();
-        all.retain(|breach| !self.unknown_laws.iter().any(|law| law.name() == breach.law));
+        let mut all = [self.claims.wrong.clone(), self.observer.breaches()].concat();
+        all.retain(|breach| self.can_judge(breach.law));
         all.sort_by_key(|breach| breach.at);
         all
     }
@@ -171,7 +143,7 @@ impl Witness {
     }
 
     fn violation(&self, breach: &Breach) -> Option<Violation> {
-        let law = Law::ALL.into_iter().find(|law| law.name() == breach.law)?;
+        let law = breach.law;
         let step = |change: &Change| self.plan.step(change.step);
         let before = &self.changes[..self.changes.partition_point(|change| change.at <= breach.at)];
         let is_here = |change: &Change| step(change).node.as_ref() == Some(&breach.node);
@@ -193,25 +165,35 @@ impl Witness {
         if before.iter().filter(is_related).any(allows) || (law == Law::Budget && !is_command) {
             return None;
         }
+        let schedule = self.schedule(before[..=last].iter().filter(is_related));
+        let text =
+            format!("in a simulated {}, {}", if cause.is_undo { "rollback" } else { "run" }, breach.reason);
+        Some(Violation { law, step: cause.step, text, schedule, fix: fix(law, cause.is_undo) })
+    }
+
+    /// Returns the violation of a step that a law has held until the run paused.
+    pub(super) fn held(&self, law: Law, step: StepId, reason: &str) -> Violation {
+        let text = format!("in a simulated run, `{}` cannot start: {reason}", self.plan.step(step).key);
+        Violation { law, step, text, schedule: self.schedule(self.changes.iter()), fix: fix(law, false) }
+    }
+
+    /// Describes the last of some changes.
+    fn schedule<'c>(&self, changes: impl DoubleEndedIterator<Item = &'c Change>) -> Vec<String> {
         let line = |change: &Change| {
-            let (step, time) = (step(change), Value::Duration(change.at.as_secs() * 1000));
+            let step = self.plan.step(change.step);
+            let time = Value::Duration(change.at.as_secs() * 1000);
             let node = step.node.as_ref().map_or(String::new(), |node| format!("{node}: "));
             format!("after {time}, {node}{}{}", if change.is_undo { "undo " } else { "" }, step.text)
         };
-        let related = before[..=last].iter().filter(is_related);
-        let mut schedule: Vec<String> = related.rev().take(MAX_SCHEDULE).map(line).collect();
+        let mut schedule: Vec<String> = changes.rev().take(MAX_SCHEDULE).map(line).collect();
         schedule.reverse();
-        let text =
-            format!("in a simulated {}, {}", if cause.is_undo { "rollback" } else { "run" }, breach.reason);
-        let fix =
-            format!("{}; if this is safe, write `allow {} \"reason\"`", fix(law, cause.is_undo), law.name());
-        Some(Violation { law, step: cause.step, text, schedule, fix })
+        schedule
     }
 }
 
 /// Returns what usually helps against a broken law.
-fn fix(law: Law, is_undo: bool) -> &'static str {
-    match law {
+fn fix(law: Law, is_undo: bool) -> String {
+    let change = match law {
         Law::DrainFirst if is_undo => "let the rollback drain the node first: `uncordon { undo { drain } }`",
         Law::DrainFirst => {
             "write `drain` before this step and `uncordon` after the node is back, for example after `reboot`. If your own \
@@ -233,5 +215,6 @@ fn fix(law: Law, is_undo: bool) -> &'static str {
             "use a smaller `batch`, and bring each node back into service before the next one. `uncordon` does not remove a \
              cordon of your own command: use `kubectl uncordon` for it"
         }
-    }
+    };
+    format!("{change}; if this is safe, write `allow {} \"reason\"`", law.name())
 }

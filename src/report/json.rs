@@ -271,7 +271,7 @@ fn step_line(step: &Step) -> StepLine {
         Work::Runs => ("runs", "", ""),
         Work::Change { current: now, desired: then } => ("change", now.as_str(), then.as_str()),
         Work::Done(why) => ("done", &**why, ""),
-        Work::NotNeeded(why) => ("not_needed", why.as_str(), ""),
+        Work::Unused(why) | Work::NotNeeded(why) => ("not_needed", why.as_str(), ""),
     };
     let undo = match &step.undo {
         Undo::Nothing => "nothing",

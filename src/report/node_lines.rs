@@ -11,7 +11,7 @@ use engine::plan::Step;
 use engine::scheduler::{Mode, Scheduler, StepState};
 use indexmap::IndexMap;
 
-use super::{count, first_of};
+use super::{RunSummary, count, first_of};
 use crate::cli::one_line;
 use crate::record::run_record::RunRecord;
 
@@ -20,7 +20,9 @@ use crate::record::run_record::RunRecord;
 struct NotRolledBack {
     /// The nodes on which it has undone only a part, or has failed.
     half_undone: BTreeSet<String>,
-    /// The nodes on which it has not started.
+    /// The nodes on which it could not start, because kup had no connection.
+    unreachable: BTreeSet<String>,
+    /// The nodes whose turn has not come.
     not_started: BTreeSet<String>,
     /// The steps without a node, as short texts.
     steps: Vec<String>,
@@ -29,13 +31,14 @@ struct NotRolledBack {
 /// Returns the lines for people. `alive` is true if a process executes the run.
 pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let (scheduler, summary) = (saved.scheduler(), saved.summary());
-    let left = not_rolled_back(scheduler);
+    let left = not_rolled_back(scheduler, summary);
     let names = |nodes: &BTreeSet<String>| nodes.iter().map(String::as_str).collect::<Vec<&str>>().join(", ");
     let mut lines = vec![
         ("left the cluster", names(&summary.gone)),
         ("cordoned by this run", names(&summary.cordoned)),
         ("stopped by this run", stopped_pods(scheduler)),
         ("half undone", names(&left.half_undone)),
+        ("not reached, so not rolled back", names(&left.unreachable)),
     ];
     // Until the rollback ends, these nodes and steps only wait for their turn.
     if scheduler.state().mode == Mode::Finished(Outcome::Failed) {
@@ -63,20 +66,29 @@ pub(crate) fn warning_lines(saved: &RunRecord) -> Vec<String> {
         }
     }
     let line = |(text, nodes): (String, Vec<&str>)| one_line(&format!("{} {text}", nodes.join(", ")));
-    nodes_of.into_iter().map(line).collect()
+    let remains = |(node, id)| {
+        one_line(&format!("{node} is left out, but the change of `{}` remains", saved.plan().step(id).text))
+    };
+    let remaining = saved.scheduler().changes_for_left_out_nodes().into_iter().map(remains);
+    nodes_of.into_iter().map(line).chain(remaining).collect()
 }
 
-fn not_rolled_back(scheduler: &Scheduler) -> NotRolledBack {
+fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack {
     let (plan, state) = (scheduler.plan(), scheduler.state());
     let mut left = NotRolledBack::default();
     if !state.rollback_started {
         return left;
     }
     let mut begun: BTreeSet<&str> = BTreeSet::new();
+    let mut unreachable: BTreeSet<&str> = BTreeSet::new();
     for id in plan.ids() {
-        if matches!(state.step(id).state, StepState::Undoing | StepState::Undone | StepState::UndoFailed) {
-            begun.extend(plan.step(id).node.as_deref());
-        }
+        let was_not_reached = || summary.steps.get(&id).is_some_and(|step| step.has_only_unreachable_undos());
+        let nodes = match state.step(id).state {
+            StepState::Undoing | StepState::UndoFailed if was_not_reached() => &mut unreachable,
+            StepState::Undoing | StepState::UndoFailed | StepState::Undone => &mut begun,
+            _ => continue,
+        };
+        nodes.extend(plan.step(id).node.as_deref());
     }
     for id in plan.ids().filter(|id| scheduler.can_undo(*id)) {
         let step = plan.step(id);
@@ -84,7 +96,13 @@ fn not_rolled_back(scheduler: &Scheduler) -> NotRolledBack {
             left.steps.push(step.short_text());
             continue;
         };
-        let nodes = if begun.contains(node.as_str()) { &mut left.half_undone } else { &mut left.not_started };
+        let nodes = if begun.contains(node.as_str()) {
+            &mut left.half_undone
+        } else if unreachable.contains(node.as_str()) {
+            &mut left.unreachable
+        } else {
+            &mut left.not_started
+        };
         nodes.insert(node.clone());
     }
     left

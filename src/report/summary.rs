@@ -73,6 +73,8 @@ pub(crate) struct StepSummary {
     /// When the step started for the first time, or when a rollback started to undo it.
     first_start: Option<u64>,
     change: String,
+    /// The number of attempts to undo the step.
+    undo_attempts: usize,
 }
 
 /// A period in which a step did one thing.
@@ -152,7 +154,7 @@ impl Decision {
             Event::RunResumed { by, why } => decision("resumed", "", by, why),
             Event::RunAborted { by, why } => decision("ended for good", "", by, why),
             Event::RollbackStarted { by, why } => decision("rolled back", "", by, why),
-            Event::Stopping { by, why } => decision("stopped", "", by, why),
+            Event::Stopping { by, why, .. } => decision("stopped", "", by, why),
             Event::RunPaused { reason } => decision("paused", "", "", reason),
             Event::StepWaived { step, by, why } => decision("to be skipped", &plan.step(*step).key, by, why),
             Event::RetryAsked { step, by, why } => {
@@ -163,6 +165,9 @@ impl Decision {
                 decision("accepted", finding, by, why)
             }
             Event::LockTaken { by, from, why } => decision("lock taken", &format!("from {from}"), by, why),
+            Event::UnplannedWork { step, now, then, .. } => {
+                decision("unplanned work", &plan.step(*step).key, "", &change(now, then))
+            }
             Event::NodesJoined { nodes } => decision("joined", &nodes.join(", "), "", ""),
             Event::ApprovalAsked { gate, question } => decision("asked", plan.gate_key(*gate), "", question),
             Event::ApprovalGiven { gate, by, when, why } => {
@@ -183,6 +188,13 @@ impl RunSummary {
         summary
     }
 
+    /// Ends an attempt that has not started its work, if there is one.
+    fn end_probe(&mut self, id: StepId, at: u64) {
+        if let Some(step) = self.steps.get_mut(&id) {
+            step.end_periods(at);
+        }
+    }
+
     /// Adds an event.
     pub(crate) fn add(&mut self, plan: &Plan, at: u64, event: &Event) {
         self.end = at;
@@ -199,7 +211,13 @@ impl RunSummary {
             // When a run ends, none of its steps is active any more.
             Event::RunFinished { .. } => self.steps.values_mut().for_each(|step| step.end_periods(at)),
             Event::ApprovalAsked { gate, .. } => drop(self.approvals.insert(*gate, at)),
-            Event::WindowAwaited { gate, .. } => drop(self.windows.entry(*gate).or_insert(at)),
+            Event::WindowAwaited { gate, .. } => {
+                self.windows.entry(*gate).or_insert(at);
+                if let Gate::Step(step) = gate {
+                    self.end_probe(*step, at);
+                }
+            }
+            Event::UnplannedWork { step, .. } => self.end_probe(*step, at),
             Event::AttemptStarted { step, attempt } => {
                 let step = self.start(*step, at, Activity::Running);
                 step.failures.iter_mut().for_each(|failed| failed.is_current = false);
@@ -235,7 +253,9 @@ impl RunSummary {
                 self.end(*step, at, StepResult::Skipped).outcome = note;
             }
             Event::UndoStarted { step, .. } => {
-                self.start(*step, at, Activity::Undoing).forget_failed_undos();
+                let step = self.start(*step, at, Activity::Undoing);
+                step.undo_attempts += 1;
+                step.forget_failed_undos();
             }
             Event::UndoRetried { step, attempt, failure, .. } => {
                 self.fail(*step, at, Attempt::UndoRetried(*attempt), failure);
@@ -421,6 +441,14 @@ impl StepSummary {
     /// Returns the last failure after which kup retried the step or its undo.
     pub(crate) fn retried_failure(&self) -> Option<&Failure> {
         self.failures.iter().rfind(|failed| !failed.attempt.is_last()).map(|failed| &failed.failure)
+    }
+
+    /// Returns whether each attempt to undo the step has failed because kup had no connection to its node.
+    pub(crate) fn has_only_unreachable_undos(&self) -> bool {
+        let is_undo =
+            |failed: &&FailedAttempt| matches!(failed.attempt, Attempt::UndoRetried(_) | Attempt::LastUndo);
+        let unreachable = self.failures.iter().filter(is_undo).filter(|failed| failed.failure.unreachable);
+        self.undo_attempts > 0 && unreachable.count() == self.undo_attempts
     }
 
     /// Records that a failed undo is not the reason for the current state.

@@ -107,7 +107,10 @@ impl Text {
                 let node = plan.around(*scope).find_map(|lane| plan.node_of(lane));
                 entry(node.unwrap_or("-"), (DIM, "?"), &row, "when", &reason)
             }
-            Event::AttemptStarted { step, attempt } if is_log => {
+            // The first probe of a step without work only leads to the line that says why it is skipped.
+            Event::AttemptStarted { step, attempt }
+                if is_log && !(*attempt == 1 && plan.step(*step).was_done()) =>
+            {
                 let attempt = if *attempt > 1 { format!("attempt {attempt}") } else { String::new() };
                 of_step(step, (DIM, ""), "", "begins", &attempt)
             }
@@ -117,6 +120,14 @@ impl Text {
                 change if change.is_empty() => String::new(),
                 change => of_step(step, (DIM, ""), "", "changes", &change),
             },
+            Event::UnplannedWork { step, now, then, first, .. } => {
+                let names: Vec<String> = first.iter().map(|id| format!("`{}`", plan.step(*id).key)).collect();
+                let mut text = joined("has work that the plan did not show", ": ", &change(now, then));
+                if !names.is_empty() {
+                    text.push_str(&format!("; kup first runs {}", one_line(&names.join(", "))));
+                }
+                of_step(step, (YELLOW, "!"), &painted(YELLOW, &text), "unplanned", &text)
+            }
             // A person sees the step when it ends or waits.
             Event::ScopeClosed { .. }
             | Event::AttemptStarted { .. }
@@ -242,7 +253,7 @@ impl Text {
                 let title = format!("rolling back, {}", one_line(&said));
                 new_part(YELLOW, &title, "rollback", &said)
             }
-            Event::Stopping { by, why } => {
+            Event::Stopping { by, why, .. } => {
                 let said = format!("asked by {}", said_by(by, why));
                 let title =
                     format!("stopping: running steps finish, and no new ones start, {}", one_line(&said));

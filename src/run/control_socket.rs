@@ -12,6 +12,7 @@ use engine::event::Event;
 use engine::finding::Accepted;
 use engine::plan::{Gate, Plan, StepId};
 use engine::scheduler::Input;
+use engine::stop::StopCause;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use runtime::journal::Records;
@@ -29,7 +30,7 @@ const SOCKET: &str = "control.sock";
 /// The error for a request to a run that has just ended or paused.
 const OVER: &str = "the run is over";
 /// The error for a request to pause a paused run.
-const PAUSED: &str = "the run is paused already";
+pub(crate) const PAUSED: &str = "the run is paused already";
 /// The maximum length of a request in bytes.
 const MAX_REQUEST: usize = 64 * 1024;
 /// How long to wait for a run to carry out a request. A run handles requests between two events.
@@ -44,6 +45,8 @@ pub(crate) enum Request {
         by: String,
         #[serde(default)]
         why: String,
+        #[serde(default)]
+        cause: StopCause,
     },
     /// Roll back the run.
     Rollback { by: String, why: String },
@@ -89,7 +92,6 @@ impl Request {
             step.ok_or_else(|| format!("there is no step `{key}`"))
         };
         let input = match self {
-            Request::Pause { .. } if is_paused => return Err(PAUSED.to_string()),
             // If the process of the run has ended, the next one continues it anyway, but cannot leave out nodes.
             Request::Resume { without, .. } if !is_paused && !without.is_empty() => {
                 return Err("the run is not paused".to_string());
@@ -101,7 +103,7 @@ impl Request {
                 inputs.push(Input::StartRun { by, why });
                 return Ok(inputs);
             }
-            Request::Pause { by, why } => Input::Interrupt { by, why },
+            Request::Pause { by, why, cause } => Input::Pause { cause, by, why },
             Request::Rollback { by, why } => Input::Rollback { by, why },
             Request::Abort { by, why } => Input::Abort { by, why },
             Request::Skip { step: key, by, why } => Input::Skip { step: step(&key)?, by, why },
@@ -203,7 +205,7 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
     // The process may have just received a decision that continues the run. The pause replaces it.
     let stays_paused = is_paused && matches!(request, Ok(Request::Pause { .. }));
     let mut error = None;
-    match request.and_then(|request| request.inputs(plan, is_paused && !stays_paused)) {
+    match request.and_then(|request| request.inputs(plan, is_paused)) {
         Ok(all) => {
             for input in all {
                 error = inputs.send(input).await.err().map(|_| OVER.to_string());

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::scheduler::Input;
+use engine::stop::StopCause;
 use runtime::driver::{self, Run, RunError};
 use runtime::journal::{Header, Journal, RunDir, StoredPlan, run_id};
 use runtime::lock::{Lock, OnConflict};
@@ -28,11 +29,13 @@ use crate::record::key::RunKey;
 use crate::record::place::Place;
 use crate::record::run_record::{RunRecord, millis, system_time};
 use crate::rehearsal::Witness;
+use crate::run::access::RunAccess;
 use crate::run::approval::{Asker, Codes, Terminal};
 use crate::run::control_socket::{self, Control};
 use crate::run::followers::Followers;
 use crate::run::notify::Notify;
 use crate::run::output::RunOutput;
+use crate::run::reachability::Required;
 use crate::run::request::RunRequest;
 use crate::run::signal::Interrupts;
 use crate::run::simulation::{Simulation, explain_backups};
@@ -76,6 +79,7 @@ pub(crate) async fn start(
         inventory: Inventory::clone(&session.inventory),
     };
     let who = who();
+    let options = cli.global.access_options().into_iter().filter(|_| environment.is_real());
     let header = Header {
         run: id.clone(),
         cluster: cluster.clone(),
@@ -87,6 +91,7 @@ pub(crate) async fn start(
         cluster_name: name.name,
         server: name.server,
         clock: Some(millis(session.ports.clock.wall())),
+        options: options.map(|(name, _)| name.to_string()).collect(),
     };
     let (saved, journal) = match begin(cli, environment, args, &folder, &header, stored, key) {
         Ok(begun) => begun,
@@ -179,14 +184,28 @@ pub(crate) enum Claim {
 }
 
 /// Continues a saved run with these inputs for its scheduler.
-pub(crate) fn resume(cli: &Cli, mut saved: RunRecord, mut inputs: Vec<Input>, claim: Claim) -> Result<Exit> {
+pub(crate) fn resume(cli: &Cli, saved: RunRecord, inputs: Vec<Input>, claim: Claim) -> Result<Exit> {
+    resume_if_reachable(cli, saved, inputs, claim, &Required::AnyNode)
+}
+
+/// Does the same as [`resume`], if the required nodes answer.
+pub(crate) fn resume_if_reachable(
+    cli: &Cli,
+    mut saved: RunRecord,
+    mut inputs: Vec<Input>,
+    claim: Claim,
+    required: &Required,
+) -> Result<Exit> {
     crate::package::tables::use_those_of_run(cli.console, &saved.stored);
     let environment = Environment::of(&saved)?;
     cli.console.say(&saved.cluster_line());
+    let access = RunAccess::of(cli, &saved);
+    saved.options = access.options.clone();
     environment.block_on(async {
         let secrets = secrets(&saved.stored.playbook_dir);
         let notify = read_notify(&saved.options, &environment, &secrets).await?;
-        let ports = environment.reconnect(cli, &saved, &inputs).await?;
+        let ports = environment.reconnect(&access.cli, &saved, &inputs, required).await;
+        let ports = ports.map_err(|error| access.explain(error))?;
         let on_conflict = match &claim {
             Claim::Own => OnConflict::Fail,
             // Its earlier processes can no longer write the journal, so they cannot start anything new.
@@ -196,7 +215,8 @@ pub(crate) fn resume(cli: &Cli, mut saved: RunRecord, mut inputs: Vec<Input>, cl
         };
         let (store, inventory) = (cli.store()?, Arc::new(saved.stored.inventory.clone()));
         let dir = if environment.is_real() { store.root() } else { saved.folder.path() };
-        let lock = take_lock(cli, &ports, dir, &inventory.cluster, saved.id(), on_conflict).await?;
+        let lock = take_lock(cli, &ports, dir, &inventory.cluster, saved.id(), on_conflict).await;
+        let lock = lock.map_err(|error| access.explain(error))?;
         if let Some(from) = lock.taken_from() {
             let why = match &claim {
                 Claim::TakeOver { force: Some(why) } => why,
@@ -204,11 +224,9 @@ pub(crate) fn resume(cli: &Cli, mut saved: RunRecord, mut inputs: Vec<Input>, cl
             };
             inputs.insert(0, Input::LockTaken { by: whoami(), from: from.to_string(), why: why.to_string() });
         }
-        // `kup run --key` has just stored its own command, which the hints need.
-        saved.options = cli.global.of_run(&saved.folder);
         let journal = saved.open_journal()?;
         if environment.is_real() {
-            saved.options.save(&saved.folder);
+            access.to_store.save(&saved.folder);
         }
         // Errors are ignored here, because steps that need a missing secret report it. All readable secrets
         // must be known, so that they can be hidden in the output of other steps.
@@ -308,7 +326,7 @@ impl Execution<'_> {
     /// Returns whether a person has asked for the rollback that this process performs.
     fn is_rollback(&self, inputs: &[Input]) -> bool {
         // The exit code of a run with a key says whether its playbook has done its work.
-        let continues_rollback = self.saved.state().rollback_started
+        let continues_rollback = self.saved.state().goes_back()
             && !matches!(self.claim, Claim::Key { .. })
             && !self.saved.summary().has_failed();
         continues_rollback || inputs.iter().any(|input| matches!(input, Input::Rollback { .. }))
@@ -351,6 +369,6 @@ impl Execution<'_> {
 async fn guard_lock(console: Console, lock: &Lock, inputs: &mpsc::Sender<Input>) -> Infallible {
     let by = lock.taken().await;
     console.alarm(&format!("the lock of this cluster was taken by {}", printable(&by)));
-    let _ = inputs.send(Input::Interrupt { by, why: String::new() }).await;
+    let _ = inputs.send(Input::Pause { cause: StopCause::Lock, by, why: String::new() }).await;
     std::future::pending().await
 }

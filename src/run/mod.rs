@@ -1,5 +1,6 @@
 //! Executes a plan: its output, approvals and signals, and everything that follows its events.
 
+pub(crate) mod access;
 pub(crate) mod approval;
 pub(crate) mod control_socket;
 pub(crate) mod execute;
@@ -8,6 +9,7 @@ pub(crate) mod live_view;
 pub(crate) mod notify;
 pub(crate) mod output;
 pub(crate) mod random_code;
+pub(crate) mod reachability;
 pub(crate) mod request;
 pub(crate) mod signal;
 pub(crate) mod simulation;

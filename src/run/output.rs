@@ -50,6 +50,7 @@ impl RunOutput {
                 | Event::UndoFailed { .. }
                 | Event::RunPaused { .. }
                 | Event::NodesJoined { .. }
+                | Event::UnplannedWork { .. }
                 | Event::ApprovalAsked { .. }
         );
         if !lines.is_empty() && (!self.console.quiet || self.console.style == Style::Json || is_important) {

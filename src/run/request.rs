@@ -88,11 +88,13 @@ impl RunRequest {
     pub(crate) fn judge(&self, planned: &mut Planned, environment: &Environment) {
         let before = planned.violations.len();
         judge(planned, &self.program, environment.simulation().map(Simulation::shape));
-        if laws::is_shipped(&self.sources) {
+        let is_shipped = laws::is_shipped(&self.sources);
+        if is_shipped {
             let broken = planned.violations.drain(before..);
             let warnings = broken.map(|broken| format!("{}: {}", broken.law.name(), broken.text));
             planned.rehearsed.warnings.extend(warnings);
         }
+        accept::require_for_unjudged(planned, is_shipped);
     }
 
     /// Returns the values of the parameters that were given.

@@ -8,7 +8,7 @@
 
 use std::process::exit;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 use std::time::Duration;
 
 use engine::scheduler::Input;
@@ -34,7 +34,15 @@ const EXIT_DELAY: Duration = Duration::from_secs(2);
 /// The number of the part of kup that handles signals now. Earlier parts ignore them.
 static HANDLER: AtomicU32 = AtomicU32::new(0);
 
-/// Returns whether this is how a run names a signal that has interrupted it.
+/// Whether a signal has interrupted a run of this process.
+static HAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether a signal has asked this process to end during a run.
+pub(crate) fn has_interrupted() -> bool {
+    HAS_INTERRUPTED.load(Ordering::Relaxed)
+}
+
+/// Returns whether this is how a run names a signal. Journals of older versions have only this name, and no cause.
 pub(crate) fn is_signal(by: &str) -> bool {
     matches!(by, CTRL_C | SIGTERM | HANG_UP)
 }
@@ -171,6 +179,7 @@ impl Interrupts {
     }
 
     fn send(&self, by: &str) {
+        HAS_INTERRUPTED.store(true, Ordering::Relaxed);
         match self.inputs.try_send(Input::Interrupt { by: by.to_string(), why: String::new() }) {
             // If the channel is full, the run has already received enough signals.
             Ok(()) | Err(TrySendError::Full(_)) => {}

@@ -7,6 +7,7 @@ use engine::event::{Event, Outcome};
 use engine::scheduler::{Input, StepState};
 use tokio::sync::mpsc;
 
+use crate::cli::config::whoami;
 use crate::cli::loader::reason;
 use crate::cli::{Cli, Error, Exit, Result};
 use crate::record::key::RunKey;
@@ -25,7 +26,7 @@ const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// Continues a run each time a person answers, until it ends. `exit` is the exit code so far. Returns early if a signal asks
 /// kup to end.
 pub(crate) fn stay(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit> {
-    while exit == Exit::Paused {
+    while exit == Exit::Paused && !signal::has_interrupted() {
         let saved = key.saved(cli)?;
         if !waits_for_a_person(&saved) {
             break;
@@ -45,16 +46,23 @@ pub(crate) fn stay(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit> {
     Ok(exit)
 }
 
-/// Returns whether a paused run needs the answer of a person. If a signal has paused it, or if it only waits for a time, the
-/// next process continues it.
+/// Returns whether a paused run needs the answer of a person. If a signal or a window has paused it, or if it only waits for a
+/// time, the next process continues it.
 pub(crate) fn waits_for_a_person(saved: &RunRecord) -> bool {
+    if !saved.is_paused() {
+        return false;
+    }
+    if let Some(pause) = &saved.state().stops.pause {
+        return pause.cause.needs_a_person();
+    }
+    // The run has paused because nothing could start, or an older version has written the journal.
     let is_running = |id| matches!(step_state(saved.scheduler(), id, false), StepState::Running { .. });
     let events = saved.recorded.events.iter().rev().map(|(_, event)| event);
     let mut since_start =
         events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
     let is_interrupted =
         since_start.any(|event| matches!(event, Event::Stopping { by, .. } if signal::is_signal(by)));
-    saved.is_paused() && !is_interrupted && !saved.plan().ids().any(is_running)
+    !is_interrupted && !saved.plan().ids().any(is_running)
 }
 
 /// Waits for the answer of a person. Returns `None` if a signal arrives first.
@@ -100,7 +108,7 @@ fn answers(cli: &Cli, saved: &RunRecord) -> Result<Option<Vec<Input>>> {
 
 /// Returns whether a decision replaces earlier ones that would continue the run.
 fn replaces_earlier(input: &Input) -> bool {
-    matches!(input, Input::Interrupt { .. } | Input::Rollback { .. } | Input::Abort { .. })
+    matches!(input, Input::Pause { .. } | Input::Rollback { .. } | Input::Abort { .. })
 }
 
 /// Carries out the answers of people in their order. If they contradict each other, the last one counts. Returns the exit
@@ -114,6 +122,8 @@ pub(crate) fn carry_out(cli: &Cli, key: &RunKey, mut saved: RunRecord, inputs: V
         }
         done => done,
     };
+    let is_waiting = waits_for_a_person(&saved);
+    let mut pause = None;
     // Writes a decision to the journal without continuing the run.
     let mut record = |input: Input| report(saved.append(input, "it is too late for this decision"));
     let continues = |input: &Input| {
@@ -127,7 +137,10 @@ pub(crate) fn carry_out(cli: &Cli, key: &RunKey, mut saved: RunRecord, inputs: V
         match input {
             Input::Skip { .. } | Input::ExcludeNode { .. } => record(input)?,
             // The run does not continue, but the approvals before this decision stay valid.
-            Input::Interrupt { .. } => rest.drain(..).try_for_each(&mut record)?,
+            Input::Pause { .. } => {
+                rest.drain(..).try_for_each(&mut record)?;
+                pause = Some(input);
+            }
             Input::Abort { .. } => rest.drain(..).chain([input]).try_for_each(&mut record)?,
             input => rest.push(input),
         }
@@ -135,6 +148,15 @@ pub(crate) fn carry_out(cli: &Cli, key: &RunKey, mut saved: RunRecord, inputs: V
     // `kup resume` also retries these steps. After it, the scheduler would ignore the retries, because the steps are running.
     if rest.iter().any(|input| matches!(input, Input::StartRun { .. })) {
         rest.extract_if(.., |input| matches!(input, Input::Retry { .. })).try_for_each(&mut record)?;
+    }
+    if let Some(pause) = pause.filter(|_| !is_waiting) {
+        saved.append_if_new(pause)?;
+    }
+    // The person has already got an answer, so the rollback must not be lost if kup ends before it has reached the nodes.
+    for input in &rest {
+        if let Input::Rollback { by, why } = input {
+            saved.append_if_new(Input::RollbackLater { by: by.clone(), why: why.clone() })?;
+        }
     }
     // A run that continues asks again for the approvals that it does not have.
     rest.sort_by_key(continues);
@@ -146,6 +168,10 @@ pub(crate) fn carry_out(cli: &Cli, key: &RunKey, mut saved: RunRecord, inputs: V
         && !rest.iter().any(continues)
     {
         rest.push(Input::StartRun { by, why: String::new() });
+    }
+    // The last process has ended in the middle of the run.
+    if !saved.is_stopped() && !rest.iter().any(continues) {
+        rest.push(Input::Continue { by: whoami() });
     }
     if !rest.is_empty() {
         report(execute::resume(cli, key.saved(cli)?.with_repaired_files(), rest, key.claim()).map(drop))?;

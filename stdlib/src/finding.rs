@@ -137,6 +137,8 @@ kinds! {
     NO_OTHER_NODE: "no-other-node", Object;
     /// An application stops because several of its nodes are drained together.
     BATCH_TOO_LARGE: "batch-too-large", Object;
+    /// The rehearsal of a plan could not judge some of its steps.
+    UNJUDGED_STEPS: "unjudged-steps", Cluster;
 }
 
 /// Returns every kind of finding that the user can accept by name. `verbs` are the names of all verbs.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use runtime::action::Actions;
 
+pub use health::servers::unasked as unasked_servers;
+
 // Verbs.
 mod addons;
 mod binaries;
@@ -109,9 +111,9 @@ mod tests {
 
     #[test]
     fn verbs_ensure_the_facts_that_presence_looks_for() {
-        use inventory::presence::{DELETED, STOPPED};
+        use inventory::presence::{DELETED, LEFT};
         for (module, verb, fact) in
-            [("std/replace", "delete node", DELETED), ("std/etcd", "stop static pods", STOPPED)]
+            [("std/replace", "delete node", DELETED), ("std/replace", "etcd remove member", LEFT)]
         {
             let (_, tasks, _) = dsl::check_module(module, &Shipped, PRELUDE);
             let task = tasks.iter().find(|task| task.name == verb).unwrap();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use dsl::value::LOCAL;
+use engine::law::{is_server, takes_server_away};
 use engine::plan::{Plan, Step};
 use runtime::port::{Ports, ShellError};
 
@@ -30,7 +31,12 @@ pub async fn nodes_without_root(
     inventory: &Inventory,
     needs_root: fn(&str) -> bool,
 ) -> Vec<NodeWithoutRoot> {
-    let wanted = nodes_of(plan.steps.iter().filter(|step| needs_root(&step.action)), inventory);
+    let mut wanted = nodes_of(plan.steps.iter().filter(|step| needs_root(&step.action)), inventory);
+    // Before a step takes one server away, kup asks the others as root.
+    let servers: Vec<&Node> = inventory.nodes.values().filter(|node| is_server(node)).collect();
+    if !inventory.cluster.is_empty() && servers.len() > 1 && takes_server_away(plan, inventory) {
+        wanted.extend(servers.iter().map(|node| node.name.as_str()));
+    }
     // kup did not log in to nodes without cgroup data: they belong to a provider, and ssh does not reach them.
     let is_reached = |node: &&Node| !node.windows && !node.cgroup.is_empty();
     let nodes =

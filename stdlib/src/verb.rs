@@ -39,12 +39,6 @@ pub fn needs_with(current: impl Into<String>, desired: impl Into<String>, undo_s
     Check::Needs { current: current.into(), desired: desired.into(), undo_state }
 }
 
-/// Returns the answer of a check before a restart, if the service runs the installed version already. It must still restart if
-/// its settings may have changed. `note` says which version runs.
-pub(crate) fn runs_installed(cx: &Context, note: String) -> Check {
-    if cx.has_new_settings { needs("", "new settings") } else { done(note) }
-}
-
 /// Returns the progress of work that is still running.
 pub fn pending(handle: &Value, reason: impl Into<Reason>, again: Duration) -> Progress {
     Progress::Pending { handle: handle.clone(), reason: reason.into(), again }

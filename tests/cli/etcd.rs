@@ -53,7 +53,7 @@ fn an_unhealthy_etcd_member_pauses_the_upgrade_of_the_control_plane() {
     let book = kup.run("doc std/kubeadm-minor").stdout.replacen(wait, &format!("{stop}{wait}"), 1);
     let kup = kup.with("up.kup", book);
     let ran = kup.run("run up.kup --sim s.toml --json --yes --set target=v1.34.2").exits(3);
-    assert!(ran.stdout.contains("the etcd of e1 does not answer well"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("the etcd of e1 is not ready <- no etcd runs on e1"), "{}", ran.stdout);
     assert!(!changes(&ran).iter().any(|one| one.starts_with("kubeadm upgrade")), "no apiserver must change");
 }
 

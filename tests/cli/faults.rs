@@ -267,9 +267,11 @@ fn f18_no_host_of_etcd_is_restarted_while_a_member_does_not_vote() {
         ran.exits(4).says(reason).says("nothing was changed");
     }
     assert!(!kup.state().join("runs").exists(), "a refused run must not be stored");
-    // A reboot of a worker cannot stop etcd.
+    // A reboot of a worker cannot stop etcd. Only the last check of the whole cluster waits for the member.
     let line = "run std/node-reboot --set always=true --set which=w1 --fault F18@cp2 --yes --sim";
-    kup.run(&format!("{line} {KUBEADM}")).exits(0);
+    let ran = kup.run(&format!("{line} {KUBEADM}")).exits(3).prints("w1 done uncordon");
+    ran.prints("failed wait healthy cluster")
+        .prints("the etcd of cp2 is not ready <- etcdserver: rpc not supported for learner");
 }
 
 /// A shape with two workers with GPUs and two without.

@@ -42,10 +42,7 @@ fn only_changed_settings_lead_to_changes() {
     let half = BOTH.split("---\n").nth(1).unwrap();
     let ran = Kup::new().with("c.yaml", half).run(&format!("{RUN} --sim 3+1@v1.33.4")).exits(0);
     let all = changes(&ran);
-    assert!(
-        nodes_of(&all, "write static pods").is_empty() && nodes_of(&all, "etcd snapshot").is_empty(),
-        "{all:?}"
-    );
+    assert!(nodes_of(&all, "write static pods").is_empty(), "{all:?}");
     assert_eq!(nodes_of(&all, "write kubelet configuration").len(), 4);
     let plan = Kup::new().with("c.yaml", "kind: ClusterConfiguration\nkubernetesVersion: v1.34.2\n");
     plan.run("plan std/kubeadm-config --sim 1+1@v1.33.4 --set from=c.yaml").says("std/kubeadm-minor");
@@ -160,7 +157,7 @@ fn a_worker_that_was_left_out_does_not_stop_the_rollback_of_the_control_plane() 
     let ran = kup.run("rollback --yes --json").exits(6);
     let actions = ["write static pods", "write kubelet configuration", "upload cluster configuration"];
     assert_eq!(actions.map(|action| undone(&ran, action)), [3, 5, 1]);
-    let status = kup.run("status").exits(0).prints("\nhalf undone: w2\n");
+    let status = kup.run("status").exits(0).prints("\nnot reached, so not rolled back: w2\n");
     assert!(!status.stdout.contains("not rolled back yet"), "{}", status.stdout);
 }
 

@@ -6,7 +6,7 @@ use crate::support::web::Web;
 const TARGET: &str = "--set target=v1.34.2";
 
 /// A kubeconfig with the address of a server that does not exist.
-const NOWHERE: &str = r#"
+pub(super) const NOWHERE: &str = r#"
 apiVersion: v1
 kind: Config
 current-context: lab
@@ -153,7 +153,7 @@ fn the_playbook_is_checked_before_kup_connects_to_the_cluster() {
 }
 
 /// Starts an API server of a managed cluster with one worker. `id` identifies the cluster.
-fn api(id: &'static str) -> Web {
+pub(super) fn api(id: &'static str) -> Web {
     Web::answering(move |came| {
         let (method, path) = came.what.split_once(' ').unwrap();
         match (method, path.split('?').next().unwrap()) {

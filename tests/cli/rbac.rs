@@ -72,6 +72,30 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
         kind: Role
         metadata:
           name: kup
+          namespace: kube-node-lease
+        rules:
+        - apiGroups: ["coordination.k8s.io"]
+          resources: ["leases"]
+          verbs: [list]
+        ---
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: RoleBinding
+        metadata:
+          name: kup
+          namespace: kube-node-lease
+        roleRef:
+          apiGroup: rbac.authorization.k8s.io
+          kind: Role
+          name: kup
+        subjects:
+        - apiGroup: rbac.authorization.k8s.io
+          kind: User
+          name: "ann"
+        ---
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: Role
+        metadata:
+          name: kup
           namespace: kube-system
         rules:
         - apiGroups: ["coordination.k8s.io"]
@@ -95,7 +119,7 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
         # If kup does not log in to the nodes as root, add this line to /etc/sudoers.d/kup on each node:
         #   ann ALL=(root) NOPASSWD: ALL
         # To use a password instead, see `kup doc access`.
-        # kup runs these programs as root: sh.
+        # kup runs these programs as root: crictl, ctr, etcdctl, kubectl, sh.
         # A shorter list than ALL gives no protection, because `sh` can run any program.
     "##]]
     .assert_eq(&ran.stdout);

@@ -1,7 +1,7 @@
-//! Rollbacks after a node has left the cluster.
+//! Rollbacks after a node has left the cluster, or after an undo has failed.
 
 use super::run_id;
-use crate::support::Kup;
+use crate::support::{Kup, Ran};
 
 #[test]
 fn a_user_decides_about_a_control_plane_node_that_was_deleted() {
@@ -35,4 +35,32 @@ fn a_worker_that_was_left_out_and_then_deleted_needs_no_undo() {
     kup.run("resume --yes --without w2").exits(0);
     kup.run("rollback --yes").exits(0).says(" rolled back in ");
     kup.run("status").exits(0).prints("\nleft the cluster: w2\n");
+}
+
+#[test]
+fn a_failed_undo_on_a_control_plane_node_stops_the_undos_on_the_others() {
+    let remote = "run command \"install-app\" { undo { run command \"remove-app ${node}\" } }";
+    let local =
+        "run command \"add ${node}\" on=local { undo { run command \"remove-app ${node}\" on=local } }";
+    let shape = "version = \"v1.33.4\"\ncontrol_plane = 3\n[[pool]]\nname = \"w\"\ncount = 1\n\
+                 [[answer]]\nline = \"remove-app cp3\"\ncode = 1\n";
+    for step in [remote, local] {
+        let book =
+            format!("playbook \"Install\"\nstage one {{\n  each node in nodes {{\n    {step}\n  }}\n}}\n");
+        let kup = Kup::new().with("app.kup", book).with("shape.toml", shape);
+        kup.run("run app.kup --yes --sim shape.toml").exits(0);
+        let undos = |ran: Ran| -> Vec<String> {
+            let started = ran.json().into_iter().filter(|event| event["type"] == "undo_started");
+            let mut steps: Vec<String> =
+                started.map(|event| event["step"].as_str().unwrap().into()).collect();
+            steps.dedup();
+            steps
+        };
+        let first = undos(kup.run("rollback --yes --json").exits(6));
+        assert_eq!(first, ["one/w1/run-command", "one/cp3/run-command"]);
+        assert_eq!(undos(kup.run("rollback --yes --json").exits(6)), ["one/cp3/run-command"]);
+        kup.run("skip one/cp3/run-command --why manually").exits(0);
+        let rest = undos(kup.run("rollback --yes --json").exits(0));
+        assert_eq!(rest, ["one/cp2/run-command", "one/cp1/run-command"]);
+    }
 }

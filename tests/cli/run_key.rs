@@ -47,7 +47,7 @@ const ABORT: &str = r#"{"do":"abort","by":"ann","why":"enough"}"#;
 
 const RUN: &str = "run app.kup --yes --sim 1+1@v1.33.4 --key dev-1";
 
-fn wait_for(is_there: impl Fn() -> bool) {
+pub(super) fn wait_for(is_there: impl Fn() -> bool) {
     let since = Instant::now();
     while !is_there() {
         assert!(since.elapsed() < Duration::from_secs(60), "it does not happen");
@@ -95,7 +95,7 @@ fn send(kup: &Kup, request: &str) -> String {
     reply
 }
 
-fn terminate(child: &Child) {
+pub(super) fn terminate(child: &Child) {
     assert!(Command::new("kill").args(["-TERM", &child.id().to_string()]).status().unwrap().success());
 }
 
@@ -302,7 +302,7 @@ fn after_a_signal_the_next_process_waits_for_the_same_answer() {
 }
 
 /// Starts a cluster for the Secrets of runs. Returns it with its kubeconfig.
-async fn management_cluster() -> (sim::Cluster, String) {
+pub(super) async fn management_cluster() -> (sim::Cluster, String) {
     let cluster = sim::Cluster::start(sim::Shape::parse("1+0@v1.33.4").unwrap(), 7, Vec::new());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

@@ -103,7 +103,7 @@ stage holds {
 }
 "#;
     let kup = Kup::new().with("mend.kup", text);
-    kup.run("plan mend.kup --sim 1+3@v1.33.4").exits(0).prints("0 changes, 7 maybe, 3 to look,");
+    kup.run("plan mend.kup --sim 1+3@v1.33.4").exits(0).prints("0 changes, 6 maybe, 4 to look,");
     let ran = kup.run("run mend.kup --sim 1+3@v1.33.4 --yes").exits(0);
     ran.prints("w2 skipped drain: `held == \"nobody\"` is false").says("because nothing had to be changed");
 }

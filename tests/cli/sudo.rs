@@ -155,3 +155,16 @@ fn kup_asks_again_after_a_wrong_sudo_password_but_only_twice() {
     fs::write(kup.path("ready"), "").unwrap();
     typed("resume --yes --ssh-config ssh/config", &["bad1", PASSWORD], "exit 0");
 }
+
+#[test]
+fn a_run_that_continues_at_a_terminal_asks_for_its_password_again() {
+    let text = "playbook \"x\"\nstage s { each node in nodes { run command \"test -f HERE/ready\" unless=\"false\" } }\n";
+    let kup = with_playbook(kup().env("SUDO", PASSWORD), "wait.kup", text);
+    let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS)]) else { return };
+    kup.run(&format!("run wait.kup --yes {OPTIONS} --sudo-password env(SUDO)")).exits(3);
+    let kup = kup.with("ready", "");
+    let Some(terminal) = Terminal::open(&kup, (100, 30), "kup resume --yes") else { return };
+    terminal.shows("password for sudo on the nodes:");
+    terminal.types(PASSWORD);
+    terminal.shows("exit 0");
+}

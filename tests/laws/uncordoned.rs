@@ -40,7 +40,7 @@ fn upgrade(after_drain: &str) -> Program {
 }
 
 /// Uncordons a node, as `kubectl uncordon` does.
-pub(super) async fn uncordon(world: &SimulatedRun, node: &str) {
+pub(crate) async fn uncordon(world: &SimulatedRun, node: &str) {
     let nodes: Api<Node> = Api::all(world.ports.kube.clone().unwrap());
     let patch = Patch::Merge(json!({ "spec": { "unschedulable": null } }));
     nodes.patch(node, &PatchParams::default(), &patch).await.unwrap();

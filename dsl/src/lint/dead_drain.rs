@@ -1,4 +1,4 @@
-//! K1022: a `drain` that never runs, because the `uncordon` comes before any step that needs it.
+//! K1022: a `drain` whose `uncordon` comes before any other step.
 
 use crate::messages::Problem;
 use crate::program::{Block, Claim, Effect, Expr, ExprKind, Step, Stmt, Task};
@@ -18,7 +18,7 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
     }
 }
 
-/// Reports the drains of a block for which no step can be the reason. The plan decides in the same way.
+/// Reports the drains of a block for which no step can be the reason.
 fn check_block(subject: &Subject<'_>, block: &Block, found: &mut Found) {
     // The drains for which no step has been the reason yet, with their verbs.
     let mut unused: Vec<(&Step, &Task)> = Vec::new();
@@ -40,8 +40,7 @@ fn check_block(subject: &Subject<'_>, block: &Block, found: &mut Found) {
                 found.push(Problem::DeadDrain { name: &earlier.1.name, end: &verb.name }.at(earlier.0.span));
             }
         }
-        let only_follows = header.effect == Effect::Reads && !header.follows.is_empty();
-        if !header.needs.is_empty() || !(header.prepares || only_follows) {
+        if !header.needs.is_empty() || !header.prepares {
             unused.clear();
         }
         if header.prepares && header.effect == Effect::DisruptsNode {
@@ -79,11 +78,11 @@ mod tests {
     fn a_drain_without_a_step_that_needs_it_is_reported() {
         steps(
             "each node in workers {\n drain grace=5m\n uncordon\n}\n\
-             each node in workers {\n drain\n wait healthy\n soak 10m\n uncordon node\n}",
+             each node in workers {\n drain\n uncordon node\n}",
             expect![[r#"
-                4:2 `drain grace=5m` warning K1022 `drain` never runs, because no step before `uncordon` needs it
+                4:2 `drain grace=5m` warning K1022 `drain` only moves the pods, because no step runs before `uncordon`
                     write the steps that need it between them; to only move the pods, write a check there, such as `check nodes ready`
-                8:2 `drain` warning K1022 `drain` never runs, because no step before `uncordon` needs it
+                8:2 `drain` warning K1022 `drain` only moves the pods, because no step runs before `uncordon`
                     write the steps that need it between them; to only move the pods, write a check there, such as `check nodes ready`
                 ok
             "#]],
@@ -93,6 +92,7 @@ mod tests {
     #[test]
     fn a_drain_with_another_reason_is_allowed() {
         for reason in [
+            "drain\n wait healthy\n soak 10m\n uncordon",
             "drain\n read command \"lsof\"\n uncordon",
             "drain\n run command \"power-cycle ${node}\" on=local\n uncordon",
             "drain\n uncordon { approve \"Is the new disk in ${node}?\" }",

@@ -7,6 +7,7 @@ pub(crate) mod deletion;
 mod empty;
 mod handlers;
 mod loops;
+mod missing_result;
 mod policies;
 mod shadowed_name;
 mod unattended_approval;
@@ -47,6 +48,7 @@ const LINTS: &[Lint] = &[
     unused::unused_result,
     conditions::when_without_result,
     dead_drain::check,
+    missing_result::check,
 ];
 
 /// The playbook or module to check, as a syntax tree and as a checked program. Lints report only problems in

@@ -7,7 +7,7 @@ use crate::program::{ExprKind, Policy, Task, TaskBody};
 use crate::span::Span;
 use crate::value::Type;
 
-use super::visit::{loops, used_slots};
+use super::visit::{bodies, loops, used_slots};
 use super::{Found, Subject, deletion};
 
 /// K1014: a `use` of a module that is already in scope.
@@ -63,13 +63,7 @@ pub(super) fn unused_task_param(subject: &Subject<'_>, found: &mut Found) {
 
 /// K1019: a result that is never used.
 pub(super) fn unused_result(subject: &Subject<'_>, found: &mut Found) {
-    let tasks = subject.program.tasks.iter().filter(|task| task.span.file == Subject::ROOT);
-    let bodies = tasks.filter_map(|task| match &task.body {
-        TaskBody::Steps { body, gives, .. } => Some((body, gives.as_ref())),
-        TaskBody::Native | TaskBody::Script(_) => None,
-    });
-    // A slot belongs to the same variable in the whole stage or task.
-    for (body, gives) in subject.program.stages.iter().map(|stage| (&stage.body, None)).chain(bodies) {
+    for (body, gives) in bodies(subject) {
         let results: Vec<_> = body.steps().filter_map(|step| step.result.as_ref()).collect();
         if results.is_empty() {
             continue;

@@ -117,6 +117,17 @@ pub(super) fn stmts<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Stmt, &
     }
 }
 
+/// Returns the blocks of the stages and tasks of the file, each with the result of its task. A slot belongs to the same variable
+/// in the whole block.
+pub(super) fn bodies<'p>(subject: &Subject<'p>) -> impl Iterator<Item = (&'p Block, Option<&'p Expr>)> {
+    let tasks = subject.program.tasks.iter().filter(|task| task.span.file == Subject::ROOT);
+    let tasks = tasks.filter_map(|task| match &task.body {
+        TaskBody::Steps { body, gives, .. } => Some((body, gives.as_ref())),
+        TaskBody::Native | TaskBody::Script(_) => None,
+    });
+    subject.program.stages.iter().map(|stage| (&stage.body, None)).chain(tasks)
+}
+
 /// Visits all steps with the tasks that they call.
 pub(super) fn steps<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Step, &'p Task, &Around<'p>)) {
     stmts(subject, &mut |stmt, around| {

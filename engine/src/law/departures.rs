@@ -92,17 +92,7 @@ fn judge_workers(judge: &mut Judge<'_>, departures: &[&Fact<'_>]) {
     }
     let drains = |id: &StepId| plan.step(*id).work.is_wanted() && kept_out(plan.step(*id)) == Some(*node);
     let step = plan.ids().take(last.0 as usize).filter(drains).last().unwrap_or(*last);
-    // A command or a person can add workers. The run then looks whether they are ready.
-    let may_add = |id: StepId| {
-        let other = plan.step(id);
-        let is_elsewhere = other.node.as_deref().is_none_or(|node| !room.contains(node));
-        let is_own = is_command(other) || other.args.contains_key("line");
-        other.work.is_wanted()
-            && (rejoined(other).is_some() || (is_own && is_elsewhere))
-            && !judge.order.is_before(step, id)
-    };
-    let asks = plan.approvals.keys().any(|gate| *gate != Gate::Scope(ScopeId(0)));
-    if asks || plan.ids().any(may_add) || !judge.is_new(step, Law::Budget) {
+    if may_be_replaced(judge, node, step) || !judge.is_new(step, Law::Budget) {
         return;
     }
     let others = deletions.values().copied().filter(|other| other != last).max();
@@ -111,6 +101,24 @@ fn judge_workers(judge: &mut Judge<'_>, departures: &[&Fact<'_>]) {
     let fix = "check which nodes the `each` selects; to change to new workers, create them first and wait for them with \
                `wait until`";
     judge.report(Law::Budget, step, &[others.as_slice(), &[step, *last]].concat(), text, fix);
+}
+
+/// Returns whether the plan deletes a worker, and a command or a person can add new ones before a step. The run then looks
+/// whether they are ready.
+pub(super) fn may_be_replaced(judge: &Judge<'_>, worker: &str, step: StepId) -> bool {
+    let plan = judge.plan;
+    let room = room(judge.inventory);
+    let may_add = |id: StepId| {
+        let other = plan.step(id);
+        let is_elsewhere = other.node.as_deref().is_none_or(|node| !room.contains(node));
+        let is_own = is_command(other) || other.args.contains_key("line");
+        other.work.is_wanted()
+            && (rejoined(other).is_some() || (is_own && is_elsewhere))
+            && !judge.order.is_before(step, id)
+    };
+    let is_deleted = plan.steps.iter().any(|step| deleted(step) == Some(worker));
+    let asks = plan.approvals.keys().any(|gate| *gate != Gate::Scope(ScopeId(0)));
+    is_deleted && (asks || plan.ids().any(may_add))
 }
 
 /// Reports steps after which fewer than a majority of the servers are left. Also reports a server that goes out of service

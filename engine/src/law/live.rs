@@ -5,23 +5,33 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use dsl::program::Effect;
+use dsl::program::{self, Effect};
 use dsl::value::Version;
 
+use super::Law;
 use super::departures::{deleted, rejoined};
+use super::servers::{self, ServerProblem, Severity, commanded, interrupted_by_undo, outage, taken_away};
 use super::versions::{Kind, components, own_version, server_version};
-use super::{Law, interrupted};
 use crate::claim::{Claim, Name};
 use crate::inventory::Inventory;
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
+use crate::reason::Reason;
 
 /// The state of the cluster at one moment of a run, as far as the laws need it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LiveCluster {
     /// The control plane nodes. Empty if a provider manages the control plane.
     pub control_plane: Vec<LiveServer>,
-    /// The nodes and hosts with a member of etcd.
+    /// The other members of etcd: those on workers, on separate hosts, and on hosts that kup does not know.
     pub etcd: Vec<LiveServer>,
+    /// The servers that the run has stopped on purpose. The laws have judged these outages in the plan.
+    pub stopped: BTreeSet<String>,
+    /// Whether the API did not answer. Then only the problems of the servers are known.
+    pub is_api_silent: bool,
+    /// Whether the cluster is so small that each worker can have a new state before it goes out of service.
+    pub is_small: bool,
+    /// What kup needs to notice a worker that has just failed, if it lacks something.
+    pub missing_access: Option<String>,
     /// The workers. Those that have left the cluster are not among them.
     pub workers: BTreeSet<String>,
     /// The workers that are not ready, although they were ready when the plan was made.
@@ -39,8 +49,8 @@ pub struct LiveServer {
     pub node: String,
     /// The version of its API server, if it is known.
     pub version: Option<Version>,
-    /// Why the node is out of service, for example `cp2 is not ready`. `None` if it is in service.
-    pub problem: Option<String>,
+    /// Why the node is out of service. `None` if it is in service.
+    pub problem: Option<ServerProblem>,
 }
 
 /// The facts about the nodes of a run that the laws have before they look at the cluster.
@@ -51,11 +61,15 @@ pub(crate) struct Guard {
     servers: HashSet<String>,
     /// The workers that the plan deletes.
     leaving: HashSet<String>,
+    /// The steps that stop or start static pods, in order.
+    stops_and_starts: Vec<StepId>,
+    /// Whether the plan restores etcd.
+    restores: bool,
 }
 
 impl Guard {
     pub(crate) fn new(plan: &Arc<Plan>, inventory: &Inventory) -> Guard {
-        let servers = inventory.nodes.values().filter(|node| node.control_plane || node.etcd);
+        let servers = inventory.nodes.values().filter(|node| servers::is_server(node));
         let wanted = || plan.steps.iter().filter(|step| step.work.is_wanted());
         let is_worker = |name: &&str| inventory.nodes.get(*name).is_some_and(|node| !node.control_plane);
         let mut leaving: HashSet<String> =
@@ -64,7 +78,14 @@ impl Guard {
         if leaving.len() == 1 && wanted().filter_map(rejoined).any(|node| leaving.contains(node)) {
             leaving.clear();
         }
-        Guard { plan: plan.clone(), servers: servers.map(|node| node.name.clone()).collect(), leaving }
+        let stops_or_starts = |id: &StepId| stopped(plan.step(*id)).or(started(plan.step(*id))).is_some();
+        Guard {
+            plan: plan.clone(),
+            servers: servers.map(|node| node.name.clone()).collect(),
+            leaving,
+            stops_and_starts: plan.ids().filter(stops_or_starts).collect(),
+            restores: plan.steps.iter().any(|step| step.kind == program::Kind::Restore),
+        }
     }
 
     /// Returns whether a node is a control plane node, or has a member of etcd.
@@ -74,8 +95,32 @@ impl Guard {
 
     /// Returns the control plane node or the host of etcd that a step can interrupt.
     pub(crate) fn server<'s>(&self, step: &'s Step) -> Option<&'s str> {
-        let node = taken_out(step).or_else(|| interrupted(step));
-        node.filter(|node| self.servers.contains(*node) && !step.allows(Law::OneControlPlaneAtATime))
+        taken_away(step).or_else(|| commanded(step)).filter(|node| self.is_server(node))
+    }
+
+    /// Returns whether kup must ask the other servers before a step starts its work.
+    pub(crate) fn asks_servers(&self, step: &Step) -> bool {
+        self.servers.len() > 1 && self.server(step).is_some()
+    }
+
+    /// Returns whether kup must ask the other servers before it undoes a step.
+    pub(crate) fn asks_servers_for_undo(&self, step: &Step) -> bool {
+        let is_own = interrupted_by_undo(step).is_some_and(|node| self.is_server(node));
+        (self.servers.len() > 1 && is_own) || step.undo_block().iter().any(|undo| self.asks_servers(undo))
+    }
+
+    /// Returns the servers that the run has stopped on purpose. A restore of etcd is the repair of all servers that it stops, so
+    /// they count from the start.
+    pub(crate) fn stopped_servers(&self, is_done: &dyn Fn(StepId) -> bool) -> BTreeSet<String> {
+        let mut nodes = BTreeSet::new();
+        for id in self.stops_and_starts.iter().copied().filter(|id| self.restores || is_done(*id)) {
+            let step = self.plan.step(id);
+            nodes.extend(stopped(step).map(String::from));
+            if let Some(node) = started(step).filter(|_| !self.restores) {
+                nodes.remove(node);
+            }
+        }
+        nodes
     }
 
     /// Returns the worker that a step drains or deletes, if the plan also lets workers leave.
@@ -92,7 +137,7 @@ impl Guard {
     /// Returns the conflict of a command of the user with another server that is out of service.
     pub(crate) fn command(&self, id: StepId, step: &Step, cluster: &LiveCluster) -> Option<Conflict> {
         let plan = &self.plan;
-        let node = self.server(step).filter(|_| taken_out(step).is_none())?;
+        let node = commanded(step).filter(|node| self.is_server(node))?;
         // A repair often needs a command on a healthy node first. A loop over both nodes is not such a repair.
         let is_repaired = |broken: &str| {
             let is_lane = |lane| matches!(&plan.scope(lane).kind, ScopeKind::Lane { of, .. } if of == broken);
@@ -101,7 +146,7 @@ impl Guard {
             let changes_it = |later: &Step| later.changes() && later.node.as_deref() == Some(broken);
             !in_loop && plan.steps[id.0 as usize..].iter().any(changes_it)
         };
-        let mut conflict = outage(node, cluster, &is_repaired)?;
+        let mut conflict = outage(step, node, cluster, &is_repaired)?;
         conflict.fix.push_str(
             "; if the command is part of the repair, give it `allow one-control-plane-at-a-time \"reason\"` in a new run",
         );
@@ -125,15 +170,20 @@ impl Guard {
         }
         let fix = "add a worker, then: kup resume; if the pods need no place, write `allow budget \"reason\"` for a new run";
         let reason = format!("{node} is the last worker that can take pods, and no new one is ready");
-        Some(Conflict::new(Law::Budget, &reason, fix.to_string()))
+        Some(Conflict::new(Law::Budget, reason, fix.to_string()))
     }
 }
 
 impl LiveCluster {
-    /// Returns whether a control plane node or a host of etcd is out of service.
+    /// Returns the control plane nodes, and the other members of etcd.
+    pub(super) fn servers(&self) -> impl Iterator<Item = &LiveServer> {
+        self.control_plane.iter().chain(&self.etcd)
+    }
+
+    /// Returns whether a control plane node or a host of etcd is certainly out of service.
     pub(crate) fn is_broken(&self, node: &str) -> bool {
-        let mut servers = self.control_plane.iter().chain(&self.etcd);
-        servers.any(|server| server.node == node && server.problem.is_some())
+        let own = self.servers().find(|server| server.node == node);
+        own.and_then(|own| own.problem.as_ref()).is_some_and(|problem| problem.severity != Severity::Unknown)
     }
 
     /// Forgets the failed workers that a plan never takes out of service. In a large cluster, some always fail.
@@ -160,8 +210,8 @@ pub(crate) struct Places<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Conflict {
     pub(crate) law: Law,
-    /// The problem, with the name of the node and the law.
-    pub(crate) reason: String,
+    /// The problem, with the name of the node and the law, and its causes.
+    pub(crate) reason: Reason,
     /// The suggestion for the user.
     pub(crate) fix: String,
     /// The node whose API server has another version than planned, if this is the problem.
@@ -169,8 +219,12 @@ pub(crate) struct Conflict {
 }
 
 impl Conflict {
-    fn new(law: Law, reason: &str, fix: String) -> Conflict {
-        Conflict { law, reason: format!("{reason} (law {})", law.name()), fix, server: None }
+    pub(super) fn new(law: Law, reason: impl Into<Reason>, fix: String) -> Conflict {
+        let with_law = |index, part: &str| match index {
+            0 => format!("{part} (law {})", law.name()),
+            _ => part.to_string(),
+        };
+        Conflict { law, reason: reason.into().map(with_law), fix, server: None }
     }
 }
 
@@ -259,21 +313,13 @@ pub(super) fn depends_on_cluster(step: &Step) -> bool {
 /// Returns the conflict of a step with the servers of the cluster. `found` are the states before and after the step, as its
 /// check has found them.
 pub(crate) fn conflict(step: &Step, found: (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
-    let node = taken_out(step).filter(|_| !step.allows(Law::OneControlPlaneAtATime));
-    node.and_then(|node| outage(node, cluster, &|_| false)).or_else(|| skew(step, found, cluster))
+    let outage = taken_away(step).and_then(|node| outage(step, node, cluster, &|_| false));
+    outage.or_else(|| skew(step, found, cluster))
 }
 
-/// Returns the conflict of a node with another control plane node, or another member of etcd, that is out of service.
-fn outage(node: &str, cluster: &LiveCluster, is_ignored: &dyn Fn(&str) -> bool) -> Option<Conflict> {
-    // A node that is already out of service can be repaired.
-    if cluster.is_broken(node) {
-        return None;
-    }
-    let groups = [&cluster.control_plane, &cluster.etcd].into_iter();
-    let mut others = groups.filter(|group| group.iter().any(|server| server.node == node)).flatten();
-    let other = others.find(|server| server.problem.is_some() && !is_ignored(&server.node))?;
-    let fix = format!("repair {}, then: kup resume", other.node);
-    Some(Conflict::new(Law::OneControlPlaneAtATime, other.problem.as_deref()?, fix))
+/// Returns the conflict of a verb that undoes its own step with the servers of the cluster.
+pub(crate) fn own_undo_conflict(step: &Step, cluster: &LiveCluster) -> Option<Conflict> {
+    outage(step, interrupted_by_undo(step)?, cluster, &|_| false)
 }
 
 /// Returns the conflict with an API server that has another version than planned.
@@ -301,12 +347,13 @@ fn skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) ->
             }
             let (component, node) = (kind.describe(of), &server.node);
             // Without a connection to its kubelet, the API can show an old version.
-            let problem = server.problem.as_ref().map_or(String::new(), |problem| format!(", and {problem}"));
+            let problem =
+                server.problem.as_ref().map_or(String::new(), |problem| format!(", and {}", problem.reason));
             let reason = format!(
                 "{component} would get v1.{to}, but the API server of {node} runs v1.{version}{problem}"
             );
             let fix = format!("find out what has changed {node}, and repair it, then: kup resume");
-            Some(Conflict { server: Some(node.clone()), ..Conflict::new(law, &reason, fix) })
+            Some(Conflict { server: Some(node.clone()), ..Conflict::new(law, reason, fix) })
         })
     })
 }
@@ -326,7 +373,7 @@ pub fn held_without(plan: &Plan, inventory: &Inventory, skipped: StepId) -> Vec<
         let found = match &step.work {
             Work::Change { current, desired } => (current.as_str(), desired.as_str()),
             Work::Runs => ("", ""),
-            Work::Done(_) | Work::NotNeeded(_) => return false,
+            Work::Done(_) | Work::Unused(_) | Work::NotNeeded(_) => return false,
         };
         *id > skipped && skew(step, found, &cluster).is_some()
     };
@@ -351,5 +398,5 @@ pub(crate) fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
     };
     let reason = format!("{who}, and {limit}");
     let fix = format!("repair {first}, then: kup resume; or leave it out: kup resume --without {first}");
-    Some(Conflict::new(LAW, &reason, fix))
+    Some(Conflict::new(LAW, reason, fix))
 }

@@ -12,6 +12,7 @@ mod order;
 mod out_of_service;
 mod outages;
 mod rollback;
+mod servers;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -26,7 +27,8 @@ pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
 use self::facts::Facts;
 pub(crate) use self::live::{
-    Conflict, Guard, Places, conflict, cordoned, drains, full_batch, is_repeatable, undo_needs_drained,
+    Conflict, Guard, Places, conflict, cordoned, drains, full_batch, is_repeatable, own_undo_conflict,
+    undo_needs_drained,
 };
 pub use self::live::{
     LiveCluster, LiveServer, held_without, kept_out, needs_drained, returned, started, stopped, taken_out,
@@ -36,6 +38,8 @@ pub(crate) use self::needs::is_needless_drain;
 use self::order::Order;
 pub use self::out_of_service::OutOfService;
 use self::outages::Outages;
+pub(crate) use self::servers::unanswered;
+pub use self::servers::{ServerProblem, Severity, is_server, takes_server_away};
 use self::versions::Versions;
 pub use self::versions::is_combined;
 use crate::inventory::Inventory;
@@ -142,6 +146,7 @@ pub fn violations(plan: &Plan, inventory: &Inventory) -> Vec<Violation> {
     let outages = Outages::new(&judge);
     outages.judge_control_plane(&mut judge);
     outages.judge_batches(&mut judge);
+    outages.judge_room(&mut judge);
     needs::judge(&mut judge, &versions);
     needs::judge_reboots(&mut judge);
     needs::judge_restores(&mut judge);

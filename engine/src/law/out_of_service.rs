@@ -92,6 +92,7 @@ impl OutOfService {
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::UnplannedWork { .. }
             | Event::WindowAwaited { .. }
             | Event::ApprovalAsked { .. }
             | Event::ApprovalGiven { .. }

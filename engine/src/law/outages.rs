@@ -1,12 +1,14 @@
 //! The nodes that are out of service at the same time: `one-control-plane-at-a-time` and `budget`. A node is out of
-//! service while a step disrupts it, and from its drain or cordon until it is uncordoned or deleted. A control plane node is
-//! also out of service from the stop of its static pods until their start.
+//! service while a step disrupts it, and from its drain until it is uncordoned or deleted. A control plane node is also out of
+//! service from the stop of its static pods until their start. A node that is only cordoned still runs its pods, but it cannot
+//! take those of a drained node.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use dsl::program::Kind;
 
 use super::conditions::Decision;
+use super::departures::{may_be_replaced, room};
 use super::facts::Fact;
 use super::order::Order;
 use super::{Judge, Law, Violation};
@@ -76,7 +78,7 @@ impl<'p> Outages<'p> {
                 continue;
             }
             let is_stop = fact.name == Name::Stopped && !is_restored(fact.of);
-            let stays = is_stop || fact.name.is_cordoned();
+            let stays = is_stop || fact.name == Name::Drained;
             // The etcd member of a node does not answer while a step changes it.
             if !stays && !matches!(fact.name, Name::EtcdMember | Name::Interrupted) {
                 continue;
@@ -204,6 +206,36 @@ impl<'p> Outages<'p> {
         self.order.always(made, steps, &|made| {
             returns.iter().any(|id| self.order.runs(*id, made) == Some(true) && counts(id))
         })
+    }
+
+    /// Reports a drain whose pods have no place, because the playbook has cordoned all other nodes that can take pods.
+    pub(super) fn judge_room(&self, judge: &mut Judge<'p>) {
+        let facts = judge.facts;
+        let with_work =
+            |name: Name| facts.ensured.iter().filter(move |fact| fact.name == name && !fact.is_done);
+        let mut cordons: HashMap<&str, Vec<Outage<'p>>> = HashMap::new();
+        for fact in with_work(Name::Cordoned) {
+            let cordon = Outage { step: fact.step, node: fact.of, stays: true, is_stop: false };
+            cordons.entry(fact.of).or_default().push(cordon);
+        }
+        if cordons.is_empty() {
+            return;
+        }
+        let room = room(judge.inventory);
+        for drain in with_work(Name::Drained).filter(|fact| room.contains(fact.of)) {
+            let lasts = |cordon: &&Outage<'p>| {
+                self.order.is_before(cordon.step, drain.step) && self.can_last(cordon, drain.step)
+            };
+            let lasting_cordon = |node: &&str| Some(cordons.get(node)?.iter().find(lasts)?.step);
+            let others = room.iter().filter(|node| **node != drain.of);
+            let steps: Option<Vec<StepId>> = others.map(lasting_cordon).collect();
+            let Some(last) = steps.and_then(|steps| steps.into_iter().max()) else { continue };
+            if judge.is_new(drain.step, Law::Budget) && !may_be_replaced(judge, drain.of, drain.step) {
+                let text = format!("{} while all other workers are cordoned", judge.can_run(drain.step));
+                let fix = "leave a worker uncordoned, so that the evicted pods have a place";
+                judge.report(Law::Budget, drain.step, &[last, drain.step], text, fix);
+            }
+        }
     }
 
     /// Reports `each` blocks that can take more workers out of service than their batches allow.

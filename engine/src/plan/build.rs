@@ -10,15 +10,15 @@ use std::sync::Arc;
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::eval::{Env, Facts, eval, eval_ref};
 use dsl::partial_eval::{needs_result, simplify};
-use dsl::program::{Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task};
+use dsl::program::{Effect, Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task};
 use dsl::span::Span;
 use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
 use super::missing_facts::{none_in_text, refuse_missing_facts};
-use super::{Gate, Note, Plan, ScopeId, Takes, edges, expand, hooks, pools, stale_facts};
-use crate::claim::Claim;
+use super::{Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, expand, hooks, pools, stale_facts};
+use crate::claim::Name;
 use crate::inventory::Inventory;
 
 /// The result of planning a part of a playbook.
@@ -33,15 +33,32 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
     stale_facts::pass(&mut draft); // rejects choices that depend on a fact which an earlier step changes
     hooks::pass(&mut draft); // the hooks
     let mut plan = draft.end()?;
-    plan.unneeded = unneeded(&plan);
-    // With `--only`, the step that needs such a fact can be missing. The user wrote the preparation for that step.
-    if !plan.unneeded.is_empty() && !inventory.only.is_empty() {
-        let all_nodes = Inventory { only: Vec::new(), ..inventory.clone() };
-        if let Ok(whole) = build(program, &all_nodes, params) {
-            plan.unneeded.retain(|fact| whole.unneeded.contains(fact));
-        }
+    if !inventory.only.is_empty() {
+        leave_out_snapshots_for_others(&mut plan, program, inventory, params);
     }
     Ok(plan)
+}
+
+/// Leaves out a snapshot that only the nodes outside of `--only` need. It stays if the rest of the plan changes more than its
+/// nodes, or has a step whose effect kup does not know.
+fn leave_out_snapshots_for_others(
+    plan: &mut Plan,
+    program: &Program,
+    inventory: &Inventory,
+    params: &[Value],
+) {
+    let saves = |step: &Step| step.prepares && step.gives.is_none() && Name::Snapshot.is_in(&step.ensures);
+    let needs = |step: &Step| Name::Snapshot.is_in(&step.needs);
+    let may_need = |step: &Step| needs(step) || step.is_custom() || step.effect == Effect::ChangesCluster;
+    if !plan.steps.iter().any(saves) || plan.steps.iter().any(may_need) {
+        return;
+    }
+    let all_nodes = Inventory { only: Vec::new(), ..inventory.clone() };
+    if build(program, &all_nodes, params).is_ok_and(|whole| whole.steps.iter().any(needs)) {
+        for step in plan.steps.iter_mut().filter(|step| saves(step)) {
+            step.work = Work::NotNeeded("only the nodes that `--only` leaves out need it".to_string());
+        }
+    }
 }
 
 /// Returns the usual durations of the verbs that a program can use, as far as their headers have one.
@@ -61,16 +78,6 @@ fn on_failure(program: &Program, params: &[Value]) -> OnFailure {
         Some(_) => OnFailure::Pause("Look at the failed step, fix its cause, then: kup resume".to_string()),
         None => program.on_failure.clone(),
     }
-}
-
-/// Returns the facts that only prepare the whole cluster, and that no step of the plan needs.
-fn unneeded(plan: &Plan) -> Vec<Claim> {
-    let preparations = plan.steps.iter().filter(|step| step.prepares && !expand::changes_node(step.effect));
-    let mut facts: BTreeSet<&Claim> = preparations.flat_map(|step| &step.ensures).collect();
-    for need in plan.steps.iter().flat_map(|step| &step.needs) {
-        facts.remove(need);
-    }
-    facts.into_iter().cloned().collect()
 }
 
 /// A plan that is being built.

@@ -28,11 +28,17 @@ impl Draft<'_> {
             }
             facts
         };
-        let (mut needs, follows, ends) = (facts(&header.needs), facts(&header.follows), facts(&header.ends));
+        let (mut needs, mut follows, ends) =
+            (facts(&header.needs), facts(&header.follows), facts(&header.ends));
         let mut ensures = facts(&header.ensures);
         needs.retain(|need| !law::is_needless_drain(need, &ensures, self.cluster.inventory));
         if let Some(node) = node.filter(|_| changes_node(header.effect)) {
-            add(&mut ensures, format!("changed({node})").into());
+            let changed = Claim::from(format!("changed({node})"));
+            // kup cannot know every file that a service reads.
+            if header.kind == program::Kind::Restart {
+                add(&mut follows, changed.clone());
+            }
+            add(&mut ensures, changed);
         }
         let (kind, effect) = (header.kind, header.effect);
         UndoClaims { kind, effect, needs, ensures, follows, ends, allow: Vec::new() }
@@ -59,6 +65,8 @@ impl Draft<'_> {
         let at = self.last_certain_step(scope, first);
         for (facts, is_end) in [(claims.ensures, false), (claims.ends, true)] {
             for fact in facts {
+                let task = self.plan.scope(scope).key.clone();
+                self.plan.task_claims.entry(task).or_default().push(fact.clone());
                 // The claim is about the end of the task, so it must not help a later step of the task.
                 let is_needed = self.plan.steps[at + 1..].iter().any(|step| step.needs.contains(&fact));
                 let at = if is_needed { self.plan.steps.len() - 1 } else { at };

@@ -19,7 +19,8 @@ use crate::hash::Sha256;
 pub struct LocalFiles {
     /// The SHA-256 of each file or folder, by its path as the arguments have it.
     pub hashes: BTreeMap<String, String>,
-    /// Whether a step refuses a file that has changed, because the user has asked for exactly this plan.
+    /// Whether the user has agreed to exactly this plan. A step then refuses a file that has changed, and the run pauses
+    /// before unplanned work.
     #[serde(default)]
     pub are_fixed: bool,
     /// The texts of the dated tables that replace built-in ones, by their names. A resumed run uses them again.
@@ -122,6 +123,9 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
             };
             writeln!(text, "{what} {kind} {id} {about:?}")?;
         }
+    }
+    for gate in &plan.without_window {
+        writeln!(text, "no window {:?}", plan.gate_key(*gate))?;
     }
     let name = |vertex| match plan.graph[vertex] {
         Vertex::Step(id) => (0, id.0),

@@ -83,10 +83,12 @@ impl<'p> Draft<'p> {
         Place { scope: self.scope(kind, key, Some(place.scope)), ..place.clone() }
     }
 
-    /// Makes a stage, a lane or a step wait for the innermost maintenance window around it, if there is one.
+    /// Records the innermost maintenance window around a stage, a lane or a step.
     fn hold(&mut self, gate: Gate, policies: &Policies<'p>) {
         if let Some(window) = policies.window(self.params) {
             self.plan.windows.insert(gate, window);
+        } else if self.plan.window_at(gate).is_some() {
+            self.plan.without_window.insert(gate);
         }
     }
 
@@ -108,7 +110,7 @@ impl<'p> Draft<'p> {
 
     /// Returns whether a scope is the lane of a node, or lies in one.
     fn has_begun(&self, scope: ScopeId) -> bool {
-        self.plan.around(scope).any(|id| self.plan.node_of(id).is_some())
+        self.plan.lane_node(scope).is_some()
     }
 
     fn block(&mut self, block: &'p Block, place: &Place<'p>, frame: &mut Frame) {
@@ -256,9 +258,10 @@ impl<'p> Draft<'p> {
         let id = StepId(self.plan.steps.len() as u32);
         let gate = Gate::Step(id);
         self.ask(&call.policy, frame, gate);
-        self.hold_own(gate, &call.policy, &place.policies, place.scope, call.span);
         let header = &task.header;
-        let claims = self.claims(header, &args.known, node.as_deref(), frame.here.as_deref());
+        // A command on the local host changes the node of its lane.
+        let subject = node.as_deref().or(frame.here.as_deref());
+        let claims = self.claims(header, &args.known, subject, frame.here.as_deref());
         if let (Some(result), Some(ty)) = (&call.result, &header.gives) {
             let kind = ExprKind::Result(id.0, result.name.clone());
             bind(frame, result, Expr { kind, ty: ty.clone(), span: call.span });
@@ -308,6 +311,7 @@ impl<'p> Draft<'p> {
             allow: place.allow.to_vec(),
             span: place.line.unwrap_or(call.span),
         });
+        self.hold_own(gate, &call.policy, &place.policies, place.scope, call.span);
     }
 
     /// Returns the name of a task's action. If the task is a script, its text is stored in the plan under this name.
@@ -514,8 +518,8 @@ impl<'p> Draft<'p> {
             is_control_plane(value) || (names_etcd && node(value).is_some_and(|node| node.etcd))
         };
         let is_only_servers = total > 0 && elements.iter().all(is_server);
-        let one_by_one = (is_only_servers
-            || (elements.iter().any(is_control_plane) && !self.only_writes_files(each)))
+        // kup does not know which files the control plane reads, so even `write file` may interrupt it.
+        let one_by_one = (is_only_servers || elements.iter().any(is_control_plane))
             && !policies.allow(Law::OneControlPlaneAtATime.name());
         if one_by_one && batches.iter().any(|size| *size > 1) && !is_only_servers {
             self.note(each.over.span, Note::OneAtATime);
@@ -528,19 +532,6 @@ impl<'p> Draft<'p> {
             self.note(each.over.span, Note::OnlyCanaries);
         }
         Some(Lanes { batches, canary: canary.min(total), soak, ..Lanes::default() })
-    }
-
-    /// Returns whether the lanes only write files that the control plane does not read, so that no node is interrupted.
-    fn only_writes_files(&self, each: &Each) -> bool {
-        each.body.0.iter().all(|stmt| {
-            let Stmt::Step(step) = stmt else { return false };
-            let Some(ExprKind::Literal(Value::Text(path))) = step.args.first().map(|path| &path.kind) else {
-                return false;
-            };
-            self.task(step).header.kind == program::Kind::File
-                && step.policy.undo.is_none()
-                && !["kube", "etcd", "rancher"].iter().any(|part| path.contains(part))
-        })
     }
 
     /// Sorts nodes by facts. Equal nodes stay in the order of the set. Returns the places of the nodes that differ from the one before.

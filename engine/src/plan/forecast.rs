@@ -1,20 +1,19 @@
-//! Decides which steps have work, based on the results of probes. It finds the steps that follow a change,
-//! the steps that prepare one, and the steps that can be skipped.
+//! Predicts which steps have work, based on the results of probes. It finds the steps that follow a change, and the steps
+//! that prepare one. The run probes each step again when its turn comes.
 
 mod order;
-mod own_purpose;
+mod preparations;
 mod reopened;
 mod repeats;
-mod restarts;
+mod unplanned;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 
 use self::order::{Order, Sweep, number};
 use self::reopened::Places;
-use self::restarts::Restarts;
-pub(crate) use self::restarts::{may_change_settings, restarts_after_changes};
+pub(crate) use self::unplanned::unplanned_steps;
 use super::expand::changes_node;
 use super::{Plan, Step, StepId, Work};
 use crate::check::Check;
@@ -44,14 +43,15 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
     for (branch, _) in branches.iter_mut().zip(&surpassed).filter(|(_, is_surpassed)| **is_surpassed) {
         *branch = InBranch::Skipped(repeats::SURPASSED.to_string());
     }
-    let (facts, restarts) = (Facts::of(plan), Restarts::of(plan));
-    let forecast = Forecast { plan, order: &order, facts, probes: &known, previous: &previous, restarts };
+    let forecast =
+        Forecast::new(plan, &order, known.iter().map(|probe| is_done(*probe)).collect(), previous.clone());
+    let purposes = forecast.purposes();
     let in_plan: Vec<bool> = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_))).collect();
-    let (wanted, is_any_reopened) = forecast.wanted_with_reopened(&in_plan);
+    let (wanted, is_any_reopened) = forecast.wanted_with_reopened(&in_plan, &purposes);
     // The steps that have work even if every undecided `when` skips its steps, and if no work must be repeated.
     let in_any_case: Vec<bool> = branches.iter().map(|branch| matches!(branch, InBranch::Runs)).collect();
     let certain = match is_any_reopened || in_any_case != in_plan {
-        true => forecast.wanted(&in_any_case, &[]),
+        true => forecast.wanted(&in_any_case, &purposes, &[]),
         false => vec![true; plan.steps.len()],
     };
     let (later, too_early) = repeats::checks_after_changes(plan, &order, &wanted);
@@ -132,9 +132,10 @@ fn prepares_node(step: &Step) -> bool {
     step.prepares && changes_node(step.effect)
 }
 
-/// Returns whether the step has work only if an earlier step has work.
+/// Returns whether the step has work only if an earlier step has work. A wait always runs, because the cluster can have a
+/// problem that the run has not caused.
 fn only_follows(step: &Step) -> bool {
-    step.effect == Effect::Reads && !step.follows.is_empty()
+    step.effect == Effect::Reads && !step.follows.is_empty() && step.kind != Kind::Wait
 }
 
 /// Returns whether an earlier change may create work for a step, but need not. `reboot`, for example, follows any change of
@@ -169,9 +170,9 @@ fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
         (false, Work::Done(note)) if !only_follows(step) => Work::Done(note),
         (false, _) if step.prepares => {
             let own: Vec<&str> = own_claims(step).map(|claim| &**claim).collect();
-            Work::NotNeeded(format!("nothing after it needs {}", own.join(" or ")))
+            Work::Unused(format!("nothing after it needs {}", own.join(" or ")))
         }
-        (false, _) => Work::NotNeeded(format!("nothing before it {}", changes(&step.follows))),
+        (false, _) => Work::Unused(format!("nothing before it {}", changes(&step.follows))),
     }
 }
 
@@ -199,19 +200,21 @@ struct Forecast<'a> {
     plan: &'a Plan,
     order: &'a Order,
     facts: Facts<'a>,
-    /// The results of the probes that count, by step.
-    probes: &'a [Option<&'a ProbeResult>],
+    /// For each step, whether its probe has found its work done.
+    is_done: Vec<bool>,
     /// For each step, the previous step that brings the same thing to another version.
-    previous: &'a [Option<StepId>],
-    /// The restarts of services, if an earlier step may change settings.
-    restarts: Option<Restarts<'a>>,
+    previous: Vec<Option<StepId>>,
 }
 
-impl Forecast<'_> {
+impl<'a> Forecast<'a> {
+    fn new(plan: &'a Plan, order: &'a Order, is_done: Vec<bool>, previous: Vec<Option<StepId>>) -> Self {
+        Forecast { plan, order, facts: Facts::of(plan), is_done, previous }
+    }
+
     /// Returns for each step whether it has work, and whether this includes work that is done, but that an earlier
-    /// step may undo. Such a step is probed again during the run. Only the steps in `counts` are considered.
-    fn wanted_with_reopened(&self, counts: &[bool]) -> (Vec<bool>, bool) {
-        let mut wanted = self.wanted(counts, &[]);
+    /// step may undo. Only the steps in `counts` are considered.
+    fn wanted_with_reopened(&self, counts: &[bool], purposes: &[bool]) -> (Vec<bool>, bool) {
+        let mut wanted = self.wanted(counts, purposes, &[]);
         let Some(places) = Places::of(self.plan, self.by_own_probe(counts, true)) else {
             return (wanted, false);
         };
@@ -223,42 +226,36 @@ impl Forecast<'_> {
                 return (wanted, !reopened.is_empty());
             }
             reopened.extend(more);
-            wanted = self.wanted(counts, &reopened);
+            wanted = self.wanted(counts, purposes, &reopened);
         }
     }
 
     /// Returns for each step in `counts` whether its own probe decides about it, and has found its work `done` or not.
     fn by_own_probe(&self, counts: &[bool], done: bool) -> Vec<bool> {
-        let steps = self.plan.steps.iter().zip(self.probes).zip(counts);
-        steps
-            .map(|((step, probe), counts)| *counts && stands_alone(step) && is_done(*probe) == done)
-            .collect()
+        let steps = self.plan.steps.iter().zip(&self.is_done).zip(counts);
+        steps.map(|((step, is_done), counts)| *counts && stands_alone(step) && *is_done == done).collect()
     }
 
     /// Returns for each step whether it has work. Only the steps in `counts` are considered. The steps in `reopened` have
     /// work although their probes found it done.
-    fn wanted(&self, counts: &[bool], reopened: &[StepId]) -> Vec<bool> {
+    fn wanted(&self, counts: &[bool], purposes: &[bool], reopened: &[StepId]) -> Vec<bool> {
         let mut wanted = self.by_own_probe(counts, false);
         reopened.iter().for_each(|id| wanted[id.0 as usize] = true);
-        if self.plan.steps.iter().any(|step| step.prepares) {
-            let own_purpose = self.own_purpose(counts, &wanted);
-            for (i, wanted) in wanted.iter_mut().enumerate() {
-                *wanted = *wanted || (own_purpose[i] && !is_done(self.probes[i]));
-            }
-        }
+        self.complete(counts, purposes, &mut wanted);
+        wanted
+    }
+
+    /// Adds the followers and the preparations of the steps with work.
+    fn complete(&self, counts: &[bool], purposes: &[bool], wanted: &mut [bool]) {
         // A step that follows may need a preparation, and a step that prepares may have followers. Each round can
         // only add work, and two or three rounds find all of it.
         loop {
-            self.follow(counts, &mut wanted);
-            let before = wanted.clone();
-            if let Some(restarts) = &self.restarts {
-                let after = restarts.after_changes(self.order, &wanted, counts);
-                after.into_iter().for_each(|id| wanted[id.0 as usize] = true);
-            }
-            self.prepare(counts, &mut wanted);
-            // Without new restarts and preparations, there are no new followers either.
+            self.follow(counts, wanted);
+            let before = wanted.to_vec();
+            self.prepare(counts, purposes, wanted);
+            // Without new preparations, there are no new followers either.
             if wanted == before {
-                return wanted;
+                return;
             }
         }
     }
@@ -295,59 +292,6 @@ impl Forecast<'_> {
         }
     }
 
-    /// Sweeps backward, and marks the steps that prepare a step with work: one that needs what they ensure, or
-    /// one that changes the node they prepare. A step in between that ends the fact breaks this connection.
-    fn prepare(&self, counts: &[bool], wanted: &mut [bool]) {
-        let is_ready = self.ready(wanted);
-        let mut sweep = self.sweep(true);
-        for id in self.order.steps.iter().rev().copied() {
-            let (i, step) = (id.0 as usize, self.plan.step(id));
-            let StepFacts { ensures, ends, .. } = self.facts.of_step(id);
-            if !wanted[i] && counts[i] && step.prepares && !is_ready[i] {
-                wanted[i] = ensures.iter().any(|fact| sweep.holds(id, *fact));
-            }
-            ends.iter().for_each(|fact| sweep.end(id, *fact));
-            if wanted[i] {
-                self.needs_of(id).for_each(|fact| sweep.note(id, fact));
-            }
-        }
-    }
-
-    /// Returns the facts that a step needs, and those that prepare the node or the cluster which it changes.
-    fn needs_of(&self, id: StepId) -> impl Iterator<Item = usize> {
-        let (step, StepFacts { needs, ends, .. }) = (self.plan.step(id), self.facts.of_step(id));
-        // The pods of a deleted node stop, too.
-        let deletes = Name::Deleted.is_in(&step.ensures);
-        let changes = deletes || (changes_node(step.effect) && !step.prepares);
-        let of_node = step.node.as_deref().filter(|_| changes);
-        let touched = of_node.and_then(|node| self.facts.of_node.get(node)).into_iter().flatten();
-        // `uncordon` changes a node, but needs no drain.
-        let touched = touched.filter(move |fact| deletes || !ends.contains(fact));
-        let touches_cluster = step.touches_cluster() && !step.prepares;
-        let of_cluster = self.facts.of_cluster.iter().filter(move |_| touches_cluster);
-        needs.iter().chain(touched).chain(of_cluster).copied()
-    }
-
-    /// Returns for each step whether it is a preparation that is done already and stays so. After an `uncordon` with
-    /// work, a node must be drained again.
-    fn ready(&self, wanted: &[bool]) -> Vec<bool> {
-        let steps = self.plan.steps.iter().zip(self.probes);
-        let mut ready: Vec<bool> = steps.map(|(step, probe)| step.prepares && is_done(*probe)).collect();
-        if !ready.contains(&true) {
-            return ready;
-        }
-        let mut ended = self.sweep(false);
-        for id in self.order.steps.iter().copied() {
-            let i = id.0 as usize;
-            let StepFacts { ensures, ends, .. } = self.facts.of_step(id);
-            ready[i] = ready[i] && !ensures.iter().any(|fact| ended.holds(id, *fact));
-            if wanted[i] {
-                ends.iter().for_each(|fact| ended.note(id, *fact));
-            }
-        }
-        ready
-    }
-
     fn sweep(&self, backward: bool) -> Sweep<'_> {
         Sweep::new(self.plan, self.order, backward, self.facts.of_any.len())
     }
@@ -366,8 +310,6 @@ struct Facts<'p> {
     anything: Option<usize>,
     /// The facts that prepare a node for any kind of change, by node.
     of_node: HashMap<&'p str, HashSet<usize>>,
-    /// The facts that prepare the cluster for any kind of change, because no step of the playbook needs them.
-    of_cluster: Vec<usize>,
 }
 
 /// The facts of a step.
@@ -392,14 +334,13 @@ impl<'p> Facts<'p> {
                 of_node.entry(node).or_default().extend(own_claims(step).map(|fact| numbers[fact]));
             }
         }
-        let of_cluster = plan.unneeded.iter().filter_map(|fact| numbers.get(fact).copied()).collect();
         let any: HashMap<&str, usize> =
             numbers.iter().filter_map(|(fact, number)| Some((fact.strip_suffix("(*)")?, *number))).collect();
         let mut of_any = vec![None; numbers.len()];
         for (fact, number) in numbers {
             of_any[number] = any.get(fact.parts().0).copied();
         }
-        Facts { plan, all, first, of_any, anything: any.get("changed").copied(), of_node, of_cluster }
+        Facts { plan, all, first, of_any, anything: any.get("changed").copied(), of_node }
     }
 
     fn of_step(&self, id: StepId) -> StepFacts<'_> {

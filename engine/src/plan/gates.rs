@@ -32,21 +32,21 @@ impl StepsAfter {
     }
 }
 
+/// Returns the steps after the canaries, from those of each lane. If lanes change something, only these are canaries.
+fn after_canaries(lanes: &[StepsAfter], canaries: usize) -> StepsAfter {
+    let changes = (1..).zip(lanes).filter(|(_, steps)| **steps == StepsAfter::Changes);
+    let start = changes.take(canaries).last().map_or(canaries, |(count, _)| count);
+    let rest = lanes[start..].iter().copied().max().unwrap_or(StepsAfter::Nothing);
+    // The run never gets to the approval if it has too few canaries.
+    let has_all = lanes.iter().filter(|steps| **steps == StepsAfter::Changes).count() >= canaries;
+    if has_all || !lanes.contains(&StepsAfter::Changes) { rest } else { StepsAfter::Nothing }
+}
+
 impl Plan {
     /// Returns the approvals that the run needs, by gate. A gate with only checks after it needs one. A gate
     /// whose changes are all done does not, even if other steps run after it.
     pub fn needed_approvals(&self) -> BTreeMap<Gate, String> {
-        self.needed(&self.approvals, &[StepsAfter::Checks, StepsAfter::Changes])
-    }
-
-    /// Returns the maintenance windows that the run waits for, by gate. Only gates with changes after them
-    /// are included.
-    pub fn needed_windows(&self) -> BTreeMap<Gate, String> {
-        self.needed(&self.windows, &[StepsAfter::Changes])
-    }
-
-    fn needed(&self, gates: &BTreeMap<Gate, String>, before: &[StepsAfter]) -> BTreeMap<Gate, String> {
-        if gates.is_empty() {
+        if self.approvals.is_empty() {
             return BTreeMap::new();
         }
         let mut within = vec![StepsAfter::Nothing; self.scopes.len()];
@@ -58,12 +58,56 @@ impl Plan {
         let after = |gate: Gate| match gate {
             Gate::Step(id) => StepsAfter::of(self.step(id)),
             Gate::Scope(id) => self.lanes(id).map_or(within[id.0 as usize], |lanes| {
-                let rest = lanes.lanes[lanes.canaries().len()..].iter();
-                rest.map(|lane| within[lane.0 as usize]).max().unwrap_or(StepsAfter::Nothing)
+                let all: Vec<StepsAfter> = lanes.lanes.iter().map(|lane| within[lane.0 as usize]).collect();
+                after_canaries(&all, lanes.canaries().len())
             }),
         };
-        let needed = gates.iter().filter(|(gate, _)| before.contains(&after(**gate)));
+        let is_needed = |gate: Gate| matches!(after(gate), StepsAfter::Checks | StepsAfter::Changes);
+        let needed = self.approvals.iter().filter(|(gate, _)| is_needed(**gate));
         needed.map(|(gate, text)| (*gate, text.clone())).collect()
+    }
+
+    /// Returns the nearest maintenance window around a step or a scope.
+    pub fn window_at(&self, gate: Gate) -> Option<&String> {
+        self.windows.get(&self.nearest_window_gate(gate)?)
+    }
+
+    /// Returns the innermost gate around a step or a scope that has a window, or `window none`.
+    fn nearest_window_gate(&self, gate: Gate) -> Option<Gate> {
+        let scope = match gate {
+            Gate::Step(id) => self.step(id).scope,
+            Gate::Scope(id) => id,
+        };
+        let mut gates = [gate].into_iter().chain(self.around(scope).map(Gate::Scope));
+        gates.find(|gate| self.windows.contains_key(gate) || self.without_window.contains(gate))
+    }
+
+    /// Returns the gates at which the run expects to wait for a maintenance window. A scope waits before it opens only if its
+    /// first change has the same window. Otherwise the first change with this window waits.
+    pub fn needed_windows(&self) -> BTreeMap<Gate, String> {
+        let mut needed = BTreeMap::new();
+        let mut has_changed = vec![false; self.scopes.len()];
+        let mut reached = BTreeSet::new();
+        for id in self.ids().filter(|id| !self.windows.is_empty() && self.step(*id).changes()) {
+            let nearest = self.nearest_window_gate(Gate::Step(id));
+            let window = nearest.and_then(|gate| self.windows.get(&gate));
+            for scope in self.around(self.step(id).scope) {
+                let gate = Gate::Scope(scope);
+                let is_first = !std::mem::replace(&mut has_changed[scope.0 as usize], true);
+                if let Some(window) =
+                    window.filter(|window| is_first && self.windows.get(&gate) == Some(window))
+                {
+                    needed.insert(gate, window.clone());
+                }
+            }
+            if let Some((gate, window)) = nearest.zip(window)
+                && reached.insert(gate)
+                && !needed.contains_key(&gate)
+            {
+                needed.insert(Gate::Step(id), window.clone());
+            }
+        }
+        needed
     }
 
     /// Returns the approvals whose work is known only during the run, by the `when` that decides about it.

@@ -45,8 +45,8 @@ use crate::law::Law;
 pub use self::branch::Branch;
 pub use self::build::{build, durations};
 pub use self::digest::{LocalFiles, digest};
+pub(crate) use self::forecast::unplanned_steps;
 pub use self::forecast::{ProbeResult, forecast};
-pub(crate) use self::forecast::{may_change_settings, restarts_after_changes};
 pub use self::hooks::{fill, fill_line};
 pub(crate) use self::missing_facts::refuse_missing_facts;
 pub use self::pools::{Pool, Pools};
@@ -92,6 +92,9 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(serialize_with = "serialize::write_windows", deserialize_with = "serialize::read_gates")]
     pub windows: BTreeMap<Gate, String>,
+    /// The steps and scopes with `window none` inside a scope with a window.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_window: BTreeSet<Gate>,
     /// The source text of the scripts, by the name of their action.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub scripts: IndexMap<String, String>,
@@ -113,10 +116,10 @@ pub struct Plan {
     /// The facts that a preparation ensures and that hold before the run, for example `drained(w1)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holds: Vec<Claim>,
-    /// The facts that only prepare the whole cluster, for example `snapshot(cluster)`, and that no step of the playbook
-    /// needs. They are used while the plan is made, and a stored plan has none.
-    #[serde(skip)]
-    pub unneeded: Vec<Claim>,
+    /// The facts that the calls of tasks ensure or end, by the key of their scope. One step of each task has them too. Empty in
+    /// plans of kup 0.3.0 and older.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub task_claims: BTreeMap<String, Vec<Claim>>,
     /// The lanes for which the plan leaves out the steps of an `if` or `else`. Outside of all lanes, this is the playbook. They
     /// are used while the plan is made, and a stored plan has none.
     #[serde(skip)]
@@ -177,10 +180,9 @@ impl Hook {
         self.when == HookEvent::Started && has_start
     }
 
-    /// Returns whether the hook may stop the run. A script can do this only with `stop`, or with `wait` until its timeout.
-    pub(crate) fn can_stop(&self, scripts: &IndexMap<String, String>) -> bool {
-        let stops = |text: &String| text.contains("stop") || text.contains("wait");
-        self.steps.iter().any(|step| scripts.get(&step.action).is_none_or(stops))
+    /// Returns whether the hook may stop the run. Each verb can, except the scripts that are known to only report.
+    pub(crate) fn can_stop(&self, reporting_scripts: &HashSet<String>) -> bool {
+        self.steps.iter().any(|step| !reporting_scripts.contains(&step.action))
     }
 }
 
@@ -255,8 +257,7 @@ pub struct Step {
     /// them before this step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ends: Vec<Claim>,
-    /// Whether the step only prepares for others. It has work only if a later step has work and needs what
-    /// this step ensures, or changes the node that it prepares. [`Plan::unneeded`] has the exceptions.
+    /// Whether the step only prepares for others, so that its probe alone does not decide whether it runs.
     pub prepares: bool,
     /// Whether the result of the check already counts when the plan is made.
     pub preflight: bool,
@@ -280,7 +281,17 @@ pub struct Step {
 impl Step {
     /// Returns whether the step will run and changes something.
     pub fn changes(&self) -> bool {
-        (self.touches_cluster() || self.effect == Effect::ChangesHere) && self.work.is_wanted()
+        self.can_change() && self.work.is_wanted()
+    }
+
+    /// Returns whether the step changes something if it has work.
+    pub fn can_change(&self) -> bool {
+        self.touches_cluster() || self.effect == Effect::ChangesHere
+    }
+
+    /// Returns whether the step is a change whose work was done when the plan was made.
+    pub fn was_done(&self) -> bool {
+        self.can_change() && matches!(self.work, Work::Done(_))
     }
 
     /// Returns whether the step changes a node or the cluster, and not only the local host.
@@ -348,10 +359,11 @@ pub enum Work {
         #[serde(rename = "then")]
         desired: String,
     },
-    /// The work is already done, for this reason.
+    /// The work is already done, for this reason. The run probes the step again when its turn comes.
     Done(crate::reason::Note),
-    /// The step would only prepare or follow another step, and no such step has work. Or the cluster has a newer
-    /// version already.
+    /// The step would only prepare or follow another step, and no such step has work. This can change during the run.
+    Unused(String),
+    /// The step never runs, for example because the cluster has a newer version already.
     NotNeeded(String),
 }
 
@@ -640,6 +652,35 @@ impl Plan {
     pub fn node_of(&self, lane: ScopeId) -> Option<&str> {
         let ScopeKind::Lane { of, is_node: true } = &self.scope(lane).kind else { return None };
         Some(of)
+    }
+
+    /// Returns the node of the innermost lane of a node that contains a scope.
+    pub fn lane_node(&self, scope: ScopeId) -> Option<&str> {
+        self.around(scope).find_map(|id| self.node_of(id))
+    }
+
+    /// Returns the node that a step is about. For a step on the local host, this is the node of its lane.
+    pub fn subject(&self, id: StepId) -> Option<&str> {
+        let step = self.step(id);
+        step.node.as_deref().or_else(|| self.lane_node(step.scope))
+    }
+
+    /// Returns the node on which a step runs, and the nodes of the lanes around it.
+    pub fn nodes_of(&self, id: StepId) -> impl Iterator<Item = &str> {
+        let step = self.step(id);
+        step.node
+            .as_deref()
+            .into_iter()
+            .chain(self.around(step.scope).filter_map(|scope| self.node_of(scope)))
+    }
+
+    /// Returns whether a step has always ended before another one starts.
+    pub(crate) fn is_before(&self, a: StepId, b: StepId) -> bool {
+        if self.common_scope(a, b).is_some_and(|scope| self.scope(scope).kind.keeps_order()) {
+            return a < b;
+        }
+        let stages = self.stage_of(self.step(a).scope).zip(self.stage_of(self.step(b).scope));
+        stages.is_some_and(|(first, second)| self.stages_before(second).contains(&first))
     }
 
     /// Returns the lanes of a scope, if it is an `each`.

@@ -100,7 +100,8 @@ impl Plan {
         };
         let can_run = |steps: &[UndoStep]| steps.iter().all(|step| step.later.values().all(has_results));
         let vertices = self.graph.node_weights().copied();
-        let gates = self.approvals.keys().chain(self.windows.keys()).map(Vertex::from);
+        let gates =
+            self.approvals.keys().chain(self.windows.keys()).chain(&self.without_window).map(Vertex::from);
         vertices.chain(gates).all(|vertex| match vertex {
             Vertex::Step(id) => has_step(&id),
             Vertex::Open(id) | Vertex::Close(id) => has_scope(&id),

@@ -350,7 +350,7 @@ fn mark(step: &Step) -> &'static str {
         Work::Change { .. } => "+",
         Work::Done(note) if !note.warnings().is_empty() => "!",
         Work::Done(_) => "=",
-        Work::NotNeeded(_) => "-",
+        Work::Unused(_) | Work::NotNeeded(_) => "-",
     }
 }
 
@@ -379,7 +379,7 @@ fn step(step: &Step, fails_now: bool) -> Vec<[String; 2]> {
             format!("{current} {arrow}").trim().to_string()
         }
         Work::Done(note) => note.text().to_string(),
-        Work::NotNeeded(note) => note.clone(),
+        Work::Unused(note) | Work::NotNeeded(note) => note.clone(),
     };
     let first = [format!("{} {}", mark(step), step.text), note];
     let warnings = step.work.warnings().iter().map(|warning| [String::new(), format!("warning: {warning}")]);
@@ -419,7 +419,7 @@ fn summary(out: &mut String, plan: &Plan) {
     };
     let checks = count(|s| s.work.is_wanted() && !s.changes() && !s.maybe);
     let done = count(|s| matches!(s.work, Work::Done(_)));
-    let skipped = count(|s| matches!(s.work, Work::NotNeeded(_)));
+    let skipped = count(|s| matches!(s.work, Work::Unused(_) | Work::NotNeeded(_)));
     let counts =
         format!("{changes} {plural}, {maybe}{checks} to look, {done} done already, {skipped} not needed");
     line(out, 0, &counts);

@@ -6,6 +6,11 @@
 //! ------------ ---------------- ------------------------------
 //! Waiting      AttemptStarted   Running(probing)
 //! Waiting      StepSkipped      Skipped
+//! Running      StepSkipped      Skipped              (its probe confirms that it has no work)
+//! Running      UnplannedWork    Waiting
+//! Running      WindowAwaited    Waiting
+//! Skipped      UnplannedWork    Waiting              (an unused preparation is needed after all)
+//! Done         UnplannedWork    Waiting              (a check after such a preparation)
 //! Running      WorkFound        Running(starting)
 //! Running      WorkBegan        Running(following)
 //! Running      AttemptFailed    BackingOff
@@ -61,7 +66,9 @@
 use dsl::program::Effect;
 use petgraph::stable_graph::NodeIndex;
 
-use super::state::{Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState};
+use super::state::{
+    KUP, LateStep, Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState,
+};
 use crate::event::{Event, Fired, HookEnd, Outcome};
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex};
 use crate::reason::Reason;
@@ -70,6 +77,7 @@ use crate::retry::Tries;
 impl State {
     /// Applies one event. Returns the vertices that can start because of it.
     pub(super) fn apply(&mut self, plan: &Plan, now: u64, event: &Event) -> Vec<Vertex> {
+        self.stops.add(plan, self.mode, event);
         self.out_of_service.add(plan, now, event);
         self.changes.add(plan, event);
         match event {
@@ -121,7 +129,16 @@ impl State {
                 return self.pass(plan, *step);
             }
             Event::AttemptStarted { step, attempt } => self.attempt_started(*step, *attempt),
+            Event::UnplannedWork { step, steps, first, .. } => {
+                self.unplanned.extend(steps.iter().chain(first));
+                self.late.extend(first.iter().map(|late| LateStep { step: *late, cause: *step }));
+                self.passed_checks.retain(|(check, _)| !first.contains(check));
+                let starting = || first.iter().chain([step]).copied();
+                starting().for_each(|id| self.set(id, StepState::Waiting).reason = Reason::default());
+                return starting().map(Vertex::Step).collect();
+            }
             Event::WorkFound { step, before, .. } => {
+                self.note_change(plan, *step);
                 // Downloads can run days before the window. The checks must still run again when it opens.
                 let keeps_checks = plan.step(*step).only_downloads() && !plan.windows.is_empty();
                 if plan.step(*step).touches_cluster() && !keeps_checks {
@@ -191,9 +208,10 @@ impl State {
                 if by == POSTPONER {
                     self.postponed.extend(plan.step(*step).node.clone());
                 }
-                if matches!(self.step(*step).state, StepState::Running { .. }) {
-                    self.set(*step, StepState::Waiting).reason = Reason::default();
+                if by == KUP {
+                    self.leave_lane_out(plan, *step);
                 }
+                self.end_probe(*step);
                 self.step_mut(*step).skipped_by = Some(format!("skipped by {by}: {why}"));
                 self.forget_failure(plan, *step);
             }
@@ -213,6 +231,9 @@ impl State {
 
             Event::WindowAwaited { gate, opens, .. } => {
                 self.awaited_windows.insert(*gate, opens.clone());
+                if let Gate::Step(step) = gate {
+                    self.end_probe(*step);
+                }
             }
             Event::ApprovalAsked { gate, .. } => self.open_approvals.push(*gate),
             Event::ApprovalGiven { gate, .. } => {
@@ -299,11 +320,41 @@ impl State {
         }
     }
 
-    /// Skips all remaining steps of a node. A step that is running there counts as failed.
+    /// Ends an attempt that has not started its work, if there is one.
+    fn end_probe(&mut self, step: StepId) {
+        if matches!(self.step(step).state, StepState::Running { .. }) {
+            self.set(step, StepState::Waiting).reason = Reason::default();
+        }
+    }
+
+    /// Records in the scopes around a step that it starts its work.
+    fn note_change(&mut self, plan: &Plan, id: StepId) {
+        let step = plan.step(id);
+        for scope in plan.around(step.scope).filter(|_| step.can_change()) {
+            let record = self.scope_mut(scope);
+            record.changed = true;
+            record.begun |= step.touches_cluster() && !step.only_downloads();
+        }
+    }
+
+    /// Records that the node of a step has left the cluster, if the step is in the lane of this node.
+    fn leave_lane_out(&mut self, plan: &Plan, id: StepId) {
+        let node = plan.subject(id);
+        for lane in
+            plan.around(plan.step(id).scope).filter(|lane| node.is_some() && plan.node_of(*lane) == node)
+        {
+            self.scope_mut(lane).left_out = true;
+        }
+    }
+
+    /// Skips all remaining steps of a node and of its lanes. A step that is running there counts as failed.
     fn exclude_node(&mut self, plan: &Plan, node: &str, by: &str, why: &str) {
         self.excluded_nodes.push(node.to_string());
         let why = if why.is_empty() { String::new() } else { format!(": {why}") };
-        for id in plan.ids().filter(|id| plan.step(*id).node.as_deref() == Some(node)) {
+        for lane in plan.scope_ids().filter(|lane| plan.node_of(*lane) == Some(node)) {
+            self.scope_mut(lane).left_out = true;
+        }
+        for id in plan.ids().filter(|id| plan.nodes_of(*id).any(|other| other == node)) {
             let state = match self.step(id).state {
                 StepState::Done | StepState::Skipped => continue,
                 StepState::Running { .. } => StepState::Failed,
@@ -351,10 +402,16 @@ impl State {
             queue.open.remove(&lane);
         }
         let ScopeKind::Each(lanes) = &plan.scope(each).kind else { return };
+        let ScopeRecord { changed, left_out, .. } = *self.scope(lane);
         let record = self.scope_mut(each);
         record.lanes_closed += 1;
+        // A node without a change says nothing about the change. If the lanes only read, each one counts.
+        if left_out || (record.can_change && !changed) {
+            return;
+        }
+        record.lanes_counted += 1;
         record.closed_in_batch += 1;
-        if record.lanes_closed == lanes.canary {
+        if record.lanes_counted == lanes.canary {
             record.canaries_done = now;
         }
         if record.batch + 1 < lanes.batches.len() && record.closed_in_batch >= lanes.batches[record.batch] {
@@ -386,9 +443,17 @@ impl State {
         self.step_mut(id)
     }
 
-    /// Frees the successors of a step. This happens only once: a repeated check has already freed them.
+    /// Frees the successors of a step. This happens only once: a repeated check has already freed them. So has a late
+    /// step, which frees the unplanned work instead.
     fn pass(&mut self, plan: &Plan, id: StepId) -> Vec<Vertex> {
         self.repeated_checks.remove(&id);
+        if let Some(at) = self.late.iter().position(|late| late.step == id) {
+            self.late.remove(at);
+            let waits = |id: &StepId| {
+                self.step(*id).state == StepState::Waiting && self.is_free(plan.step(*id).vertex)
+            };
+            return self.unplanned.iter().copied().filter(waits).map(Vertex::Step).collect();
+        }
         match std::mem::replace(&mut self.step_mut(id).passed, true) {
             true => Vec::new(),
             false => self.complete(plan, plan.step(id).vertex),

@@ -1,15 +1,16 @@
 //! The calls of the actions of a step. The results of earlier steps fill in their arguments, and also decide
 //! `when` conditions. All results are in the journal, so a resumed run computes the same values.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
-use dsl::program::{Expr, ExprKind};
+use dsl::program::{Expr, ExprKind, Kind};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
 use super::{Operation, Scheduler, StepState};
 use crate::event::Failure;
-use crate::plan::{Branch, StepId, Undo, eval_with_results, may_change_settings};
+use crate::plan::{Branch, StepId, Undo, eval_with_results};
 use crate::shell_template::ShellTemplate;
 
 /// The arguments of an action by parameter.
@@ -30,6 +31,8 @@ pub struct Call {
     pub has_new_settings: bool,
     /// The node that must have no pods before the work starts. Only a claim of the user says that it is drained.
     pub claimed_drained: Option<String>,
+    /// For a step on the local host: the node of its lane, if the step must not start after this node has left the cluster.
+    pub lane_node: Option<String>,
 }
 
 impl Scheduler {
@@ -63,27 +66,16 @@ impl Scheduler {
             actions.insert(0, (format!("{}/drain", step.key), &drain.action, &drain.args, &drain.later));
         }
         // The steps of an undo come after the change that they undo.
-        let has_new_settings = matches!(operation, Operation::Undo { .. }) || self.has_new_settings(id);
+        let has_new_settings = matches!(operation, Operation::Undo { .. })
+            || (step.kind == Kind::Restart && self.has_changed_node_of(id));
         let claimed = self.claimed_drained(id).filter(|_| matches!(operation, Operation::Probe(..)));
         let call = |(key, action, args, later): (String, &String, _, _)| {
             let args = self.fill_in(args, later, |name| is_line(action, name))?;
             let claimed_drained = claimed.map(str::to_string);
-            Ok(Call { key, args, again: record.again, has_new_settings, claimed_drained })
+            let lane_node = self.node_of_local_step(id).map(str::to_string);
+            Ok(Call { key, args, again: record.again, has_new_settings, claimed_drained, lane_node })
         };
         actions.into_iter().map(call).collect()
-    }
-
-    /// Returns whether a step restarts a service whose settings the run may have changed. This follows from the journal, so it
-    /// is the same after a crash.
-    fn has_new_settings(&self, id: StepId) -> bool {
-        let node = &self.plan.step(id).node;
-        let has_changed = |other: StepId| {
-            let step = self.plan.step(other);
-            self.state.step(other).undo_state.is_some() && step.node == *node && may_change_settings(step)
-        };
-        // The change is usually a few steps before the restart.
-        let others = (0..id.0).rev().chain(id.0 + 1..self.plan.steps.len() as u32);
-        self.restarts.contains(&id) && others.map(StepId).any(has_changed)
     }
 
     fn fill_in(
@@ -134,16 +126,30 @@ impl Scheduler {
     }
 
     fn value(&self, expr: &Expr) -> Result<Value, Failure> {
-        eval_with_results(expr, |step| self.result(step))
+        // Only a result that the expression really reads is missing.
+        let missing = Cell::new(None);
+        let value = eval_with_results(expr, |step| {
+            let result = self.result(step);
+            if result.is_none() {
+                missing.set(self.plan.steps.get(step as usize));
+            }
+            result
+        });
+        value.map_err(|failure| match missing.get() {
+            Some(source) => Failure::last(format!("`{}` has no result, because it did not run", source.key))
+                .with_hint("skip the steps that use it; in the playbook, get the value with `read command`"),
+            None => failure,
+        })
     }
 
     fn result(&self, step: u32) -> Option<Value> {
-        let gives = self.plan.steps.get(step as usize)?.gives.as_ref()?;
+        let source = self.plan.steps.get(step as usize)?;
+        let gives = source.gives.as_ref()?;
         let record = self.state.step(StepId(step));
         match record.state {
-            // A step whose work was already done has no result.
             StepState::Done | StepState::Skipped => {
-                Some(record.value.clone().unwrap_or_else(|| gives.implied_result(record.changed)))
+                let implied = || gives.implied_result(record.changed).filter(|_| source.can_change());
+                record.value.clone().or_else(implied)
             }
             // The step may have been undone since. Its undo still needs the result.
             StepState::Undoing | StepState::Undone | StepState::UndoFailed => record.value.clone(),

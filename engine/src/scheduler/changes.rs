@@ -1,5 +1,5 @@
-//! The changes of a run that matter to its later steps: the nodes on which steps of the user had work, and the
-//! nodes that the run has removed. This follows from the journal, so it is the same after a crash.
+//! The changes of a run that matter to its later steps: the nodes that it has changed or removed, and those on which
+//! steps of the user had work. This follows from the journal, so it is the same after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,8 @@ use crate::plan::{Plan, Step, StepId};
 /// The changes of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Changes {
+    /// The first step that has changed each node.
+    first: BTreeMap<String, StepId>,
     /// The number of steps of the user that had work.
     count: u32,
     /// That number at the last such step on each node.
@@ -26,11 +28,14 @@ pub(super) struct Changes {
 impl Changes {
     /// Adds an event of the run.
     pub(super) fn add(&mut self, plan: &Plan, event: &Event) {
-        if let Event::WorkFound { step, .. } = event
-            && let Some(node) = changed_by_user(plan, plan.step(*step))
-        {
-            self.count += 1;
-            self.own.insert(node.to_string(), self.count);
+        if let Event::WorkFound { step, .. } = event {
+            for node in Name::Changed.subjects_in(&plan.step(*step).ensures) {
+                self.first.entry(node.to_string()).or_insert(*step);
+            }
+            if let Some(node) = changed_by_user(plan, *step) {
+                self.count += 1;
+                self.own.insert(node.to_string(), self.count);
+            }
         }
         let Event::StepDone { step, .. } = event else { return };
         let step = plan.step(*step);
@@ -48,13 +53,10 @@ impl Changes {
 }
 
 /// Returns the node that a command, a script or a file of the user may change. On the local host, this is the node of its lane.
-fn changed_by_user<'p>(plan: &'p Plan, step: &'p Step) -> Option<&'p str> {
+fn changed_by_user(plan: &Plan, id: StepId) -> Option<&str> {
+    let step = plan.step(id);
     // Verbs that change settings claim it, and wait for the result themselves.
-    if !step.is_custom() || Name::KubeletConfigured.is_in(&step.ensures) {
-        return None;
-    }
-    let own = step.node.as_deref().filter(|_| step.touches_cluster());
-    own.or_else(|| plan.around(step.scope).find_map(|scope| plan.node_of(scope)))
+    plan.subject(id).filter(|_| step.is_custom() && !Name::KubeletConfigured.is_in(&step.ensures))
 }
 
 /// Returns whether a step only reads, and does this after changes of a node. `*` stands for any node.
@@ -63,6 +65,20 @@ fn follows_change_of(step: &Step, node: &str) -> bool {
 }
 
 impl Scheduler {
+    /// Returns whether another step of the run has changed the node of a step.
+    pub(super) fn has_changed_node_of(&self, id: StepId) -> bool {
+        let first = self.plan.subject(id).and_then(|node| self.state.changes.first.get(node));
+        first.is_some_and(|first| *first != id)
+    }
+
+    /// Returns the node that must still be in the cluster before a step on the local host starts. Returns `None` after a
+    /// command of the user for this node, which may have removed it on purpose.
+    pub(super) fn node_of_local_step(&self, id: StepId) -> Option<&str> {
+        let step = self.plan.step(id);
+        let node = self.plan.subject(id).filter(|_| step.node.is_none() && step.can_change());
+        node.filter(|node| !self.state.changes.own.contains_key(*node))
+    }
+
     /// Returns whether a step waits for the result of a command, a script or a file of the user on a node. An equal step that
     /// has ended since the change has seen this result already.
     pub fn follows_own_change(&self, id: StepId, node: &str) -> bool {

@@ -27,8 +27,9 @@ use crate::event::{Event, Failure, Fired, HookEnd};
 use crate::finding::Accepted;
 use crate::inventory::Inventory;
 use crate::law::{self, Guard, LiveCluster};
-use crate::plan::{Gate, Plan, ScopeId, StepId, restarts_after_changes};
+use crate::plan::{Gate, Plan, ScopeId, StepId};
 use crate::reason::Reason;
+use crate::stop::StopCause;
 
 pub use self::calls::Call;
 pub use self::decide::CLEANUP_TIMEOUT;
@@ -50,8 +51,14 @@ pub struct Scheduler {
     attended: bool,
     /// Whether the process of the run stays while the run only waits for a time.
     stays: bool,
+    /// The names of the scripts that can neither stop the run nor let it wait.
+    reporting_scripts: HashSet<String>,
     /// The facts about the nodes, for the laws. `None` if the driver cannot read the state of the cluster.
     guard: Option<Guard>,
+    /// The nodes, for the laws about unplanned work.
+    inventory: Option<Arc<Inventory>>,
+    /// The control plane nodes and the hosts of etcd. A run without an API can have them too.
+    servers: HashSet<String>,
     /// The approvals that the run needs. Gates without any work after them are left out.
     approvals: BTreeMap<Gate, String>,
     /// The approvals that can only be requested once a `when` is decided, by that `when`.
@@ -60,8 +67,6 @@ pub struct Scheduler {
     windows: BTreeMap<Gate, String>,
     /// The steps that claim to drain each node, in order. These include the tasks of the user.
     drains: HashMap<String, Vec<StepId>>,
-    /// The restarts of services that come after a step which may change their settings.
-    restarts: HashSet<StepId>,
     /// The state of each window, as last reported by the driver.
     window_states: BTreeMap<String, WindowState>,
 }
@@ -76,7 +81,6 @@ impl Scheduler {
             deferred_approvals: plan.deferred_approvals(),
             windows: plan.needed_windows(),
             drains: law::drains(&plan),
-            restarts: restarts_after_changes(&plan),
             plan,
             ..Scheduler::default()
         }
@@ -90,6 +94,19 @@ impl Scheduler {
     /// Declares that the process of the run stays. The run then also waits for a time that is far away instead of pausing.
     pub fn set_staying(&mut self) {
         self.stays = true;
+    }
+
+    /// Declares the scripts that can neither stop the run nor let it wait. A rollback does not wait for their hooks.
+    pub fn set_reporting_scripts(&mut self, names: impl IntoIterator<Item = String>) {
+        self.reporting_scripts = names.into_iter().collect();
+    }
+
+    /// Declares the nodes of the run. Unplanned work must then obey the laws, and a failed undo on a control plane node or a
+    /// host of etcd stops the undos on the others.
+    pub fn set_inventory(&mut self, inventory: &Arc<Inventory>) {
+        self.inventory = Some(inventory.clone());
+        let servers = inventory.nodes.values().filter(|node| node.control_plane || node.etcd);
+        self.servers = servers.map(|node| node.name.clone()).collect();
     }
 
     /// Declares that the driver can read the state of the cluster. Steps that would break a law then wait.
@@ -109,6 +126,7 @@ impl Scheduler {
 
     /// Applies one event of a journal, as [`Scheduler::replay`] does.
     pub fn apply(&mut self, now: u64, event: &Event) {
+        self.revise_plan(event);
         self.state.apply(&self.plan, now, event);
     }
 
@@ -147,12 +165,12 @@ impl Scheduler {
     /// Returns whether the run changes only these nodes and those that a user has left out. Without them, it has nothing to do.
     pub fn changes_only(&self, nodes: &[&str]) -> bool {
         let is_one_of_them = |node: &str| nodes.contains(&node) || self.state.is_excluded(node);
-        let changes = self.plan.steps.iter().filter(|step| step.changes() && step.touches_cluster());
-        let mut changed = changes.map(|step| step.node.as_deref()).peekable();
-        changed.peek().is_some() && changed.all(|node| node.is_some_and(is_one_of_them))
+        let changes = |id: &StepId| self.plan.step(*id).changes() && self.plan.step(*id).touches_cluster();
+        let mut changes = self.plan.ids().filter(changes).peekable();
+        changes.peek().is_some() && changes.all(|id| self.plan.nodes_of(id).any(is_one_of_them))
     }
 
-    /// Returns the plan that this scheduler runs.
+    /// Returns the plan that this scheduler runs, with the unplanned work so far.
     pub fn plan(&self) -> &Arc<Plan> {
         &self.plan
     }
@@ -167,6 +185,12 @@ pub enum Input {
         by: String,
         /// The reason, or an empty string.
         why: String,
+    },
+    /// Continue the run in a process that no person has started for this, such as the next pod of a Job. If the last process
+    /// ended while the run was stopping, this only finishes the stop.
+    Continue {
+        /// The user of the process.
+        by: String,
     },
     /// The result of `Action::check`.
     Probed(StepId, u32, Check),
@@ -201,10 +225,26 @@ pub enum Input {
     HookEnded(Fired, HookEnd),
     /// A deadline from `poll_timeout` has passed.
     Tick,
-    /// The user interrupts the run. The first interrupt starts no new steps, the second cancels the steps
+    /// A signal interrupts the run. The first interrupt starts no new steps, the second cancels the steps
     /// that are safe to cancel, and the third exits at once.
     Interrupt {
-        /// The user or the signal.
+        /// The signal.
+        by: String,
+        /// The reason, or an empty string.
+        why: String,
+    },
+    /// Pause the run, as the first interrupt does. If the run is not in progress, the pause holds for its next process.
+    Pause {
+        /// The origin of the request.
+        cause: StopCause,
+        /// The user or the cause.
+        by: String,
+        /// The reason, or an empty string.
+        why: String,
+    },
+    /// Record a rollback for the next process of a run that is not in progress.
+    RollbackLater {
+        /// The user who asked.
         by: String,
         /// The reason, or an empty string.
         why: String,
@@ -349,8 +389,10 @@ pub enum Operation {
         /// The last attempt to undo the step; 0 if it left nothing.
         undo: u32,
     },
-    /// Read the state of the cluster. Answer: `ClusterRead`, always within 20 seconds.
+    /// Read the state of the cluster. Answer: `ClusterRead`, always within 30 seconds.
     ReadCluster,
+    /// Do the same, and then ask each member of etcd and each API server. Answer: `ClusterRead`, always within 50 seconds.
+    AskServers,
     /// Ask the question of a lane. Answer: `LaneAnswered`, always.
     AskAboutLane(ScopeId),
     /// Run a hook. Answers: `HookWaiting`, then `HookEnded`.
@@ -375,7 +417,10 @@ impl Operation {
             | Operation::DrainAgain { step, .. }
             | Operation::Undo { step, .. }
             | Operation::Clean { step, .. } => Some(*step),
-            Operation::ReadCluster | Operation::AskAboutLane(_) | Operation::Hook { .. } => None,
+            Operation::ReadCluster
+            | Operation::AskServers
+            | Operation::AskAboutLane(_)
+            | Operation::Hook { .. } => None,
         }
     }
 }

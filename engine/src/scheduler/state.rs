@@ -13,9 +13,13 @@ use crate::law::OutOfService;
 use crate::plan::{Gate, Lanes, Plan, ScopeId, StepId};
 use crate::reason::Reason;
 use crate::retry::Tries;
+use crate::stop::Stops;
 
 /// The name in the journal for a skip of the downloads of a worker that does not answer.
 pub(super) const POSTPONER: &str = "`on failure`";
+
+/// The name in the journal for what kup itself skips because a node has left the cluster.
+pub(super) const KUP: &str = "kup";
 
 /// The state of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,6 +32,8 @@ pub struct State {
     pub aborted: bool,
     /// Whether a rollback has started. After that, the run never continues forward.
     pub rollback_started: bool,
+    /// The requests to pause, roll back or abort the run.
+    pub stops: Stops,
     /// The number of running steps.
     pub running: usize,
     /// The number of steps that wait for their next attempt.
@@ -48,6 +54,10 @@ pub struct State {
     pub(super) queues: BTreeMap<ScopeId, Vec<Queue>>,
     /// The workers that did not answer during their downloads. They count as failed, and their later lanes come last.
     pub(super) postponed: BTreeSet<String>,
+    /// The steps that got their work after the plan was made.
+    pub(super) unplanned: BTreeSet<StepId>,
+    /// The steps that run after their turn because of unplanned work, and have not ended. They run in this order.
+    pub(super) late: Vec<LateStep>,
     /// The changes so far that matter to later steps.
     pub(super) changes: Changes,
     /// The number of failed attempts of all steps since a step last succeeded or the run was resumed.
@@ -67,6 +77,14 @@ pub struct State {
     pub(super) pending: Vec<u32>,
     /// The number of steps that have ended. It gives each of them its place in that order.
     pub(super) ended: u32,
+}
+
+/// A step that runs after its turn.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct LateStep {
+    pub(super) step: StepId,
+    /// The step with the unplanned work.
+    pub(super) cause: StepId,
 }
 
 /// The lanes of a pool that have not ended.
@@ -222,15 +240,38 @@ pub struct ScopeRecord {
     pub lanes_opened: usize,
     /// For an `each`: the number of lanes that succeeded.
     pub lanes_closed: usize,
+    /// For an `each`: the number of those lanes that count as canaries and enlarge the batch.
+    pub(super) lanes_counted: usize,
+    /// Whether it contains a step that can change something.
+    pub(super) can_change: bool,
+    /// Whether one of its steps has started a change.
+    pub(super) changed: bool,
+    /// Whether one of its steps has started a change of something that runs. A download is no such change.
+    pub(super) begun: bool,
+    /// For the lane of a node: whether a user has left the node out, or the node has left the cluster.
+    pub(super) left_out: bool,
     /// For an `each`: when its last canary succeeded.
     pub canaries_done: u64,
     /// For an `each`: the index of the current batch size in [`Lanes::batches`].
     pub(super) batch: usize,
-    /// For an `each`: the number of lanes that succeeded with the current batch size.
+    /// For an `each`: the number of lanes that were counted with the current batch size.
     pub(super) closed_in_batch: usize,
 }
 
 impl ScopeRecord {
+    /// Returns how many canaries of an `each` must still succeed. A lane that changes nothing is not a canary.
+    pub fn missing_canaries(&self, lanes: &Lanes) -> usize {
+        lanes.canary.saturating_sub(self.lanes_counted)
+    }
+
+    /// Returns whether the open lanes of an `each` must end before another one opens, because they may be its canaries.
+    pub fn awaits_canaries(&self, lanes: &Lanes) -> bool {
+        let missing = self.missing_canaries(lanes);
+        // The laws rely on the end of the first lanes, even if some of them change nothing.
+        let awaits_first_lanes = self.lanes_opened >= lanes.canary && self.lanes_closed < lanes.canary;
+        awaits_first_lanes || (missing > 0 && self.lanes_opened - self.lanes_closed >= missing)
+    }
+
     /// Returns how many lanes of an `each` may be open at once now.
     pub fn batch_size(&self, lanes: &Lanes) -> usize {
         lanes.batches.get(self.batch).copied().unwrap_or(1).max(1)
@@ -246,7 +287,10 @@ impl State {
             pending[edge.target().index()] += 1;
         }
         let steps = vec![StepRecord::default(); plan.steps.len()];
-        let scopes = vec![ScopeRecord::default(); plan.scopes.len()];
+        let mut scopes = vec![ScopeRecord::default(); plan.scopes.len()];
+        for step in plan.steps.iter().filter(|step| step.can_change()) {
+            plan.around(step.scope).for_each(|scope| scopes[scope.0 as usize].can_change = true);
+        }
         let queue =
             |lanes: &[ScopeId]| Queue { waiting: lanes.iter().copied().collect(), ..Queue::default() };
         let queues = |each: &Lanes| match each.pools.all.as_slice() {
@@ -283,20 +327,33 @@ impl State {
         !self.is_over() && !self.aborted && !self.rollback_started
     }
 
+    /// Returns whether a rollback has started, or starts as soon as the run continues.
+    pub fn goes_back(&self) -> bool {
+        self.rollback_started || self.stops.rollback.is_some()
+    }
+
     /// Returns whether a user has left out a node.
     pub(super) fn is_excluded(&self, node: &str) -> bool {
         self.excluded_nodes.iter().any(|excluded| excluded == node)
     }
 
-    /// Returns the node of a step if a user has left it out, for example because its machine is lost.
+    /// Returns the node of a step or of its lane if a user has left it out, for example because its machine is lost.
     pub(super) fn left_out_node<'p>(&self, plan: &'p Plan, step: StepId) -> Option<&'p str> {
-        plan.step(step).node.as_deref().filter(|node| self.is_excluded(node))
+        plan.nodes_of(step).find(|node| self.is_excluded(node))
     }
 
-    /// Returns the number of lanes that failed since the run was started or resumed. A postponed worker counts once.
-    pub(super) fn failed_lanes(&self, plan: &Plan) -> usize {
-        let failed = plan.scope_ids().filter(|id| self.scope(*id).failed && !self.is_postponed(plan, *id));
-        failed.count() + self.postponed.len()
+    /// Returns the number of nodes that failed since the run was started or resumed, including the postponed workers. A failed
+    /// lane outside of all nodes counts like a node.
+    pub(super) fn failures(&self, plan: &Plan) -> usize {
+        let mut nodes: BTreeSet<&str> = self.postponed.iter().map(String::as_str).collect();
+        let mut others = 0;
+        for lane in plan.scope_ids().filter(|id| self.scope(*id).failed) {
+            match plan.lane_node(lane) {
+                Some(node) => drop(nodes.insert(node)),
+                None => others += 1,
+            }
+        }
+        nodes.len() + others
     }
 
     /// Returns whether a lane belongs to a worker that did not answer during its downloads.

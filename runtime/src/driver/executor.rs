@@ -13,7 +13,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress};
+use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress, Sources};
 use crate::session::Session;
 use engine::event::{Failure, HookEnd};
 use engine::inventory::{Inventory, Node};
@@ -120,7 +120,10 @@ impl Executor {
             | Input::DrainBlocked { .. }
             | Input::StartRun { .. }
             | Input::Tick
+            | Input::Continue { .. }
             | Input::Interrupt { .. }
+            | Input::Pause { .. }
+            | Input::RollbackLater { .. }
             | Input::Rollback { .. }
             | Input::Skip { .. }
             | Input::Retry { .. }
@@ -198,11 +201,8 @@ impl Executor {
                     Err(failure) => self.send(self.undo_failed(step, attempt, failure).await),
                 }
             }),
-            Operation::ReadCluster => Box::pin(async move {
-                // After a panic, the state of the cluster is unknown.
-                let cluster = guarded(self.live_cluster().map(Ok)).await;
-                self.send(Input::ClusterRead(cluster.ok().flatten()));
-            }),
+            Operation::ReadCluster => Box::pin(async move { self.read_cluster(Sources::Api).await }),
+            Operation::AskServers => Box::pin(async move { self.read_cluster(Sources::Servers).await }),
             Operation::AskAboutLane(lane) => {
                 Box::pin(async move { self.send(Input::LaneAnswered(lane, self.ask_about(lane).await)) })
             }
@@ -225,6 +225,13 @@ impl Executor {
     /// Finds out whether an attempt has work.
     async fn find_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls) {
         let claimed = calls.as_ref().ok().and_then(|calls| calls.first()?.claimed_drained.clone());
+        // A step on the local host would not notice that its node is gone.
+        if let Some(node) = calls.as_ref().ok().and_then(|calls| calls.first()?.lane_node.clone())
+            && Box::pin(self.has_left(Some(&node))).await
+        {
+            let failure = Failure::transient(format!("{node} has left the cluster"));
+            return self.send(Input::NodeGone(step, attempt, failure));
+        }
         let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
         let check = self.check_with_pods(job, claimed).await;
         self.answer(step, attempt, check.map(|check| Input::Probed(step, attempt, check))).await;
@@ -330,11 +337,18 @@ impl Executor {
         presence.is_gone(node, inventory, ports, &|fact| self.plan.ensures(fact)).await
     }
 
+    /// Sends the state of the cluster to the scheduler.
+    async fn read_cluster(&self, sources: Sources) {
+        // After a panic, the state of the cluster is unknown.
+        let cluster = guarded(self.live_cluster(sources).map(Ok)).await;
+        self.send(Input::ClusterRead(cluster.ok().flatten()));
+    }
+
     /// Returns the state of the cluster, or `None` if it is unknown.
-    async fn live_cluster(&self) -> Option<LiveCluster> {
+    async fn live_cluster(&self, sources: Sources) -> Option<LiveCluster> {
         let Session { inventory, ports, .. } = &*self.session;
         let presence = self.actions.node_presence.as_ref()?;
-        presence.live_cluster(inventory, ports, &|fact| self.plan.ensures(fact)).await
+        presence.live_cluster(inventory, ports, &|fact| self.plan.ensures(fact), sources).await
     }
 
     /// Returns the nodes that joined the cluster after the plan was made.
@@ -498,7 +512,7 @@ impl Executor {
     }
 
     fn context(&self, call: Call, attempt: u32, node: Option<&str>, long: bool) -> Context {
-        let Call { key, args, again, has_new_settings, claimed_drained: _ } = call;
+        let Call { key, args, again, has_new_settings, claimed_drained: _, lane_node: _ } = call;
         Context {
             session: self.session_for(node),
             key,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::HookSubject;
+use dsl::program::{HookEvent, HookSubject};
 use dsl::value::Value;
 
 use super::executor::Executor;
@@ -13,8 +13,16 @@ use super::script_context::{ScriptContext, stage};
 use super::within;
 use crate::script::{Verdict, is_gate};
 use engine::event::{Fired, HookEnd};
-use engine::plan::{UndoStep, fill, fill_line};
+use engine::plan::{Plan, UndoStep, fill, fill_line};
 use engine::scheduler::{Call, Input};
+
+/// Returns the names of the scripts in hooks of failures that call neither `stop` nor `wait`.
+pub(super) fn reporting_scripts(plan: &Plan) -> Vec<String> {
+    let hooks = plan.hooks.iter().filter(|hook| hook.when == HookEvent::Failed);
+    let steps = || hooks.clone().flat_map(|hook| &hook.steps);
+    let used = plan.scripts.iter().filter(|(name, _)| steps().any(|step| step.action == **name));
+    used.filter(|(_, text)| !is_gate(text)).map(|(name, _)| name.clone()).collect()
+}
 
 impl Executor {
     /// Runs a hook to its end.

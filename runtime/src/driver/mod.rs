@@ -104,9 +104,11 @@ pub async fn drive(
     let (base, start) = (Duration::from_millis(journal.last_at()), clock.now());
     let elapsed = || base + clock.now().saturating_sub(start);
     let (sender, mut results) = mpsc::unbounded_channel();
+    scheduler.set_inventory(&session.inventory);
     if actions.node_presence.is_some() && session.ports.kube.is_some() {
         scheduler.enforce_laws(&session.inventory);
     }
+    scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
     let executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
     let executor = Arc::new(match scheduler.state().excluded_nodes.as_slice() {
         [] => executor,

@@ -80,6 +80,7 @@ pub async fn rebuild(
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::UnplannedWork { .. }
             | Event::WindowAwaited { .. }
             | Event::ApprovalAsked { .. }
             | Event::ApprovalGiven { .. }
@@ -183,6 +184,7 @@ async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> 
         | Operation::Follow { .. }
         | Operation::Cancel(..)
         | Operation::ReadCluster
+        | Operation::AskServers
         | Operation::AskAboutLane(_)
         | Operation::Hook { .. } => Ok(()),
     }

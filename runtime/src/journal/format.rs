@@ -46,6 +46,10 @@ pub struct Header {
     /// The clock time at which `at` is 0, in milliseconds since the Unix epoch. Runs of older versions have no clock times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<u64>,
+    /// The names of the options for access with which the run started, such as `--ssh-config`. Their values are only valid on
+    /// that host.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<String>,
 }
 
 /// A line after the header, without its chain hash. Its event uses the keys of [`engine::keys::Keys::in_journal`].

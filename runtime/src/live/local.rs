@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use super::ssh::quote;
 use crate::file;
 use crate::journal::sync;
-use crate::port::{Command, EncryptingWriter, Encryption, Output, Shell, ShellError};
+use crate::port::{Command, EncryptingWriter, Encryption, Obstacle, Output, Shell, ShellError};
 
 const HERE: &str = "this machine";
 
@@ -31,6 +31,7 @@ impl Shell for Local {
             host: HERE.to_string(),
             reason: e.to_string(),
             by_hand: String::new(),
+            obstacle: Obstacle::NoAnswer,
         };
         let lost = |e: io::Error| ShellError::Lost { host: HERE.to_string(), reason: e.to_string() };
         let mut child = tokio::process::Command::new("env")

@@ -17,6 +17,7 @@ use super::store::Listed;
 use super::version::Version;
 use super::{Answer, Server, evict, patch, respond, server_side_apply, text, watch};
 use crate::clock::stamp;
+use crate::faults::stale_reports;
 use crate::pod;
 use crate::world::{Shared, World, lock};
 
@@ -227,7 +228,12 @@ fn replace(world: &mut World, target: &Target, params: &Params, mut object: Valu
     if params.is_dry {
         return answer_object(world, kind, Arc::new(object));
     }
+    let is_cordoned = |node: &Value| node["spec"]["unschedulable"] == true;
+    let is_returned = kind.resource == "nodes" && is_cordoned(&before) && !is_cordoned(&object);
     let stored = world.store.put(&kind.resource, object).unwrap_or(before);
+    if is_returned {
+        stale_reports::occur(world, &target.name);
+    }
     let answer = get(world, target);
     remove_if_free(world, &kind.resource, &stored);
     answer

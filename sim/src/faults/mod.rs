@@ -13,6 +13,7 @@ pub(crate) mod operator_budget;
 pub(crate) mod pod_start;
 pub(crate) mod removed;
 mod setups;
+pub(crate) mod stale_reports;
 pub(crate) mod swap;
 #[cfg(test)]
 mod tests;
@@ -147,12 +148,20 @@ catalogue! {
     OperatorBudget, "F64", ALWAYS, Node, "a disruption budget of Longhorn forbids the eviction of a pod on the node, until Longhorn removes it after a minute";
     NoCrictl, "F65", ALWAYS, Node, "the node has no crictl";
     Renamed, "F66", ALWAYS, Node, "the node was renamed, and the API still has a node with its old name, which is not Ready";
+    // The member starts again when its host reboots.
+    SilentMember, "F67", 1, ControlPlane, "the etcd member stops between two steps, and its pod stays Ready, because its kubelet cannot report this; once";
+    SilentNode, "F68", 1, Node, "the node loses power between two steps, and stays Ready for 50 s; once";
 }
 
 impl FaultKind {
     /// Returns all kinds of faults.
     pub fn all() -> impl Iterator<Item = FaultKind> {
         CATALOGUE.iter().map(|(kind, ..)| *kind)
+    }
+
+    /// Returns whether the API shows an old report during this fault.
+    pub fn leaves_stale_report(self) -> bool {
+        matches!(self, FaultKind::SilentMember | FaultKind::SilentNode)
     }
 
     /// Returns what happens, in one line.

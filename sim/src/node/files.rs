@@ -3,7 +3,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::time::Duration;
+
 use std::sync::LazyLock;
+use tokio::time::Instant;
 
 /// The folders that hosts have, even if the simulation keeps no files there. kup creates the last two before it needs them.
 static FOLDERS: LazyLock<Vec<&str>> =
@@ -30,6 +33,15 @@ pub struct File {
     pub written: u64,
     /// The owner and the group, such as `app:app`. `None` for `root:root`.
     pub owner: Option<String>,
+    /// When the file was last written or moved.
+    changed: Instant,
+}
+
+impl File {
+    /// Creates a file of root.
+    pub(crate) fn new(content: Vec<u8>, mode: u32, written: u64) -> File {
+        File { content, mode, written, owner: None, changed: Instant::now() }
+    }
 }
 
 impl Files {
@@ -51,7 +63,7 @@ impl Files {
     /// Returns a file or folder, to read or change its mode and owner.
     pub(crate) fn get_mut(&mut self, path: &str) -> Option<&mut File> {
         if self.is_folder(path) {
-            let new = File { content: Vec::new(), mode: 0o755, written: 0, owner: None };
+            let new = File::new(Vec::new(), 0o755, 0);
             return Some(self.folders.entry(trimmed(path).to_string()).or_insert(new));
         }
         self.files.get_mut(path)
@@ -60,24 +72,25 @@ impl Files {
     /// Creates or replaces a file. Its owner is root.
     pub fn write(&mut self, path: &str, content: impl Into<Vec<u8>>, mode: u32) {
         self.writes += 1;
-        let file = File { content: content.into(), mode, written: self.writes, owner: None };
+        let file = File::new(content.into(), mode, self.writes);
         self.files.insert(path.to_string(), file);
     }
 
     /// Appends to a file. Creates it if it does not exist.
     pub fn append(&mut self, path: &str, content: &[u8]) {
         self.writes += 1;
-        let new = File { content: Vec::new(), mode: 0o644, written: 0, owner: None };
+        let new = File::new(Vec::new(), 0o644, 0);
         let file = self.files.entry(path.to_string()).or_insert(new);
         file.content.extend_from_slice(content);
         file.written = self.writes;
+        file.changed = Instant::now();
     }
 
     /// Creates a folder, and the folders above it.
     pub fn make_folder(&mut self, path: &str) {
         let mut path = trimmed(path);
         while !self.has_folder(path) {
-            let new = File { content: Vec::new(), mode: 0o755, written: self.writes, owner: None };
+            let new = File::new(Vec::new(), 0o755, self.writes);
             self.folders.insert(path.to_string(), new);
             path = folder_of(path);
         }
@@ -89,7 +102,9 @@ impl Files {
         for all in [&mut self.files, &mut self.folders] {
             let moved: Vec<_> =
                 all.extract_if(.., |path, _| path == from || path.starts_with(&inside)).collect();
-            all.extend(moved.into_iter().map(|(path, file)| (format!("{to}{}", &path[from.len()..]), file)));
+            for (path, file) in moved {
+                all.insert(format!("{to}{}", &path[from.len()..]), File { changed: Instant::now(), ..file });
+            }
         }
     }
 
@@ -141,6 +156,12 @@ impl Files {
         let inside = format!("{}/", trimmed(path));
         let of = self.files.iter().filter(|(p, _)| *p == path || p.starts_with(&inside));
         of.map(|(_, file)| file.written).max().unwrap_or_default()
+    }
+
+    /// Returns how long ago a file, or any file in a directory, has changed.
+    pub(crate) fn age(&self, path: &str) -> Option<Duration> {
+        let files = self.under(path).chain([path]).filter_map(|path| self.get(path));
+        files.map(|file| file.changed.elapsed()).min()
     }
 
     /// Returns the paths of all files in a directory and its subdirectories.

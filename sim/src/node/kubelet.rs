@@ -11,7 +11,7 @@ use super::{rancher, self_built, windows};
 use crate::cli::{hex, text};
 use crate::emulation;
 use crate::etcd::Data;
-use crate::faults::{FaultKind, hidden_pod, swap};
+use crate::faults::{FaultKind, hidden_pod, stale_reports, swap};
 use crate::world::{StaticPod, StaticPodKey, World};
 
 /// How long the initial certificates are valid. The cluster was created some weeks before the simulation starts.
@@ -142,6 +142,9 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     let Some(text) = text else { return };
     let Some(image) = image_in(&text) else { return };
     let (now, hash) = (world.now(), hash(&text));
+    if let Some(node) = world.nodes.get_mut(name).filter(|node| node.self_built) {
+        node.units_since.insert(component.to_string(), now);
+    }
     let up = !world.nodes.get_mut(name).is_some_and(|n| match component {
         "kube-apiserver" => has_added_flag(&text) && n.fault_occurs(FaultKind::ComponentFlag),
         "etcd" => tag(image).starts_with("3.6.") && n.fault_occurs(FaultKind::OldStore),
@@ -159,6 +162,9 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     world.static_pods.insert(key, pod);
     if component == "etcd" {
         let data = world.nodes.get(name).and_then(|n| Data::read(&n.files, ETCD_DATA_DIR));
+        if let Some(node) = world.nodes.get_mut(name) {
+            stale_reports::end(node);
+        }
         world.etcd.set_version(name, tag(image));
         world.etcd.set_data(name, data);
         world.etcd.set_up(name, up);

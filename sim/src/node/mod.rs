@@ -5,6 +5,7 @@ mod binaries;
 mod command;
 mod etcd_service;
 mod files;
+mod gap;
 pub(crate) mod keyring;
 mod kubelet;
 pub(crate) mod kubespray;
@@ -13,6 +14,7 @@ mod power;
 mod process;
 mod rancher;
 mod release;
+mod repair;
 pub(crate) mod self_built;
 mod service;
 mod shell;
@@ -26,14 +28,18 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 
+pub use command::outline::commands_in;
 pub use etcd_service::set_up as set_up_etcd_services;
 pub use files::{File, Files};
+pub use gap::{Gap, GapCause};
 pub use kubelet::first_static_pods;
+pub(crate) use kubelet::stop_static_pod;
 pub use packages::{Packages, Repository};
 pub(crate) use power::replace_lost_host;
 pub use power::{power_off, reboot};
 pub(crate) use rancher::version_of_tag;
 pub use release::Release;
+pub use repair::{needs_repair, repair};
 pub use service::Service;
 pub(crate) use shell::NodeShells;
 pub use unit::{TransientUnit, UnitState};
@@ -100,6 +106,8 @@ pub struct Node {
     pub proxy_running: String,
     /// The errors of units that do not start, as their journals show them.
     pub unit_failures: IndexMap<String, String>,
+    /// When the units of a self-built node last started, if this was after the start of the cluster.
+    pub(crate) units_since: IndexMap<String, Duration>,
     /// The installed and held packages.
     pub packages: Packages,
     /// The version of the running kubelet, such as `v1.33.4`. It changes when the kubelet restarts.
@@ -322,6 +330,11 @@ impl Node {
     /// Returns whether etcd runs as a systemd service on this node.
     pub(crate) fn serves_etcd(&self) -> bool {
         (self.etcd && (self.outside_cluster || self.self_built)) || self.etcd_service
+    }
+
+    /// Returns whether the API server of this node uses only the etcd member next to it.
+    pub(crate) fn has_stacked_etcd(&self) -> bool {
+        self.control_plane && self.etcd && !self.serves_etcd()
     }
 
     /// Writes the backup files that `kubeadm upgrade` from an older release would have left.

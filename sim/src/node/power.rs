@@ -120,6 +120,9 @@ fn connect(world: &mut World, name: &str) {
 }
 
 fn start_services(world: &mut World, name: &str) {
+    if world.nodes[name].self_built {
+        super::self_built::start_proxy(world, name);
+    }
     if world.nodes[name].serves_etcd() {
         etcd_service::set_running(world, name, true);
     }

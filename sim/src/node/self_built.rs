@@ -93,7 +93,9 @@ pub(super) fn properties(world: &World, name: &str, unit: &str) -> Option<String
         (false, false) => (unit::STARTING, 0),
     };
     let (restarts, status) = if fails { (3, 1) } else { (0, 0) };
-    Some(text!("systemctl.self_built", restarts, status, pid, state, command = exec_start(unit)))
+    let micros =
+        crate::clock::since_boot(node.units_since.get(unit).copied().unwrap_or_default()).as_micros();
+    Some(text!("systemctl.self_built", restarts, status, pid, state, micros, command = exec_start(unit)))
 }
 
 /// Formats the command of a unit as `systemctl show` does.
@@ -117,8 +119,10 @@ pub(super) fn restart(process: &Process, unit: &str) -> bool {
     true
 }
 
-fn start_proxy(world: &mut World, name: &str) {
+pub(super) fn start_proxy(world: &mut World, name: &str) {
+    let now = world.now();
     let Some(node) = world.nodes.get_mut(name) else { return };
+    node.units_since.insert("kube-proxy".to_string(), now);
     if let Some((_, version)) = version_of(node, "kube-proxy") {
         node.proxy_running = version;
     }

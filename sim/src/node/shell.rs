@@ -15,7 +15,7 @@ use super::files::{Files, folder_of};
 use super::power::power_off;
 use super::process::{CommandResult, Process};
 use super::{CommandRecord, windows};
-use crate::faults::FaultKind;
+use crate::faults::{FaultKind, stale_reports};
 use crate::helm::helm;
 use crate::managed;
 use crate::scenario::{self, LOCAL};
@@ -52,8 +52,12 @@ struct SshShell {
 impl SshShell {
     async fn connect(&self) -> Result<Process, ShellError> {
         let host = &self.node;
-        let unreachable =
-            |reason| ShellError::Unreachable { host: host.clone(), reason, by_hand: format!("ssh {host}") };
+        let unreachable = |reason| ShellError::Unreachable {
+            host: host.clone(),
+            reason,
+            by_hand: format!("ssh {host}"),
+            obstacle: runtime::port::Obstacle::NoAnswer,
+        };
         let timed_out = || unreachable(format!("ssh: connect to host {host} port 22: Connection timed out"));
         let Some(process) = Process::begin(&self.shared, host) else {
             if !lock(&self.shared).nodes.contains_key(host) {
@@ -290,6 +294,9 @@ impl Shell for LocalShell {
         }
         match argv.as_slice() {
             [shell, args @ ..] if sh::is_shell(shell) && args.first() == Some(&"-c") => {
+                if command.changes {
+                    stale_reports::occur(&mut lock(&self.shared), "");
+                }
                 // This computer never goes down.
                 Ok(sh::shell(Machine::Local(&self.shared), args, command).await.unwrap_or_default())
             }

@@ -200,7 +200,7 @@ impl Estimate {
         if let Event::ScopeOpened { scope } | Event::ScopeClosed { scope } = event {
             self.scopes.entry(scope).or_insert((now, now)).1 = now;
         }
-        if let Event::AttemptStarted { step, .. } = event
+        if let Event::WorkFound { step, .. } = event
             && plan.step(step).changes()
         {
             self.changes.push((now, step));
@@ -280,6 +280,9 @@ impl Estimator<'_> {
     /// Returns how long a step takes from now on. A step that is running has used some of its time.
     fn rest_of(&self, id: StepId, estimate: &mut Estimate) -> u64 {
         let step = self.scheduler.plan().step(id);
+        if step.was_done() {
+            return 0;
+        }
         estimate.steps += 1;
         let Some(duration) = self.durations.of(self.scheduler.plan(), self.inventory, step) else {
             estimate.unknown.push(id);
@@ -322,7 +325,7 @@ fn answer(plan: &Plan, operation: Operation) -> Option<Input> {
         Operation::DrainAgain { step, attempt, .. } => Input::DrainedAgain(step, attempt),
         Operation::Undo { step, attempt, .. } => Input::Undone(step, attempt, Ok(())),
         // Without an answer of the API, no step waits because of a law.
-        Operation::ReadCluster => Input::ClusterRead(None),
+        Operation::ReadCluster | Operation::AskServers => Input::ClusterRead(None),
         Operation::AskAboutLane(lane) => Input::LaneAnswered(lane, Ok(false)),
         Operation::Hook { fired, .. } => Input::HookEnded(fired, HookEnd::Passed(String::new())),
         Operation::Cancel(..) | Operation::Clean { .. } => return None,

@@ -6,7 +6,7 @@ mod selection;
 use std::collections::{HashMap, HashSet};
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::program::{Effect, Param, ParamRole, Program, Task, TaskBody};
+use dsl::program::{Effect, Kind, Param, ParamRole, Program, Task, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::claim::Name;
@@ -19,6 +19,7 @@ use indexmap::IndexMap;
 
 use self::selection::Selection;
 use crate::plan::laws;
+use crate::plan::own_commands::{Answer, OwnCommands};
 use crate::report::count;
 
 /// The numbers of nodes of an example cluster.
@@ -119,6 +120,9 @@ pub(crate) fn judge(program: &Program) -> Vec<Diagnostic> {
             let mut broken = laws::diagnostic(&plan, &violation);
             if !found.iter().any(|known| (known.code, known.span) == (broken.code, broken.span)) {
                 let more = if has_named { ", and the nodes that the playbook names" } else { "" };
+                if !OUTAGE_LAWS.contains(&violation.law) {
+                    broken.hints.extend(assumption(&plan, &versions));
+                }
                 broken.hints.push(format!("{}{more}", shape.describe(&versions)));
                 found.push(broken);
             }
@@ -298,7 +302,10 @@ impl Versions {
         let mut upgrades = plan.steps.iter().filter(|step| upgrades_api_server(step)).peekable();
         let control_plane = match upgrades.peek() {
             Some(_) => first_version(upgrades).map_or(older.clone(), |first| other_minor(&first, -1)),
-            None if plan.steps.iter().any(|step| may_upgrade_by_command(step, &target)) => older.clone(),
+            // The laws are stricter with an older control plane.
+            None if plan.steps.iter().any(|step| upgrades_by_command(step, &target) != Answer::No) => {
+                older.clone()
+            }
             None => target.clone(),
         };
         Versions { control_plane, workers: older, target }
@@ -319,16 +326,30 @@ fn keeps_repository(plan: &Plan) -> bool {
     plan.steps.iter().any(installs) && !plan.steps.iter().any(changes_minor)
 }
 
-/// Returns whether a command on a control plane node contains the target version. It then probably upgrades the node.
-fn may_upgrade_by_command(step: &Step, target: &Version) -> bool {
+/// Returns whether a command or a script upgrades a control plane node. If kup does not know its programs, it may do so as
+/// soon as it is given the target version.
+fn upgrades_by_command(step: &Step, target: &Version) -> Answer {
+    let is_on_server = step.node.as_ref().is_some_and(|node| node.starts_with(SERVER));
+    if step.kind != Kind::Command || !is_on_server {
+        return Answer::No;
+    }
     let release = format!("{}.{}.{}", target.major, target.minor, target.patch);
     let has_release =
         |name: &&str| step.args.get(*name).is_some_and(|value| value.to_string().contains(&release));
-    // Of the commands in a line, only kubeadm upgrades a control plane. kup cannot look into a script.
-    let is_upgrade = step.args.get("line").is_none_or(|line| line.to_string().contains("kubeadm upgrade"));
-    law::interrupted(step).is_some_and(|node| node.starts_with(SERVER))
-        && is_upgrade
-        && ["line", "args"].iter().any(has_release)
+    match OwnCommands::of_line(step).upgrade_a_control_plane() {
+        Answer::Unknown if !["line", "args"].iter().any(has_release) => Answer::No,
+        answer => answer,
+    }
+}
+
+/// Returns the hint that the versions of an example cluster rest on a command that kup does not know.
+fn assumption(plan: &Plan, versions: &Versions) -> Option<String> {
+    let answers = plan.steps.iter().map(|step| (upgrades_by_command(step, &versions.target), step));
+    let (answer, step) = answers.max_by_key(|(answer, _)| *answer)?;
+    let decides = answer == Answer::Unknown && !plan.steps.iter().any(upgrades_api_server);
+    decides.then(|| {
+        format!("kup does not know what `{}` does, and assumes that it upgrades the control plane", step.text)
+    })
 }
 
 /// Returns a version of the same kind with a higher or lower minor version.
@@ -486,6 +507,20 @@ mod tests {
             "upgrade control planes to=v1.31.2\n set kube-proxy version to=v1.31.2",
         );
         assert_eq!(proxy, ["v1.30.2", "v1.30.2", "v1.31.2"]);
+    }
+
+    #[test]
+    fn the_programs_of_a_command_decide_whether_the_control_plane_is_old() {
+        let found = |line: &str| {
+            judge(&program(&format!(
+                "use std/kubeadm\nplaybook \"p\"\nstage servers {{ each node in control_plane {{ run command {line:?} }} }}\n\
+                 stage workers {{ upgrade workers to=v1.34.2 }}\n"
+            )))
+        };
+        assert!(found("echo run kubeadm upgrade apply v1.34.2 first").is_empty());
+        assert_eq!(found("kubeadm --v=5 upgrade apply v1.34.2")[0].code, "K0801");
+        let unknown = found("own-upgrade 1.34.2");
+        assert!(unknown[0].hints.iter().any(|hint| hint.contains("assumes that it upgrades")), "{unknown:?}");
     }
 
     #[test]

@@ -228,8 +228,9 @@ fn print_notes(console: Console, request: &RunRequest, planned: &Planned) {
         let set = set(*span);
         console.note(&match what {
             Note::OneAtATime => format!(
-                "control plane nodes are among `{set}`, so all of them go one at a time; write a separate `each` \
-                 for the workers"
+                "control plane nodes are among `{set}`, and the steps may interrupt them, so all nodes go one at a time; \
+                 write a separate `each` for the workers, or `allow {} \"reason\"` if the steps are harmless",
+                Law::OneControlPlaneAtATime.name()
             ),
             Note::OnlyCanaries => {
                 format!("`canary` takes all of `{set}`, so nothing is left to go after the canaries")
@@ -257,7 +258,10 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
         let (node, why) = (one_line(&lost.node), one_line(&verdict::lost_node(lost)));
         console.say(&format!("{YELLOW}warning{RESET}: {node}: {why}"));
     }
-    for warning in planned.session.inventory.warnings.iter().chain(&planned.rehearsed.warnings) {
+    let unasked = stdlib::unasked_servers(&planned.plan, &planned.session.inventory);
+    for warning in
+        planned.session.inventory.warnings.iter().chain(&unasked).chain(&planned.rehearsed.warnings)
+    {
         console.warn(warning);
     }
     for (message, why) in unsendable {

@@ -69,6 +69,8 @@ impl Verdict {
         verdict.warnings.extend(lost.iter().map(|lost| reason(lost.node.clone(), &lost_node(lost))));
         let of_hosts = planned.session.inventory.warnings.iter();
         verdict.warnings.extend(of_hosts.map(|text| reason("hosts file".into(), text)));
+        let unasked = stdlib::unasked_servers(plan, &planned.session.inventory);
+        verdict.warnings.extend(unasked.iter().map(|text| reason("control plane".into(), text)));
         verdict.warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
         let drains = drains::warnings(&planned.drains).into_iter();
         verdict.warnings.extend(drains.map(|(about, why)| reason(about, &why)));

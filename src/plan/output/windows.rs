@@ -30,12 +30,6 @@ pub(crate) struct Overrun {
     pub(super) is_parameter: bool,
 }
 
-/// Returns the window for which a step, its node or its stage waits.
-fn window_of<'w>(plan: &Plan, windows: &'w BTreeMap<Gate, String>, id: StepId) -> Option<&'w String> {
-    let scopes = plan.around(plan.step(id).scope).map(Gate::Scope);
-    [Gate::Step(id)].into_iter().chain(scopes).find_map(|gate| windows.get(&gate))
-}
-
 /// Converts a time since the Unix epoch for a [`Window`].
 pub(super) fn seconds(time: Duration) -> i64 {
     i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
@@ -46,7 +40,7 @@ pub(super) fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
     let (plan, now) = (&*planned.plan, seconds(planned.session.ports.clock.wall()));
     let windows = plan.needed_windows();
     let changes = || plan.ids().filter(|id| plan.step(*id).changes());
-    let is_free = |id: &StepId| window_of(plan, &windows, *id).is_none();
+    let is_free = |id: &StepId| plan.window_at(Gate::Step(*id)).is_none();
     let stages = |label: &str, steps: Vec<StepId>| {
         let names: IndexSet<&str> =
             steps.iter().filter_map(|id| report::stage(plan, plan.stage_of(plan.step(*id).scope)?)).collect();
@@ -121,14 +115,13 @@ pub(super) fn overrun(cli: &Cli, args: &RunArgs, program: &Program, planned: &Pl
 impl Forecast<'_> {
     /// Returns the first window that closes before its changes are done, and when. `start` is the time since the Unix epoch.
     fn closes_early(&self, plan: &Arc<Plan>, start: Duration) -> Option<(String, i64)> {
-        let windows = plan.needed_windows();
         let estimate = self.durations.estimate(plan, &self.planned.session.inventory, Some(start))?;
         let clock = |at: u64| seconds(start + Duration::from_millis(at));
         let changes = estimate
             .changes
             .iter()
-            .filter_map(|(at, id)| Some((*at, *estimate.ends.get(id)?, window_of(plan, &windows, *id)?)));
-        let waits = estimate.waits.iter().filter_map(|(at, gate)| Some((*at, *at, windows.get(gate)?)));
+            .filter_map(|(at, id)| Some((*at, *estimate.ends.get(id)?, plan.window_at(Gate::Step(*id))?)));
+        let waits = estimate.waits.iter().filter_map(|(at, gate)| Some((*at, *at, plan.window_at(*gate)?)));
         let mut work: Vec<(u64, u64, &String)> = changes.chain(waits).collect();
         work.sort_unstable();
         // For each window in use: when it closes, and when its last change has ended.

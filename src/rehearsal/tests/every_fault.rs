@@ -10,7 +10,7 @@ use super::{BINARIES, EKS, HOPS, Job, K3S, MINOR, REBOOT};
 use crate::rehearsal::{Build, Rehearsal};
 
 /// Playbooks and the faults that they reach, one in each run. The second column has a fault that occurs in all runs of the row.
-static REACHED: [(Job, &str, &str); 11] = [
+static REACHED: [(Job, &str, &str); 12] = [
     (
         MINOR,
         "",
@@ -27,6 +27,7 @@ static REACHED: [(Job, &str, &str); 11] = [
     // The workers are newer than the old API server, so the run first upgrades its node.
     (HOPS, "", "F07@cp1"),
     (BINARIES, "", "F13@cp1"),
+    (REBOOT, "", "F67@cp3 F68@cp3 F68@w2"),
     (K3S, "", "F47@cp1"),
     (EKS, "", "F48@w1 F49@w1"),
     (Job { playbook: "certs-renew", set: &[], ..REBOOT }, "", "F38@cp1"),

@@ -7,8 +7,13 @@ use sim::faults::FaultKind;
 use crate::rehearsal::{End, Rehearsal};
 
 /// The faults after which pods may fit on no node.
-const NO_ROOM: &[FaultKind] =
-    &[FaultKind::FullCluster, FaultKind::LostHost, FaultKind::RemovedNode, FaultKind::Cordoned];
+const NO_ROOM: &[FaultKind] = &[
+    FaultKind::FullCluster,
+    FaultKind::LostHost,
+    FaultKind::SilentNode,
+    FaultKind::RemovedNode,
+    FaultKind::Cordoned,
+];
 
 /// The faults after which some pods of an application may never be ready again.
 const FEWER_PODS: &[FaultKind] = &[

@@ -86,7 +86,7 @@ impl Snapshot<'_> {
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let names = format!("{}{more}", names.join(", "));
         let ripe = record.canaries_done.saturating_add(lanes.soak);
-        let text = if lanes.canary > 0 && record.lanes_closed < lanes.canary {
+        let text = if record.missing_canaries(lanes) > 0 {
             format!("the canaries must end well first: {names}")
         } else if lanes.canary > 0 && front.is_empty() && self.now < ripe {
             format!("the time to look at the canaries ends in {}", took(ripe - self.now))

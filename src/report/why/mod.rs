@@ -220,7 +220,7 @@ impl Snapshot<'_> {
             all.push(Cause { hint: self.saved.command("approve"), ..cause });
         }
         for (gate, opens) in state.awaited_windows.iter().filter(|(gate, _)| wanted(gate)) {
-            let window = plan.windows.get(gate).map_or("", String::as_str);
+            let window = plan.window_at(*gate).map_or("", String::as_str);
             let text = format!("{} waits for its window", plan.gate_key(*gate));
             let opens = Cause::new(Kind::Reason, format!("{window} opens {opens}"), Vec::new());
             all.push(Cause::new(Kind::Window, text, vec![opens]));

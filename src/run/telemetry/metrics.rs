@@ -130,6 +130,7 @@ impl Metrics {
             | Event::FindingAccepted(_)
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::UnplannedWork { .. }
             | Event::WindowAwaited { .. }
             | Event::HookStarted { .. }
             | Event::HookWaiting { .. }

@@ -188,6 +188,7 @@ impl Spans {
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::UnplannedWork { .. }
             | Event::WindowAwaited { .. }
             | Event::ApprovalAsked { .. }
             | Event::ApprovalGiven { .. }

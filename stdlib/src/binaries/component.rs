@@ -131,7 +131,7 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> 
 }
 
 /// Returns the flags of a unit, from the output of `systemctl show`. If its command has variables, only its process knows them.
-async fn flags_of(host: &Host, shown: &str) -> Result<Flags, ShellError> {
+pub(crate) async fn flags_of(host: &Host, shown: &str) -> Result<Flags, ShellError> {
     let (start, pid) = (systemd::property(shown, "ExecStart"), systemd::property(shown, "MainPID"));
     if start.contains('$') {
         let process = host.shell.run(&Command::read(["cat", &format!("/proc/{pid}/cmdline")])).await?;
@@ -148,25 +148,33 @@ pub(crate) async fn server_version(host: &Host) -> Option<Version> {
     if state.current {
         return binary::version_of(host, &host.program(SERVER)?.path).await.ok();
     }
-    let url = format!("{}/version", COMPONENTS[0].address(&state.flags));
+    let url = format!("{}/version", server_address(&state.flags));
     let said = host.shell.run(&Command::read(["curl", "-sk", "--max-time", "5", &url])).await.ok()?.stdout;
     serde_json::from_str::<serde_json::Value>(&said).ok()?["gitVersion"].as_str()?.parse().ok()
 }
 
-/// Returns why the API server of a host is not ready. This needs no root.
-pub(crate) async fn server_problem(host: &Host) -> Option<Reason> {
-    let show = systemd::show(host.unit(SERVER), "MainPID,ExecStart");
-    let Ok(shown) = host.shell.run(&show).await else { return Some(host.no_answer()) };
-    let Ok(flags) = flags_of(host, &shown.stdout).await else { return Some(host.no_answer()) };
-    health_problem(host, &COMPONENTS[0], &flags).await
+/// Returns the flags of the API server of a host. This needs no root.
+pub(crate) async fn server_flags(host: &Host) -> Result<Flags, ShellError> {
+    let shown = host.shell.run(&systemd::show(host.unit(SERVER), "MainPID,ExecStart")).await?;
+    flags_of(host, &shown.stdout).await
+}
+
+/// Returns where an API server with these flags answers on its own host.
+pub(crate) fn server_address(flags: &Flags) -> String {
+    COMPONENTS[0].address(flags)
+}
+
+/// Requests a URL on a host. The output is the status code, or `000` without an answer. The certificate may not be valid for
+/// this address. It is not verified, because the connection stays on the host.
+pub(crate) async fn http_status(host: &Host, url: &str) -> Result<Output, ShellError> {
+    let ask = ["curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "--max-time", "5", url];
+    host.shell.run(&Command::read(ask).with_env("no_proxy", "*")).await
 }
 
 /// Queries the health endpoint of a component on its host. Returns `None` if the component is healthy.
 pub(crate) async fn health_problem(host: &Host, component: &Component, flags: &Flags) -> Option<Reason> {
     let (name, url) = (component.name, format!("{}{}", component.address(flags), component.path));
-    // The certificate may not be valid for this address. It is not verified, because the connection stays on the host.
-    let ask = ["curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "--max-time", "5", &url];
-    let problem = match host.shell.run(&Command::read(ask)).await {
+    let problem = match http_status(host, &url).await {
         Ok(output) => match output.stdout.trim() {
             // A component that refuses the request with 401 or 403 is up.
             "200" | "401" | "403" => return None,

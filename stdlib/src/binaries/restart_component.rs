@@ -4,7 +4,7 @@
 use crate::binaries::component::{health_problem, named, path_of, state};
 use crate::binaries::load_balancer;
 use crate::host::binary::version_of;
-use crate::host::systemd;
+use crate::host::{freshness, systemd};
 use crate::verb::*;
 
 /// How often the component is polled.
@@ -24,7 +24,8 @@ impl Action for RestartComponent {
         let state = state(&host, name).await.map_err(|error| failure::shell(&error))?;
         // After a crash of kup, the port can still be closed. The next server must not restart then.
         if state.is_active() && state.current && !load_balancer::is_away(cx, &host, name).await? {
-            return Ok(runs_installed(cx, format!("{name} {installed} runs")));
+            return freshness::check(cx, &host, host.unit(name), &[], format!("{name} {installed} runs"))
+                .await;
         }
         Ok(needs("", installed.to_string()))
     }

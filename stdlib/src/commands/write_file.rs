@@ -369,9 +369,9 @@ mod tests {
             let gives = dsl::value::Type::Record(vec![("changed".into(), dsl::value::Type::Bool)]);
             assert_eq!(
                 WriteFile.start(&cx, &Value::None).await,
-                Ok(Progress::Done(gives.implied_result(true)))
+                Ok(Progress::Done(gives.implied_result(true).unwrap()))
             );
-            assert_eq!(gives.implied_result(false).get("changed"), Some(&Value::Bool(false)));
+            assert_eq!(gives.implied_result(false).unwrap().get("changed"), Some(&Value::Bool(false)));
         });
     }
 

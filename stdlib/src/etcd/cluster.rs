@@ -227,6 +227,15 @@ impl Etcd {
         Ok(all.into_iter().filter(|endpoint| endpoint.health).map(|endpoint| endpoint.endpoint).collect())
     }
 
+    /// Returns the health of this member.
+    pub(crate) async fn own_health(&self) -> Result<Health> {
+        let args = ["endpoint", "health", "-w", "json"];
+        let output = self.run("etcdctl", &args).await?;
+        let what = words("etcdctl", &args);
+        let own = parse::<[Health; 1]>(&what, &output.stdout).map(|[own]| own);
+        own.map_err(|unreadable| if output.ok() { unreadable } else { failure::classify(&what, &output) })
+    }
+
     async fn health(&self) -> Result<Vec<Health>> {
         // If an endpoint is unhealthy, the exit code is 1, but the output still says which one.
         let args = ["endpoint", "health", "--cluster", "-w", "json"];
@@ -260,6 +269,17 @@ pub(crate) struct Health {
 }
 
 impl Health {
+    /// Returns why the member is not healthy, or `None` if it is.
+    pub(crate) fn error(&self) -> Option<String> {
+        (!self.health).then(|| failure::printable(self.error.trim()))
+    }
+
+    /// Returns whether the member has answered, but etcd has an alarm. etcdctl checks this since 3.5
+    /// (etcd-io/etcd: etcdctl/ctlv3/command/ep_command.go).
+    pub(crate) fn has_alarm(&self) -> bool {
+        self.error.starts_with("Active Alarm(s)")
+    }
+
     /// Returns the failure for a member that is not healthy.
     fn failure(&self) -> Failure {
         let (name, at) = (&self.name, failure::printable(&self.endpoint));

@@ -12,7 +12,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::{Api, ListParams};
 
 use super::pod::{causes, not_ready, not_ready_anywhere, waiting};
-use super::{PodStarts, Problem, control_plane, is_left_out, node, probe, ready, rollout};
+use super::{PodStarts, Problem, control_plane, heartbeat, is_left_out, node, ready, rollout, servers};
 use crate::api::LiveNode;
 use crate::verb::*;
 
@@ -91,6 +91,18 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts, rollouts: &mut R
     Ok(sick.or_else(|| Some(found?.because(late.unwrap_or_default()))))
 }
 
+/// Asks the servers and the nodes themselves, because the API shows the last state of one that cannot report any more.
+pub(crate) async fn confirm(cx: &Context) -> Result<Problem> {
+    if let Some(problem) = servers::check_all(cx).await? {
+        return Ok(Some(problem));
+    }
+    let nodes = api::live_nodes(&api::client(&cx.ports)?).await?;
+    let names = nodes.iter().map(|node| node.name.as_str());
+    let names: Vec<&str> = names.filter(|name| cx.inventory.nodes.contains_key(*name)).collect();
+    let silent = heartbeat::silent_nodes(&cx.ports, &cx.inventory, &names).await?;
+    Ok(silent.names.first().map(|name| heartbeat::problem(name).into()))
+}
+
 /// Checks the system components. Also returns the static pods of the control plane, and the time. It reads CoreDNS and the
 /// API services only if everything before them is healthy.
 async fn check_system(
@@ -99,11 +111,10 @@ async fn check_system(
     rollouts: &mut Rollouts,
 ) -> Result<(Problem, Arc<Vec<Pod>>, Timestamp)> {
     let kube = &api::client(&cx.ports)?;
-    let etcd = async { Ok(probe::services(cx).await) };
-    let ((api, now), pods, sets, etcd) =
-        futures::try_join!(ready(cx, kube), api::static_pods(kube), api::daemon_sets(kube), etcd)?;
+    let ((api, now), pods, sets) =
+        futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube), api::daemon_sets(kube))?;
     rollouts.note(&sets);
-    let mut found = api.or_else(|| control_plane::of_all(cx, &pods, starts, &not_ready)).or(etcd);
+    let mut found = api.or_else(|| control_plane::of_all(cx, &pods, starts, &not_ready));
     if found.is_none() {
         found = control_plane::leaders(cx, &pods, now).await?;
     }

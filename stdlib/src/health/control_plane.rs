@@ -1,12 +1,12 @@
 //! Checks the health of the control plane: the API is ready, every static pod of every control plane node is healthy,
-//! and the leaders renew their leases. A static pod is healthy if its kubelet or the component itself reports it.
+//! and the leaders renew their leases. etcd and the API servers must answer themselves, whatever their pods show.
 
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::pod::{not_ready, runs};
-use super::{PodStarts, Problem, is_left_out, node, probe, ready, renewed, restarted};
+use super::{PodStarts, Problem, is_left_out, node, ready, renewed, restarted, servers};
 use crate::verb::*;
 
 /// The static pods of a control plane node. etcd is only one of them if it is stacked.
@@ -25,11 +25,11 @@ type Judge<'a> = &'a dyn Fn(&Pod) -> Problem;
 /// Checks the control plane.
 pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Problem> {
     let kube = &api::client(&cx.ports)?;
-    let ((api, now), pods) = futures::try_join!(ready(cx, kube), api::static_pods(kube))?;
-    let (healthy, etcd) =
-        futures::join!(probe::healthy_pods(&cx.inventory, &cx.ports, kube, &pods), probe::services(cx));
-    let judge = |pod: &Pod| unfit(pod).filter(|_| !healthy.contains(api::name(&pod.metadata)));
-    match api.or_else(|| of_all(cx, &pods, starts, &judge)).or(etcd) {
+    let ((api, now), pods) = futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube))?;
+    if let Some(problem) = api.or_else(|| of_all(cx, &pods, starts, &unfit)) {
+        return Ok(Some(problem));
+    }
+    match servers::check_all(cx).await? {
         None => leaders(cx, &pods, now).await,
         found => Ok(found),
     }
@@ -72,10 +72,14 @@ pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge:
 
 /// Returns why a static pod does not do its work for the control plane. Only one controller manager and one scheduler
 /// lead, and the others are on standby. One that has just started is therefore not a problem, even though its kubelet
-/// probes it only after 10 seconds. The leases show whether there is a leader.
+/// probes it only after 10 seconds. The leases show whether there is a leader. kup asks a running etcd or API server
+/// itself, which also gives the answer sooner.
 fn unfit(pod: &Pod) -> Problem {
     let stands_by = LEADERS.into_iter().any(|component| is_component(pod, component));
-    not_ready(pod).filter(|_| !(stands_by && is_starting(pod)))
+    let is_server = ["etcd", "kube-apiserver"].into_iter().any(|component| is_component(pod, component));
+    let is_asked = is_server && runs(pod) && pod.metadata.deletion_timestamp.is_none();
+    let may_start = stands_by && is_starting(pod);
+    not_ready(pod).filter(|_| !is_asked && !may_start)
 }
 
 /// Returns whether all containers of the pod are running but have not passed their first probe.

@@ -5,7 +5,7 @@
 use k8s_openapi::api::core::v1::Pod;
 
 use super::pod::not_ready;
-use super::{PodStarts, Problem, cluster, control_plane, node, note_start, probe};
+use super::{PodStarts, Problem, cluster, control_plane, node, note_start, servers};
 use crate::api::Source;
 use crate::etcd::member::MANIFESTS;
 use crate::host::containers::{self, ContainerSearch};
@@ -55,15 +55,16 @@ pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> 
     }
     let pods = api::pods_of(kube, &node.name, Source::Etcd).await?;
     for pod in pods.iter().filter(|pod| api::is_static(pod)) {
-        if let Some(problem) = check_pod(cx, kube, node, &manifests, pod).await {
+        if let Some(problem) = check_pod(cx, node, &manifests, pod) {
             return Ok(Some(problem));
         }
     }
-    Ok(None)
+    // An API server refuses connections as soon as it begins to end, while its container still runs.
+    Ok(servers::check_one(cx, node).await)
 }
 
 /// Checks that a static pod has the settings of its manifest, and that it works.
-async fn check_pod(cx: &Context, kube: &kube::Client, node: &Node, all: &[Manifest], pod: &Pod) -> Problem {
+fn check_pod(cx: &Context, node: &Node, all: &[Manifest], pod: &Pod) -> Problem {
     let name = api::name(&pod.metadata);
     let name = name.strip_suffix(&format!("-{}", node.name)).unwrap_or(name);
     if let Some(Manifest { path, pod: Some(wanted) }) = manifest_of(all, name)
@@ -72,12 +73,9 @@ async fn check_pod(cx: &Context, kube: &kube::Client, node: &Node, all: &[Manife
         let (path, setting) = (printable(path), printable(&setting));
         return Some(format!("{path} on {} has {setting}, but the running pod does not", node.name).into());
     }
-    match name {
-        "kube-apiserver" => probe::refusal(kube, pod).await,
-        // The other checks know when a component may still be starting.
-        _ if control_plane::components(node).any(|component| component == name) => None,
-        _ => not_ready(pod).filter(|_| cluster::must_run(cx, pod)),
-    }
+    // The other checks know when a component may still be starting.
+    let is_component = control_plane::components(node).any(|component| component == name);
+    not_ready(pod).filter(|_| !is_component && cluster::must_run(cx, pod))
 }
 
 /// Returns the folder of the manifests, and the files that the kubelet reads there. Returns `None` if the folder is unknown.

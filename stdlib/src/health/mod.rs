@@ -7,17 +7,20 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use runtime::port::Ports;
 
 use crate::verb::*;
 
 pub(crate) mod addons;
 pub(crate) mod cluster;
 pub(crate) mod control_plane;
+pub(crate) mod heartbeat;
 pub(crate) mod manifests;
 pub(crate) mod node;
 pub(crate) mod pod;
-pub(crate) mod probe;
+mod probe;
 pub(crate) mod rollout;
+pub(crate) mod servers;
 
 /// A problem that a check found, with its causes; `None` if everything is healthy.
 pub type Problem = Option<Reason>;
@@ -28,10 +31,10 @@ pub(crate) type PodStarts = BTreeMap<String, String>;
 
 /// Asks whether the API is ready, and for the server's time. kup compares leases with the server's
 /// time if it is known, because the local clock may be wrong.
-async fn ready(cx: &Context, kube: &kube::Client) -> Result<(Problem, Timestamp)> {
+async fn ready(ports: &Ports, kube: &kube::Client) -> Result<(Problem, Timestamp)> {
     let readiness = api::readyz(kube).await?;
     let finding = (!readiness.ok).then(|| format!("the API is not ready: {}", readiness.text).into());
-    Ok((finding, readiness.date.unwrap_or_else(|| timestamp(cx.ports.clock.wall()))))
+    Ok((finding, readiness.date.unwrap_or_else(|| timestamp(ports.clock.wall()))))
 }
 
 /// Returns the time of a condition's last change, as the end of a sentence; empty if it is unknown.

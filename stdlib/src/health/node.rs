@@ -44,7 +44,8 @@ pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(Problem, Li
     let kube = &api::client(&cx.ports)?;
     let what = format!("read the lease of {name}");
     let lease = api::find_in::<Lease>(&what, kube, LEASES, name);
-    let ((api, now), node, lease) = futures::try_join!(ready(cx, kube), api::live_node(kube, name), lease)?;
+    let ((api, now), node, lease) =
+        futures::try_join!(ready(&cx.ports, kube), api::live_node(kube, name), lease)?;
     Ok((api.or_else(|| check_conditions(&node, lease.as_ref(), now)), node))
 }
 

@@ -1,96 +1,139 @@
-//! Asks etcd and the apiservers directly whether they are healthy. A kubelet first probes a static pod 10 seconds
-//! after its start and then every 10 seconds (the probes of kubeadm 1.33), and reports the result through its own
-//! apiserver. A direct question gives the same answer sooner.
+//! Asks one member of etcd or one API server whether it works, on its own host. This needs neither the API nor a right in it.
 
-use std::collections::BTreeSet;
+use engine::inventory::Node;
+use runtime::port::ShellError;
 
-use futures::future;
-use http::StatusCode;
-use k8s_openapi::api::core::v1::Pod;
-use kube::client::Body;
-use runtime::port::Ports;
-
-use super::pod::runs;
-use super::{Problem, node};
-use crate::binaries::component::{SERVER, server_problem};
-use crate::etcd::member::{MemberSearch, find};
+use crate::binaries::component::{self, SERVER};
+use crate::etcd::cluster::Etcd;
+use crate::etcd::member::{self, MANIFESTS, MemberSearch};
+use crate::etcd::static_pods;
+use crate::host::{is_away, rancher};
+use crate::kubeadm::flags;
 use crate::verb::*;
 
-/// The timeout for an answer. A component that takes longer is not healthy. etcdctl has the same timeout.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for one component. The tools themselves wait for five seconds.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Asks every etcd and apiserver whose pod is running but not Ready. Returns the names of the pods
-/// that are healthy. A component that kup cannot ask is not included.
-pub(crate) async fn healthy_pods(
-    inventory: &Inventory,
-    ports: &Ports,
-    kube: &kube::Client,
-    pods: &[Pod],
-) -> BTreeSet<String> {
-    let asked = pods.iter().filter(|pod| {
-        api::is_static(pod) && pod.metadata.deletion_timestamp.is_none() && runs(pod) && !api::is_ready(pod)
-    });
-    let answers = asked.map(|pod| async move {
-        let on = api::node_name(pod)?;
-        let host = node::control_planes(inventory).find(|node| node.name == on)?;
-        let is_healthy = match api::component(pod)? {
-            "etcd" => member_answers(ports, host).await,
-            "kube-apiserver" => readiness(kube, pod).await?.is_success(),
-            _ => false,
-        };
-        pod.metadata.name.clone().filter(|_| is_healthy)
-    });
-    future::join_all(answers).await.into_iter().flatten().collect()
+/// Why a component is not known to work. Each has its cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Symptom {
+    /// The component does not run, or accepts no connection.
+    Silent(Reason),
+    /// The component runs, but does not serve requests.
+    Failing(Reason),
+    /// The member serves requests, but etcd has an alarm.
+    Alarm(Reason),
+    /// The host does not answer.
+    Unreachable(Reason),
+    /// The host answers, but kup cannot ask the component there.
+    Unknown(Reason),
 }
 
-/// Asks an apiserver through the API's proxy for pods. `/readyz` is also what the kubelet probes,
-/// and it needs no rights in that apiserver.
-async fn readiness(kube: &kube::Client, pod: &Pod) -> Option<StatusCode> {
-    let (name, port) = (pod.metadata.name.as_ref()?, flag(pod, "--secure-port=").unwrap_or("6443"));
-    let path = format!("/api/v1/namespaces/{}/pods/https:{name}:{port}/proxy/readyz", api::SYSTEM);
-    let request = http::Request::get(path).body(Body::empty()).ok()?;
-    Some(tokio::time::timeout(TIMEOUT, kube.send(request)).await.ok()?.ok()?.status())
-}
-
-/// Returns the problem of an apiserver that refuses connections or is not ready. It does this as soon as it begins to end, while
-/// its container still runs and its pod can look Ready. Other answers prove nothing, for example that kup lacks a right.
-pub(super) async fn refusal(kube: &kube::Client, pod: &Pod) -> Problem {
-    // The proxy connects to the address of the pod.
-    let address = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
-    let is_elsewhere = |own: &str| !["0.0.0.0", "::"].contains(&own) && Some(own) != address;
-    if flag(pod, "--bind-address=").is_some_and(is_elsewhere) {
-        return None;
+impl From<ShellError> for Symptom {
+    fn from(error: ShellError) -> Symptom {
+        let cause = failure::shell(&error).reason();
+        if is_away(&error) { Symptom::Unreachable(cause) } else { Symptom::Unknown(cause) }
     }
-    let status = readiness(kube, pod).await.filter(StatusCode::is_server_error)?.as_u16();
-    Some(format!("{} is not ready: its /readyz gives {status}", api::name(&pod.metadata)).into())
 }
 
-/// Returns the value of a flag of a pod. `name` ends with `=`.
-fn flag<'p>(pod: &'p Pod, name: &str) -> Option<&'p str> {
-    api::command_words(pod).filter_map(|word| word.strip_prefix(name)).next_back()
-}
-
-/// Asks a member whether it is healthy. The member reads a key, which needs a quorum.
-pub(crate) async fn member_answers(ports: &Ports, node: &Node) -> bool {
-    let shell = Host::on(ports, node).shell;
+/// Asks the member of a host, and returns it if it is healthy. etcdctl reads a key through the leader. A member answers this only
+/// if it votes, belongs to a quorum, and has applied all committed entries. So a healthy member is also current.
+/// <https://etcd.io/docs/v3.6/learning/api_guarantees/#linearizability>
+pub(super) async fn member(host: Host) -> Result<Etcd, Symptom> {
     let ask = async {
-        let Ok(MemberSearch::Member(member)) = find(&*shell, Some(node)).await else { return false };
-        let health = member.tool("etcdctl", &["endpoint", "health", "-w", "json"]);
-        shell.run(&Command::read(health).as_root()).await.is_ok_and(|said| said.ok())
+        let member = match member::find(&*host.shell, host.node.as_deref()).await? {
+            MemberSearch::Member(member) => member,
+            MemberSearch::Nothing => {
+                return Err(Symptom::Silent(format!("no etcd runs on {}", host.name).into()));
+            }
+            MemberSearch::NoClient => return Err(unknown(&static_pods::no_client(&host))),
+            MemberSearch::Failed(output) => return Err(unknown(&failure::classify("crictl ps", &output))),
+        };
+        let etcd = Etcd { host: host.clone(), member };
+        let health = etcd.own_health().await.map_err(|failure| unknown(&failure))?;
+        match health.error() {
+            None => Ok(etcd),
+            Some(error) if health.has_alarm() => Err(Symptom::Alarm(error.into())),
+            Some(error) => Err(Symptom::Failing(error.into())),
+        }
     };
-    tokio::time::timeout(TIMEOUT, ask).await.unwrap_or(false)
+    in_time(&host, ask).await
 }
 
-/// Asks every member of etcd and every API server that runs as a service, because the API shows no pod for it.
-pub(super) async fn services(cx: &Context) -> Problem {
-    let servers = cx.inventory.nodes.values().filter(|node| node.programs.contains_key(SERVER));
-    let servers = servers.map(|node| async move { server_problem(&Host::named(cx, node)).await });
-    let hosts =
-        cx.inventory.nodes.values().filter(|node| node.etcd && (node.outside_cluster || node.etcd_service));
-    let asked = hosts.map(|host| async move {
-        let answers = member_answers(&cx.ports, host).await;
-        (!answers).then(|| format!("the etcd of {} does not answer well", host.name).into())
-    });
-    let (members, servers) = futures::join!(future::join_all(asked), future::join_all(servers));
-    members.into_iter().chain(servers).flatten().next()
+/// Asks the API server of a host whether it is ready. This includes its own connection to etcd.
+/// <https://kubernetes.io/docs/reference/using-api/health-checks/>
+pub(super) async fn api_server(host: &Host, node: &Node) -> Result<(), Symptom> {
+    let ask = async {
+        if let Some(distribution) = rancher::distribution(node) {
+            let binary = distribution.binary(host).await.map_err(|failure| match failure.class {
+                Class::Final => unknown(&failure),
+                Class::Transient | Class::Unknown => Symptom::Unreachable(failure.reason()),
+            })?;
+            return from_kubectl(&distribution.ask_readyz(host, &binary).await?);
+        }
+        let flags = match node.programs.contains_key(SERVER) {
+            true => component::server_flags(host).await?,
+            false => manifest_flags(host).await?,
+        };
+        at_address(host, &component::server_address(&flags)).await
+    };
+    in_time(host, ask).await
+}
+
+/// Returns the flags in the manifest of the API server. Without a manifest, the defaults apply.
+async fn manifest_flags(host: &Host) -> Result<flags::Flags, ShellError> {
+    let text = host.shell.read(&format!("{MANIFESTS}/{SERVER}.yaml")).await?.unwrap_or_default();
+    let pod = document::object(&String::from_utf8_lossy(&text)).unwrap_or_default();
+    Ok(flags::of_container(&pod["spec"]["containers"][0]))
+}
+
+/// Asks an API server with curl. If curl is missing, or the server refuses anonymous requests, asks with kubectl.
+async fn at_address(host: &Host, address: &str) -> Result<(), Symptom> {
+    let url = format!("{address}/readyz");
+    let curl = component::http_status(host, &url).await?;
+    let is_refused = match curl.stdout.trim() {
+        "200" => return Ok(()),
+        "000" => return Err(Symptom::Silent(format!("{url} does not answer").into())),
+        "401" | "403" => true,
+        "" => false,
+        code => return Err(Symptom::Failing(format!("{url} answers {}", failure::printable(code)).into())),
+    };
+    let server = format!("--server={address}");
+    let kubeconfig = "--kubeconfig=/etc/kubernetes/admin.conf";
+    let name = "--tls-server-name=kubernetes";
+    let argv = ["kubectl", kubeconfig, &server, name, "--request-timeout=5s", "get", "--raw=/readyz"];
+    let kubectl = host.shell.run(&Command::read(argv).as_root()).await?;
+    match from_kubectl(&kubectl) {
+        // The server has answered curl, so kubectl has a problem of its own. A server without kubeadm has no admin.conf.
+        Err(Symptom::Silent(_) | Symptom::Unknown(_)) if is_refused => Ok(()),
+        Err(Symptom::Silent(cause) | Symptom::Unknown(cause)) => {
+            let advice = Reason::from(format!("curl does not work on {}; install it there", host.name));
+            Err(Symptom::Unknown(advice.because(cause)))
+        }
+        answer => answer,
+    }
+}
+
+/// Reads the result of `kubectl get --raw /readyz`.
+fn from_kubectl(output: &Output) -> Result<(), Symptom> {
+    if output.ok() {
+        return Ok(());
+    }
+    let cause = Reason::from(failure::tail(&output.stderr).lines().last().unwrap_or_default());
+    Err(match output.stderr.contains("Error from server (InternalError)") {
+        true => Symptom::Failing(cause),
+        false if failure::is_missing(output) => Symptom::Unknown(cause),
+        false => Symptom::Silent(cause),
+    })
+}
+
+fn unknown(failure: &Failure) -> Symptom {
+    Symptom::Unknown(failure.reason())
+}
+
+async fn in_time<T>(host: &Host, ask: impl Future<Output = Result<T, Symptom>>) -> Result<T, Symptom> {
+    let late = |_| {
+        Symptom::Unreachable(format!("{} did not answer within {}s", host.name, TIMEOUT.as_secs()).into())
+    };
+    tokio::time::timeout(TIMEOUT, ask).await.map_err(late)?
 }

@@ -1,7 +1,7 @@
 //! Classifies the failures of commands on a node. The exit code shows that a command failed, and
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
-use runtime::port::ShellError;
+use runtime::port::{Obstacle, ShellError};
 
 use crate::tables::{DatedTable, table};
 use crate::verb::*;
@@ -106,9 +106,14 @@ pub(crate) fn holder(said: &str) -> Option<(&str, &str)> {
 pub fn shell(error: &ShellError) -> Failure {
     let text = error.to_string();
     match error {
-        ShellError::Unreachable { by_hand, .. } if by_hand.is_empty() => Failure::transient(text),
-        ShellError::Unreachable { by_hand, .. } => {
-            Failure::transient(text).with_hint(format!("try `{by_hand} true` from here"))
+        ShellError::Unreachable { by_hand, obstacle, .. } => {
+            let failure = match obstacle {
+                Obstacle::NoAnswer | Obstacle::Login => Failure::transient(text),
+                Obstacle::HostKey => Failure::last(text),
+            };
+            let hint =
+                if by_hand.is_empty() { String::new() } else { format!("try `{by_hand} true` from here") };
+            Failure { unreachable: true, ..failure.with_hint(hint) }
         }
         ShellError::Lost { .. } => Failure::unknown(text),
         ShellError::Refused(_) => Failure::last(text),

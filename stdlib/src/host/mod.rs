@@ -15,6 +15,7 @@ pub mod binary;
 pub(crate) mod containers;
 pub(crate) mod facts;
 pub mod failure;
+pub mod freshness;
 pub(crate) mod hash;
 pub(crate) mod pod_volume;
 pub mod rancher;

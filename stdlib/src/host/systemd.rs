@@ -18,6 +18,23 @@ pub(crate) fn state(shown: &str) -> String {
     failure::printable(&format!("{} ({})", property(shown, "ActiveState"), property(shown, "SubState")))
 }
 
+/// Returns the environment files in this output.
+pub(crate) fn environment_files(shown: &str) -> impl Iterator<Item = &str> {
+    let lines = shown.lines().filter_map(|line| line.strip_prefix("EnvironmentFiles="));
+    lines.filter_map(|line| line.split(" (").next()).filter(|path| !path.is_empty())
+}
+
+/// Returns the current time and the start time of a process, in seconds. The input has the current time, the seconds since
+/// boot, and the microseconds from boot to the start of the process.
+pub(crate) fn times(said: &str) -> Option<(i64, i64)> {
+    let mut lines = said.lines();
+    let now: f64 = lines.next()?.trim().parse().ok()?;
+    let up: f64 = lines.next()?.split_whitespace().next()?.parse().ok()?;
+    let start: f64 = property(said, "ActiveEnterTimestampMonotonic").parse().ok()?;
+    // 0 means that the process has never started.
+    (start > 0.0).then(|| (now as i64, (now - (up - start / 1e6)).floor() as i64))
+}
+
 /// Restarts a unit.
 pub async fn restart(host: &Host, unit: &str, options: &[&str]) -> Result<()> {
     let argv = ["systemctl", "restart"].into_iter().chain(options.iter().copied()).chain([unit]);

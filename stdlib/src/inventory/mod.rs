@@ -21,6 +21,7 @@ use crate::verb::*;
 
 mod error;
 mod listing;
+mod live_cluster;
 mod node_identity;
 pub(crate) mod presence;
 mod programs;

@@ -160,9 +160,7 @@ impl Kubelet {
 
 /// Returns the environment files in the output of `systemctl show`, or else the usual ones.
 fn environment_files(unit: &str) -> Vec<&str> {
-    let lines = unit.lines().filter_map(|line| line.strip_prefix("EnvironmentFiles="));
-    let named: Vec<&str> =
-        lines.filter_map(|line| line.split(" (").next()).filter(|path| !path.is_empty()).collect();
+    let named: Vec<&str> = systemd::environment_files(unit).collect();
     let usual = [&TABLE.kubelet.kubeadm_flags].into_iter().chain(&TABLE.kubelet.user_flags);
     if named.is_empty() { usual.map(String::as_str).collect() } else { named }
 }

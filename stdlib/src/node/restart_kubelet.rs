@@ -11,11 +11,13 @@ use k8s_openapi::api::coordination::v1::Lease;
 use crate::api::LiveNode;
 use crate::health::node::LEASES;
 use crate::host::binary::{of_unit, version_of};
-use crate::host::systemd;
+use crate::host::{freshness, systemd};
 use crate::verb::*;
 
 /// The systemd unit.
 const KUBELET: &str = "kubelet";
+/// The configuration that kubeadm writes.
+const CONFIGURATION: &str = "/var/lib/kubelet/config.yaml";
 /// How often the kubelet is polled.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the kubelet must stay healthy. A kubelet that cannot start exits within a second, and systemd restarts it after ten seconds.
@@ -42,7 +44,10 @@ impl Action for RestartKubelet {
             Some(kube) => running_version(&api::live_node(kube, &host.name).await?),
             None => None,
         };
-        Ok(compare(cx, running, &installed, format!("kubelet is {installed}")))
+        if running.as_ref() != Some(&installed) {
+            return Ok(other_version(running, &installed));
+        }
+        freshness::check(cx, &host, KUBELET, &[CONFIGURATION], format!("kubelet is {installed}")).await
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -59,14 +64,9 @@ impl Action for RestartKubelet {
     }
 }
 
-/// Returns the answer of a check before a restart. `note` is the evidence if the installed version runs already.
-pub fn compare(cx: &Context, running: Option<Version>, installed: &Version, note: String) -> Check {
-    match running {
-        Some(running) if running == *installed => runs_installed(cx, note),
-        running => {
-            needs(running.map(|version| version.to_string()).unwrap_or_default(), installed.to_string())
-        }
-    }
+/// Returns the answer of a check before a restart, if the installed version does not run.
+pub fn other_version(running: Option<Version>, installed: &Version) -> Check {
+    needs(running.map(|version| version.to_string()).unwrap_or_default(), installed.to_string())
 }
 
 /// Restarts the kubelet after an undo has restored its old version. The next steps of the rollback expect the old kubelet.
@@ -233,7 +233,7 @@ impl Service {
     }
 
     fn read(said: &str, host: &str, unit: &str) -> Service {
-        let times = times(said);
+        let times = systemd::times(said);
         let of = |name: &str| systemd::property(said, name);
         let is_restarted = of("NRestarts").parse::<u64>().is_ok_and(|restarts| restarts > 0);
         let is_new = times.is_some_and(|(now, started)| now - started < STABLE);
@@ -258,17 +258,6 @@ impl Service {
         let beat = node.ready.as_ref().and_then(|ready| ready.last_heartbeat_time.as_ref());
         beat.zip(self.started).is_some_and(|(beat, started)| beat.0.as_second() + 1 < started)
     }
-}
-
-/// Returns the current time and the start time of a process, in seconds. The input has the current time, the seconds since
-/// boot, and the microseconds from boot to the start of the process.
-fn times(said: &str) -> Option<(i64, i64)> {
-    let mut lines = said.lines();
-    let now: f64 = lines.next()?.trim().parse().ok()?;
-    let up: f64 = lines.next()?.split_whitespace().next()?.parse().ok()?;
-    let start: f64 = systemd::property(said, "ActiveEnterTimestampMonotonic").parse().ok()?;
-    // 0 means that the process has never started.
-    (start > 0.0).then(|| (now as i64, (now - (up - start / 1e6)).floor() as i64))
 }
 
 /// The state of a unit, as systemd reports it.
@@ -348,9 +337,9 @@ mod tests {
     fn computes_the_start_time_from_the_boot() {
         let said =
             |start: &str| format!("1800000000\n500.25 900.00\nActiveEnterTimestampMonotonic={start}\n");
-        assert_eq!(super::times(&said("490250000")), Some((1_800_000_000, 1_799_999_990)));
-        assert_eq!(super::times(&said("0")), None);
-        assert_eq!(super::times("sh: 1: systemctl: not found"), None);
+        assert_eq!(systemd::times(&said("490250000")), Some((1_800_000_000, 1_799_999_990)));
+        assert_eq!(systemd::times(&said("0")), None);
+        assert_eq!(systemd::times("sh: 1: systemctl: not found"), None);
     }
 
     #[test]
@@ -419,12 +408,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn does_not_restart_a_current_kubelet() {
+    async fn the_version_alone_does_not_prove_that_a_kubelet_is_current() {
         let bench = node();
         bench.cluster.node("n1", "v1.34.4", false);
-        let done = perform(&RestartKubelet, &bench.step(&[])).await.unwrap();
-        assert_eq!(done.to_string(), "kubelet is v1.34.4");
-        assert_eq!(bench.sent(), "systemctl show kubelet -p ExecStart\nkubelet --version\n");
+        let Ok(Check::Needs { current, .. }) = RestartKubelet.check(&bench.step(&[])).await else { panic!() };
+        assert_eq!(current, "systemd does not say when kubelet has started");
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@
 use crate::api::Source;
 use crate::etcd::cluster;
 use crate::health::cluster::Rollouts;
-use crate::health::{self, PodStarts, manifests};
+use crate::health::{self, PodStarts, heartbeat, manifests, servers};
 use crate::host::rancher;
 use crate::node::cordon;
 use crate::node::restart_kubelet::Service;
@@ -137,8 +137,20 @@ async fn check_once(cx: &Context, scope: Scope, is_last: bool, history: &mut His
             found => Ok(found),
         },
         Scope::Etcd => cluster::check(cx).await,
-        Scope::Cluster => health::cluster::check(cx, &mut history.starts, &mut history.rollouts).await,
+        Scope::Cluster => check_cluster(cx, is_last, history).await,
     }
+}
+
+/// Checks the cluster. The last check also asks the servers and the nodes themselves, and so does each check after they have
+/// had a problem.
+async fn check_cluster(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem> {
+    let found = health::cluster::check(cx, &mut history.starts, &mut history.rollouts).await?;
+    if found.is_some() || !(is_last || history.is_down) {
+        return Ok(found);
+    }
+    let found = health::cluster::confirm(cx).await?;
+    history.is_down = found.is_some();
+    Ok(found)
 }
 
 /// Returns the result of the step. For the cluster, it warns about the rollouts that left-out nodes hold up.
@@ -173,7 +185,7 @@ async fn check_host(cx: &Context) -> Result<Problem> {
     Ok(Service::of(&host, rancher::kubelet_unit(&host)).await?.problem)
 }
 
-/// Checks a node. If kup logs in to it, the last check also reads the service of its kubelet, because the API can show the
+/// Checks a node, and asks its API server and its member of etcd. If kup logs in to it, the last check also reads the service of its kubelet, because the API can show the
 /// state of a process that has ended. If the service has a problem, `is_down` becomes true, and the next check begins with the
 /// service, because the API shows the problem only after 40 seconds, and without its cause.
 async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem> {
@@ -187,8 +199,20 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
     history.is_down = false;
     let pods = if is_last { Source::Etcd } else { Source::Cache };
     let (found, node) = health::node::check(cx, name, pods, &mut history.starts).await?;
-    if found.is_some() || !is_last || !host.has_systemd() {
+    if found.is_some() {
         return Ok(found);
+    }
+    if let Some(known) = cx.inventory.nodes.get(name)
+        && let Some(problem) = servers::check_one(cx, known).await
+    {
+        return Ok(Some(problem));
+    }
+    if !is_last {
+        return Ok(None);
+    }
+    if !host.has_systemd() {
+        let is_silent = heartbeat::is_silent(&cx.ports, name).await?;
+        return Ok(is_silent.then(|| heartbeat::problem(name).into()));
     }
     let service = Service::of(&host, unit).await?;
     history.is_down = service.problem.is_some();
@@ -205,7 +229,7 @@ struct History {
     passes: i64,
     starts: PodStarts,
     rollouts: Rollouts,
-    /// Whether the last check has found a problem with the service of the kubelet.
+    /// Whether the last check has found a problem that the API does not show.
     is_down: bool,
 }
 
@@ -243,6 +267,7 @@ mod tests {
 
     use super::*;
     use crate::testing::bench::Bench;
+    use crate::testing::servers::State;
     use crate::testing::{self, Cluster, context, named};
 
     const POD: &str = "/api/v1/namespaces/kube-system/pods";
@@ -281,8 +306,13 @@ mod tests {
         cluster.put(path, object);
     }
 
+    fn healthy_servers() -> Bench {
+        testing::servers::healthy(&["cp1", "cp2"])
+    }
+
     async fn waiting(cluster: &Cluster, scope: &str) -> (Context, Value) {
-        let cx = context(cluster, "cp1", &[("scope", Value::Word(scope.into()))]).await;
+        let mut cx = context(cluster, "cp1", &[("scope", Value::Word(scope.into()))]).await;
+        cx.ports = healthy_servers().ports(Some(cluster));
         let Ok(Progress::Pending { handle, .. }) = WaitHealthy.start(&cx, &Value::None).await else {
             panic!("a wait begins")
         };
@@ -364,7 +394,7 @@ mod tests {
                 "1795262400\n5000.00 9000.00\nNRestarts=0\nExecMainStatus=1\nLoadState=loaded\n{state}\n\
                  ActiveEnterTimestampMonotonic=1000000000\n"
             );
-            Bench::default().on("cp1").says(LOOK, &said).ports(Some(&cluster))
+            healthy_servers().on("cp1").says(LOOK, &said).ports(Some(&cluster))
         };
         let ready = |status: &'static str| {
             change(&cluster, "/api/v1/nodes/cp1", |node| {
@@ -453,50 +483,82 @@ mod tests {
         let well = "control plane looks healthy; is it stable?";
         assert_eq!(finding("control_plane", of("kube-scheduler-cp1")).await, well);
         assert_eq!(finding("control_plane", of("kube-controller-manager-cp2")).await, well);
-        assert_eq!(finding("control_plane", of("etcd-cp1")).await, "etcd-cp1 is not Ready");
-        assert_eq!(
-            finding("control_plane", of("kube-apiserver-cp1")).await,
-            "kube-apiserver-cp1 is not Ready"
-        );
+        for component in ["etcd", "kube-apiserver"] {
+            let cluster = cluster();
+            let (mut cx, mut handle) = waiting(&cluster, "control_plane").await;
+            of(&format!("{component}-cp1"))(&cluster);
+            cx.ports = failing(component, "cp1").ports(Some(&cluster));
+            let text = poll(&cx, &mut handle).await;
+            assert!(text.starts_with(&format!("the {component} of cp1 is not ready <- ")), "{text}");
+        }
         for scope in ["node", "cluster"] {
             let text = finding(scope, of("kube-scheduler-cp1")).await;
             assert_eq!(text, "kube-scheduler-cp1 is not Ready", "{scope}");
         }
     }
 
+    /// Returns servers of which one component runs and fails.
+    fn failing(component: &str, node: &str) -> Bench {
+        let state = if component == "etcd" { State::FailingMember } else { State::FailingApiServer };
+        testing::servers::with(
+            &["cp1", "cp2"].map(|name| (name, if name == node { state } else { State::Healthy })),
+        )
+    }
+
     #[tokio::test]
     async fn asks_etcd_and_the_apiserver_before_their_kubelet_reports_them() {
-        const READYZ: &str =
-            "GET /api/v1/namespaces/kube-system/pods/https:kube-apiserver-cp1:6443/proxy/readyz";
-        const HEALTH: &str = "crictl exec abc1 etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key endpoint health -w json";
         let well = "control plane looks healthy; is it stable?";
-        let look = async |pod: &str, state: Json, readyz: u16, bench: Bench| {
+        let look = async |pod: &str, state: Json, bench: Bench| {
             let cluster = cluster();
             let (mut cx, mut handle) = waiting(&cluster, "control_plane").await;
             change(&cluster, &format!("{POD}/{pod}"), |pod| {
                 pod["status"]["conditions"][0]["status"] = json!("False");
                 pod["status"]["containerStatuses"][0]["state"] = state;
             });
-            cluster.answer(READYZ, readyz, json!("ok"));
             cx.ports = bench.ports(Some(&cluster));
             poll(&cx, &mut handle).await
         };
         let running = || json!({ "running": { "startedAt": "2026-11-21T12:00:00Z" } });
-        let member = || {
-            Bench::default()
-                .on("cp1")
-                .says("crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q", "abc1\n")
-        };
-        assert_eq!(look("kube-apiserver-cp1", running(), 200, Bench::unreachable()).await, well);
-        let starting = "kube-apiserver-cp1 is not Ready";
-        assert_eq!(look("kube-apiserver-cp1", running(), 500, Bench::unreachable()).await, starting);
-        assert_eq!(look("etcd-cp1", running(), 200, member().says(HEALTH, "is healthy\n")).await, well);
-        assert_eq!(look("etcd-cp1", running(), 200, member()).await, "etcd-cp1 is not Ready");
-        assert_eq!(look("etcd-cp1", running(), 200, Bench::unreachable()).await, "etcd-cp1 is not Ready");
+        assert_eq!(look("kube-apiserver-cp1", running(), healthy_servers()).await, well);
+        assert_eq!(look("etcd-cp1", running(), healthy_servers()).await, well);
+        let lost = "the etcd of cp1 is not ready <- cannot reach cp1: connection refused";
+        assert_eq!(look("etcd-cp1", running(), Bench::unreachable()).await, lost);
         // kup does not ask a component if its kubelet reports that the container has ended.
         let ended = json!({ "waiting": { "reason": "CrashLoopBackOff" } });
-        let finding = look("kube-apiserver-cp1", ended, 200, Bench::unreachable()).await;
+        let finding = look("kube-apiserver-cp1", ended, healthy_servers()).await;
         assert_eq!(finding, "kube-apiserver-cp1 is not Ready (CrashLoopBackOff)");
+    }
+
+    #[tokio::test]
+    async fn a_ready_pod_does_not_prove_that_its_component_works() {
+        let etcd = "the etcd of cp1 is not ready <- context deadline exceeded";
+        let server = "the kube-apiserver of cp1 is not ready <- https://127.0.0.1:6443/readyz answers 500";
+        for scope in ["node", "control_plane", "cluster"] {
+            for (component, reason) in [("etcd", etcd), ("kube-apiserver", server)] {
+                let cluster = cluster();
+                let (mut cx, mut handle) = waiting(&cluster, scope).await;
+                cx.ports = failing(component, "cp1").ports(Some(&cluster));
+                poll(&cx, &mut handle).await;
+                poll(&cx, &mut handle).await;
+                for _ in 0..2 {
+                    assert_eq!(poll(&cx, &mut handle).await, reason, "{scope}");
+                }
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_missed_a_heartbeat_is_not_healthy() {
+        for (scope, node) in [("node", "cp1"), ("cluster", "w1")] {
+            let cluster = cluster();
+            let (cx, mut handle) = waiting(&cluster, scope).await;
+            cluster.lease("kube-node-lease", node, "2026-11-21T11:59:40.000000Z");
+            let mut text = poll(&cx, &mut handle).await;
+            while text.contains("looks healthy") {
+                text = poll(&cx, &mut handle).await;
+            }
+            assert_eq!(text, format!("node {node} still looks Ready, but its kubelet does not answer"));
+        }
     }
 
     #[tokio::test]

@@ -61,7 +61,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 mod tests {
     use super::*;
     use crate::testing::bench::Bench;
-    use crate::testing::{Cluster, context, with};
+    use crate::testing::{Cluster, context, servers, with};
     use engine::inventory::Inventory;
     use serde_json::json;
 
@@ -135,7 +135,11 @@ mod tests {
             join("n1", "True");
             join("n2", "True");
             cluster.node("n3", version, false);
-            let cx = context(&cluster, "", &[]).await;
+            let mut cx = context(&cluster, "", &[]).await;
+            cx.ports = servers::rancher(unit, &["n1"]).ports(Some(&cluster));
+            let stopped = "the kube-apiserver of n2 is not ready <- cannot reach n2: connection refused";
+            assert_eq!(check(&cx).await.unwrap_err().message, stopped);
+            cx.ports = servers::rancher(unit, &["n1", "n2"]).ports(Some(&cluster));
             assert_eq!(check(&cx).await.unwrap(), "etcd on n1, n2");
             join("n2", "False");
             let failure = check(&cx).await.unwrap_err();

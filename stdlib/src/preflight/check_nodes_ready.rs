@@ -1,35 +1,43 @@
-//! `check nodes ready`: checks that every node is Ready and has no resource pressure.
+//! `check nodes ready`: checks that every node is Ready, still has its kubelet, and has no resource pressure.
 
 use crate::finding::NODE_NOT_READY;
-use crate::health;
+use crate::health::{self, heartbeat};
 use crate::verb::*;
 
 /// Implements `check nodes ready`.
-pub(crate) async fn check(cx: &Context) -> Result<String> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
-    let (mut nodes, left_out) = (0, &cx.inventory.excluded);
+    let left_out = &cx.inventory.excluded;
+    let all = api::live_nodes(&kube).await?;
+    let mut names = Vec::new();
     let mut unfit = Vec::new();
     let mut cordoned = Vec::new();
-    for node in api::live_nodes(&kube).await?.iter().filter(|node| !left_out.contains(&node.name)) {
-        nodes += 1;
+    for node in all.iter().filter(|node| !left_out.contains(&node.name)) {
+        names.push(node.name.as_str());
         unfit.extend(health::node::unfit(node).map(|why| NODE_NOT_READY.at(&node.name, why)));
         if node.is_unschedulable {
             cordoned.push(node.name.clone());
         }
+    }
+    let mut silent = heartbeat::SilentNodes::default();
+    if unfit.is_empty() {
+        silent = heartbeat::silent_nodes(&cx.ports, &cx.inventory, &names).await?;
+        unfit.extend(silent.names.iter().map(|name| NODE_NOT_READY.at(name, heartbeat::problem(name))));
     }
     if !unfit.is_empty() {
         // The node may become Ready a moment later.
         let failure = Failure { class: Class::Transient, ..Failure::of(unfit) };
         return Err(failure.with_hint("repair these nodes before you upgrade"));
     }
-    let mut ready = format!("{} ready", count(nodes, "node"));
+    let mut ready = format!("{} ready", count(names.len(), "node"));
     if !left_out.is_empty() {
         ready.push_str(&format!("; left out: {}", left_out.join(", ")));
     }
     if !cordoned.is_empty() {
         ready.push_str(&format!("; cordoned already: {}", cordoned.join(", ")));
     }
-    Ok(ready)
+    let warning = silent.lacks_right.then(|| format!("your user lacks {}", heartbeat::MISSING_RIGHT));
+    Ok(Note::from(ready).with_warnings(warning))
 }
 
 #[cfg(test)]
@@ -50,6 +58,19 @@ mod tests {
         w2["spec"]["unschedulable"] = json!(true);
         cluster.put("/api/v1/nodes/w2", w2);
         assert_eq!(check(&cx).await.unwrap(), "3 nodes ready; cordoned already: w2");
+    }
+
+    #[tokio::test]
+    async fn reports_a_node_whose_kubelet_has_just_stopped() {
+        let cluster = Cluster::new();
+        cluster.node("w1", "v1.33.4", false);
+        cluster.lease("kube-node-lease", "w1", "2026-11-21T11:59:40.000000Z");
+        let cx = context(&cluster, "", &[]).await;
+        let failure = check(&cx).await.unwrap_err();
+        assert_eq!(failure.message, "node w1 still looks Ready, but its kubelet does not answer");
+        let list = "GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+        cluster.answer(list, 403, json!({ "kind": "Status", "code": 403, "message": "forbidden" }));
+        assert!(check(&cx).await.unwrap().warnings()[0].contains("`kup rbac`"));
     }
 
     #[tokio::test]

@@ -148,6 +148,7 @@ impl Bench {
                 host: "n1".into(),
                 reason: "timed out".into(),
                 by_hand: "ssh n1".into(),
+                obstacle: runtime::port::Obstacle::NoAnswer,
             }),
         )
     }
@@ -304,6 +305,7 @@ impl Shell for Machine {
             host: self.ssh.clone(),
             reason: "connection refused".into(),
             by_hand: format!("ssh {}", self.ssh),
+            obstacle: runtime::port::Obstacle::NoAnswer,
         })?;
         if let Some(queue) = host.answers.get_mut(&line) {
             let answer = if queue.len() > 1 { queue.pop_front() } else { queue.front().cloned() };

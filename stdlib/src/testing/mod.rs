@@ -14,6 +14,7 @@ use sha2::{Digest, Sha256};
 
 pub(crate) mod bench;
 mod cluster;
+pub(crate) mod servers;
 
 use bench::Bench;
 pub(crate) use cluster::{Cluster, named};

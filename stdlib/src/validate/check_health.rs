@@ -8,7 +8,11 @@ use crate::verb::*;
 /// Implements `check health`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {
     let (mut starts, mut rollouts) = (PodStarts::new(), health::cluster::Rollouts::default());
-    match health::cluster::check(cx, &mut starts, &mut rollouts).await? {
+    let problem = match health::cluster::check(cx, &mut starts, &mut rollouts).await? {
+        None => health::cluster::confirm(cx).await?,
+        found => found,
+    };
+    match problem {
         None => Ok("the cluster is healthy".to_string()),
         // A pod may just be starting.
         Some(finding) => Err(failure_of(&finding, Failure::transient)
@@ -19,7 +23,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Cluster, context};
+    use crate::testing::{Cluster, context, servers};
     use engine::event::Class;
 
     #[tokio::test]
@@ -27,7 +31,10 @@ mod tests {
         let cluster = Cluster::new();
         cluster.node("cp1", "v1.34.4", true);
         cluster.control_plane("cp1", "v1.34.4");
-        let cx = context(&cluster, "", &[]).await;
+        let mut cx = context(&cluster, "", &[]).await;
+        let failure = check(&cx).await.unwrap_err();
+        assert_eq!(failure.message, "the etcd of cp1 is not ready <- cannot reach cp1: connection refused");
+        cx.ports = servers::healthy(&["cp1"]).ports(Some(&cluster));
         assert_eq!(check(&cx).await.unwrap(), "the cluster is healthy");
         cluster.remove("/api/v1/namespaces/kube-system/pods/kube-scheduler-cp1");
         let failure = check(&cx).await.unwrap_err();

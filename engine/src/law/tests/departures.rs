@@ -42,6 +42,22 @@ fn a_worker_must_stay_for_the_pods() {
 }
 
 #[test]
+fn a_cordoned_worker_keeps_its_pods_but_takes_no_new_ones() {
+    let cluster = with_servers(3);
+    let after_cordon = |set: &str, steps: &[&str]| {
+        let cordon = format!("stage close {{ each node in {set} {{ cordon }} }}");
+        broken(&cluster, &format!("{cordon}\n{}", each(set, steps)))
+    };
+    let pool = "workers where pool == \"a\"";
+    assert_eq!(after_cordon(pool, &["drain", "delete node"]), NONE);
+    assert_eq!(after_cordon(pool, &["drain", "reboot always=true", "uncordon"]), NONE);
+    assert_eq!(after_cordon(pool, &["drain"]), ["budget 4"], "drained workers still count");
+    assert_eq!(after_cordon("workers", &["drain", "reboot always=true", "uncordon"]), ["budget 4"]);
+    let in_batches = each("workers batch=2", &["cordon", "drain", "reboot always=true", "uncordon"]);
+    assert_eq!(broken(&cluster, &in_batches), NONE);
+}
+
+#[test]
 fn the_last_worker_waits_for_a_new_one() {
     let cluster = with_servers(3);
     let waits = |steps: &[&str], set: &str, room: &[&str], is_new: bool| {

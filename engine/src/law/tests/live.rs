@@ -4,6 +4,7 @@ use super::*;
 use crate::law::live::{
     Conflict, LiveCluster, LiveServer, Places, conflict, depends_on_cluster, full_batch, held_without,
 };
+use crate::law::{ServerProblem, Severity};
 use crate::plan::Work;
 
 /// Returns three control plane nodes. `problem` is the one that is out of service, if there is one.
@@ -11,7 +12,8 @@ fn live(versions: [&str; 3], problem: &str) -> LiveCluster {
     let server = |(node, version): (&str, &str)| LiveServer {
         node: node.to_string(),
         version: version.parse().ok(),
-        problem: (node == problem).then(|| format!("{node} is not ready")),
+        problem: (node == problem)
+            .then(|| ServerProblem::new(Severity::Node, format!("{node} is not ready"))),
     };
     let control_plane = ["cp1", "cp2", "cp3"].into_iter().zip(versions).map(server);
     LiveCluster { control_plane: control_plane.collect(), ..LiveCluster::default() }

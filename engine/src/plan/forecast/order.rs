@@ -50,11 +50,6 @@ impl Order {
         }
         Order { steps, places, ranges }
     }
-
-    /// Returns the first step within a scope. The ID of an empty scope belongs to no step.
-    pub(super) fn first_of(&self, scope: ScopeId) -> StepId {
-        StepId(self.ranges[scope.0 as usize].start)
-    }
 }
 
 /// Returns the stages that a stage waits for (`Incoming`), or those that wait for it (`Outgoing`).
@@ -82,7 +77,7 @@ pub(super) struct Sweep<'a> {
     noted: Vec<Vec<usize>>,
     /// The places of the steps that ended each fact, each with the outermost scope in which it has ended.
     ended: Vec<Vec<(usize, ScopeId)>>,
-    /// Whether a fact holds when a stage is reached. Computed on demand.
+    /// Whether a fact holds when a stage is reached, by its limit. Computed on demand.
     reached: HashMap<(usize, ScopeId), bool>,
 }
 
@@ -128,6 +123,12 @@ impl<'a> Sweep<'a> {
 
     /// Returns whether an earlier step, in the order of the sweep, noted the fact.
     pub(super) fn holds(&mut self, id: StepId, fact: usize) -> bool {
+        self.holds_until(id, fact, fact)
+    }
+
+    /// Returns whether an earlier step noted a fact, and no step has ended `limit` since. In one sweep, each limit must always
+    /// come with the same fact.
+    pub(super) fn holds_until(&mut self, id: StepId, fact: usize, limit: usize) -> bool {
         if self.noted[fact].is_empty() {
             return false;
         }
@@ -135,12 +136,12 @@ impl<'a> Sweep<'a> {
         for scope in plan.around(plan.step(id).scope) {
             let kind = &plan.scope(scope).kind;
             if kind.keeps_order()
-                && let Some(holds) = self.known(fact, scope, mine)
+                && let Some(holds) = self.known(fact, limit, scope, mine)
             {
                 return holds;
             }
             if matches!(kind, ScopeKind::Stage(_)) {
-                return self.holds_at_stage(scope, fact);
+                return self.holds_at_stage(scope, fact, limit);
             }
             mine = self.within(scope).start;
         }
@@ -149,9 +150,9 @@ impl<'a> Sweep<'a> {
 
     /// Returns whether a fact holds at a place of a scope because of the steps of this scope. Returns `None` if they have
     /// neither noted nor ended it. Notes from before the last step that ended it do not count.
-    fn known(&self, fact: usize, scope: ScopeId, place: usize) -> Option<bool> {
+    fn known(&self, fact: usize, limit: usize, scope: ScopeId, place: usize) -> Option<bool> {
         let Range { start, end } = self.within(scope);
-        let ended = &self.ended[fact];
+        let ended = &self.ended[limit];
         let ended = &ended[..ended.partition_point(|(place, _)| *place < end)];
         let mut ended = ended.iter().rev().take_while(|(place, _)| *place >= start);
         let ended = ended.find(|(_, outermost)| *outermost <= scope).map(|(place, _)| *place);
@@ -165,18 +166,18 @@ impl<'a> Sweep<'a> {
 
     /// Returns whether an earlier stage, in the order of the sweep, noted the fact. The sweep has already
     /// visited all of those.
-    fn holds_at_stage(&mut self, stage: ScopeId, fact: usize) -> bool {
-        if let Some(known) = self.reached.get(&(fact, stage)) {
+    fn holds_at_stage(&mut self, stage: ScopeId, fact: usize, limit: usize) -> bool {
+        if let Some(known) = self.reached.get(&(limit, stage)) {
             return *known;
         }
         let (plan, direction) = (self.plan, if self.backward { Outgoing } else { Incoming });
         let mut visited = HashSet::from([stage]);
         let mut next: Vec<ScopeId> = neighbors(plan, stage, direction).collect();
         while let Some(other) = next.pop() {
-            let known = self.known(fact, other, usize::MAX);
-            match known.or_else(|| self.reached.get(&(fact, other)).copied()) {
+            let known = self.known(fact, limit, other, usize::MAX);
+            match known.or_else(|| self.reached.get(&(limit, other)).copied()) {
                 Some(true) => {
-                    self.reached.insert((fact, stage), true);
+                    self.reached.insert((limit, stage), true);
                     return true;
                 }
                 Some(false) => {}
@@ -184,7 +185,7 @@ impl<'a> Sweep<'a> {
                 None => {}
             }
         }
-        self.reached.extend(visited.into_iter().map(|visited| ((fact, visited), false)));
+        self.reached.extend(visited.into_iter().map(|visited| ((limit, visited), false)));
         false
     }
 }

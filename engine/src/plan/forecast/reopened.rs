@@ -2,7 +2,7 @@
 //! restarts a service, for example, has nothing to do while the service runs, until an earlier step stops it.
 //!
 //! Most verbs say in their header what they ensure and end. This module is about the others: commands, scripts, files,
-//! manifests and releases, whose purpose only the user knows. The run probes them again when it reaches them.
+//! manifests and releases, whose purpose only the user knows. The plan shows them as steps that may have work.
 
 use std::collections::HashMap;
 
@@ -76,7 +76,7 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
     match step.kind {
         Kind::Command if host.is_some() => vec![Place::Host(host)],
         // A command on this machine can ask the cluster. In the lane of a node, it is usually about this node.
-        Kind::Command => match plan.lane_of(step.scope).and_then(|lane| plan.node_of(lane)) {
+        Kind::Command => match plan.lane_node(step.scope) {
             Some(node) => vec![Place::Host(None), Place::Host(Some(node))],
             None => vec![Place::Anything],
         },
@@ -91,6 +91,7 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
         | Kind::Restore
         | Kind::Drain
         | Kind::Soak
+        | Kind::Wait
         | Kind::DrainCheck => Vec::new(),
     }
 }

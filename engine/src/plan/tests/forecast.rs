@@ -24,12 +24,9 @@ fn a_second_run_on_an_upgraded_cluster_has_no_work() {
     assert!(!plan.has_work());
     let why = |key| plan.step(id(&plan, key)).work.clone();
     assert_eq!(why("preflight/check-nodes-ready"), Work::Done("5 nodes ready".into()));
-    assert_eq!(
-        why("backup/etcd-snapshot"),
-        Work::NotNeeded("nothing after it needs snapshot(cluster)".into())
-    );
-    assert_eq!(why("workers/w2/wait-healthy"), Work::NotNeeded("nothing before it changes w2".into()));
-    assert_eq!(why("validate/wait-healthy"), Work::NotNeeded("nothing before it changes anything".into()));
+    assert_eq!(why("backup/etcd-snapshot"), Work::Unused("nothing after it needs snapshot(cluster)".into()));
+    assert_eq!(why("workers/w2/wait-healthy"), Work::Unused("nothing before it changes w2".into()));
+    assert_eq!(why("validate/wait-healthy"), Work::Unused("nothing before it changes anything".into()));
     assert_eq!(why("workers/w2/uncordon"), Work::Done("is v1.34.2".into()));
 }
 
@@ -48,9 +45,9 @@ fn one_worker_left_is_drained_upgraded_and_uncordoned_and_no_other() {
     assert!(works(&plan, "workers/w2/").iter().all(|(_, wanted)| !wanted));
     assert!(works(&plan, "control_plane/").iter().all(|(_, wanted)| !wanted));
     assert!(plan.step(id(&plan, "validate/wait-healthy")).work.is_wanted());
-    assert!(!plan.step(id(&plan, "backup/etcd-snapshot")).work.is_wanted());
-    // drain, install, restart, uncordon
-    assert_eq!(plan.changes(), 4);
+    assert!(plan.step(id(&plan, "backup/etcd-snapshot")).work.is_wanted());
+    // snapshot, drain, install, restart, uncordon
+    assert_eq!(plan.changes(), 5);
 }
 
 #[test]
@@ -343,16 +340,16 @@ fn a_drain_also_serves_what_happens_between_its_stage_and_that_of_the_uncordon()
     assert_eq!(wanted(zones, &["uncordon"]), ["drain", "run command", "uncordon"]);
     // These come before the drain, or after the uncordon.
     let around = "stage before { run command \"silence\" on=local }\n\
-        stage work {\napprove \"Continue?\"\neach node in workers { drain\nuncordon }\n}\n\
+        stage work {\napprove \"Continue?\"\neach node in workers { drain\ninstall kubelet version=v1.34.2\nuncordon }\n}\n\
         stage after { run command \"notify\" on=local }";
-    assert_eq!(wanted(around, &["uncordon"]), ["run command", "run command"]);
+    assert_eq!(wanted(around, &["install", "uncordon"]), ["run command", "run command"]);
 }
 
 #[test]
-fn a_drain_for_work_that_is_done_has_no_other_purpose() {
+fn a_drain_is_skipped_only_if_nothing_in_its_scope_changes() {
     let kernel = "drain\ninstall kubelet version=v1.34.2\nrun command \"notify ${node}\" on=local\nuncordon";
-    assert_eq!(wanted(kernel, &["install", "uncordon"]), ["run command"]);
-    assert_eq!(wanted("drain\nwait healthy\nuncordon", &["uncordon"]), [""; 0]);
+    assert_eq!(wanted(kernel, &["install", "uncordon"]), ["drain", "run command", "uncordon"]);
+    assert_eq!(wanted("drain\nwait healthy\nuncordon", &["uncordon"]), ["drain", "wait healthy", "uncordon"]);
     let power = "drain\nrun command \"power-cycle ${node}\" on=local unless=\"is-new ${node}\"\nuncordon";
     assert_eq!(wanted(power, &["run command", "uncordon"]), [""; 0]);
     // The drain was for the steps in the `if`.
@@ -362,7 +359,7 @@ fn a_drain_for_work_that_is_done_has_no_other_purpose() {
 }
 
 #[test]
-fn a_snapshot_that_no_step_needs_is_for_any_change_after_it() {
+fn a_snapshot_is_for_any_change_after_it() {
     let on = |node: &str| lit(Value::Node(node.into()));
     let command = |node: &str| call(COMMAND, vec![text("move-data"), on(node)]);
     let is_saved = |later: Vec<Stmt>, done: &[&str]| {
@@ -377,7 +374,7 @@ fn a_snapshot_that_no_step_needs_is_for_any_change_after_it() {
     assert!(!is_saved(vec![command("cp1")], &["run command"]), "a second run has no work");
     // Another step needs the snapshot, and has no work.
     let upgrade = call(APPLY, vec![target(), on("cp1")]);
-    assert!(!is_saved(vec![upgrade, command("cp1")], &["kubeadm upgrade apply"]));
+    assert!(is_saved(vec![upgrade, command("cp1")], &["kubeadm upgrade apply"]));
 }
 
 #[test]
@@ -389,7 +386,7 @@ fn a_snapshot_after_which_the_playbook_changes_nothing_is_saved() {
         "{snapshot}\nstage old {{ each node in workers where kubelet < v1.30.1 {{ run command \"a\" }} }}"
     )
     .leak();
-    assert_eq!(work(none), [""; 0]);
+    assert_eq!(work(none), ["etcd snapshot"]);
 }
 
 #[test]
@@ -467,14 +464,14 @@ fn a_kubelet_restarts_after_a_step_that_may_change_its_settings() {
     assert_eq!(after(&format!("drain\n{file}")), drained("write file"));
     assert_eq!(after(&format!("drain\n{command}")), drained("run command"));
     assert_eq!(after(&format!("{file}\ndrain")), ["write file", "drain", "restart kubelet", "uncordon"]);
-    assert_eq!(after(&format!("{command} on=local\ndrain")), ["run command"]);
-    // A command has work in every run, and the second run of an upgrade must not drain all nodes for it.
-    assert_eq!(after(&format!("{command}\ndrain\n{install}")), ["run command"]);
+    let then_drained = |action: &str| [action, "drain", "restart kubelet", "uncordon"].map(String::from);
+    assert_eq!(after(&format!("{command} on=local\ndrain")), then_drained("run command"));
+    // An installation without work does not hide an earlier change.
+    assert_eq!(after(&format!("{command}\ndrain\n{install}")), then_drained("run command"));
     assert_eq!(after(&format!("drain\n{install}\n{command}")), drained("run command"));
-    assert_eq!(after(&format!("{file}\ndrain\n{install}")), ["write file"]);
-    // The first restart is enough.
-    let twice = format!("drain\n{file}\nrestart kubelet\nuncordon\ndrain");
-    assert_eq!(after(&twice), ["drain", "write file", "restart kubelet", "uncordon", "uncordon"]);
+    assert_eq!(after(&format!("{file}\ndrain\n{install}")), then_drained("write file"));
+    let twice = format!("drain\n{file}\nrestart kubelet");
+    assert_eq!(after(&twice), ["drain", "write file", "restart kubelet", "restart kubelet", "uncordon"]);
     // In a second run, the file is there already.
     let lane: &'static str = format!("drain\n{file}\nrestart kubelet\nuncordon").leak();
     assert_eq!(wanted(lane, &["write file", "restart kubelet", "uncordon"]), [""; 0]);

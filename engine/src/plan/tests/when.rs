@@ -167,10 +167,10 @@ fn a_drain_is_wanted_by_any_change_of_its_node_up_to_the_uncordon() {
     assert!(!of(vec![drain(), call(RESTART, vec![here()]), uncordon()]));
     assert!(!of(vec![drain(), call(RESTART, vec![here()]), uncordon(), command("tidy")]));
     assert!(of(vec![drain(), call(RESTART, vec![here()]), command("tidy")]));
-    // This command runs on the local host. It can be the purpose of the drain only if there is no other one.
+    // A command on the local host is a change, too.
     let local = || call(COMMAND, vec![text("say"), lit(Value::Node("local".into()))]);
     assert!(of(vec![drain(), local(), uncordon()]));
-    assert!(!of(vec![drain(), call(RESTART, vec![here()]), local(), uncordon()]));
+    assert!(of(vec![drain(), call(RESTART, vec![here()]), local(), uncordon()]));
 }
 
 #[test]

@@ -81,6 +81,11 @@ impl Scheduler {
             return;
         }
         match check {
+            Check::Done(note) if self.plan.step(step).was_done() && !self.has_found_work(step) => {
+                self.clear_timeout(step);
+                self.emit(Event::StepSkipped { step, reason: note.to_string() });
+                self.note_drain(step);
+            }
             Check::Done(note) => self.step_done(step, attempt, note.into()),
             Check::Needs { .. } if self.state.mode == Mode::Stopping => {
                 // The work has not started, and the run starts nothing new. The step stays as it is, and a
@@ -89,13 +94,22 @@ impl Scheduler {
                 self.run.abandoned.insert(step);
             }
             Check::Needs { current, desired, undo_state } => {
-                self.start_lawful_work(step, attempt, FoundWork { current, desired, undo_state });
+                let work = FoundWork { current, desired, undo_state };
+                if self.plan.step(step).was_done() {
+                    self.found_unplanned_work(step, attempt, work);
+                } else if !self.must_await_window_to_change(step) {
+                    self.start_lawful_work(step, attempt, work);
+                }
             }
         }
     }
 
     /// Starts the work that a probe has found.
     pub(super) fn start_work(&mut self, step: StepId, attempt: u32, work: FoundWork) {
+        // The window may have closed while a law held the step.
+        if self.must_await_window_to_change(step) {
+            return;
+        }
         let FoundWork { current, desired, undo_state } = work;
         let before = undo_state.clone();
         self.emit(Event::WorkFound { step, attempt, now: current, then: desired, before });
@@ -199,7 +213,7 @@ impl Scheduler {
             OnFailure::Abort => AfterStop::Abort,
             OnFailure::Continue(_) if lane.is_none() || guards_all => AfterStop::Pause(reason),
             OnFailure::Continue(budget) => {
-                let failed = self.state.failed_lanes(&plan);
+                let failed = self.state.failures(&plan);
                 if failed <= *budget as usize {
                     if may_be_lost {
                         self.postpone_worker(step);

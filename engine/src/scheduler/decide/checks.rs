@@ -5,7 +5,7 @@
 use crate::event::Event;
 use crate::finding::Accepted;
 use crate::plan::{StepId, Vertex};
-use crate::scheduler::Scheduler;
+use crate::scheduler::{Scheduler, StepState};
 
 /// The maximum age of a check's result when a change starts, in milliseconds.
 const MAX_AGE: u64 = 10 * 60 * 1000;
@@ -25,7 +25,7 @@ impl Scheduler {
 
     /// Returns whether a step must wait for checks, and repeats those whose result is too old.
     pub(super) fn must_await_checks(&mut self, step: StepId) -> bool {
-        if !self.plan.step(step).changes() || self.state.step(step).attempt > 0 {
+        if !self.plan.step(step).changes() || self.state.step(step).state != StepState::Waiting {
             return false;
         }
         let oldest = self.now.saturating_sub(MAX_AGE);

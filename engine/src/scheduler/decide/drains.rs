@@ -1,12 +1,12 @@
-//! Keeps nodes drained for the steps that need this. A person or another tool can uncordon a node, for example while the
-//! run is paused. The run then repeats its own drain before the next such step starts its work.
+//! Keeps nodes drained for each change between a drain and its `uncordon`. A person or another tool can uncordon a node, for example while the
+//! run is paused. The run then repeats its own drain before the next change starts.
 
 use std::collections::{BTreeMap, HashMap};
 
 use dsl::program::Effect;
 
-use crate::law::{self, LiveCluster};
-use crate::plan::StepId;
+use crate::law::{self, Law, LiveCluster};
+use crate::plan::{ScopeKind, StepId, Work};
 use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 
 /// The state of the drains of a run.
@@ -47,19 +47,73 @@ impl Scheduler {
 
     /// Returns the drain that must be repeated before a step starts its work. `requested` is the time of the cluster's state.
     pub(super) fn lost_drain(&self, step: StepId, requested: u64, cluster: &LiveCluster) -> Option<StepId> {
-        let drain = self.last_drain(law::needs_drained(self.plan.step(step))?, step)?;
-        let (node, record) = (law::kept_out(self.plan.step(drain))?, self.state.step(drain));
-        // The plan leaves out the drain of a node that was drained before the run.
+        let needed = law::needs_drained(self.plan.step(step)).and_then(|node| self.last_drain(node, step));
+        // A command of the user can have deleted the node.
+        let exists = |drain: &StepId| {
+            let node = law::kept_out(self.plan.step(*drain)).unwrap_or_default();
+            cluster.workers.contains(node) || cluster.control_plane.iter().any(|server| server.node == node)
+        };
+        let mut drains = needed.into_iter().chain(self.drains_around(step).into_iter().filter(exists));
+        drains.find(|drain| self.is_lost(*drain, step, requested, cluster))
+    }
+
+    /// Returns whether a step changes something while a node must stay drained.
+    pub(super) fn is_after_drain(&self, step: StepId) -> bool {
+        !self.drains_around(step).is_empty()
+    }
+
+    /// Returns the drains in whose scope a change lies, although it does not say that it needs them. A step that is about no
+    /// node can need each of them.
+    fn drains_around(&self, id: StepId) -> Vec<StepId> {
+        let step = self.plan.step(id);
+        if self.drains.is_empty() || !step.uses_preparations() || step.allows(Law::DrainFirst) {
+            return Vec::new();
+        }
+        let mut nodes: Vec<&str> = self.plan.nodes_of(id).collect();
+        nodes.dedup();
+        if self.plan.lane_node(step.scope).is_none() {
+            nodes.extend(self.state.out_of_service.nodes());
+        }
+        let drains = nodes.into_iter().filter_map(|node| self.last_drain(node, id));
+        drains.filter(|drain| self.lasts_until(*drain, id)).collect()
+    }
+
+    /// Returns whether the playbook keeps the node of a drain drained until a step has ended.
+    fn lasts_until(&self, drain: StepId, id: StepId) -> bool {
+        let plan = &self.plan;
+        if !plan.is_before(drain, id) || matches!(plan.step(drain).work, Work::Unused(_) | Work::NotNeeded(_))
+        {
+            return false;
+        }
+        let node = law::kept_out(plan.step(drain));
+        let ends = |other: &StepId| {
+            law::returned(plan.step(*other)) == node
+                && self.skipped_by_when(plan.step(*other).scope).is_none()
+        };
+        // An earlier command of the user can have uncordoned the node on purpose, and nothing would undo another drain.
+        let has_command_since =
+            |first: u32| (first..id.0).map(StepId).any(|other| plan.step(other).is_custom());
+        let Some(end) = plan.ids().skip(drain.0 as usize).find(ends) else {
+            return !has_command_since(drain.0);
+        };
+        // The claim of a task is attached to its last step, but an earlier one can do the work.
+        let common = plan.common_scope(id, end).map(|scope| &plan.scope(scope).kind);
+        let is_part_of_end = plan.step(end).is_custom() && matches!(common, Some(ScopeKind::Task(_)));
+        (end == id || plan.is_before(id, end)) && !is_part_of_end
+    }
+
+    /// Returns whether the node of a drain may have pods again before a step.
+    fn is_lost(&self, drain: StepId, step: StepId, requested: u64, cluster: &LiveCluster) -> bool {
+        let Some(node) = law::kept_out(self.plan.step(drain)) else { return false };
+        let record = self.state.step(drain);
+        // The run skips the drain of a node that was drained before.
         let is_returned = |id| law::returned(self.plan.step(StepId(id))) == Some(node);
         let was_drained = record.state == StepState::Skipped && !(drain.0..step.0).any(is_returned);
         let is_expected = was_drained || self.state.out_of_service.is_kept_out(node);
-        if !is_expected {
-            return None;
-        }
         let done = self.run.drains.done.get(&drain);
         // In a simulation, an empty node is drained in the moment in which its state was requested.
         let is_drained = done.is_some_and(|at| *at >= requested || !cluster.schedulable.contains(node));
-        (!is_drained).then_some(drain)
+        is_expected && !is_drained
     }
 
     /// Repeats a drain before a step, with the timeout of the drain.

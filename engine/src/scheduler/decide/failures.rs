@@ -8,6 +8,7 @@ use crate::law;
 use crate::plan::{ScopeId, StepId};
 use crate::scheduler::Scheduler;
 use crate::scheduler::state::POSTPONER;
+use crate::stop::{Stop, StopCause};
 
 /// A run that only finishes some nodes, and then pauses.
 #[derive(Clone, Debug)]
@@ -26,7 +27,7 @@ impl Scheduler {
             .filter_map(|step| self.plan.around(step.scope).find(|id| self.plan.node_of(*id).is_some()));
         let lanes: BTreeSet<ScopeId> = lanes.filter(|lane| self.state.scope(*lane).opened).collect();
         if !matches!(then, AfterStop::Pause(_)) || !lanes.iter().any(|lane| self.is_under_way(*lane)) {
-            return self.stop(by, String::new(), then);
+            return self.stop_for(Stop { cause: StopCause::Failure, by, why: String::new() }, then);
         }
         let lanes = lanes.into_iter().filter(|lane| !self.state.scope(*lane).closed).collect();
         (self.run.after_stop, self.run.finishing) = (then, Some(Finishing { by, lanes }));
@@ -54,7 +55,7 @@ impl Scheduler {
     pub(super) fn end_finishing(&mut self) {
         if let Some(Finishing { by, .. }) = self.run.finishing.take() {
             let then = std::mem::take(&mut self.run.after_stop);
-            self.stop(by, String::new(), then);
+            self.stop_for(Stop { cause: StopCause::Failure, by, why: String::new() }, then);
         }
     }
 

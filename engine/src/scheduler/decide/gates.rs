@@ -1,11 +1,14 @@
 //! Gates: new work waits for an approval, and then for its maintenance window. Work that has started is
 //! completed. Steps that do not depend on a gate continue.
 //!
+//! A window guards the first change of each node, and each change outside of the lanes of nodes. Stages and lanes also wait
+//! before they open, so that their hooks and checks do not run hours too early.
+//!
 //! The scheduler does not know the time of day, so the driver reports when a window opens or closes.
 
 use super::lifecycle::AfterStop;
 use crate::event::Event;
-use crate::plan::{Gate, ScopeId, Vertex};
+use crate::plan::{Gate, ScopeId, StepId, Vertex};
 use crate::scheduler::Scheduler;
 
 /// Whether a maintenance window is open, and until when.
@@ -23,12 +26,31 @@ impl Scheduler {
 
     /// Returns whether a `when` branch must wait for the approval of a scope around it, and requests it if necessary.
     pub(super) fn must_await_deferred_approval(&mut self, when: ScopeId) -> bool {
+        let gates = self.deferred_approvals.get(&when).cloned().unwrap_or_default();
+        self.must_await_late_approvals(gates, Vertex::Open(when))
+    }
+
+    /// Returns whether unplanned work must wait for the approval of a scope around it, which has opened without one.
+    pub(super) fn must_await_approvals_around(&mut self, step: StepId) -> bool {
+        if !self.state.unplanned.contains(&step) {
+            return false;
+        }
+        let mut gates: Vec<Gate> = self.plan.around(self.plan.step(step).scope).map(Gate::Scope).collect();
+        gates.reverse();
+        self.must_await_late_approvals(gates, Vertex::Step(step))
+    }
+
+    /// Requests the approvals of open scopes for a vertex in them. Returns whether it must wait.
+    fn must_await_late_approvals(&mut self, gates: impl IntoIterator<Item = Gate>, vertex: Vertex) -> bool {
         let mut must_wait = false;
-        for gate in self.deferred_approvals.get(&when).cloned().unwrap_or_default() {
-            must_wait |= self.request_approval(gate);
+        for gate in gates {
+            // The approval of an `each` comes after its canaries, and this lane can be one of them.
+            let is_canary = matches!(gate, Gate::Scope(each)
+                if self.plan.lanes(each).is_some_and(|lanes| self.state.scope(each).missing_canaries(lanes) > 0));
+            must_wait |= !is_canary && self.request_approval(gate);
         }
         if must_wait {
-            self.run.awaiting_approval.push(Vertex::Open(when));
+            self.run.awaiting_approval.push(vertex);
         }
         must_wait
     }
@@ -51,10 +73,8 @@ impl Scheduler {
     pub(super) fn approved(&mut self, gate: Gate, by: String, when: String, why: String) {
         self.emit(Event::ApprovalGiven { gate, by, when, why });
         if self.is_going() {
-            match self.is_deferred(gate) {
-                true => self.run.ready.extend(self.run.awaiting_approval.drain(..)),
-                false => self.queue_gate(gate),
-            }
+            self.run.ready.extend(self.run.awaiting_approval.drain(..));
+            self.queue_gate(gate);
         }
     }
 
@@ -96,7 +116,7 @@ impl Scheduler {
 
     /// Records that a window opened or closed, and queues the work that waited for it.
     pub(super) fn window_changed(&mut self, window: String, open: bool, until: String) {
-        let waits = |gate: &Gate| self.windows.get(gate) == Some(&window);
+        let waits = |gate: &Gate| self.plan.window_at(*gate) == Some(&window);
         let gates: Vec<Gate> = self.state.awaited_windows.keys().copied().filter(waits).collect();
         self.window_states.insert(window, WindowState { open, until });
         if self.is_going() {
@@ -106,10 +126,44 @@ impl Scheduler {
         }
     }
 
-    /// Returns whether the gate must wait for its maintenance window. A window counts as closed until the
-    /// driver has reported its state.
+    /// Returns whether a scope must wait for its maintenance window before it opens.
     pub(super) fn must_await_window(&mut self, gate: Gate) -> bool {
-        let Some(window) = self.windows.get(&gate) else { return false };
+        self.windows.contains_key(&gate) && self.is_window_closed(gate)
+    }
+
+    /// Returns whether a step must wait for its maintenance window before its probe.
+    pub(super) fn must_await_window_to_start(&mut self, step: StepId) -> bool {
+        let gate = Gate::Step(step);
+        let expects_work = self.windows.contains_key(&gate) || self.state.awaited_windows.contains_key(&gate);
+        expects_work && self.is_first_change(step) && self.is_window_closed(gate)
+    }
+
+    /// Returns whether a step that has found work must wait for its maintenance window. If so, its attempt ends.
+    pub(super) fn must_await_window_to_change(&mut self, step: StepId) -> bool {
+        let must_wait = !self.plan.windows.is_empty()
+            && self.is_first_change(step)
+            && self.is_window_closed(Gate::Step(step));
+        if must_wait {
+            self.clear_timeout(step);
+        }
+        must_wait
+    }
+
+    /// Returns whether the work of a step begins something new. A step or a node that has begun is always completed.
+    fn is_first_change(&self, id: StepId) -> bool {
+        let step = self.plan.step(id);
+        let mut lanes = self.plan.around(step.scope).filter(|scope| self.plan.node_of(*scope).is_some());
+        let has_begun = self.has_found_work(id)
+            || self.state.step(id).round > 0
+            || lanes.any(|lane| self.state.scope(lane).begun)
+            || self.plan.subject(id).is_some_and(|node| self.state.out_of_service.is_kept_out(node));
+        step.can_change() && !has_begun
+    }
+
+    /// Returns whether the nearest window of a gate is closed, and records that the gate waits. A window counts as closed
+    /// until the driver has reported its state.
+    fn is_window_closed(&mut self, gate: Gate) -> bool {
+        let Some(window) = self.plan.window_at(gate) else { return false };
         let opens = match self.window_states.get(window) {
             Some(state) if state.open => return false,
             Some(state) => state.until.clone(),

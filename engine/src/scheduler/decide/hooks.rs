@@ -48,11 +48,19 @@ impl Scheduler {
             let (about, reason, output) = (about.collect(), reason.to_string(), String::new());
             Trigger { when, about, step: Some(*step), attempt: *attempt, reason, output }
         };
-        let of_scope = |when, id: &ScopeId| Some(Trigger::of_scope(when, subject_of(&self.plan, *id)?, *id));
+        let of_scope = |when, id: &ScopeId| {
+            let subject = subject_of(&self.plan, *id).filter(|_| !self.state.scope(*id).left_out)?;
+            Some(Trigger::of_scope(when, subject, *id))
+        };
         Some(match event {
             Event::RunStarted => Trigger::of_scope(HookEvent::Started, Run, ScopeId(0)),
             Event::ScopeOpened { scope } => of_scope(HookEvent::Started, scope)?,
             Event::ScopeClosed { scope } => of_scope(HookEvent::Done, scope)?,
+            // The probe only confirms that the step is skipped.
+            Event::AttemptStarted { step, .. } if self.plan.step(*step).was_done() => return None,
+            Event::UnplannedWork { step, attempt, .. } => {
+                of_step(HookEvent::Started, step, attempt, &[Step], "")
+            }
             Event::AttemptStarted { step, attempt } => {
                 let subjects: &[HookSubject] = if *attempt == 1 { &[Attempt, Step] } else { &[Attempt] };
                 of_step(HookEvent::Started, step, attempt, subjects, "")
@@ -172,7 +180,8 @@ impl Scheduler {
     /// Returns whether the run must wait for hooks of a failure, because they can still prevent the rollback or the
     /// abort that the playbook wants.
     pub(super) fn awaits_failure_hooks(&self) -> bool {
-        let can_prevent = |hook: &Hook| hook.when == HookEvent::Failed && hook.can_stop(&self.plan.scripts);
+        let can_prevent =
+            |hook: &Hook| hook.when == HookEvent::Failed && hook.can_stop(&self.reporting_scripts);
         self.follows_on_failure()
             && self.state.hooks.values().any(|open| can_prevent(&self.plan.hooks[open.fired.hook as usize]))
     }

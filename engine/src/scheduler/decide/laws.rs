@@ -11,14 +11,14 @@ use dsl::program::OnFailure;
 use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
 use crate::event::Failure;
-use crate::law::{self, Conflict, LiveCluster, Places};
+use crate::law::{self, Conflict, Law, LiveCluster, Places};
 use crate::plan::{Step, StepId};
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 
 /// How long the state of the cluster is valid, in milliseconds. Several steps share it, because the list of 5,000 nodes
-/// is large. A step that takes a control plane node out of service always needs a new one, because the previous node may
-/// have gone down since.
+/// is large. A step that takes a control plane node out of service always needs a new one, because another node may have
+/// gone down since. In a small cluster, so does a step that takes one more worker out of service.
 const MAX_AGE: u64 = 30_000;
 
 /// The time after which a waiting step needs a new state, in milliseconds.
@@ -28,7 +28,7 @@ const POLL_INTERVAL: u64 = 15_000;
 const MAX_WAIT: u64 = 5 * 60 * 1000;
 
 /// The note of a step that starts although the API did not answer. Some steps repair an API, so kup cannot wait for it.
-const UNJUDGED: &str = "an answer of the API; without one, kup starts the step and cannot check the laws";
+const UNJUDGED: &str = "an answer of the API; without one, kup starts the step and cannot check all laws";
 
 /// The state of the cluster, and the steps that wait for it.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +37,10 @@ pub(super) struct ClusterWatch {
     last: Option<(u64, Option<LiveCluster>)>,
     /// The time of the request that has no answer yet.
     requested: Option<u64>,
+    /// Whether the last state contains the answers of etcd and of the API servers.
+    has_answers: bool,
+    /// Whether the open request asks them.
+    asks_servers: bool,
     held: BTreeMap<StepId, HeldStep>,
     /// The steps whose `undo` block has not started: since when it waits, and why.
     held_undos: BTreeMap<StepId, (u64, Option<Conflict>)>,
@@ -56,8 +60,8 @@ struct HeldStep {
 /// Whether a held step can start.
 enum Verdict {
     Starts,
-    /// The state of the cluster is unknown.
-    StartsUnjudged,
+    /// A part of the state of the cluster is unknown, because kup lacks this.
+    StartsWithout(String),
     /// The state of the cluster is too old.
     NeedsState,
     /// The node may not be drained any more, so this drain must be repeated.
@@ -68,16 +72,22 @@ enum Verdict {
 impl Scheduler {
     /// Starts the work of a step, as soon as this breaks no law.
     pub(super) fn start_lawful_work(&mut self, step: StepId, attempt: u32, work: FoundWork) {
-        if !self.guard.as_ref().is_some_and(|guard| guard.watches(self.plan.step(step))) {
+        if !self
+            .guard
+            .as_ref()
+            .is_some_and(|guard| guard.watches(self.plan.step(step)) || self.is_after_drain(step))
+        {
             return self.start_work(step, attempt, work);
         }
         self.judge([(step, HeldStep { attempt, work, since: self.now, conflict: None })]);
     }
 
-    /// Starts the undo of a step, as soon as its `undo` block breaks no law.
+    /// Starts the undo of a step, as soon as it breaks no law.
     pub(super) fn start_lawful_undo(&mut self, step: StepId) {
         let block = self.plan.step(step).undo_block();
-        if !self.guard.as_ref().is_some_and(|guard| block.iter().any(|undo| guard.watches(undo))) {
+        let is_watched =
+            self.guard.as_ref().is_some_and(|guard| block.iter().any(|undo| guard.watches(undo)));
+        if !is_watched && !self.asks_servers_for_undo(step) {
             return self.perform_undo(step);
         }
         self.run.cluster.held_undos.insert(step, (self.now, None));
@@ -87,14 +97,19 @@ impl Scheduler {
     /// Starts the undos that break no law. An undo that has waited long enough fails.
     fn judge_undos(&mut self, requested: u64) {
         for (id, (since, known)) in std::mem::take(&mut self.run.cluster.held_undos) {
-            if requested < since {
+            let asks_servers = self.asks_servers_for_undo(id);
+            if requested < since || (asks_servers && !self.run.cluster.has_answers) {
                 self.run.cluster.held_undos.insert(id, (since, known));
                 self.read_cluster();
                 continue;
             }
-            // An undo can repair an API that does not answer.
-            let cluster = self.run.cluster.last.as_ref().and_then(|(_, cluster)| cluster.as_ref());
-            let Some(conflict) = cluster.map_or(known, |cluster| self.undo_conflict(id, cluster)) else {
+            let conflict = match self.run.cluster.last.as_ref().and_then(|(_, cluster)| cluster.as_ref()) {
+                None if asks_servers => Some(law::unanswered()),
+                // An undo can repair an API that does not answer.
+                None => known,
+                Some(cluster) => self.undo_conflict(id, cluster).or_else(|| unrefuted(known, cluster)),
+            };
+            let Some(conflict) = conflict else {
                 self.perform_undo(id);
                 continue;
             };
@@ -105,7 +120,7 @@ impl Scheduler {
                 self.undone(id, attempt, Err(failure));
                 continue;
             }
-            self.waiting(id, attempt, conflict.reason.as_str().into());
+            self.waiting(id, attempt, conflict.reason.clone());
             self.run.cluster.held_undos.insert(id, (since, Some(conflict)));
             self.poll_later();
         }
@@ -114,7 +129,15 @@ impl Scheduler {
         }
     }
 
-    /// Returns why the `undo` block of a step must not start now.
+    fn asks_servers(&self, id: StepId) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.asks_servers(self.plan.step(id)))
+    }
+
+    fn asks_servers_for_undo(&self, id: StepId) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.asks_servers_for_undo(self.plan.step(id)))
+    }
+
+    /// Returns why the undo of a step must not start now.
     fn undo_conflict(&self, id: StepId, cluster: &LiveCluster) -> Option<Conflict> {
         for undo in self.plan.step(id).undo_block() {
             let own = || self.guard.as_ref()?.command(id, &undo, cluster);
@@ -128,7 +151,7 @@ impl Scheduler {
                 break;
             }
         }
-        None
+        law::own_undo_conflict(self.plan.step(id), cluster)
     }
 
     /// Returns whether an undo waits for the state of the cluster.
@@ -153,7 +176,10 @@ impl Scheduler {
         if let Some(requested) = self.run.cluster.requested.take() {
             if let Some(cluster) = &mut cluster {
                 cluster.forget_others(&self.plan);
+                let is_done = |id| self.state.step(id).state == StepState::Done;
+                cluster.stopped.extend(self.guard.iter().flat_map(|guard| guard.stopped_servers(&is_done)));
             }
+            self.run.cluster.has_answers = self.run.cluster.asks_servers;
             self.run.cluster.last = Some((requested, cluster));
             let held = self.take_held_steps();
             self.judge(held);
@@ -164,8 +190,16 @@ impl Scheduler {
     /// Requests the state of the cluster for the steps that wait.
     pub(super) fn read_cluster(&mut self) {
         if (!self.run.cluster.held.is_empty() || self.holds_undos()) && self.run.cluster.requested.is_none() {
+            let ClusterWatch { held, held_undos, .. } = &self.run.cluster;
+            let asks_servers = held.keys().any(|id| self.asks_servers(*id))
+                || held_undos.keys().any(|id| self.asks_servers_for_undo(*id));
             self.run.cluster.requested = Some(self.now);
-            self.operations.push_back(Operation::ReadCluster);
+            self.run.cluster.asks_servers = asks_servers;
+            self.operations.push_back(if asks_servers {
+                Operation::AskServers
+            } else {
+                Operation::ReadCluster
+            });
         }
     }
 
@@ -175,10 +209,12 @@ impl Scheduler {
         for (id, step) in steps {
             match self.verdict(id, &step) {
                 // The step may have waited for hours, so it is probed again.
-                Verdict::Starts if step.conflict.is_some() => self.continue_attempt(id),
+                Verdict::Starts | Verdict::StartsWithout(_) if step.conflict.is_some() => {
+                    self.continue_attempt(id)
+                }
                 Verdict::Starts => self.start_work(id, step.attempt, step.work),
-                Verdict::StartsUnjudged => {
-                    self.waiting(id, step.attempt, UNJUDGED.into());
+                Verdict::StartsWithout(missing) => {
+                    self.waiting(id, step.attempt, missing.into());
                     self.start_work(id, step.attempt, step.work);
                 }
                 Verdict::NeedsDrain(drain) => self.drain_again(id, step.attempt, drain),
@@ -188,7 +224,7 @@ impl Scheduler {
                 }
                 Verdict::Waits(conflict) => {
                     self.clear_timeout(id);
-                    self.waiting(id, step.attempt, conflict.reason.as_str().into());
+                    self.waiting(id, step.attempt, conflict.reason.clone());
                     self.poll_later();
                     if self.now.saturating_sub(step.since) >= MAX_WAIT {
                         pause = pause.or(Some((id, conflict.clone())));
@@ -236,34 +272,54 @@ impl Scheduler {
     fn verdict(&self, id: StepId, held: &HeldStep) -> Verdict {
         let Some((requested, cluster)) = &self.run.cluster.last else { return Verdict::NeedsState };
         let is_newer = *requested >= held.since;
-        let node = law::taken_out(self.plan.step(id));
-        let is_shared = |cluster: &LiveCluster| {
-            self.now < requested.saturating_add(MAX_AGE)
-                && self.guard.as_ref().and_then(|guard| guard.server(self.plan.step(id))).is_none()
-                && !cluster.control_plane.iter().any(|server| Some(server.node.as_str()) == node)
-        };
-        if !is_newer && !cluster.as_ref().is_some_and(is_shared) {
+        let is_shared = cluster.as_ref().is_some_and(|cluster| self.can_share(id, *requested, cluster));
+        if (!is_newer && !is_shared) || (self.asks_servers(id) && !self.run.cluster.has_answers) {
             return Verdict::NeedsState;
         }
         let Some(cluster) = cluster else {
+            if self.asks_servers(id) {
+                return Verdict::Waits(law::unanswered());
+            }
             // The step itself finds out whether it needs an API that does not answer.
-            return held.conflict.clone().map_or(Verdict::StartsUnjudged, Verdict::Waits);
+            return held.conflict.clone().map_or(Verdict::StartsWithout(UNJUDGED.into()), Verdict::Waits);
         };
         let found = (held.work.current.as_str(), held.work.desired.as_str());
-        let drain = self.lost_drain(id, *requested, cluster);
         let conflict = self.conflict(id, found, cluster).or_else(|| {
             let (guard, step) = (self.guard.as_ref()?, self.plan.step(id));
             let is_out = |node: &str| self.state.out_of_service.contains(node);
             let command = guard.command(id, step, cluster);
             command.or_else(|| guard.last_worker(step, cluster, is_newer, &is_out))
         });
-        // A drain that is repeated must break no law either.
-        match conflict.or_else(|| self.conflict(drain?, ("", ""), cluster)) {
-            None => drain.map_or(Verdict::Starts, Verdict::NeedsDrain),
-            // The node may be healthy again.
-            Some(_) if !is_newer => Verdict::NeedsState,
-            Some(conflict) => Verdict::Waits(conflict),
+        if cluster.is_api_silent {
+            let conflict = conflict.or_else(|| unrefuted(held.conflict.clone(), cluster));
+            return conflict.map_or(Verdict::StartsWithout(UNJUDGED.into()), Verdict::Waits);
         }
+        let drain = self.lost_drain(id, *requested, cluster);
+        let missing = cluster.missing_access.clone().filter(|_| self.takes_another_worker(id, cluster));
+        // A drain that is repeated must break no law either.
+        match (conflict.or_else(|| self.conflict(drain?, ("", ""), cluster)), drain) {
+            (None, Some(drain)) => Verdict::NeedsDrain(drain),
+            (None, None) => missing.map_or(Verdict::Starts, Verdict::StartsWithout),
+            // The node may be healthy again.
+            (Some(_), _) if !is_newer => Verdict::NeedsState,
+            (Some(conflict), _) => Verdict::Waits(conflict),
+        }
+    }
+
+    /// Returns whether a step can use a state that was requested before it found its work.
+    fn can_share(&self, id: StepId, requested: u64, cluster: &LiveCluster) -> bool {
+        let step = self.plan.step(id);
+        let node = law::taken_out(step);
+        let is_on_server = self.guard.as_ref().is_some_and(|guard| guard.server(step).is_some())
+            || cluster.control_plane.iter().any(|server| Some(server.node.as_str()) == node);
+        let needs_new = is_on_server || (cluster.is_small && self.takes_another_worker(id, cluster));
+        self.now < requested.saturating_add(MAX_AGE) && !cluster.is_api_silent && !needs_new
+    }
+
+    /// Returns whether a step takes a worker out of service that is in service now.
+    fn takes_another_worker(&self, id: StepId, cluster: &LiveCluster) -> bool {
+        let node = law::taken_out(self.plan.step(id));
+        node.is_some_and(|node| cluster.workers.contains(node) && !self.state.out_of_service.contains(node))
     }
 
     /// Returns why a step must not start its work now. `found` are the states before and after it.
@@ -322,4 +378,9 @@ impl Scheduler {
         let taken = others.filter(|other| out.contains(other) && workers.contains(*other)).count() + 1;
         Some(Places { batch: Some(lanes.largest_batch()), taken, failed })
     }
+}
+
+/// Returns an earlier conflict that a new state cannot end, because only the API could show this.
+fn unrefuted(earlier: Option<Conflict>, cluster: &LiveCluster) -> Option<Conflict> {
+    earlier.filter(|conflict| cluster.is_api_silent && conflict.law != Law::OneControlPlaneAtATime)
 }

@@ -1,12 +1,12 @@
-//! Starts, resumes, interrupts, pauses and ends the run.
-
-use dsl::program::Effect;
+//! Starts, resumes, pauses and ends the run.
 
 use super::ActiveRun;
+use super::stopping::pause_reason;
 use crate::event::{Event, Outcome};
 use crate::plan::{ScopeId, ScopeKind, StepId, Vertex};
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Mode, Phase, Scheduler, StepState};
+use crate::scheduler::{Mode, Scheduler, StepState};
+use crate::stop::{Stop, StopAction, StopCause, Stops};
 
 /// The action to take when no step is running any more.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,11 +22,32 @@ pub(super) enum AfterStop {
     Nothing,
 }
 
+impl AfterStop {
+    /// Returns the action for a request to roll back.
+    pub(super) fn rollback(Stop { cause, by, why }: &Stop) -> AfterStop {
+        AfterStop::Rollback { by: by.clone(), why: why.clone(), is_automatic: *cause == StopCause::Failure }
+    }
+
+    /// Returns the action as the journal records it.
+    pub(super) fn action(&self) -> StopAction {
+        match self {
+            AfterStop::Pause(_) | AfterStop::Nothing => StopAction::Pause,
+            AfterStop::Rollback { .. } => StopAction::Rollback,
+            AfterStop::Abort => StopAction::Abort,
+        }
+    }
+}
+
 impl Scheduler {
     /// Starts or resumes the run. With `only`, no other failed step is retried.
     pub(super) fn start_run(&mut self, by: String, why: String, only: Option<StepId>) {
         if self.run.active || self.state.is_over() {
             return;
+        }
+        if let Some(rollback) = self.state.stops.rollback.clone() {
+            self.activate(by, why, false);
+            let then = AfterStop::rollback(&rollback);
+            return self.stop_resumed_run(rollback, then);
         }
         if self.state.aborted && !self.state.rollback_started {
             // kup ended after the abort was recorded, but before the run was finished.
@@ -42,9 +63,32 @@ impl Scheduler {
         }
     }
 
+    /// Continues the run in a process that no person has started for this. A stop that the last process has begun comes first.
+    pub(super) fn continue_run(&mut self, by: String) {
+        let has_stopped = matches!(self.state.mode, Mode::Paused | Mode::Finished(_));
+        if self.run.active || (has_stopped && self.state.stops.is_paused_by_person()) {
+            return;
+        }
+        let Stops { pause, abort, .. } = self.state.stops.clone();
+        let open_pause = pause.filter(|pause| !has_stopped && pause.cause.needs_a_person());
+        let (stop, then) = match (abort, open_pause) {
+            _ if self.state.aborted && !self.state.goes_back() => {
+                return self.start_run(by, String::new(), None);
+            }
+            (Some(abort), _) => (abort, AfterStop::Abort),
+            (None, Some(pause)) => {
+                let then = AfterStop::Pause(pause_reason(&pause));
+                (pause, then)
+            }
+            (None, None) => return self.start_run(by, String::new(), None),
+        };
+        self.activate(by, String::new(), false);
+        self.stop_resumed_run(stop, then);
+    }
+
     /// Puts the run in progress, and repeats what may have been interrupted. `forward` is false if the run
-    /// only rolls back.
-    fn activate(&mut self, by: String, why: String, forward: bool) {
+    /// only stops or rolls back.
+    pub(super) fn activate(&mut self, by: String, why: String, forward: bool) {
         self.run = ActiveRun { active: true, ..ActiveRun::default() };
         if !self.state.started {
             return self.emit(Event::RunStarted);
@@ -111,123 +155,6 @@ impl Scheduler {
                 self.open_lanes(id);
             }
         }
-    }
-
-    /// Handles a request to roll back.
-    pub(super) fn roll_back(&mut self, by: String, why: String) {
-        // A refused rollback changes nothing: running steps and open approvals stay as they are.
-        if !self.state.rollback_started && self.point_of_no_return().is_some() {
-            return;
-        }
-        let then = AfterStop::Rollback { by: by.clone(), why: why.clone(), is_automatic: false };
-        if self.run.active {
-            // A run that is already stopping records the new reason at once.
-            if !self.state.rollback_started && matches!(self.state.mode, Mode::Going | Mode::Stopping) {
-                self.stop(by, why, then);
-            }
-            return;
-        }
-        if !self.state.started || self.state.mode == Mode::Finished(Outcome::Compensated) {
-            return;
-        }
-        self.activate(by.clone(), why.clone(), false);
-        if self.state.rollback_started {
-            return self.resume_rollback();
-        }
-        self.stop(by, why, then);
-        // Work in the background is followed to its end first. Other steps are undone in the state they are in.
-        for id in self.plan.ids() {
-            match self.state.step(id).state {
-                StepState::Running { phase: Phase::Following } if !self.only_waits(id) => {
-                    self.continue_attempt(id);
-                }
-                StepState::Running { .. } => drop(self.run.abandoned.insert(id)),
-                _ => {}
-            }
-        }
-    }
-
-    pub(super) fn interrupt(&mut self, by: String, why: String) {
-        if !self.run.active {
-            return;
-        }
-        self.run.interrupts += 1;
-        if self.run.ending.is_some() {
-            // Only the last hooks are still running. An interrupt means that the user does not want to wait for them.
-            self.run.interrupts = 2;
-            return;
-        }
-        // After an interrupt, nothing waits for another attempt.
-        self.run.timers.retain(|timer| !matches!(timer, Timer::Backoff(_)));
-        self.abandon_held_undos();
-        let reason = match why.as_str() {
-            "" => format!("interrupted by {by}"),
-            why => format!("interrupted by {by}: {why}"),
-        };
-        match (self.state.mode, &self.run.after_stop) {
-            (Mode::Stopping, AfterStop::Pause(_) | AfterStop::Abort) => {}
-            (Mode::Stopping, _) => self.run.after_stop = AfterStop::Pause(reason),
-            _ => self.stop(by, why, AfterStop::Pause(reason)),
-        }
-        match self.run.interrupts {
-            0 | 1 => {}
-            2 => self.cancel_what_is_safe(),
-            _ => match std::mem::take(&mut self.run.after_stop) {
-                AfterStop::Pause(reason) => self.pause(reason),
-                _ => self.pause("interrupted".to_string()),
-            },
-        }
-    }
-
-    /// Stops waiting for running steps, except for steps marked `long`: commands such as dpkg and kubeadm are
-    /// never abandoned halfway while kup can still watch them. A step that waits for another drain has not started its command.
-    fn cancel_what_is_safe(&mut self) {
-        for id in self.plan.ids() {
-            let is_running = matches!(self.state.step(id).state, StepState::Running { .. });
-            if is_running && (!self.plan.step(id).long || self.run.drains.awaited.contains_key(&id)) {
-                self.let_go(id);
-            }
-        }
-    }
-
-    /// Stops waiting for a running step. A resumed run continues with it.
-    fn let_go(&mut self, id: StepId) {
-        if self.run.abandoned.insert(id) {
-            self.cancel(id);
-        }
-    }
-
-    /// Handles a step that waits for a time that is far away. If nothing else is left to do, the run pauses.
-    pub(super) fn waits_long(&mut self, step: StepId, attempt: u32) {
-        if !self.stays && self.phase(step, attempt) == Some(Phase::Following) {
-            self.let_go(step);
-        }
-    }
-
-    /// Returns whether a step only waits for a time or for a state of the cluster, so that nothing is lost without it.
-    fn only_waits(&self, id: StepId) -> bool {
-        let step = self.plan.step(id);
-        let is_following = self.state.step(id).state == (StepState::Running { phase: Phase::Following });
-        is_following && step.effect == Effect::Reads && step.node.is_none() && !step.long
-    }
-
-    /// Starts nothing new. When no step is running any more, `then` follows.
-    pub(super) fn stop(&mut self, by: String, why: String, then: AfterStop) {
-        // A failure stays the reason of the pause, also if an interrupt or a law ends the work on the other nodes.
-        if self.run.finishing.take().is_none() || !matches!(then, AfterStop::Pause(_)) {
-            self.run.after_stop = then;
-        }
-        let (undos, holds_undos) = (&self.run.undos, self.holds_undos());
-        self.run.timers.retain(|timer| match timer {
-            Timer::Slow(_) | Timer::Timeout(_) => true,
-            Timer::Backoff(step) => undos.contains_key(&step),
-            Timer::Cluster => holds_undos,
-            Timer::Soak(_) => false,
-        });
-        self.abandon_held_steps();
-        let waits: Vec<StepId> = self.plan.ids().filter(|id| self.only_waits(*id)).collect();
-        waits.into_iter().for_each(|id| self.let_go(id));
-        self.emit(Event::Stopping { by, why });
     }
 
     /// Continues after the last running step has ended.

@@ -12,8 +12,10 @@ mod laws;
 mod lifecycle;
 mod next;
 mod operator;
+mod stopping;
 mod turns;
 mod undo;
+mod unplanned;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
@@ -30,6 +32,7 @@ use super::timers::Timers;
 use super::{Input, Mode, Scheduler};
 use crate::event::{Event, Outcome};
 use crate::plan::{ScopeId, StepId, Vertex};
+use crate::stop::Stop;
 
 /// The data that the scheduler keeps only while a run is in progress. It is not in the journal, and a resumed run
 /// starts without it.
@@ -44,7 +47,7 @@ pub(super) struct ActiveRun {
     awaiting_hooks: Vec<Vertex>,
     /// Changes that wait until the checks before them have been repeated.
     awaiting_checks: Vec<Vertex>,
-    /// `when` branches that wait for the approval of a scope around them.
+    /// `when` branches and unplanned work that wait for the approval of a scope around them.
     awaiting_approval: Vec<Vertex>,
     cluster: ClusterWatch,
     drains: Drains,
@@ -73,6 +76,7 @@ impl Scheduler {
         self.now = now;
         match input {
             Input::StartRun { by, why } => self.start_run(by, why, None),
+            Input::Continue { by } => self.continue_run(by),
             Input::Probed(step, attempt, check) => self.probed(step, attempt, check),
             Input::WorkStarted(step, attempt, handle) => self.work_started(step, attempt, handle),
             Input::Waiting(step, attempt, reason) => self.waiting(step, attempt, reason),
@@ -88,6 +92,8 @@ impl Scheduler {
             Input::HookEnded(fired, end) => self.hook_ended(fired, end),
             Input::Tick => self.tick(),
             Input::Interrupt { by, why } => self.interrupt(by, why),
+            Input::Pause { cause, by, why } => self.request_pause(Stop { cause, by, why }),
+            Input::RollbackLater { by, why } => self.roll_back_later(by, why),
             Input::Rollback { by, why } => self.roll_back(by, why),
             Input::Skip { step, by, why } => self.skip(step, by, why),
             Input::ExcludeNode { node, by, why } => self.exclude_node(node, by, why),
@@ -112,6 +118,7 @@ impl Scheduler {
 
     /// Records an event and applies it. Vertices that it frees are queued.
     fn emit(&mut self, event: Event) {
+        self.revise_plan(&event);
         let freed = self.state.apply(&self.plan, self.now, &event);
         self.run.ready.extend(freed);
         self.operations.extend(self.cleanup(&event));
@@ -144,7 +151,11 @@ impl Scheduler {
         match self.state.mode {
             // kup may have ended after the last scope closed, but before the run was finished. A check that is repeated can
             // fail after its lane has closed. Then the run is not done.
-            Mode::Going if self.state.scope(ScopeId(0)).closed && self.state.repeated_checks.is_empty() => {
+            Mode::Going
+                if self.state.scope(ScopeId(0)).closed
+                    && self.state.repeated_checks.is_empty()
+                    && self.state.late.is_empty() =>
+            {
                 self.finish(Outcome::Done);
             }
             Mode::Going if !self.waits() => self.pause(self.why_nothing_can_start()),

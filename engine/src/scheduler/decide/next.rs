@@ -1,7 +1,5 @@
 //! Decides what starts next: the vertices whose predecessors are all done, and the lanes of each `each`.
 
-use dsl::program::Effect;
-
 use super::lifecycle::AfterStop;
 use crate::event::Event;
 use crate::plan::{Branch, Gate, ScopeId, ScopeKind, StepId, Vertex, Work};
@@ -71,12 +69,27 @@ impl Scheduler {
                 self.emit(Event::WhenDecided { scope: id, done, reason: branch.reason(done) });
                 true
             }
+            // The condition does not matter, for example in the lane of a node that was left out.
+            Err(failure) if self.are_all_steps_skipped(id) => {
+                self.emit(Event::WhenDecided { scope: id, done: false, reason: failure.message });
+                true
+            }
             Err(failure) => {
-                let reason = format!("cannot evaluate `when {}`: {}", branch.text, failure.message);
+                let reason = format!(
+                    "cannot evaluate `when {}`: {}; leave out its steps with `kup skip`, or end the run with `kup abort`",
+                    branch.text, failure.message
+                );
                 self.stop(format!("`when {}`", branch.text), String::new(), AfterStop::Pause(reason));
                 false
             }
         }
+    }
+
+    /// Returns whether the run has been told to skip all steps of a scope that could run.
+    fn are_all_steps_skipped(&self, scope: ScopeId) -> bool {
+        let can_run = |id: &StepId| !matches!(self.plan.step(*id).work, Work::Unused(_) | Work::NotNeeded(_));
+        let steps = self.plan.ids().filter(|id| self.plan.is_in(self.plan.step(*id).scope, scope));
+        steps.filter(can_run).all(|id| self.state.step(id).skipped_by.is_some())
     }
 
     /// Returns why the steps of a scope are skipped, or `None` if they are not.
@@ -91,29 +104,25 @@ impl Scheduler {
         if !record.state.may_start() || self.is_out_of_service(step.scope) {
             return;
         }
-        if let Some(reason) = self.skipped_by_when(step.scope).or_else(|| record.skipped_by.clone()) {
+        if let Some(reason) = record.skipped_by.clone().or_else(|| self.skipped_by_when(step.scope)) {
             return self.emit(Event::StepSkipped { step: id, reason });
         }
-        // A step that has started is completed, even after its maintenance window has closed.
-        let is_new = record.attempt == 0;
-        let gate = Gate::Step(id);
         if self.must_give_way(id)
-            || self.must_await_approval(gate)
-            || (is_new && self.must_await_window(gate))
+            || self.must_await_approval(Gate::Step(id))
+            || self.must_await_approvals_around(id)
+            || self.must_await_late_steps(id)
+            || self.must_await_window_to_start(id)
             || self.must_await_checks(id)
         {
             return;
         }
-        let step = self.plan.step(id);
-        // A node can be drained before the run, so that it needs no `uncordon`. The run may have drained it again since.
-        let may_be_needed = || step.ends.iter().any(|claim| self.plan.holds.contains(claim));
-        let reason = match &step.work {
-            Work::Done(reason) if step.effect != Effect::Reads && !may_be_needed() => reason.to_string(),
-            Work::NotNeeded(reason) => reason.clone(),
-            // The result of a check in the plan says nothing about the current state, so the check runs again.
-            Work::Runs | Work::Change { .. } | Work::Done(_) => return self.start_attempt(id),
-        };
-        self.emit(Event::StepSkipped { step: id, reason });
+        match &self.plan.step(id).work {
+            Work::Unused(reason) | Work::NotNeeded(reason) => {
+                self.emit(Event::StepSkipped { step: id, reason: reason.clone() });
+            }
+            // What the plan has found says nothing about the current state, so the step is probed again.
+            Work::Runs | Work::Change { .. } | Work::Done(_) => self.start_attempt(id),
+        }
     }
 
     /// Opens as many lanes as the canaries and the batch size allow. A failed lane keeps its place, because
@@ -128,24 +137,22 @@ impl Scheduler {
         let is_skipped = self.skipped_by_when(id).is_some();
         while self.is_going() {
             let record = *self.state.scope(id);
-            let (opened, closed) = (record.lanes_opened, record.lanes_closed);
-            if opened >= lanes.lanes.len() {
+            if record.lanes_opened >= lanes.lanes.len() {
                 return;
             }
             if is_skipped && let Some(lane) = self.first_waiting(id) {
                 self.emit(Event::ScopeOpened { scope: lane });
                 continue;
             }
-            if lanes.canary > 0 && opened >= lanes.canary {
-                if closed < lanes.canary {
-                    return;
-                }
-                let soaked = record.canaries_done.saturating_add(lanes.soak);
-                if self.now < soaked {
-                    return self.run.timers.set(Timer::Soak(id), soaked);
-                }
+            if record.awaits_canaries(lanes) {
+                return;
             }
-            if !self.has_place(id) || (opened >= lanes.canary && self.must_await_approval(Gate::Scope(id))) {
+            let has_canaries = record.missing_canaries(lanes) == 0;
+            let soaked = record.canaries_done.saturating_add(lanes.soak);
+            if lanes.canary > 0 && has_canaries && self.now < soaked {
+                return self.run.timers.set(Timer::Soak(id), soaked);
+            }
+            if !self.has_place(id) || (has_canaries && self.must_await_approval(Gate::Scope(id))) {
                 return;
             }
             let Some(lane) = self.next_lane(id, lanes) else { return };
@@ -207,8 +214,10 @@ impl Scheduler {
         let around = failed.iter().flat_map(|id| self.plan.around(*id));
         around.filter_map(|lane| self.plan.each_of(lane)).find_map(|each| {
             let (lanes, record) = (self.plan.lanes(each)?, self.state.scope(each));
-            let awaits_canaries = record.lanes_opened >= lanes.canary && record.lanes_closed < lanes.canary;
-            if record.lanes_opened == lanes.lanes.len() || awaits_canaries || self.is_out_of_service(each) {
+            if record.lanes_opened == lanes.lanes.len()
+                || record.awaits_canaries(lanes)
+                || self.is_out_of_service(each)
+            {
                 return None;
             }
             let full: Vec<ScopeId> = lanes.lanes.iter().copied().filter(contains_failed).collect();

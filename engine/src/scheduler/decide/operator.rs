@@ -3,9 +3,12 @@
 //! undo that has failed. kup itself skips the steps of a node that has left the cluster, for example because an
 //! autoscaler removed it. They do not count as failures.
 
+use std::collections::BTreeSet;
+
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Failure, Outcome};
-use crate::plan::{StepId, Vertex};
+use crate::plan::{ScopeId, StepId, Vertex, Work};
+use crate::scheduler::state::KUP;
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Phase, Scheduler, StepState};
 
@@ -27,6 +30,23 @@ impl Scheduler {
     pub fn awaits_decision_on_undo(&self, step: StepId) -> bool {
         let has_failed = self.state.step(step).state == StepState::UndoFailed;
         has_failed && self.state.rollback_started && !self.run.active
+    }
+
+    /// Returns the changes that remain on other hosts for the nodes that the run has left out, each with its node. A node can
+    /// still be out of its load balancer, for example.
+    pub fn changes_for_left_out_nodes(&self) -> Vec<(&str, StepId)> {
+        let plan = &self.plan;
+        let lane_of =
+            |id: StepId| plan.around(plan.step(id).scope).find(|lane| self.state.scope(*lane).left_out);
+        let skipped = plan.ids().filter(|id| self.state.step(*id).skipped_by.is_some());
+        let unfinished: BTreeSet<ScopeId> = skipped.filter_map(lane_of).collect();
+        let remains = |id: StepId| {
+            let node = plan.node_of(lane_of(id).filter(|lane| unfinished.contains(lane))?)?;
+            (plan.step(id).node.as_deref() != Some(node)).then_some((node, id))
+        };
+        let is_made =
+            |id: &StepId| self.state.step(*id).state == StepState::Done && self.state.step(*id).changed;
+        plan.ids().filter(is_made).filter_map(remains).collect()
     }
 
     /// Returns whether an attempt has only probed the step, and no attempt has ever found work. So nothing has changed.
@@ -112,13 +132,13 @@ impl Scheduler {
         self.state.started && self.state.can_go_forward()
     }
 
-    /// Ends an attempt whose node has left the cluster, and skips all remaining steps of that node.
+    /// Ends an attempt whose node has left the cluster, and skips all remaining steps of that node and of its lanes.
     pub(super) fn node_gone(&mut self, step: StepId, attempt: u32, failure: Failure) {
         if self.phase(step, attempt).is_none() {
             return;
         }
         let plan = self.plan.clone();
-        let Some(node) = plan.step(step).node.as_deref() else {
+        let Some(node) = plan.subject(step) else {
             return self.attempt_failed(step, attempt, failure);
         };
         self.clear_timeout(step);
@@ -128,9 +148,9 @@ impl Scheduler {
             return;
         }
         for id in plan.ids() {
-            let other = plan.step(id);
-            if id == step || (other.node.as_deref() == Some(node) && other.work.is_wanted()) {
-                self.skip(id, "kup".to_string(), format!("{node} is gone from the cluster"));
+            let never_runs = matches!(plan.step(id).work, Work::NotNeeded(_));
+            if id == step || (plan.nodes_of(id).any(|other| other == node) && !never_runs) {
+                self.skip(id, KUP.to_string(), format!("{node} is gone from the cluster"));
             }
         }
     }

@@ -71,7 +71,7 @@ impl Scheduler {
             let lane = queue.waiting.iter().find(|lane| !is_late(lane)).or(queue.waiting.first())?;
             Some((is_late(lane), *lane, has_room))
         };
-        let rank = |lane: ScopeId| match self.state.scope(id).lanes_opened < lanes.canary {
+        let rank = |lane: ScopeId| match self.state.scope(id).missing_canaries(lanes) > 0 {
             true => lane.0 as usize,
             false => lanes.pools.barriers.partition_point(|barrier| *barrier <= lane),
         };

@@ -1,7 +1,7 @@
 //! Undoes steps. A step that failed for good is undone at once, whatever the run does next. A rollback undoes
 //! the rest, in the reverse of the order in which the steps ended, lane by lane: it finishes one node before it
 //! starts with the next. It undoes one step at a time. After a failed undo, it drains no other node, unless a user has
-//! left out the node of the failed undo.
+//! left out the node of the failed undo. After a failed undo on a control plane node, it changes no other one.
 
 use std::cmp::Reverse;
 use std::collections::{HashSet, VecDeque};
@@ -22,7 +22,8 @@ use crate::scheduler::{Operation, Scheduler, StepState};
 #[derive(Clone, Debug, Default)]
 pub(super) struct RollbackQueue {
     next: VecDeque<StepId>,
-    failed: Vec<StepId>,
+    /// The steps whose undo has failed, and those that must stay because the control plane has such a step.
+    not_undone: Vec<StepId>,
 }
 
 /// An undo in progress.
@@ -80,7 +81,7 @@ impl Scheduler {
         let mut next = newest_first(&self.plan, steps);
         next.retain(|id| self.can_undo(*id));
         self.run.undos.clear();
-        self.run.rollback = RollbackQueue { next, failed: Vec::new() };
+        self.run.rollback = RollbackQueue { next, not_undone: Vec::new() };
     }
 
     /// Starts the next undo of the rollback, or ends the rollback.
@@ -89,12 +90,32 @@ impl Scheduler {
             return;
         }
         while let Some(id) = self.run.rollback.next.pop_front() {
-            if !self.run.rollback.failed.iter().any(|failed| self.holds_back(*failed, id)) {
+            let not_undone = &self.run.rollback.not_undone;
+            if not_undone.iter().any(|failed| self.holds_back(*failed, id)) {
+                continue;
+            }
+            // The node of the failed undo may be down, so the control plane could lose its quorum with another one.
+            let is_on_control_plane = |id: StepId| self.server_of(id).is_some();
+            if !is_on_control_plane(id) || !not_undone.iter().copied().any(is_on_control_plane) {
                 return self.undo_step(id, false);
             }
+            self.run.rollback.not_undone.push(id);
         }
         let is_clean = self.state.steps.iter().all(|step| step.state != StepState::UndoFailed);
         self.finish(if is_clean { Outcome::Compensated } else { Outcome::Failed });
+    }
+
+    /// Returns the control plane node or the host of etcd on which a step runs, or to whose lane it belongs.
+    fn server_of(&self, id: StepId) -> Option<&str> {
+        let step = self.plan.step(id);
+        let of_lanes = self.plan.around(step.scope).filter_map(|scope| self.plan.node_of(scope));
+        let of_undo = step.undo.steps().iter().filter_map(|undo| undo.node.as_deref());
+        step.node
+            .as_deref()
+            .into_iter()
+            .chain(of_undo)
+            .chain(of_lanes)
+            .find(|node| self.servers.contains(*node))
     }
 
     /// Returns whether an earlier step must not be undone after a failed undo, because the failed step may depend on it.
@@ -246,7 +267,7 @@ impl Scheduler {
         if !undo.tries.can_help(&failure, false) || !undo.tries.allow_more(attempt, policy, timeout, self.now)
         {
             if self.state.rollback_started {
-                self.run.rollback.failed.push(step);
+                self.run.rollback.not_undone.push(step);
                 self.drain_no_other_node(step);
             } else if let AfterStop::Pause(reason) = &mut self.run.after_stop {
                 let key = &self.plan.step(step).key;

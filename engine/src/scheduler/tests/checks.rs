@@ -56,7 +56,7 @@ fn a_check_is_made_in_its_turn_whatever_the_plan_has_seen() {
         driver.asked()
     };
     assert_eq!(look(Effect::Reads), ["probe look 1"]);
-    assert!(look(Effect::ChangesNode).is_empty(), "work that is done is not done again");
+    assert_eq!(look(Effect::ChangesNode), ["probe look 1"], "work that was done may be lost");
 }
 
 #[test]

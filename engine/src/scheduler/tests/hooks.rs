@@ -7,7 +7,7 @@ use crate::event::{Fired, HookEnd, Outcome};
 use crate::plan::Hook;
 use crate::scheduler::Mode;
 
-fn with(hooks: &[(HookSubject, HookEvent)], elements: &[Element]) -> Arc<Plan> {
+pub(super) fn with(hooks: &[(HookSubject, HookEvent)], elements: &[Element]) -> Arc<Plan> {
     let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Pause(String::new()), elements));
     for (on, when) in hooks {
         let text = format!("{on:?} {when:?}").to_lowercase();
@@ -24,7 +24,10 @@ fn with_failure_hook(on_failure: OnFailure) -> Plan {
 
 /// Runs the plan until `b` has failed and is undone.
 fn fail_b(plan: Plan) -> TestDriver {
-    let mut driver = TestDriver::started(&Arc::new(plan));
+    fail_b_with(TestDriver::started(&Arc::new(plan)))
+}
+
+fn fail_b_with(mut driver: TestDriver) -> TestDriver {
     driver.ok("a");
     driver.fail("b", Failure::last("broken"));
     driver.back("b");
@@ -58,7 +61,7 @@ fn lanes() -> Vec<Element> {
 
 impl TestDriver {
     /// Answers a hook by its number.
-    fn hook(&mut self, number: u32, end: HookEnd) {
+    pub(super) fn hook(&mut self, number: u32, end: HookEnd) {
         let is_it = |operation: &Operation| matches!(operation, Operation::Hook { fired, .. } if fired.number == number);
         let at =
             self.operations.iter().position(is_it).unwrap_or_else(|| panic!("asked: {:?}", self.asked()));
@@ -210,9 +213,9 @@ fn a_rollback_after_a_failure_waits_for_a_hook_only_if_it_can_stop_the_run() {
     assert_eq!(driver.asked(), ["hook 1 step failed"]);
     driver.goes(1);
     assert_eq!(driver.asked(), ["undo a 1"]);
-    let mut plan = with_failure_hook(OnFailure::Rollback);
-    plan.scripts.insert("work".into(), "say(reason)".into());
-    assert_eq!(fail_b(plan).asked(), ["hook 1 step failed", "undo a 1"]);
+    let mut driver = TestDriver::started(&Arc::new(with_failure_hook(OnFailure::Rollback)));
+    driver.scheduler.set_reporting_scripts(["work".to_string()]);
+    assert_eq!(fail_b_with(driver).asked(), ["hook 1 step failed", "undo a 1"]);
 }
 
 #[test]
@@ -229,9 +232,12 @@ fn a_rollback_that_a_user_wants_does_not_depend_on_hooks() {
 fn a_hook_of_a_failure_is_called_again_after_a_crash_and_can_still_pause_the_run() {
     let mut driver = fail_b(with_failure_hook(OnFailure::Rollback)).restarted();
     driver.put(Input::StartRun { by: "ben".into(), why: String::new() });
-    assert_eq!(driver.asked(), ["hook 1 step failed", "probe b 2"]);
+    assert_eq!(
+        driver.asked(),
+        ["hook 1 step failed"],
+        "the rollback waits for the hook, and `b` is not retried"
+    );
     driver.hook(1, HookEnd::Stopped("look first".into()));
-    driver.start("b");
     assert_eq!(driver.paused(), "`on step failed` says stop: look first");
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::event::Outcome;
-use crate::law::{LiveCluster, LiveServer};
+use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
 use crate::reason::{Awaited, Reason};
 
 /// Starts a run that enforces the laws.
@@ -39,7 +39,9 @@ fn without(nodes: &[&str]) -> Option<LiveCluster> {
     let server = |node: &str| LiveServer {
         node: node.to_string(),
         version: None,
-        problem: nodes.contains(&node).then(|| format!("{node} is not ready")),
+        problem: nodes
+            .contains(&node)
+            .then(|| ServerProblem::new(Severity::Node, format!("{node} is not ready"))),
     };
     let workers = nodes.iter().filter(|node| node.starts_with('w'));
     Some(LiveCluster {
@@ -287,6 +289,7 @@ fn a_failed_worker_counts_if_it_is_in_the_run() {
         (alone, "reboot", "without an `each`, only one worker may be out of service"),
     ] {
         let mut driver = started(&[upgraded_before(), drain_w1(), next]);
+        driver.confirm("reboot w4");
         driver.start("drain worker");
         answer(&mut driver, without(&["w4"]));
         assert_eq!(driver.asked(), ["start drain worker 1"], "the run has no work on w4");
@@ -493,6 +496,8 @@ fn a_node_that_was_drained_before_the_run_and_again_in_it_is_uncordoned() {
     answer(&mut driver, schedulable(&["w1"]));
     driver.answer("install", Input::DrainedAgain);
     driver.ok("install");
+    driver.start("uncordon");
+    assert!(matches!(driver.journal[driver.journal.len() - 2].1, Event::UnplannedWork { .. }));
     driver.ok("uncordon");
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
 }

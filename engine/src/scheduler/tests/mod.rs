@@ -13,6 +13,8 @@ mod random_runs;
 mod restarts;
 mod retries;
 mod rules;
+mod servers;
+mod stops;
 mod turns;
 mod undo_again;
 mod windows;
@@ -242,7 +244,8 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
             hooks: vec![],
             accepted: vec![],
             holds: vec![],
-            unneeded: vec![],
+            task_claims: Default::default(),
+            without_window: Default::default(),
             shortened: Default::default(),
             unmatched: vec![],
             notes: vec![],
@@ -324,6 +327,7 @@ impl TestDriver {
             Operation::Hook { .. }
             | Operation::Clean { .. }
             | Operation::ReadCluster
+            | Operation::AskServers
             | Operation::AskAboutLane(_) => (StepId(u32::MAX), 0),
         };
         let at = self.operations.iter().position(|e| about(e).0 == id);
@@ -335,6 +339,11 @@ impl TestDriver {
     /// Lets the step find work and start it.
     pub(super) fn start(&mut self, key: &str) {
         self.answer(key, |s, a| Input::Probed(s, a, needs()));
+    }
+
+    /// Lets the step find its work done.
+    pub(super) fn confirm(&mut self, key: &str) {
+        self.answer(key, |s, a| Input::Probed(s, a, Check::Done("it is there".into())));
     }
 
     /// Lets the step find work and complete it.
@@ -374,6 +383,7 @@ impl TestDriver {
             Operation::Cancel(s, a) => format!("cancel {} {a}", key(s)),
             Operation::Clean { step, attempt, undo } => format!("clean {} {attempt} {undo}", key(step)),
             Operation::ReadCluster => "read cluster".to_string(),
+            Operation::AskServers => "ask servers".to_string(),
             Operation::AskAboutLane(lane) => format!("ask {}", self.scheduler.plan().scope(*lane).key),
             Operation::Hook { fired, .. } => {
                 format!("hook {} {}", fired.number, self.scheduler.plan().hooks[fired.hook as usize].text)

@@ -171,7 +171,7 @@ fn a_lane_that_failed_comes_back_into_service_while_the_others_go_on() {
     driver.back("w1/s");
     driver.put(waive(0));
     assert!(driver.asked().contains(&"probe w1/t 1".to_string()), "{:?}", driver.asked());
-    assert_eq!(driver.scheduler.state().failed_lanes(&plan), 0);
+    assert_eq!(driver.scheduler.state().failures(&plan), 0);
 }
 
 #[test]

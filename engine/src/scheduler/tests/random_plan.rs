@@ -45,7 +45,8 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
         step.timeout = 1_000 + dice.roll(5_000);
         step.long = dice.chance(30);
         match dice.roll(12) {
-            0 => {
+            // A `when` cannot use the result of a check that was skipped.
+            0 if step.gives.is_none() => {
                 step.effect = Effect::Reads;
                 step.preflight = dice.chance(50);
             }
@@ -56,6 +57,8 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
             5 => (step.effect, step.node) = (Effect::DisruptsNode, Some(format!("n{}", dice.roll(3)))),
             6 => step.ensures = vec!["drained(w1)".into()],
             7 | 8 => step.needs = vec!["drained(w1)".into()],
+            // The work is lost after the plan was made.
+            9 => step.work = Work::Done("there".into()),
             _ => {}
         }
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::random_plan::{WINDOWS, random_plan};
 use super::*;
 use crate::event::{HookEnd, Outcome};
-use crate::law::{LiveCluster, LiveServer};
+use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
 use crate::plan::Gate;
 use crate::plan::tests::dice::Dice;
 use crate::scheduler::{Mode, StepState};
@@ -103,7 +103,7 @@ impl World {
         let answer = match operation {
             Operation::Cancel(..) => return,
             Operation::Clean { step, attempt, undo } => return self.check_clean(step, attempt, undo),
-            Operation::ReadCluster => Input::ClusterRead(self.cluster()),
+            Operation::ReadCluster | Operation::AskServers => Input::ClusterRead(self.cluster()),
             Operation::AskAboutLane(lane) => {
                 Input::LaneAnswered(lane, failure.map_or(Ok(self.dice.chance(40)), Err))
             }
@@ -163,7 +163,8 @@ impl World {
     /// Returns a cluster in which the second control plane node or a worker sometimes fails, and another worker is sometimes
     /// uncordoned. Sometimes the API does not answer.
     fn cluster(&mut self) -> Option<LiveCluster> {
-        let problem = (!self.calm && self.dice.chance(25)).then(|| "cp2 is not ready".to_string());
+        let problem = (!self.calm && self.dice.chance(25))
+            .then(|| ServerProblem::new(Severity::Node, "cp2 is not ready"));
         let server = |node: &str, problem| LiveServer { node: node.to_string(), version: None, problem };
         let control_plane = vec![server("cp1", None), server("cp2", problem)];
         let schedulable =
@@ -286,6 +287,17 @@ impl World {
             Event::ScopeOpened { scope: id } if !self.is_left_out(*id) => Some(Gate::Scope(*id)),
             _ => None,
         };
+        if let Event::WorkFound { step, .. } = event
+            && self.plan.step(*step).effect != Effect::Reads
+        {
+            // Unplanned work also needs the approvals that the plan did not expect.
+            let gates = self.asked_about(*step).into_iter().chain([Gate::Step(*step)]);
+            for gate in gates.filter(|gate| self.plan.approvals.contains_key(gate)) {
+                let is_given =
+                    |e: &Event| matches!(e, Event::ApprovalGiven { gate: given, .. } if *given == gate);
+                assert!(happened(&is_given), "{event:?} without an approval of {gate:?}");
+            }
+        }
         if let Some(window) = begins.and_then(|gate| self.held.get(&gate)) {
             assert!(self.is_open(window), "{event:?} outside of its window");
         }
@@ -324,6 +336,7 @@ impl World {
                 ),
             "{event:?} behind the end"
         );
+        stops::check_direction(&self.journal, event);
         let vertex = match event {
             Event::AttemptStarted { step: id, .. } => {
                 assert!(!self.is_left_out(self.plan.step(*id).scope), "{event:?}, and it is left out");
@@ -396,7 +409,7 @@ impl World {
         let mut gates = vec![Gate::Scope(scope)];
         if let Some(each) = self.plan.scope(scope).parent
             && let ScopeKind::Each(lanes) = &self.plan.scope(each).kind
-            && lanes.lanes.iter().position(|lane| *lane == scope).is_some_and(|at| at >= lanes.canary)
+            && self.counted_lanes(each).len() >= lanes.canary
         {
             gates.push(Gate::Scope(each));
         }
@@ -405,30 +418,39 @@ impl World {
 
     /// Returns the approvals that are needed before a step that changes something.
     fn asked_about(&self, step: StepId) -> Vec<Gate> {
-        let mut gates = vec![];
-        let (mut inner, mut at) = (None, Some(self.plan.step(step).scope));
-        while let Some(id) = at {
-            let is_canary = match &self.plan.scope(id).kind {
-                ScopeKind::Each(lanes) => {
-                    lanes.lanes.iter().position(|lane| Some(*lane) == inner).is_some_and(|i| i < lanes.canary)
-                }
-                _ => false,
-            };
-            if !is_canary {
-                gates.push(Gate::Scope(id));
-            }
-            (inner, at) = (Some(id), self.plan.scope(id).parent);
-        }
-        gates
+        let is_canary = |id: &ScopeId| {
+            self.plan.lanes(*id).is_some_and(|lanes| self.counted_lanes(*id).len() < lanes.canary)
+        };
+        self.plan.around(self.plan.step(step).scope).filter(|id| !is_canary(id)).map(Gate::Scope).collect()
+    }
+
+    /// Returns when the lanes of an `each` have ended that count for its canaries and its batch.
+    fn counted_lanes(&self, each: ScopeId) -> Vec<u64> {
+        let changes_in = |id: StepId, scope| {
+            self.plan.step(id).effect != Effect::Reads && self.plan.is_in(self.plan.step(id).scope, scope)
+        };
+        let only_reads = !self.plan.ids().any(|id| changes_in(id, each));
+        let has_changed = |lane: ScopeId| {
+            let mut events = self.journal.iter();
+            events.any(|(_, e)| matches!(e, Event::WorkFound { step, .. } if changes_in(*step, lane)))
+        };
+        let counts =
+            |lane: ScopeId| self.plan.each_of(lane) == Some(each) && (only_reads || has_changed(lane));
+        let ends =
+            self.journal.iter().filter(|(_, e)| matches!(e, Event::ScopeClosed { scope } if counts(*scope)));
+        ends.map(|(at, _)| *at).collect()
     }
 
     /// Returns whether all changes after a gate depend on results.
     fn is_late(&self, gate: Gate) -> bool {
-        let about: Vec<StepId> = self
-            .plan
-            .ids()
-            .filter(|id| self.plan.step(*id).changes() && self.asked_about(*id).contains(&gate))
-            .collect();
+        let is_after = |id: StepId| {
+            let scope = self.plan.step(id).scope;
+            let is_first_lane =
+                |each| self.plan.scope(each).kind.canaries().iter().any(|lane| self.plan.is_in(scope, *lane));
+            self.plan.around(scope).any(|around| Gate::Scope(around) == gate && !is_first_lane(around))
+        };
+        let about: Vec<StepId> =
+            self.plan.ids().filter(|id| self.plan.step(*id).changes() && is_after(*id)).collect();
         let depends = |id: &StepId| {
             let around =
                 std::iter::successors(Some(self.plan.step(*id).scope), |id| self.plan.scope(*id).parent);
@@ -483,7 +505,8 @@ impl World {
         let opened = count(&|e| matches!(e, Event::ScopeOpened { scope: id } if lanes.lanes.contains(id)));
         let closed = count(&|e| matches!(e, Event::ScopeClosed { scope: id } if lanes.lanes.contains(id)));
         assert!(!lanes.questions.is_empty() || lanes.lanes[opened] == lane, "lanes open in order");
-        let (mut left, mut window) = (closed, 0);
+        let counted = self.counted_lanes(each);
+        let (mut left, mut window) = (counted.len(), 0);
         while window + 1 < lanes.batches.len() && left >= lanes.batches[window] {
             left -= lanes.batches[window];
             window += 1;
@@ -491,12 +514,13 @@ impl World {
         assert!(opened - closed < lanes.batches[window], "the window is exceeded");
         if opened >= lanes.canary && lanes.canary > 0 {
             assert!(closed >= lanes.canary, "canaries first");
-            let mut ends = self
-                .journal
-                .iter()
-                .filter(|(_, e)| matches!(e, Event::ScopeClosed { scope: id } if lanes.lanes.contains(id)));
-            let (ripe, _) = ends.nth(lanes.canary - 1).expect("canaries have ended");
-            assert!(self.now >= ripe + lanes.soak, "the soak is kept");
+        }
+        match lanes.canary.checked_sub(1).map(|last| counted.get(last)) {
+            Some(Some(ripe)) => assert!(self.now >= ripe + lanes.soak, "the soak is kept"),
+            Some(None) => {
+                assert!(opened - closed + counted.len() < lanes.canary, "only the missing canaries")
+            }
+            None => {}
         }
     }
 
@@ -527,7 +551,10 @@ impl World {
                 kills -= 1;
                 self.disturbed = true;
                 self.restart();
-                input = Input::StartRun { by: "ben".into(), why: String::new() };
+                input = match self.seed.is_multiple_of(2) {
+                    true => Input::StartRun { by: "ben".into(), why: String::new() },
+                    false => Input::Continue { by: "a Job".into() },
+                };
                 continue;
             }
             if let Mode::Finished(_) = self.scheduler.state().mode {
@@ -615,7 +642,7 @@ impl World {
             match outcome {
                 Outcome::Done => {
                     assert!(matches!(record.state, StepState::Done | StepState::Skipped));
-                    let wanted = step.work.is_wanted() || step.effect == Effect::Reads;
+                    let wanted = step.work.is_wanted() || step.was_done() || step.effect == Effect::Reads;
                     let wanted = wanted && !self.is_left_out(step.scope);
                     assert!(record.skipped_by.is_some() || self.done[id.0 as usize] == wanted);
                 }

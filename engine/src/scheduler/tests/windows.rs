@@ -133,14 +133,18 @@ fn nobody_waits_for_the_window_of_a_node_whose_place_a_failed_one_has() {
     driver.put(says(true, "in the morning"));
     driver.put(Input::StartRun { by: "ana".into(), why: String::new() });
     driver.ok("w1/s");
+    for key in ["w2/s", "w3/s", "w4/s"] {
+        driver.start(key);
+    }
+    let done = |step, attempt| Input::Done(step, attempt, Value::None.into());
     driver.put(says(false, "tonight"));
-    driver.ok("w2/s");
+    driver.answer("w2/s", done);
     assert!(driver.scheduler.awaits_a_window(), "there is a place for w5");
-    driver.fail("w3/s", Failure::last("broken"));
+    driver.answer("w3/s", |step, attempt| Input::Failed(step, attempt, Failure::last("broken")));
     driver.back("w3/s");
     assert!(driver.scheduler.awaits_a_window());
     // With three nodes done, only one node at a time may be out of service, and this is w3.
-    driver.ok("w4/s");
+    driver.answer("w4/s", done);
     assert!(!driver.scheduler.awaits_a_window());
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Paused });
 }
@@ -183,7 +187,10 @@ fn nothing_waits_for_a_window_that_has_no_work_behind_it() {
         step.work = Work::Done("it is there".into());
     }
     assert!(plan.needed_windows().is_empty());
-    let driver = by_day(&Arc::new(plan));
+    let mut driver = by_day(&Arc::new(plan));
+    for key in ["a", "w1/s", "w1/t", "w2/s", "w2/t"] {
+        driver.confirm(key);
+    }
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
 }
 

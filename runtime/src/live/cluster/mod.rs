@@ -139,6 +139,11 @@ pub async fn connect(options: &Connect) -> Result<Cluster, ConnectError> {
     connect_to(Source::of(options)).await
 }
 
+/// Returns the address of the API that these options select, if they select one. This starts no login plugin.
+pub fn server_of(options: &Connect) -> Option<String> {
+    Source::of(options).read().ok().map(|target| target.server())
+}
+
 /// Creates a client for the cluster in which kup runs as a pod. It uses the service account of the pod, whatever
 /// kubeconfigs there are. Outside a pod, the error is [`ConnectError::Missing`].
 pub async fn connect_inside() -> Result<Cluster, ConnectError> {
@@ -147,7 +152,7 @@ pub async fn connect_inside() -> Result<Cluster, ConnectError> {
 
 async fn connect_to(mut source: Source) -> Result<Cluster, ConnectError> {
     let target = source.read()?;
-    let server = target.config.cluster_url.to_string().trim_end_matches('/').to_string();
+    let server = target.server();
     // The context stays the same for the whole run, even if the current context in the file changes.
     source.context = Some(target.selected.context.clone()).filter(|context| !context.is_empty());
     let origin = Arc::new((source.clone(), target.clone()));
@@ -289,6 +294,11 @@ impl Target {
         let (namespace, user) = (config.default_namespace.clone(), json!({ "tokenFile": file }));
         let selected = SelectedContext { namespace, user, ..SelectedContext::default() };
         Target { selected, proxy: None, config }
+    }
+
+    /// Returns the address of the API.
+    fn server(&self) -> String {
+        self.config.cluster_url.to_string().trim_end_matches('/').to_string()
     }
 
     /// Returns whether both refer to the same cluster. The users may differ.

@@ -15,6 +15,7 @@ use super::control_master::{ALIVE_INTERVAL, CONNECT_TIMEOUT, IDLE_TIMEOUT};
 use super::login_gate::LoginGate;
 use super::persistent_shell::random;
 use super::socket_folder::entries;
+use crate::port::Obstacle;
 
 /// The maximum number of logins through a bastion at the same time. By default, sshd begins to refuse them at ten.
 const MAX_LOGINS: usize = 8;
@@ -31,15 +32,12 @@ pub(super) const NOT_FORWARDED: &str = "forwarding request failed";
 /// not send its own first message any more.
 const TURNED_AWAY: [&str; 2] = ["kex_exchange_identification: ", "banner exchange: "];
 
+/// Signs of a host key that ssh does not trust, in lower case.
+const KEY_REFUSED: [&str; 2] = ["host key verification failed", "identification has changed"];
+
 /// Signs of a refused login, in lower case.
-const LOGIN_REFUSED: [&str; 6] = [
-    "permission denied",
-    "host key verification failed",
-    "identification has changed",
-    "authentication fail",
-    "no supported authentication",
-    "expired",
-];
+const LOGIN_REFUSED: [&str; 4] =
+    ["permission denied", "authentication fail", "no supported authentication", "expired"];
 
 /// Signs of other errors for which a retry does not help, in lower case.
 const PERMANENT: [&str; 14] = [
@@ -67,19 +65,34 @@ fn is_turned_away(said: &str) -> bool {
 /// Returns whether a connection failed only because too many were opened at the same time.
 pub(super) fn is_crowded(said: &str) -> bool {
     let lower = said.to_lowercase();
-    is_turned_away(said) && !LOGIN_REFUSED.iter().chain(&PERMANENT).any(|sign| lower.contains(sign))
+    is_turned_away(said) && !is_refused(said) && !PERMANENT.iter().any(|sign| lower.contains(sign))
 }
 
 /// Returns whether a login was refused. A retry would only count as another failed login.
 pub(super) fn is_refused(said: &str) -> bool {
+    obstacle(said) != Obstacle::NoAnswer
+}
+
+/// Returns why a connection has failed. ssh has the same exit code for all its errors.
+pub(super) fn obstacle(said: &str) -> Obstacle {
     let lower = said.to_lowercase();
-    LOGIN_REFUSED.iter().any(|sign| lower.contains(sign))
+    let has = |signs: &[&str]| signs.iter().any(|sign| lower.contains(sign));
+    if has(&KEY_REFUSED) {
+        Obstacle::HostKey
+    } else if has(&LOGIN_REFUSED) {
+        Obstacle::Login
+    } else {
+        Obstacle::NoAnswer
+    }
 }
 
 /// Returns whether the bastion refused the login, and not the target host.
 pub(super) fn is_refused_by_bastion(said: &str) -> bool {
     is_turned_away(said) && is_refused(said)
 }
+
+/// The kind of a failed login, and its reason for people.
+pub(super) type Refusal = (Obstacle, String);
 
 /// The bastions, by the option that names them.
 #[derive(Default)]
@@ -91,7 +104,7 @@ pub(super) struct Bastions {
 /// A bastion, or another proxy that leads to nodes.
 pub(super) struct Bastion {
     /// Opens with the first successful login.
-    pub(super) gate: LoginGate,
+    pub(super) gate: LoginGate<Refusal>,
     /// Limits the logins that are in progress.
     logins: Semaphore,
     /// The value of `ProxyJump`, or `None` for a proxy command.

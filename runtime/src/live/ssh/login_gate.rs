@@ -6,32 +6,37 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, MutexGuard};
 
 /// The result of earlier attempts.
-#[derive(Debug, Default)]
-enum Known {
+#[derive(Debug)]
+enum Known<Why> {
     /// No attempt has a result yet.
-    #[default]
     Nothing,
     /// An attempt was accepted.
     Accepted,
     /// An attempt was refused.
-    Refused { why: String, at: Instant },
+    Refused { why: Why, at: Instant },
 }
 
 /// Coordinates attempts that are expected to have the same result. They run one at a time until one of them
 /// is accepted.
-#[derive(Debug, Default)]
-pub(super) struct LoginGate(Mutex<Known>);
+#[derive(Debug)]
+pub(super) struct LoginGate<Why = String>(Mutex<Known<Why>>);
 
-/// The permission to make an attempt. If it is dropped without a result, the next attempt goes first.
-pub(super) struct Attempt<'g> {
-    gate: &'g LoginGate,
-    first: Option<MutexGuard<'g, Known>>,
+impl<Why> Default for LoginGate<Why> {
+    fn default() -> Self {
+        LoginGate(Mutex::new(Known::Nothing))
+    }
 }
 
-impl LoginGate {
+/// The permission to make an attempt. If it is dropped without a result, the next attempt goes first.
+pub(super) struct Attempt<'g, Why = String> {
+    gate: &'g LoginGate<Why>,
+    first: Option<MutexGuard<'g, Known<Why>>>,
+}
+
+impl<Why: Clone> LoginGate<Why> {
     /// Waits until an attempt may be made. If another one was refused less than `memory` ago, returns the
     /// reason as an error.
-    pub(super) async fn attempt(&self, memory: Duration) -> Result<Attempt<'_>, String> {
+    pub(super) async fn attempt(&self, memory: Duration) -> Result<Attempt<'_, Why>, Why> {
         let known = self.0.lock().await;
         match &*known {
             Known::Accepted => Ok(Attempt { gate: self, first: None }),
@@ -46,7 +51,7 @@ impl LoginGate {
     }
 }
 
-impl Attempt<'_> {
+impl<Why> Attempt<'_, Why> {
     /// Returns whether no earlier attempt was accepted.
     pub(super) fn is_first(&self) -> bool {
         self.first.is_some()
@@ -58,11 +63,11 @@ impl Attempt<'_> {
     }
 
     /// Records that the attempt was refused. The others are stopped.
-    pub(super) async fn refused(self, why: String) {
+    pub(super) async fn refused(self, why: Why) {
         self.learn(Known::Refused { why, at: Instant::now() }).await;
     }
 
-    async fn learn(self, known: Known) {
+    async fn learn(self, known: Known<Why>) {
         match self.first {
             Some(mut first) => *first = known,
             None => *self.gate.0.lock().await = known,

@@ -24,7 +24,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
-use self::bastion::Bastions;
+use self::bastion::{Bastions, Refusal};
 use self::connection::{Connection, SshError, no_exit_code};
 use self::control_master::{IDLE_TIMEOUT, SshTarget};
 use self::fence::Fence;
@@ -35,7 +35,7 @@ use self::socket_folder::SocketFolder;
 pub use self::sudo::Passwords;
 use self::sudo::Sudo;
 use super::local::{Local, Part};
-use crate::port::{Command, Encryption, OnceOutput, Output, Shell, ShellError, Shells};
+use crate::port::{Command, Encryption, Obstacle, OnceOutput, Output, Shell, ShellError, Shells};
 
 /// The maximum number of channels per connection. sshd allows 10 unless `MaxSessions` has another value, and
 /// a cancelled command may still use one.
@@ -90,7 +90,7 @@ struct SshShell {
     name: String,
     channels: Semaphore,
     connection: tokio::sync::Mutex<Option<Connection>>,
-    logins: LoginGate,
+    logins: LoginGate<Refusal>,
     /// sudo with a password. Without a password, sudo must not ask for one.
     sudo: Option<Sudo>,
     // This field comes after the connection, because the last owner deletes the directory.
@@ -175,8 +175,11 @@ impl Drop for SshShell {
 
 impl SshShell {
     fn unreachable(&self, reason: impl Into<String>) -> ShellError {
-        let by_hand = self.by_hand("");
-        ShellError::Unreachable { host: self.name.clone(), reason: reason.into(), by_hand }
+        self.not_connected((Obstacle::NoAnswer, reason.into()))
+    }
+
+    fn not_connected(&self, (obstacle, reason): Refusal) -> ShellError {
+        ShellError::Unreachable { host: self.name.clone(), reason, by_hand: self.by_hand(""), obstacle }
     }
 
     fn error(&self, error: SshError) -> ShellError {
@@ -214,7 +217,7 @@ impl SshShell {
         if self.name.is_empty() || self.name.starts_with('-') || self.name.contains(char::is_whitespace) {
             return Err(ShellError::Refused(format!("`{}` is not a host", self.name.escape_debug())));
         }
-        let login = self.logins.attempt(REFUSAL_MEMORY).await.map_err(|why| self.unreachable(why))?;
+        let login = self.logins.attempt(REFUSAL_MEMORY).await.map_err(|why| self.not_connected(why))?;
         let config = self.shared.options.config.as_deref();
         let bastion = self.shared.bastions.of(&self.name, config).await;
         let at_bastion = match &bastion {
@@ -222,7 +225,7 @@ impl SshShell {
             Some(bastion) => timeout(FIRST_LOGIN_TIMEOUT, bastion.gate.attempt(REFUSAL_MEMORY)).await.ok(),
             None => None,
         };
-        let at_bastion = at_bastion.transpose().map_err(|why| self.unreachable(why))?;
+        let at_bastion = at_bastion.transpose().map_err(|why| self.not_connected(why))?;
         let folder = self.shared.sockets().await;
         let folder = folder.map_err(|e| self.unreachable(format!("cannot create a control socket: {e}")))?;
         let (_turn, proxy) = match &bastion {
@@ -237,18 +240,18 @@ impl SshShell {
             match &connected {
                 Ok(Err(said)) if bastion::is_refused_by_bastion(said) => {
                     let why = format!("not tried: the same bastion has refused the login for {}", self.name);
-                    attempt.refused(why).await;
+                    attempt.refused((bastion::obstacle(said), why)).await;
                 }
                 _ => attempt.accepted().await,
             }
         }
         match connected {
             Ok(Err(said)) => {
-                let why = self.with_advice(&said);
+                let why = (bastion::obstacle(&said), self.with_advice(&said));
                 if bastion::is_refused(&said) {
                     login.refused(why.clone()).await;
                 }
-                Err(self.unreachable(why))
+                Err(self.not_connected(why))
             }
             Ok(Ok(connected)) => Ok(connected),
             Err(_) => Err(self.unreachable(format!(

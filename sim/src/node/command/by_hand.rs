@@ -40,7 +40,7 @@ pub(super) fn is_assignment(word: &str) -> bool {
 }
 
 /// Returns a command without variables and wrappers such as `sudo`.
-fn unwrapped(mut words: &[String]) -> &[String] {
+pub(super) fn unwrapped(mut words: &[String]) -> &[String] {
     loop {
         words = &words[words.iter().take_while(|word| is_assignment(word)).count()..];
         let [program, rest @ ..] = words else { return words };

@@ -1,15 +1,23 @@
-//! `curl`: downloads of releases, health checks of a self-built node, and requests to an image registry. The registry is
+//! `curl`: downloads of releases, health checks of components, and requests to an image registry. The registry is
 //! the one of Kubernetes, or a mirror that keeps its paths.
 
-use runtime::port::Command;
+use runtime::port::{Command, Output};
 
 use crate::cli::{ToolResult, exit, output, success, unsupported};
 use crate::node::process::Process;
 use crate::node::{Release, binaries, self_built, windows};
+use crate::world::World;
+
+/// The health endpoint of the API server of a node.
+const READYZ: &str = "https://127.0.0.1:6443/readyz";
 
 /// Runs `curl` on a Linux node. Requests to a registry and health checks print only the HTTP status code, as
 /// `--write-out %{http_code}` requests.
 pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) -> ToolResult {
+    if args.contains(&"%{http_code}") && args.last() == Some(&READYZ) && !process.on(|n| n.self_built) {
+        process.busy(10, 40).await?;
+        return Ok(process.world(|w| readiness(w, &process.node)));
+    }
     if process.on(|n| n.has_files()) && !args.iter().any(|arg| arg.contains("/v2/")) {
         let urls: Vec<&str> = args.iter().copied().filter(|arg| arg.contains("://")).collect();
         if urls == ["https://127.0.0.1:6443/version"] {
@@ -31,6 +39,14 @@ pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) ->
     }
     let url = args.iter().find(|arg| arg.starts_with("https://")).ok_or_else(|| unsupported("curl", args))?;
     download(process, args, &[url], (2000, 6000)).await
+}
+
+/// Prints the status code with which the static pod of an API server answers.
+fn readiness(world: &World, node: &str) -> Output {
+    match world.component_up(node, "kube-apiserver") {
+        true => success(if world.reaches_etcd(node) { "200" } else { "500" }),
+        false => exit(7, "000", ""),
+    }
 }
 
 /// Writes each URL to the file of its `--output`, prints it, or only checks that it exists. `time` is the shortest and the

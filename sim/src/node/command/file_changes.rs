@@ -169,7 +169,7 @@ fn copy(files: &mut Files, program: &str, args: &FileArgs<'_>, stdin: &[u8]) -> 
             continue;
         }
         let file = match source {
-            "/dev/stdin" => Some(File { content: stdin.to_vec(), mode: 0o600, written: 0, owner: None }),
+            "/dev/stdin" => Some(File::new(stdin.to_vec(), 0o600, 0)),
             path => files.get(path).cloned(),
         };
         let failed = if program == "ln" { "failed to access" } else { "cannot stat" };

@@ -15,6 +15,7 @@ mod file_changes;
 mod installation;
 mod kubeadm;
 mod kubectl;
+pub(super) mod outline;
 mod rancher;
 pub(super) mod sh;
 mod shell_syntax;
@@ -95,9 +96,10 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
             coreutils::df(args, 3_000_000_000)
         }
         ["cat", "/proc/uptime"] => {
-            let up = process.now().as_secs_f64();
+            let up = (crate::clock::UPTIME + process.now()).as_secs_f64();
             success(format!("{up:.2} {up:.2}\n"))
         }
+        ["stat", "-L", "-c", "%Z %n", paths @ ..] => change_times(process, paths),
         ["date", "+%s"] => success(format!("{}\n", date(process).as_secs())),
         ["date", "+%s.%N"] => {
             let now = date(process);
@@ -209,6 +211,26 @@ fn inspect_binaries(world: &World, name: &str, argv: &[&str]) -> Option<Output> 
 fn date(process: &Process) -> Duration {
     let skew = if process.fault_occurs(FaultKind::ClockSkew) { 300 } else { 0 };
     process.world(|w| w.clock.wall()) - Duration::from_secs(skew)
+}
+
+/// Runs `stat -L -c "%Z %n"`, which prints when files have changed.
+fn change_times(process: &Process, paths: &[&str]) -> Output {
+    let now = process.now();
+    let boot = date(process) - now - crate::clock::UPTIME;
+    let mut output = success("");
+    for path in paths {
+        match process.on(|n| n.files.age(path)) {
+            Some(age) => {
+                let changed = boot + crate::clock::since_boot(now.saturating_sub(age));
+                output.stdout.push_str(&format!("{} {path}\n", changed.as_secs()));
+            }
+            None => {
+                output.code = 1;
+                output.stderr.push_str(&format!("stat: cannot statx '{path}': No such file or directory\n"));
+            }
+        }
+    }
+    output
 }
 
 /// Returns the error in the log of an etcd that has exited because of old data (F19).

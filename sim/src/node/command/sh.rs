@@ -15,6 +15,7 @@ use super::{by_hand, coreutils, file_changes};
 use crate::cli::{failure, success};
 use crate::node::files::{Files, lossy};
 use crate::node::process::{CommandResult, Killed, KnownResult, Process};
+use crate::node::{Gap, GapCause};
 use crate::scenario::{self, LOCAL};
 use crate::world::{Shared, World, lock};
 
@@ -70,6 +71,12 @@ impl Machine<'_> {
         }
     }
 
+    /// Notes that the simulation leaves out a part of a command.
+    fn note_gap(&self, command: &Command, cause: GapCause) {
+        let gap = Gap { machine: self.name().to_string(), argv: command.argv.clone(), cause };
+        self.world(|w| w.gaps.push(gap));
+    }
+
     pub(super) async fn sleep(&self, time: Duration) -> Result<(), Killed> {
         tokio::time::sleep(time).await;
         if let Machine::Node(process) = self { process.alive() } else { Ok(()) }
@@ -101,7 +108,7 @@ pub(in crate::node) async fn assumed_result(
         return failure(1, "");
     }
     let interpreter = argv.iter().find(|word| !word.ends_with("/env")).unwrap_or(&"");
-    machine.world(|w| w.unknown_commands.insert(interpreter.to_string()));
+    machine.note_gap(command, GapCause::UnknownProgram(interpreter.to_string()));
     tokio::time::sleep(Duration::from_secs(1)).await;
     success("")
 }
@@ -222,6 +229,8 @@ impl Shell<'_> {
         let (mut is_skipped, mut ends_on_error, mut answered) = (false, false, None);
         // The output of the last command for a pipe. `None` if that command is unknown.
         let mut piped = Some(String::new());
+        // The parts after the last command that has run.
+        let mut rest = parts;
         for (index, part) in parts.iter().enumerate() {
             is_skipped = match part.link {
                 Link::Next => false,
@@ -242,6 +251,7 @@ impl Shell<'_> {
             if !runs || answered == Some(part.line) {
                 continue;
             }
+            rest = &parts[index + 1..];
             let line = text.contains('\n').then(|| text.lines().nth(part.line)).flatten();
             let answer = if let Some(line) = line { self.answer(line).await? } else { None };
             answered = answer.as_ref().map(|_| part.line);
@@ -277,6 +287,9 @@ impl Shell<'_> {
                 break;
             }
         }
+        if self.command.changes && !all.ok() && rest.iter().any(|part| part.keyword.is_none()) {
+            self.machine.note_gap(self.command, GapCause::EarlierFailure);
+        }
         Ok(Some(all))
     }
 
@@ -284,7 +297,7 @@ impl Shell<'_> {
     fn note_unknown(&self, program: &str) -> bool {
         if self.command.changes {
             let program = program.replace(VARIABLE, "$");
-            self.machine.world(|w| w.unknown_commands.insert(program));
+            self.machine.note_gap(self.command, GapCause::UnknownProgram(program));
         }
         self.command.changes
     }

@@ -139,7 +139,8 @@ fn kubelet_state(node: &Node, now: Duration) -> String {
     // systemd keeps the time of the last start of a process that has exited.
     let last_start = node.kubelet_since + Duration::from_secs(restarts * RESTART_SECONDS);
     let started = (node.kubelet_active || fails).then_some(last_start);
-    let (time, micros) = started.map(|at| (systemd_time(at), at.as_micros())).unwrap_or_default();
+    let (time, micros) =
+        started.map(|at| (systemd_time(at), crate::clock::since_boot(at).as_micros())).unwrap_or_default();
     let (result, status) = if fails { ("exit-code", 1) } else { ("success", 0) };
     text!("systemctl.kubelet", restarts, result, status, state, time, micros, pid)
 }

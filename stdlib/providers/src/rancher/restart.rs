@@ -3,8 +3,8 @@
 
 use stdlib::host::binary::version_of;
 use stdlib::host::rancher::Distribution;
-use stdlib::host::systemd;
-use stdlib::node::restart_kubelet::{POLL_INTERVAL, before_restart, compare, follow, running_version};
+use stdlib::host::{freshness, systemd};
+use stdlib::node::restart_kubelet::{POLL_INTERVAL, before_restart, follow, other_version, running_version};
 use stdlib::verb::*;
 
 /// Implements `k3s restart` and `rke2 restart`.
@@ -16,7 +16,14 @@ impl Action for Restart {
         let host = Host::of(cx)?;
         let installed = version_of(&host, &self.0.binary(&host).await?).await?;
         let node = api::live_node(&api::client(&cx.ports)?, &host.name).await?;
-        Ok(compare(cx, running_version(&node), &installed, format!("{} {installed} runs", self.0.name)))
+        let running = running_version(&node);
+        if running.as_ref() != Some(&installed) {
+            return Ok(other_version(running, &installed));
+        }
+        let name = self.0.name;
+        let settings = format!("/etc/rancher/{name}/config.yaml");
+        let files = [settings.as_str(), &format!("{settings}.d")];
+        freshness::check(cx, &host, self.0.unit(&host), &files, format!("{name} {installed} runs")).await
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {

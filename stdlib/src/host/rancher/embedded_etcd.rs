@@ -1,7 +1,9 @@
-//! The etcd that k3s and RKE2 contain. They install no `etcdctl`, so kup reads the state of the members from their nodes.
+//! The etcd that k3s and RKE2 contain. They install no `etcdctl`, so kup reads the state of the members from their nodes,
+//! and asks the API server next to each member.
 
 use engine::law::is_combined;
 
+use crate::health::servers;
 use crate::host::rancher::{distribution, kubelet_unit};
 use crate::verb::*;
 
@@ -24,7 +26,7 @@ pub(crate) fn refuse(host: &Host) -> Result<()> {
         .for_certain())
 }
 
-/// Checks that all members vote and their nodes are Ready. Returns a summary with the names of the nodes.
+/// Checks that all members vote, their nodes are Ready, and their API servers reach them. Returns a summary with the names of the nodes.
 pub async fn check(cx: &Context, members: &[&Node]) -> Result<String> {
     for node in api::nodes(&api::client(&cx.ports)?).await? {
         let name = node.metadata.name.as_deref().unwrap_or_default();
@@ -33,13 +35,18 @@ pub async fn check(cx: &Context, members: &[&Node]) -> Result<String> {
             node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
         let lacks = |kind: &str| conditions.iter().any(|found| found.type_ == kind && found.status != "True");
         let problem = match (lacks(VOTES), lacks("Ready")) {
-            (true, _) => format!("the member of {name} does not vote in its etcd"),
+            (true, _) => format!("the member of {name} does not vote in its etcd").into(),
             // If the server is down, the other condition stays as it was.
-            (false, true) => format!("{name}, which has a member of etcd, is not Ready"),
-            (false, false) => continue,
+            (false, true) => format!("{name}, which has a member of etcd, is not Ready").into(),
+            // Both conditions stay true for a while after a server has stopped.
+            (false, false) => match servers::check_one(cx, member).await {
+                Some(problem) => problem,
+                None => continue,
+            },
         };
         let unit = kubelet_unit(&Host::named(cx, member));
-        return Err(Failure::transient(problem).with_hint(format!("see `journalctl -u {unit}` on {name}")));
+        return Err(failure_of(&problem, Failure::transient)
+            .with_hint(format!("see `journalctl -u {unit}` on {name}")));
     }
     let names: Vec<&str> = members.iter().map(|node| node.name.as_str()).collect();
     Ok(format!("etcd on {}", names.join(", ")))

@@ -1,5 +1,7 @@
 //! Hosts with k3s or RKE2. On both, a single binary contains all components of a node and runs as a systemd unit.
 
+use runtime::port::ShellError;
+
 use crate::host::binary;
 use crate::verb::*;
 
@@ -94,11 +96,16 @@ impl Distribution {
         Release { binary: format!("{base}/{asset}"), hashes: format!("{base}/sha256sum-{arch}.txt"), asset }
     }
 
-    /// Queries the apiserver on a server. Returns `None` if it is ready.
-    pub async fn unready(&self, host: &Host, binary: &str) -> Option<Reason> {
+    /// Requests `/readyz` from the apiserver on a server.
+    pub(crate) async fn ask_readyz(&self, host: &Host, binary: &str) -> Result<Output, ShellError> {
         let kubectl = if self.kubectl.is_empty() { &[binary, "kubectl"] } else { self.kubectl };
         let argv = kubectl.iter().copied().chain(["get", "--raw", "/readyz"]);
-        match host.shell.run(&Command::read(argv).as_root()).await {
+        host.shell.run(&Command::read(argv).as_root()).await
+    }
+
+    /// Queries the apiserver on a server. Returns `None` if it is ready.
+    pub async fn unready(&self, host: &Host, binary: &str) -> Option<Reason> {
+        match self.ask_readyz(host, binary).await {
             Ok(output) if output.ok() => None,
             Ok(output) => {
                 let reason = Reason::from(format!("the apiserver of {} is not ready", host.name));

@@ -1,0 +1,26 @@
+//! K1023: the result of a command that `unless=` can skip. A step that uses a missing result fails.
+
+use crate::messages::Problem;
+use crate::program::{ExprKind, Kind, Policy, Step, Task};
+use crate::value::Value;
+
+use super::visit::{bodies, used_slots};
+use super::{Found, Subject};
+
+pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
+    let program = subject.program;
+    for (body, gives) in bodies(subject) {
+        let skippable = body.steps().filter(|step| has_unless(step, &program.tasks[step.task.0 as usize]));
+        for result in skippable.filter_map(|step| step.result.as_ref()) {
+            if used_slots(&Policy::default(), body, gives).contains(&result.slot) {
+                found.push(Problem::MissingResult(&result.name).at(result.span));
+            }
+        }
+    }
+}
+
+fn has_unless(step: &Step, verb: &Task) -> bool {
+    let mut given =
+        verb.params.iter().zip(&step.args).filter(|(_, arg)| arg.kind != ExprKind::Literal(Value::None));
+    verb.header.kind == Kind::Command && given.any(|(param, _)| param.name == "unless")
+}

@@ -1,0 +1,203 @@
+//! Handles requests to stop: the run records the request, starts nothing new, and lets its running steps finish.
+
+use dsl::program::Effect;
+
+use super::lifecycle::AfterStop;
+use crate::event::{Event, Outcome};
+use crate::plan::StepId;
+use crate::scheduler::timers::Timer;
+use crate::scheduler::{Mode, Phase, Scheduler, StepState};
+use crate::stop::{Stop, StopAction, StopCause};
+
+impl Scheduler {
+    /// Handles a request to roll back.
+    pub(super) fn roll_back(&mut self, by: String, why: String) {
+        if !self.may_roll_back() {
+            return;
+        }
+        let stop = Stop { cause: StopCause::Person, by: by.clone(), why: why.clone() };
+        let then = AfterStop::rollback(&stop);
+        if self.run.active {
+            // A run that is already stopping records the new reason at once.
+            if !self.state.rollback_started && matches!(self.state.mode, Mode::Going | Mode::Stopping) {
+                self.stop_for(stop, then);
+            }
+            return;
+        }
+        self.activate(by, why, false);
+        match self.state.rollback_started {
+            true => self.resume_rollback(),
+            false => self.stop_resumed_run(stop, then),
+        }
+    }
+
+    /// Records a rollback for the next process.
+    pub(super) fn roll_back_later(&mut self, by: String, why: String) {
+        if self.may_roll_back() && !self.run.active && !self.state.rollback_started {
+            self.record_stop(Stop { cause: StopCause::Person, by, why }, StopAction::Rollback);
+        }
+    }
+
+    /// Returns whether a rollback can start or continue. A refused rollback changes nothing: running steps and open approvals
+    /// stay as they are.
+    fn may_roll_back(&self) -> bool {
+        let is_open = self.state.started && self.state.mode != Mode::Finished(Outcome::Compensated);
+        is_open && (self.state.rollback_started || self.point_of_no_return().is_none())
+    }
+
+    /// Stops a run that this process has just taken over. Work in the background is followed to its end. Other steps stay in
+    /// the state they are in.
+    pub(super) fn stop_resumed_run(&mut self, stop: Stop, then: AfterStop) {
+        let action = then.action();
+        self.stop_for(stop, then);
+        for id in self.plan.ids() {
+            let is_followed = !self.only_waits(id) && !self.state.rollback_started;
+            match self.state.step(id).state {
+                StepState::Running { phase: Phase::Following } if is_followed => self.continue_attempt(id),
+                StepState::Running { .. } => drop(self.run.abandoned.insert(id)),
+                // A rollback repeats the undo in its own order.
+                StepState::Undoing if action != StopAction::Rollback => self.undo_step(id, false),
+                _ => {}
+            }
+        }
+    }
+
+    /// Handles a signal.
+    pub(super) fn interrupt(&mut self, by: String, why: String) {
+        if !self.run.active {
+            return;
+        }
+        self.run.interrupts += 1;
+        self.start_pause(Stop { cause: StopCause::Signal, by, why });
+        match self.run.interrupts {
+            _ if self.run.ending.is_some() => {}
+            0 | 1 => {}
+            2 => self.cancel_what_is_safe(),
+            _ => match std::mem::take(&mut self.run.after_stop) {
+                AfterStop::Pause(reason) => self.pause(reason),
+                _ => self.pause("interrupted".to_string()),
+            },
+        }
+    }
+
+    /// Handles a request to pause. Unlike a second signal, it never cancels a running step.
+    pub(super) fn request_pause(&mut self, stop: Stop) {
+        if self.run.active {
+            self.run.interrupts = self.run.interrupts.max(1);
+            return self.start_pause(stop);
+        }
+        let is_paused = match self.state.mode {
+            Mode::Paused | Mode::Finished(Outcome::Paused) => true,
+            Mode::Going | Mode::Stopping | Mode::RollingBack => false,
+            Mode::Finished(Outcome::Done | Outcome::Compensated | Outcome::Failed) => return,
+        };
+        if !self.state.started || !self.state.stops.is_new_pause(stop.cause) {
+            return;
+        }
+        let reason = pause_reason(&stop);
+        self.record_stop(stop, StopAction::Pause);
+        // After a crash, the next process first lets the running steps finish.
+        if is_paused {
+            self.emit(Event::RunPaused { reason });
+            self.emit(Event::RunFinished { outcome: Outcome::Paused });
+        }
+    }
+
+    /// Lets a run in progress pause after its running steps.
+    fn start_pause(&mut self, stop: Stop) {
+        if self.run.ending.is_some() {
+            // Only the last hooks are still running. An interrupt means that the user does not want to wait for them.
+            self.run.interrupts = 2;
+            return;
+        }
+        // After an interrupt, nothing waits for another attempt.
+        self.run.timers.retain(|timer| !matches!(timer, Timer::Backoff(_)));
+        self.abandon_held_undos();
+        self.end_finishing();
+        let then = AfterStop::Pause(pause_reason(&stop));
+        if self.state.mode != Mode::Stopping {
+            return self.stop_for(stop, then);
+        }
+        // The journal keeps the rollback for the next process.
+        if !matches!(self.run.after_stop, AfterStop::Pause(_) | AfterStop::Abort) {
+            self.run.after_stop = then;
+        }
+        if self.state.stops.is_new_pause(stop.cause) {
+            self.record_stop(stop, StopAction::Pause);
+        }
+    }
+
+    /// Stops waiting for running steps, except for steps marked `long`: commands such as dpkg and kubeadm are
+    /// never abandoned halfway while kup can still watch them. A step that waits for another drain has not started its command.
+    fn cancel_what_is_safe(&mut self) {
+        for id in self.plan.ids() {
+            let is_running = matches!(self.state.step(id).state, StepState::Running { .. });
+            if is_running && (!self.plan.step(id).long || self.run.drains.awaited.contains_key(&id)) {
+                self.let_go(id);
+            }
+        }
+    }
+
+    /// Stops waiting for a running step. A resumed run continues with it.
+    fn let_go(&mut self, id: StepId) {
+        if self.run.abandoned.insert(id) {
+            self.cancel(id);
+        }
+    }
+
+    /// Handles a step that waits for a time that is far away. If nothing else is left to do, the run pauses.
+    pub(super) fn waits_long(&mut self, step: StepId, attempt: u32) {
+        if !self.stays && self.phase(step, attempt) == Some(Phase::Following) {
+            self.let_go(step);
+        }
+    }
+
+    /// Returns whether a step only waits for a time or for a state of the cluster, so that nothing is lost without it.
+    fn only_waits(&self, id: StepId) -> bool {
+        let step = self.plan.step(id);
+        let is_following = self.state.step(id).state == (StepState::Running { phase: Phase::Following });
+        is_following && step.effect == Effect::Reads && step.node.is_none() && !step.long
+    }
+
+    /// Stops the run for an abort, or because of its playbook. When no step is running any more, `then` follows.
+    pub(super) fn stop(&mut self, by: String, why: String, then: AfterStop) {
+        let cause = match then {
+            AfterStop::Abort if self.state.aborted => StopCause::Person,
+            AfterStop::Abort | AfterStop::Rollback { .. } => StopCause::Failure,
+            AfterStop::Pause(_) | AfterStop::Nothing => StopCause::Guard,
+        };
+        self.stop_for(Stop { cause, by, why }, then);
+    }
+
+    /// Starts nothing new. When no step is running any more, `then` follows.
+    pub(super) fn stop_for(&mut self, stop: Stop, then: AfterStop) {
+        let action = then.action();
+        // A failure stays the reason of the pause, also if a law ends the work on the other nodes.
+        if self.run.finishing.take().is_none() || action != StopAction::Pause {
+            self.run.after_stop = then;
+        }
+        let (undos, holds_undos) = (&self.run.undos, self.holds_undos());
+        self.run.timers.retain(|timer| match timer {
+            Timer::Slow(_) | Timer::Timeout(_) => true,
+            Timer::Backoff(step) => undos.contains_key(&step),
+            Timer::Cluster => holds_undos,
+            Timer::Soak(_) => false,
+        });
+        self.abandon_held_steps();
+        let waits: Vec<StepId> = self.plan.ids().filter(|id| self.only_waits(*id)).collect();
+        waits.into_iter().for_each(|id| self.let_go(id));
+        self.record_stop(stop, action);
+    }
+
+    fn record_stop(&mut self, Stop { cause, by, why }: Stop, action: StopAction) {
+        self.emit(Event::Stopping { by, why, then: Some(action), cause: Some(cause) });
+    }
+}
+
+/// Returns the reason of a pause for people.
+pub(super) fn pause_reason(Stop { by, why, .. }: &Stop) -> String {
+    match why.as_str() {
+        "" => format!("interrupted by {by}"),
+        why => format!("interrupted by {by}: {why}"),
+    }
+}

@@ -1,0 +1,137 @@
+//! Work that the plan did not show. The plan predicts, and the probe at the turn of a step decides. If it finds work after all,
+//! the run adds this work to its plan, with its preparations and followers. The new plan must obey the laws.
+
+use std::sync::Arc;
+
+use dsl::program::Effect;
+
+use super::attempt::FoundWork;
+use super::lifecycle::AfterStop;
+use crate::event::Event;
+use crate::law::{self, Guard, Law, Violation};
+use crate::plan::{Plan, StepId, Work, unplanned_steps};
+use crate::scheduler::{Scheduler, StepState};
+
+/// Why a preparation is skipped although its probe has found work.
+const UNUSED: &str = "nothing after it changes";
+
+impl Scheduler {
+    /// Handles a probe that has found work although the plan expected none.
+    pub(super) fn found_unplanned_work(&mut self, step: StepId, attempt: u32, work: FoundWork) {
+        self.clear_timeout(step);
+        let steps = unplanned_steps(&self.plan, step, |id| self.can_get_work(id));
+        if steps.is_empty() {
+            return self.emit(Event::StepSkipped { step, reason: UNUSED.to_string() });
+        }
+        let first = self.steps_to_catch_up(step, &steps);
+        let found = format!("`{}` has work that the plan did not show", self.plan.step(step).key);
+        let event =
+            Event::UnplannedWork { step, attempt, now: work.current, then: work.desired, steps, first };
+
+        if let Some(Violation { law, text, .. }) = self.new_violation(&event) {
+            self.run.abandoned.insert(step);
+            let reason = format!(
+                "{found}, and this breaks the law {}: {text}; leave the step out with `kup skip`, or end the run with `kup abort`",
+                law.name()
+            );
+            return self.stop(format!("the law {}", law.name()), String::new(), AfterStop::Pause(reason));
+        }
+        // The stop comes first in the journal. After a crash between both events, the run pauses once more instead of never.
+        if self.plan.files.are_fixed {
+            let reason = format!("{found}; `kup resume` does this work, and `kup skip` leaves it out");
+            self.stop("unplanned work".to_string(), String::new(), AfterStop::Pause(reason));
+        }
+        self.emit(event);
+    }
+
+    /// Adds unplanned work to the plan. Does nothing for other events.
+    pub(in crate::scheduler) fn revise_plan(&mut self, event: &Event) {
+        if !matches!(event, Event::UnplannedWork { .. }) {
+            return;
+        }
+        add_work(Arc::make_mut(&mut self.plan), event);
+        self.approvals.extend(self.plan.needed_approvals());
+        if let (Some(guard), Some(inventory)) = (&mut self.guard, &self.inventory) {
+            *guard = Guard::new(&self.plan, inventory);
+        }
+    }
+
+    /// Returns whether the run can still start a step. An unused preparation can start after its turn.
+    fn can_get_work(&self, id: StepId) -> bool {
+        let step = self.plan.step(id);
+        let record = self.state.step(id);
+        let is_open = !record.passed || (step.prepares && record.state == StepState::Skipped);
+        is_open && record.skipped_by.is_none() && self.skipped_by_when(step.scope).is_none()
+    }
+
+    /// Returns the steps whose turn is over, but that must run before the unplanned work of a step: the skipped preparations,
+    /// and the checks between a late drain and the step, which have seen the node with its pods.
+    fn steps_to_catch_up(&self, step: StepId, unplanned: &[StepId]) -> Vec<StepId> {
+        let plan = &self.plan;
+        let mut late: Vec<StepId> =
+            unplanned.iter().copied().filter(|id| self.state.step(*id).passed).collect();
+        let node = plan.subject(step);
+        let drain = late.iter().find(|id| node.is_some() && law::kept_out(plan.step(**id)) == node);
+        let between = drain.map_or(0..0, |drain| drain.0..step.0).map(StepId);
+        let is_repeated = |id: &StepId| {
+            let other = plan.step(*id);
+            let record = self.state.step(*id);
+            // Later steps and `when` conditions may have used a result already.
+            let is_check =
+                other.effect == Effect::Reads && other.gives.is_none() && plan.subject(*id) == node;
+            let has_passed = record.passed && matches!(record.state, StepState::Done | StepState::Skipped);
+            let is_left_out = record.skipped_by.is_some()
+                || matches!(other.work, Work::NotNeeded(_))
+                || self.skipped_by_when(other.scope).is_some();
+            is_check && has_passed && !is_left_out
+        };
+        late.extend(between.filter(is_repeated));
+        late
+    }
+
+    /// Returns a law that the plan breaks only with some unplanned work.
+    fn new_violation(&self, event: &Event) -> Option<Violation> {
+        let inventory = self.inventory.as_ref()?;
+        let mut revised = Plan::clone(&self.plan);
+        add_work(&mut revised, event);
+        let mut found = law::violations(&revised, inventory);
+        // This law only warns.
+        found.retain(|violation| violation.law != Law::UndoOrSaySo);
+        if found.is_empty() {
+            return None;
+        }
+        // An older version of kup can have accepted the plan.
+        let old = law::violations(&self.plan, inventory);
+        found.into_iter().find(|new| !old.iter().any(|old| (old.law, old.step) == (new.law, new.step)))
+    }
+
+    /// Returns whether a step with unplanned work must wait for a preparation that runs after its turn.
+    pub(super) fn must_await_late_steps(&self, id: StepId) -> bool {
+        let state = &self.state;
+        if !state.unplanned.contains(&id) || state.step(id).state != StepState::Waiting {
+            return false;
+        }
+        let cause = state.late.iter().find(|late| late.step == id).map_or(id, |late| late.cause);
+        let mut ahead = state.late.iter().take_while(|late| late.step != id);
+        // The late drain of one node does not hold another node, because it may wait for the `uncordon` of that node.
+        ahead.any(|late| {
+            let lane = self.plan.lane_node(self.plan.step(late.step).scope);
+            late.cause == cause || lane.is_none() || lane == self.plan.subject(id)
+        })
+    }
+}
+
+/// Records in a plan that the steps of an [`Event::UnplannedWork`] have work.
+fn add_work(plan: &mut Plan, event: &Event) {
+    let Event::UnplannedWork { step: found, now, then, steps, first, .. } = event else { return };
+    for id in steps.iter().chain(first) {
+        let step = &mut plan.steps[id.0 as usize];
+        step.work = if id == found {
+            Work::Change { current: now.clone(), desired: then.clone() }
+        } else if step.effect == Effect::Reads {
+            Work::Runs
+        } else {
+            Work::Change { current: String::new(), desired: String::new() }
+        };
+    }
+}

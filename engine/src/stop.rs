@@ -1,0 +1,129 @@
+//! Why a run stops, who asked, and what follows. This results from the journal, so a new process knows it too.
+
+use dsl::program::OnFailure;
+use serde::{Deserialize, Serialize};
+
+use crate::event::{Event, HookEnd, Outcome};
+use crate::plan::Plan;
+use crate::scheduler::Mode;
+
+/// What a run does after its running steps have finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StopAction {
+    /// The run pauses.
+    Pause,
+    /// The run is rolled back.
+    Rollback,
+    /// The run ends, and nothing is undone.
+    Abort,
+}
+
+/// The origin of a request to stop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StopCause {
+    /// `kup pause`, `kup rollback` or `kup abort`.
+    #[default]
+    Person,
+    /// A signal asks the process to end.
+    Signal,
+    /// The run only waits for its maintenance window, so its process can end.
+    Window,
+    /// Another process has taken the lock of the cluster.
+    Lock,
+    /// The `on failure` of the playbook.
+    Failure,
+    /// A law, a hook, a condition, a repeated check or a refused approval.
+    Guard,
+}
+
+impl StopCause {
+    /// Returns whether a pause with this cause waits for a person. The other causes only end the process.
+    pub fn needs_a_person(self) -> bool {
+        match self {
+            StopCause::Person | StopCause::Lock | StopCause::Failure | StopCause::Guard => true,
+            StopCause::Signal | StopCause::Window => false,
+        }
+    }
+
+    /// Orders the causes of a pause. A signal must not hide a failure, and nothing must hide a person.
+    fn rank(self) -> u8 {
+        u8::from(self.needs_a_person()) + u8::from(self == StopCause::Person)
+    }
+}
+
+/// A request to stop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stop {
+    /// The origin of the request.
+    pub cause: StopCause,
+    /// The user, the signal, or the part of the playbook.
+    pub by: String,
+    /// The reason, or an empty string.
+    pub why: String,
+}
+
+/// The requests to stop that are still valid. Journals of older versions have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stops {
+    /// The pause, until the run is resumed.
+    pub pause: Option<Stop>,
+    /// The rollback, until it starts. A pause only delays it.
+    pub rollback: Option<Stop>,
+    /// The abort, until the run has ended.
+    pub abort: Option<Stop>,
+}
+
+impl Stops {
+    /// Applies an event. `mode` is the mode of the run before it.
+    pub(crate) fn add(&mut self, plan: &Plan, mode: Mode, event: &Event) {
+        match event {
+            Event::Stopping { by, why, then: Some(then), cause: Some(cause) } => {
+                let stop = Stop { cause: *cause, by: by.clone(), why: why.clone() };
+                match then {
+                    StopAction::Pause => self.add_pause(stop),
+                    StopAction::Rollback => *self = Stops { rollback: Some(stop), ..Stops::default() },
+                    StopAction::Abort => *self = Stops { abort: Some(stop), ..Stops::default() },
+                }
+            }
+            // The run can finish other nodes first, so its `Stopping` can come much later.
+            Event::StepFailed { step, .. }
+                if mode == Mode::Going && matches!(plan.on_failure, OnFailure::Pause(_)) =>
+            {
+                let by = format!("the failure of `{}`", plan.step(*step).key);
+                self.pause.get_or_insert(Stop { cause: StopCause::Failure, by, why: String::new() });
+            }
+            // A hook has replaced the `on failure` of the playbook by a pause.
+            Event::HookEnded { end: HookEnd::Stopped(_), .. } => {
+                let is_automatic = |stop: &mut Stop| stop.cause == StopCause::Failure;
+                let replaced = self.rollback.take_if(is_automatic).or(self.abort.take_if(is_automatic));
+                replaced.into_iter().for_each(|stop| self.add_pause(stop));
+            }
+            // Nobody has asked for this pause, so the rollback was refused: a step without an undo has ended since.
+            Event::RunPaused { .. } if self.pause.is_none() => self.pause = self.rollback.take(),
+            Event::RunResumed { .. } => *self = Stops { rollback: self.rollback.take(), ..Stops::default() },
+            Event::RunFinished { outcome: Outcome::Done | Outcome::Compensated | Outcome::Failed }
+            | Event::RollbackStarted { .. }
+            | Event::RunAborted { .. }
+            | Event::Stopping { .. } => *self = Stops::default(),
+            _ => {}
+        }
+    }
+
+    fn add_pause(&mut self, stop: Stop) {
+        if self.pause.as_ref().is_none_or(|known| stop.cause.rank() >= known.cause.rank()) {
+            self.pause = Some(stop);
+        }
+    }
+
+    /// Returns whether a pause with this cause would change what the next process does.
+    pub fn is_new_pause(&self, cause: StopCause) -> bool {
+        self.pause.as_ref().is_none_or(|known| cause.rank() > known.cause.rank())
+    }
+
+    /// Returns whether a person has asked for the pause, so that only a person can end it.
+    pub fn is_paused_by_person(&self) -> bool {
+        self.pause.as_ref().is_some_and(|pause| pause.cause == StopCause::Person)
+    }
+}

@@ -1,0 +1,234 @@
+//! One run of a plan on its model: which laws it breaks, why it stops, and which steps it has not reached.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+
+use dsl::program::{ExprKind, Program};
+use dsl::value::Value;
+use engine::event::{Event, Failure, HookEnd};
+use engine::inventory::Inventory;
+use engine::law::{Law, Violation};
+use engine::plan::{Gate, Plan, ScopeKind, StepId, Undo};
+use sim::Cluster;
+use sim::node::{Gap, GapCause, needs_repair};
+use sim::world::lock;
+
+use super::assumptions::{Assumptions, Damage};
+use super::branches::Choice;
+use super::model::Model;
+use super::witness::Witness;
+use super::{Build, End, Reason};
+use crate::plan::own_commands::OwnCommands;
+
+/// Which run to rehearse.
+#[derive(Clone, Copy)]
+pub(super) struct Way<'c> {
+    /// The sides of the `when` blocks. Without a choice, the model answers their conditions.
+    pub(super) choice: Option<&'c Choice>,
+    /// Whether a person rolls the run back at the last possible moment.
+    pub(super) rolls_back: bool,
+}
+
+/// The first thing that kept a run from its end.
+pub(super) enum Stop {
+    /// A step has failed.
+    Step(StepId, Failure, Damage),
+    /// The undo of a step has failed.
+    Undo(StepId),
+    /// A hook of this event has stopped the run.
+    Hook(String),
+    /// A law has held a step, for this reason, until the run paused.
+    Law(Law, StepId, String),
+}
+
+/// The result of a run on the model. Its steps are those of `plan`.
+pub(super) struct Pass {
+    pub(super) plan: Arc<Plan>,
+    pub(super) violations: Vec<Violation>,
+    pub(super) stop: Option<Stop>,
+    /// Why the run did not reach its end.
+    pub(super) reason: Reason,
+    pub(super) is_finished: bool,
+    /// The sides of the `when` blocks that the run has taken.
+    pub(super) decided: Choice,
+    /// The changes that the run has not completed. After a rollback, those whose `undo` block it has not completed.
+    pub(super) unreached: Vec<StepId>,
+    /// The commands of which a part has not run.
+    pub(super) cut_short: Vec<StepId>,
+    /// The commands that can stop an undrained node in a part that the simulator does not follow.
+    pub(super) hidden_shutdowns: Vec<StepId>,
+    pub(super) unknown_programs: BTreeSet<String>,
+    /// What a finished run has not cleaned up.
+    pub(super) leftovers: Vec<String>,
+}
+
+/// What the events of a run show.
+#[derive(Default)]
+struct Trace {
+    ended: HashSet<StepId>,
+    /// The steps whose change is not undone.
+    changed: BTreeSet<StepId>,
+    /// The steps that have not started their work, each with its last reason for waiting.
+    held: BTreeMap<StepId, Option<String>>,
+    decided: Choice,
+    stop: Option<Stop>,
+}
+
+impl Pass {
+    /// Runs the plan on a new cluster.
+    pub(super) fn run(
+        model: &Model<'_>,
+        program: &Program,
+        assumptions: &Assumptions,
+        way: Way<'_>,
+    ) -> Result<Pass, String> {
+        sim::runtime_without_io().block_on(async {
+            let (cluster, session, mut plan) = model.start(program).await?;
+            let mut approvals: Vec<Gate> = plan.approvals.keys().copied().collect();
+            let assumed = assumptions.ignored_steps(&plan);
+            let actions = assumptions.apply(&mut plan, &cluster);
+            way.choice.iter().for_each(|choice| choose(&mut plan, choice));
+            if way.rolls_back {
+                pause_at_end_of_way_back(&mut plan, &mut approvals);
+            }
+            let plan = Arc::new(plan);
+            let mut witness = Witness::start(&cluster, &plan, &[]);
+            witness.unknown_laws.extend(model.unknown_laws());
+            witness.claims.assumed = assumed;
+            let inventory = session.inventory.clone();
+            let playbook_dir = session.playbook_dir.clone();
+            let mut trace = Trace::default();
+            let mut watch = |event: &Event| trace.read(event, &plan, &inventory, &cluster);
+            let build = Build { actions, rolls_back: way.rolls_back, ..Build::default() };
+            let (end, reason, _) = build.run(&mut witness, session, 0, approvals, &mut watch).await;
+            let mut violations = witness.violations();
+            if let Some(Stop::Law(law, step, why)) = &trace.stop
+                && violations.is_empty()
+                && witness.can_judge(*law)
+                && !awaits_new_workers(*law, &cluster)
+            {
+                violations.push(witness.held(*law, *step, why));
+            }
+            let mut hidden_shutdowns = std::mem::take(&mut witness.claims.unknown_on_full_nodes);
+            hidden_shutdowns.retain(|id| {
+                let step = plan.step(*id);
+                !step.allows(Law::DrainFirst) && OwnCommands::of(step, &playbook_dir).stop_their_node()
+            });
+            let is_finished = end == End::Finished;
+            Ok(Pass {
+                unreached: trace.unreached(&plan, way),
+                unknown_programs: unknown_programs(&cluster),
+                leftovers: if is_finished {
+                    [stopped_nodes(&cluster), witness.leftovers()].concat()
+                } else {
+                    Vec::new()
+                },
+                cut_short: witness.claims.cut_short,
+                stop: trace.stop,
+                decided: trace.decided,
+                hidden_shutdowns,
+                plan,
+                violations,
+                reason,
+                is_finished,
+            })
+        })
+    }
+}
+
+impl Trace {
+    fn read(&mut self, event: &Event, plan: &Plan, inventory: &Inventory, cluster: &Cluster) {
+        let mut stop = None;
+        match event {
+            Event::AttemptStarted { step, .. } => drop(self.held.insert(*step, None)),
+            Event::StepWaiting { step, reason, .. } => {
+                self.held.entry(*step).and_modify(|why| *why = Some(reason.to_string()));
+            }
+            Event::WorkFound { step, .. } => {
+                self.held.remove(step);
+                self.changed.insert(*step);
+            }
+            Event::StepDone { step, .. } | Event::StepSkipped { step, .. } => {
+                self.held.remove(step);
+                self.ended.insert(*step);
+            }
+            Event::UndoDone { step } => _ = self.changed.remove(step),
+            Event::WhenDecided { scope, done, .. } => _ = self.decided.insert(*scope, *done),
+            Event::StepFailed { step, failure, .. } => {
+                let node = plan.step(*step).node.as_ref().and_then(|node| inventory.nodes.get(node));
+                let damage = Damage::of(&lock(&cluster.world), node.map(|node| node.ssh.as_str()));
+                stop = Some(Stop::Step(*step, failure.clone(), damage));
+            }
+            Event::UndoFailed { step, .. } => stop = Some(Stop::Undo(*step)),
+            Event::HookEnded { fired, end: HookEnd::Stopped(_) } => {
+                stop = Some(Stop::Hook(plan.hooks[fired.hook as usize].text.clone()));
+            }
+            Event::Stopping { by, .. } => {
+                let law = Law::ALL.into_iter().find(|law| *by == format!("the law {}", law.name()));
+                let held = self.held.iter().find_map(|(step, why)| Some((*step, why.clone()?)));
+                stop = law.zip(held).map(|(law, (step, why))| Stop::Law(law, step, why));
+            }
+            _ => {}
+        }
+        self.stop = self.stop.take().or(stop);
+    }
+
+    fn unreached(&self, plan: &Plan, way: Way<'_>) -> Vec<StepId> {
+        if way.rolls_back {
+            let has_failed = matches!(self.stop, Some(Stop::Undo(_)));
+            let has_block = |id: &StepId| !plan.step(*id).undo.steps().is_empty();
+            return self.changed.iter().copied().filter(|id| has_failed && has_block(id)).collect();
+        }
+        let is_unreached = |id: &StepId| {
+            let step = plan.step(*id);
+            let mut whens = plan.whens(step.scope);
+            let is_skipped = whens
+                .any(|(scope, branch)| self.decided.get(&scope).copied().or(branch.known()) == Some(false));
+            step.changes() && step.touches_cluster() && !is_skipped && !self.ended.contains(id)
+        };
+        plan.ids().filter(is_unreached).collect()
+    }
+}
+
+/// Replaces the conditions of the `when` blocks by their chosen values.
+fn choose(plan: &mut Plan, choice: &Choice) {
+    for (id, runs) in choice {
+        if let ScopeKind::When(branch) = &mut plan.scopes[id.0 as usize].kind {
+            branch.cond.kind = ExprKind::Literal(Value::Bool(*runs == branch.is));
+        }
+    }
+}
+
+/// Lets the run wait before each step without an undo, because no rollback is possible after it.
+fn pause_at_end_of_way_back(plan: &mut Plan, given: &mut Vec<Gate>) {
+    for (id, step) in plan.ids().zip(&plan.steps) {
+        if step.changes() && matches!(step.undo, Undo::OneWay(_)) && !step.allows(Law::UndoOrSaySo) {
+            plan.approvals.insert(Gate::Step(id), String::new());
+            given.retain(|gate| *gate != Gate::Step(id));
+        }
+    }
+}
+
+/// Returns whether a law holds the last worker only because the model does not get the new ones. The laws of the plan have checked
+/// that a command or a person can add them.
+fn awaits_new_workers(law: Law, cluster: &Cluster) -> bool {
+    let world = lock(&cluster.world);
+    law == Law::Budget && !world.nodes.values().any(|node| needs_repair(&world, &node.name))
+}
+
+/// Returns the programs that the simulator has left out.
+fn unknown_programs(cluster: &Cluster) -> BTreeSet<String> {
+    let program = |gap: &Gap| match &gap.cause {
+        GapCause::UnknownProgram(program) => Some(program.clone()),
+        GapCause::EarlierFailure => None,
+    };
+    lock(&cluster.world).gaps.iter().filter_map(program).collect()
+}
+
+/// Returns a sentence for each node of a cluster whose kubelet does not run.
+fn stopped_nodes(cluster: &Cluster) -> Vec<String> {
+    let world = lock(&cluster.world);
+    let nodes = world.nodes.values().filter(|node| world.store.get("nodes", "", &node.name).is_some());
+    let stopped = nodes.filter(|node| !node.kubelet_active);
+    stopped.map(|node| format!("the kubelet of {} does not run", node.name)).collect()
+}

@@ -1,0 +1,211 @@
+//! Finds nodes that the API shows as Ready although their kubelet has stopped. The control plane marks such a node only after
+//! 50 seconds. <https://kubernetes.io/docs/reference/node/node-status/#heartbeats>
+
+use std::collections::{BTreeSet, HashMap};
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use kube::api::{Api, ListParams};
+use runtime::port::Ports;
+
+use super::node::LEASES;
+use crate::host::{rancher, systemd};
+use crate::verb::*;
+
+/// kup asks so many nodes directly. Of more nodes, it reads the leases.
+pub(crate) const FEW_NODES: usize = 32;
+
+/// How long a node may take to show its kubelet. After that, its lease decides.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How often kup reads the leases again, and the time before each read. A kubelet renews its lease every 10 seconds.
+const READS: u32 = 3;
+const READ_INTERVAL: Duration = Duration::from_secs(4);
+
+/// The default of `nodeLeaseDurationSeconds`. A kubelet renews its lease after a quarter of this time.
+const LEASE_SECONDS: i32 = 40;
+
+/// What a user lacks if kup may not read the leases.
+pub(crate) const MISSING_RIGHT: &str = "the right to list the leases in kube-node-lease, which `kup rbac` prints; without it, \
+    kup can miss a node that has failed in the last minute";
+
+/// The nodes whose kubelet has stopped.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct SilentNodes {
+    pub(crate) names: BTreeSet<String>,
+    /// Whether there can be more, because kup may not read the leases.
+    pub(crate) lacks_right: bool,
+}
+
+/// Returns the problem of a silent node.
+pub(crate) fn problem(name: &str) -> String {
+    format!("node {name} still looks Ready, but its kubelet does not answer")
+}
+
+/// Finds the silent ones among some Ready nodes. A node is suspect if it does not show a running kubelet, or if kup does not ask it
+/// and its lease is overdue. It is silent if its lease then stays the same, because ssh can fail and clocks can be wrong.
+pub(crate) async fn silent_nodes(
+    ports: &Ports,
+    inventory: &Inventory,
+    names: &[&str],
+) -> Result<SilentNodes> {
+    let mut asks = Vec::new();
+    let mut unasked = Vec::new();
+    for name in names.iter().copied() {
+        let known = inventory.nodes.get(name).filter(|_| names.len() <= FEW_NODES);
+        match known.map(|node| Host::on(ports, node)).filter(Host::has_systemd) {
+            Some(host) => asks.push(async move { (!runs_kubelet(&host).await).then_some(name) }),
+            None => unasked.push(name),
+        }
+    }
+    let mut suspects: Vec<&str> = futures::future::join_all(asks).await.into_iter().flatten().collect();
+    if suspects.is_empty() && unasked.is_empty() {
+        return Ok(SilentNodes::default());
+    }
+    let kube = api::client(ports)?;
+    let ((_, now), first) = futures::try_join!(super::ready(ports, &kube), leases(&kube))?;
+    let Some(first) = first else {
+        let names = suspects.into_iter().map(String::from).collect();
+        return Ok(SilentNodes { names, lacks_right: !unasked.is_empty() });
+    };
+    suspects.extend(
+        unasked.into_iter().filter(|name| first.get(*name).is_some_and(|lease| is_overdue(lease, now))),
+    );
+    for _ in 0..READS {
+        if suspects.is_empty() {
+            break;
+        }
+        ports.clock.sleep(READ_INTERVAL).await;
+        let later = leases(&kube).await?.unwrap_or_default();
+        suspects.retain(|name| later.get(*name).is_none_or(|lease| first.get(*name) == Some(lease)));
+    }
+    Ok(SilentNodes { names: suspects.into_iter().map(String::from).collect(), lacks_right: false })
+}
+
+/// Returns whether a node to which kup does not log in is silent. This reads only its own lease.
+pub(crate) async fn is_silent(ports: &Ports, name: &str) -> Result<bool> {
+    let kube = api::client(ports)?;
+    let what = format!("read the lease of {name}");
+    let read = async || {
+        Ok::<_, Failure>(
+            api::find_in::<Lease>(&what, &kube, LEASES, name).await?.and_then(|lease| lease.spec),
+        )
+    };
+    let ((_, now), first) = futures::try_join!(super::ready(ports, &kube), read())?;
+    if !first.as_ref().is_some_and(|lease| is_overdue(lease, now)) {
+        return Ok(false);
+    }
+    for _ in 0..READS {
+        ports.clock.sleep(READ_INTERVAL).await;
+        if read().await? != first {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns whether a host answers, and its kubelet runs. This needs no root.
+async fn runs_kubelet(host: &Host) -> bool {
+    let unit = host.unit(rancher::kubelet_unit(host));
+    let show = host.run(systemd::show(unit, "LoadState,ActiveState"));
+    let Ok(Ok(shown)) = tokio::time::timeout(TIMEOUT, show).await else { return false };
+    // If the kubelet has a unit that kup does not know, a running host is all that kup can see.
+    systemd::property(&shown.stdout, "ActiveState") == "active"
+        || systemd::property(&shown.stdout, "LoadState") == "not-found"
+}
+
+/// The parts of a lease that kup reads.
+#[derive(Clone, Deserialize)]
+struct NamedLease {
+    metadata: Name,
+    #[serde(default)]
+    spec: LeaseSpec,
+}
+
+#[derive(Clone, Deserialize)]
+struct Name {
+    name: String,
+}
+
+/// Returns the leases by the name of their node, or `None` if kup may not read them.
+async fn leases(kube: &kube::Client) -> Result<Option<HashMap<String, LeaseSpec>>> {
+    let api = Api::<Lease>::namespaced(kube.clone(), LEASES);
+    let mut leases = HashMap::new();
+    let keep = |lease: NamedLease| drop(leases.insert(lease.metadata.name, lease.spec));
+    let is_allowed =
+        api::pages_unless(&[403], "list the nodes' leases", &api, ListParams::default(), keep).await?;
+    Ok(is_allowed.then_some(leases))
+}
+
+/// Returns whether a kubelet has missed a renewal: the last one is older than one and a half intervals.
+fn is_overdue(lease: &LeaseSpec, now: Timestamp) -> bool {
+    let interval =
+        SignedDuration::from_secs(lease.lease_duration_seconds.unwrap_or(LEASE_SECONDS).into()) / 4;
+    lease.renew_time.as_ref().is_some_and(|renewed| now.duration_since(renewed.0) > interval + interval / 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Cluster;
+    use crate::testing::bench::Bench;
+
+    const SHOW: &str = "systemctl show kubelet -p LoadState,ActiveState";
+    const LIST: &str = "GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+
+    /// Returns the silent ones of two workers. `cgroup` is empty if kup does not log in to them.
+    async fn silent(cluster: &Cluster, bench: &Bench, cgroup: &str) -> (Vec<String>, bool) {
+        let mut inventory = crate::inventory::cluster(&cluster.client()).await.unwrap();
+        inventory.nodes.values_mut().for_each(|node| node.cgroup = cgroup.to_string());
+        let found = silent_nodes(&bench.ports(Some(cluster)), &inventory, &["w1", "w2"]).await.unwrap();
+        (found.names.into_iter().collect(), found.lacks_right)
+    }
+
+    fn cluster() -> Cluster {
+        let cluster = Cluster::new();
+        cluster.node("w1", "v1.33.4", false);
+        cluster.node("w2", "v1.33.4", false);
+        cluster
+    }
+
+    fn only_w1() -> Bench {
+        Bench::default().on("w1").says(SHOW, "LoadState=loaded\nActiveState=active\n")
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_just_stopped_is_silent_although_its_lease_is_new() {
+        assert_eq!(silent(&cluster(), &only_w1(), "v2").await, (vec!["w2".to_string()], false));
+        let stopped = only_w1().on("w2").says(SHOW, "LoadState=loaded\nActiveState=inactive\n");
+        assert_eq!(silent(&cluster(), &stopped, "v2").await.0, ["w2"]);
+    }
+
+    #[tokio::test]
+    async fn a_node_that_renews_its_lease_is_not_silent() {
+        // ssh fails, or the clock of the node is five minutes slow.
+        for (cgroup, renewed) in [("v2", "2026-11-21T11:59:52.000000Z"), ("", "2026-11-21T11:55:00.000000Z")]
+        {
+            let cluster = cluster();
+            let before = json!({ "metadata": { "name": "w2" }, "spec": { "renewTime": renewed } });
+            cluster.answer(LIST, 200, json!({ "metadata": {}, "items": [before] }));
+            assert_eq!(silent(&cluster, &only_w1(), cgroup).await, (Vec::new(), false));
+        }
+    }
+
+    #[tokio::test]
+    async fn without_a_login_an_overdue_lease_shows_a_silent_node() {
+        let cluster = cluster();
+        cluster.lease(LEASES, "w2", "2026-11-21T11:59:40.000000Z");
+        assert_eq!(silent(&cluster, &Bench::unreachable(), "").await, (vec!["w2".to_string()], false));
+    }
+
+    #[tokio::test]
+    async fn a_missing_right_is_reported_if_kup_cannot_ask_the_nodes() {
+        let cluster = cluster();
+        let forbid =
+            || cluster.answer(LIST, 403, json!({ "kind": "Status", "code": 403, "message": "forbidden" }));
+        forbid();
+        assert_eq!(silent(&cluster, &Bench::unreachable(), "").await, (Vec::new(), true));
+        forbid();
+        assert_eq!(silent(&cluster, &only_w1(), "v2").await, (vec!["w2".to_string()], false));
+    }
+}

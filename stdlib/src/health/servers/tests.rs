@@ -1,0 +1,127 @@
+//! Tests what kup concludes from the answers of the servers.
+
+use super::*;
+use crate::testing::bench::Bench;
+use crate::testing::servers::{self, READYZ, State};
+
+const KUBECTL: &str = "kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://127.0.0.1:6443 \
+    --tls-server-name=kubernetes --request-timeout=5s get --raw=/readyz";
+
+/// Returns a cluster of kubeadm with these control plane nodes.
+fn inventory(names: &[&str], etcd: bool) -> Inventory {
+    let node = |name: &&str| {
+        let apiserver = "v1.34.2".parse().ok();
+        let name = name.to_string();
+        (
+            name.clone(),
+            Node { ssh: name.clone(), name, control_plane: true, etcd, apiserver, ..Node::default() },
+        )
+    };
+    Inventory { cluster: "c0ffee".into(), nodes: names.iter().map(node).collect(), ..Inventory::default() }
+}
+
+/// Returns the problems of all servers. `down` is the node that the API shows as not ready.
+async fn found(bench: &Bench, inventory: &Inventory, down: &str) -> Vec<(Severity, String)> {
+    let nodes: Vec<&Node> = inventory.nodes.values().collect();
+    let view = ApiView { answers: true, is_down: &|node| node.name == down };
+    let problems = ask(&bench.ports(None), inventory, &nodes, &view).await;
+    problems.into_values().map(|problem| (problem.severity, problem.reason.to_string())).collect()
+}
+
+async fn of_three(states: [State; 3], down: &str) -> Vec<(Severity, String)> {
+    let names = ["cp1", "cp2", "cp3"];
+    let bench = servers::with(&Vec::from_iter(names.into_iter().zip(states)));
+    found(&bench, &inventory(&names, true), down).await
+}
+
+async fn severities(states: [State; 3]) -> Vec<Severity> {
+    of_three(states, "").await.into_iter().map(|(severity, _)| severity).collect()
+}
+
+#[tokio::test]
+async fn each_server_answers_for_itself() {
+    assert_eq!(severities([State::Healthy; 3]).await, []);
+    for (state, severity, reason) in [
+        (State::StoppedMember, Severity::Member, "the etcd of cp3 is not ready <- no etcd runs on cp3"),
+        (State::FailingMember, Severity::Member, "the etcd of cp3 is not ready <- context deadline exceeded"),
+        (State::FailingApiServer, Severity::ApiServer, "the kube-apiserver of cp3 is not ready <- https://"),
+        (State::NoSudo, Severity::Unknown, "kup cannot ask the etcd of cp3 <- "),
+        (State::Unreachable, Severity::Unknown, "the etcd of cp3 is not ready <- cannot reach cp3"),
+    ] {
+        let found = of_three([State::Healthy, State::Healthy, state], "").await;
+        assert!(found.len() == 1 && found[0].0 == severity && found[0].1.starts_with(reason), "{found:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_host_is_lost_if_neither_kup_nor_the_api_hears_from_it() {
+    let found = of_three([State::Healthy, State::Healthy, State::Unreachable], "cp3").await;
+    assert_eq!(found, [(Severity::Member, "cp3 is not ready".to_string())]);
+}
+
+#[tokio::test]
+async fn a_member_is_not_broken_because_etcd_as_a_whole_fails() {
+    assert_eq!(severities([State::NoQuorum; 3]).await, [Severity::Etcd; 3]);
+    assert_eq!(severities([State::Alarm; 3]).await, [Severity::Etcd; 3]);
+}
+
+#[tokio::test]
+async fn answers_that_contradict_a_working_api_prove_nothing() {
+    assert_eq!(severities([State::StoppedMember; 3]).await, [Severity::Unknown; 3]);
+    assert_eq!(severities([State::FailingMember; 3]).await, [Severity::Unknown; 3]);
+    let silent = Bench::default().on("cp1").says(READYZ, "000").on("cp2").says(READYZ, "000");
+    let found = found(&silent, &inventory(&["cp1", "cp2"], false), "").await;
+    assert!(
+        found.len() == 2 && found.iter().all(|(severity, _)| *severity == Severity::Unknown),
+        "{found:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_member_on_an_unknown_host_counts() {
+    let with = |state| servers::with(&[("cp1", State::Healthy), ("cp2", State::Healthy), ("old", state)]);
+    let inventory = inventory(&["cp1", "cp2"], true);
+    assert_eq!(found(&with(State::Healthy), &inventory, "").await, []);
+    let lost = (Severity::Member, "the etcd member old is not ready".to_string());
+    assert_eq!(found(&with(State::Unreachable), &inventory, "").await, [lost]);
+}
+
+#[tokio::test]
+async fn an_api_server_is_asked_at_the_address_in_its_manifest() {
+    let manifest =
+        "spec:\n  containers:\n  - command: [kube-apiserver, --bind-address=10.0.0.1, --secure-port=8443]\n";
+    let bench = Bench::default()
+        .on("cp1")
+        .file("/etc/kubernetes/manifests/kube-apiserver.yaml", manifest)
+        .says(&READYZ.replace("127.0.0.1:6443", "10.0.0.1:8443"), "200");
+    assert_eq!(found(&bench, &inventory(&["cp1"], false), "").await, []);
+}
+
+#[tokio::test]
+async fn kubectl_asks_if_curl_is_missing_or_refused() {
+    let inventory = inventory(&["cp1"], false);
+    let without_curl = || Bench::default().on("cp1");
+    let refused = || without_curl().says(READYZ, "401");
+    let error = "Error from server (InternalError): [-]etcd failed\n";
+    assert_eq!(found(&without_curl().says(KUBECTL, "ok"), &inventory, "").await, []);
+    assert_eq!(found(&refused().ends(KUBECTL, 1, "", error), &inventory, "").await[0].0, Severity::ApiServer);
+    assert_eq!(found(&refused(), &inventory, "").await, [], "the server is up, and nothing shows more");
+    let (severity, reason) = found(&without_curl(), &inventory, "").await.remove(0);
+    assert!(severity == Severity::Unknown && reason.contains("install it there"), "{reason}");
+}
+
+#[test]
+fn the_plan_names_what_kup_cannot_ask() {
+    let names = ["cp1", "cp2"];
+    assert_eq!(blind_spots(&inventory(&names, true)), [""; 0]);
+    assert!(blind_spots(&inventory(&names, false))[0].starts_with("kup knows no host of etcd"));
+    let hosts = Inventory { cluster: String::new(), ..inventory(&names, true) };
+    assert!(blind_spots(&hosts)[0].starts_with("without a cluster, kup does not ask etcd"));
+    let mut other = inventory(&names, true);
+    other.nodes.values_mut().for_each(|node| node.apiserver = None);
+    assert!(blind_spots(&other)[0].starts_with("kup cannot ask the API server of cp1, cp2,"));
+    other.nodes.values_mut().for_each(|node| node.kubelet = "v1.34.2+k3s1".parse().ok());
+    assert_eq!(blind_spots(&other), [""; 0]);
+    other.nodes["cp2"].control_plane = false;
+    assert!(blind_spots(&other)[0].starts_with("kup cannot ask the etcd of cp2,"));
+}

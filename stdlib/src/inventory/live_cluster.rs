@@ -1,0 +1,322 @@
+//! Reads the state of the cluster with which the laws compare a step during a run.
+
+use std::collections::HashMap;
+
+use engine::law::{
+    LiveCluster, LiveServer, ServerProblem, Severity, has_only_tainted_workers, is_combined, is_server,
+};
+use k8s_openapi::api::core::v1::Pod;
+use runtime::action::{Ensured, Sources};
+use runtime::port::Ports;
+
+use super::presence::{LEFT, is_deleted};
+use crate::api::LiveNode;
+use crate::binaries::component;
+use crate::health::heartbeat::{self, SilentNodes};
+use crate::health::servers::{self, ApiView, Problems};
+use crate::node::cordon::{CordonOwner, cordon_owner};
+use crate::verb::*;
+
+/// How long the API may take to list the nodes and the static pods, and a host to show the version of its API server.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the search for silent nodes may take.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// What kup lacks if the search for silent nodes has failed.
+const MISSING_LEASES: &str =
+    "the leases of the nodes; without them, kup can miss a node that has failed in the last minute";
+
+/// Returns the state of the cluster, or `None` if no source answers.
+pub(super) async fn read(
+    inventory: &Inventory,
+    ports: &Ports,
+    is_ensured: &Ensured<'_>,
+    sources: Sources,
+) -> Option<LiveCluster> {
+    // No law is about hosts without a cluster.
+    let Some(kube) = ports.kube.as_ref() else { return Some(LiveCluster::default()) };
+    let read = async { futures::try_join!(api::live_nodes(kube), api::static_pods(kube)) };
+    let Ok(Ok((nodes, pods))) = tokio::time::timeout(TIMEOUT, read).await else {
+        return match sources {
+            Sources::Api => None,
+            Sources::Servers => Some(without_api(inventory, ports, is_ensured).await),
+        };
+    };
+    let (silent, versions) =
+        futures::join!(silent_workers(inventory, ports, &nodes), external_versions(inventory, ports));
+    let missing_access = match &silent {
+        Some(silent) => silent.lacks_right.then(|| heartbeat::MISSING_RIGHT.to_string()),
+        None => Some(MISSING_LEASES.to_string()),
+    };
+    let objects = nodes.iter().map(|node| (node.name.as_str(), node)).collect();
+    let shown = Shown { objects, pods: &pods, silent: silent.unwrap_or_default() };
+    // The run itself can replace a node. This looks through the whole plan, so it comes last.
+    let is_replaced = |node: &Node| shown.has_left(node) && is_deleted(is_ensured, &node.name);
+    // The servers come last, so that their answers are the newest.
+    let mut problems = match sources {
+        Sources::Api => Problems::new(),
+        Sources::Servers => {
+            let view =
+                ApiView { answers: true, is_down: &|node| shown.is_down(node) || shown.has_left(node) };
+            ask_servers(inventory, ports, is_ensured, &view, &is_replaced).await
+        }
+    };
+    for node in inventory.nodes.values().filter(|node| is_server(node) && !node.outside_cluster) {
+        if let Some(reason) = shown.problem(node).filter(|_| !is_replaced(node)) {
+            let problem = ServerProblem::new(Severity::Node, reason);
+            // A node that has left has nothing more to answer.
+            let known = problems.entry(node.name.clone()).or_insert_with(|| problem.clone());
+            if shown.has_left(node) {
+                known.reason = problem.reason;
+            }
+        }
+    }
+    let version = |node: &Node| versions.get(&node.name).cloned().or_else(|| shown.server_version(node));
+    let cluster = of_servers(inventory, problems, &version);
+    Some(LiveCluster { missing_access, ..with_nodes(cluster, inventory, &nodes, &shown) })
+}
+
+/// Returns what the servers themselves say while the API does not answer.
+async fn without_api(inventory: &Inventory, ports: &Ports, is_ensured: &Ensured<'_>) -> LiveCluster {
+    let view = ApiView { answers: false, is_down: &|_| false };
+    let problems = ask_servers(inventory, ports, is_ensured, &view, &|_| false).await;
+    LiveCluster { is_api_silent: true, ..of_servers(inventory, problems, &|_| None) }
+}
+
+/// Asks the servers, except those that the run has removed. If etcd still counts the member of such a server, it reports this.
+async fn ask_servers(
+    inventory: &Inventory,
+    ports: &Ports,
+    is_ensured: &Ensured<'_>,
+    view: &ApiView<'_>,
+    is_replaced: &(dyn Fn(&Node) -> bool + Sync),
+) -> Problems {
+    let leaves_etcd = |node: &Node| node.outside_cluster && is_ensured(&format!("{LEFT}({})", node.name));
+    let stays = |node: &&Node| is_server(node) && !is_replaced(node) && !leaves_etcd(node);
+    let nodes: Vec<&Node> = inventory.nodes.values().filter(stays).collect();
+    servers::ask(ports, inventory, &nodes, view).await
+}
+
+/// Returns a state that only has the servers.
+fn of_servers(
+    inventory: &Inventory,
+    mut problems: Problems,
+    version: &dyn Fn(&Node) -> Option<Version>,
+) -> LiveCluster {
+    let mut cluster = LiveCluster::default();
+    for node in inventory.nodes.values().filter(|node| is_server(node)) {
+        let problem = problems.shift_remove(&node.name);
+        let group = if node.control_plane { &mut cluster.control_plane } else { &mut cluster.etcd };
+        group.push(LiveServer { node: node.name.clone(), version: version(node), problem });
+    }
+    let other = |(node, problem)| LiveServer { node, version: None, problem: Some(problem) };
+    cluster.etcd.extend(problems.into_iter().map(other));
+    cluster
+}
+
+/// Adds the state of the nodes.
+fn with_nodes(
+    cluster: LiveCluster,
+    inventory: &Inventory,
+    nodes: &[LiveNode],
+    shown: &Shown<'_>,
+) -> LiveCluster {
+    let names = |has: &dyn Fn(&Node) -> bool| {
+        let of_cluster = inventory.nodes.values().filter(|node| !node.outside_cluster);
+        of_cluster.filter(|node| has(node)).map(|node| node.name.clone()).collect()
+    };
+    let is_schedulable =
+        |node: &Node| shown.object(node).is_some_and(|object| cordon_owner(object) == CordonOwner::None);
+    let ignores_taints = has_only_tainted_workers(inventory);
+    let takes_pods = |object: &&LiveNode| {
+        let known = inventory.nodes.get(&object.name);
+        let is_tainted = object.taints.iter().any(|taint| taint.effect != "PreferNoSchedule");
+        shown.is_ready(object)
+            && !object.is_unschedulable
+            && !known.is_some_and(|node| node.windows)
+            && (!is_tainted || (ignores_taints && !known.is_some_and(|node| node.control_plane)))
+    };
+    LiveCluster {
+        room: nodes.iter().filter(takes_pods).map(|object| object.name.clone()).collect(),
+        workers: names(&|node| !node.control_plane && !shown.has_left(node)),
+        // Workers that had failed before the run do not count.
+        failed_workers: names(&|node| !node.control_plane && node.ready && shown.is_down(node)),
+        schedulable: names(&is_schedulable),
+        is_small: nodes.len() <= heartbeat::FEW_NODES,
+        ..cluster
+    }
+}
+
+/// Returns the workers in service that only look Ready, or `None` if the API does not answer. A cordoned worker is out of service
+/// in any case, and the run may be restarting it.
+async fn silent_workers(inventory: &Inventory, ports: &Ports, nodes: &[LiveNode]) -> Option<SilentNodes> {
+    let is_worker = |name: &String| {
+        inventory.nodes.get(name).is_none_or(|known| !known.control_plane)
+            && !inventory.excluded.contains(name)
+    };
+    let in_service =
+        nodes.iter().filter(|node| node.is_ready() && !node.is_unschedulable && is_worker(&node.name));
+    let names: Vec<&str> = in_service.map(|node| node.name.as_str()).collect();
+    tokio::time::timeout(SEARCH_TIMEOUT, heartbeat::silent_nodes(ports, inventory, &names)).await.ok()?.ok()
+}
+
+/// Asks the API servers on hosts that are not nodes for their versions.
+async fn external_versions(inventory: &Inventory, ports: &Ports) -> HashMap<String, Version> {
+    let hosts = inventory.nodes.values().filter(|node| node.outside_cluster && node.control_plane);
+    let asked = hosts.map(|node| async move {
+        let host = Host::on(ports, node);
+        let version = tokio::time::timeout(TIMEOUT, component::server_version(&host)).await.ok()??;
+        Some((node.name.clone(), version))
+    });
+    futures::future::join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// What the API shows of the nodes, and the workers for which this is not true any more.
+struct Shown<'a> {
+    objects: HashMap<&'a str, &'a LiveNode>,
+    pods: &'a [Pod],
+    silent: SilentNodes,
+}
+
+impl Shown<'_> {
+    fn object(&self, node: &Node) -> Option<&LiveNode> {
+        self.objects.get(node.name.as_str()).copied()
+    }
+
+    fn is_ready(&self, object: &LiveNode) -> bool {
+        object.is_ready() && !self.silent.names.contains(&object.name)
+    }
+
+    fn is_down(&self, node: &Node) -> bool {
+        self.object(node).is_some_and(|object| !self.is_ready(object))
+    }
+
+    fn has_left(&self, node: &Node) -> bool {
+        !node.outside_cluster && self.object(node).is_none()
+    }
+
+    fn pods_of(&self, node: &Node) -> impl Iterator<Item = &Pod> {
+        self.pods.iter().filter(|pod| api::node_name(pod) == Some(&node.name))
+    }
+
+    /// Returns the version of the API server of a node.
+    fn server_version(&self, node: &Node) -> Option<Version> {
+        let combined = || self.object(node)?.kubelet_version.parse().ok().filter(is_combined);
+        self.pods_of(node).find_map(|pod| api::image_version(pod, component::SERVER)).or_else(combined)
+    }
+
+    /// Returns why a server is out of service, as far as the API shows it.
+    fn problem(&self, node: &Node) -> Option<String> {
+        let name = &node.name;
+        // The kubelet removes the pod together with its manifest.
+        let has_no_server = node.apiserver.is_some()
+            && self.server_version(node).is_none()
+            && !self.pods_of(node).any(|pod| api::component(pod) == Some(component::SERVER));
+        if self.has_left(node) {
+            Some(format!("{name} has left the cluster"))
+        } else if self.is_down(node) {
+            Some(format!("{name} is not ready"))
+        } else {
+            has_no_server.then(|| format!("the kube-apiserver of {name} does not run"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Cluster;
+    use crate::testing::servers::{self, State};
+
+    /// Changes the first condition of this type in an object.
+    fn set_condition(cluster: &Cluster, path: &str, kind: &str, status: &str) {
+        let mut object = cluster.get(path);
+        let conditions = object["status"]["conditions"].as_array_mut().unwrap();
+        conditions.iter_mut().find(|condition| condition["type"] == kind).unwrap()["status"] = json!(status);
+        cluster.put(path, object);
+    }
+
+    async fn cluster() -> (Cluster, Inventory) {
+        let cluster = Cluster::new();
+        for name in ["cp1", "cp2", "cp3", "w1", "w2", "w3"] {
+            let control_plane = name.starts_with("cp");
+            cluster.node(name, "v1.33.4", control_plane);
+            if control_plane {
+                cluster.control_plane(name, "v1.33.4");
+            }
+        }
+        let inventory = crate::inventory::cluster(&cluster.client()).await.unwrap();
+        (cluster, inventory)
+    }
+
+    fn problems(live: LiveCluster) -> Vec<String> {
+        let servers = live.control_plane.into_iter().chain(live.etcd);
+        servers.filter_map(|server| Some(server.problem?.reason.parts()[0].to_string())).collect()
+    }
+
+    #[tokio::test]
+    async fn reads_which_nodes_are_out_of_service() {
+        let (cluster, mut inventory) = cluster().await;
+        inventory.nodes["w3"].ready = false;
+        let live = async |states: [State; 3], ensured: &str| {
+            let bench = servers::with(&[("cp1", states[0]), ("cp2", states[1]), ("cp3", states[2])]);
+            let ports = bench.ports(Some(&cluster));
+            read(&inventory, &ports, &|fact| fact == ensured, Sources::Servers).await.unwrap()
+        };
+        let all = [State::Healthy; 3];
+        let healthy = live(all, "").await;
+        assert!(healthy.control_plane.iter().all(|server| server.version == "v1.33.4".parse().ok()));
+        assert!(healthy.failed_workers.is_empty() && problems(healthy.clone()).is_empty());
+        assert_eq!(Vec::from_iter(healthy.workers), ["w1", "w2", "w3"]);
+        let mut cordoned = cluster.get("/api/v1/nodes/w1");
+        cordoned["spec"]["unschedulable"] = json!(true);
+        cluster.put("/api/v1/nodes/w1", cordoned);
+        assert_eq!(Vec::from_iter(live(all, "").await.schedulable), ["cp1", "cp2", "cp3", "w2", "w3"]);
+        for node in ["w2", "w3", "cp2"] {
+            set_condition(&cluster, &format!("/api/v1/nodes/{node}"), "Ready", "Unknown");
+        }
+        assert_eq!(
+            Vec::from_iter(live(all, "").await.failed_workers),
+            ["w2"],
+            "w3 had failed before the run"
+        );
+        let stopped = [State::Healthy, State::Healthy, State::StoppedMember];
+        assert_eq!(problems(live(stopped, "").await), ["cp2 is not ready", "the etcd of cp3 is not ready"]);
+        cluster.remove("/api/v1/nodes/w1");
+        assert_eq!(Vec::from_iter(live(all, "").await.workers), ["w2", "w3"]);
+        cluster.remove("/api/v1/nodes/cp2");
+        assert_eq!(problems(live(all, "").await), ["cp2 has left the cluster"]);
+        assert_eq!(problems(live(all, "deleted(cp2)").await), [""; 0]);
+        let lost = [State::Healthy, State::Unreachable, State::Healthy];
+        assert_eq!(problems(live(lost, "deleted(cp2)").await), ["the etcd member cp2 is not ready"]);
+    }
+
+    #[tokio::test]
+    async fn the_servers_answer_while_the_api_does_not() {
+        let (cluster, inventory) = cluster().await;
+        let bench =
+            servers::with(&[("cp1", State::Healthy), ("cp2", State::Healthy), ("cp3", State::StoppedMember)]);
+        let ports = bench.ports(Some(&cluster));
+        cluster.down(true);
+        assert_eq!(read(&inventory, &ports, &|_| false, Sources::Api).await, None);
+        assert_eq!(bench.sent(), "", "a step on a worker needs no answer of the servers");
+        let live = read(&inventory, &ports, &|_| false, Sources::Servers).await.unwrap();
+        assert!(live.is_api_silent);
+        assert_eq!(problems(live), ["the etcd of cp3 is not ready"]);
+    }
+
+    #[tokio::test]
+    async fn a_worker_that_only_looks_ready_has_failed_and_takes_no_pods() {
+        let (cluster, inventory) = cluster().await;
+        cluster.lease("kube-node-lease", "w2", "2026-11-21T11:59:40.000000Z");
+        let ports = servers::healthy(&[]).ports(Some(&cluster));
+        let live = read(&inventory, &ports, &|_| false, Sources::Api).await.unwrap();
+        assert!(live.room.contains("w1") && !live.room.contains("w2") && live.missing_access.is_none());
+        assert_eq!(Vec::from_iter(live.failed_workers), ["w2"]);
+        let list = "GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+        cluster.answer(list, 403, json!({ "kind": "Status", "code": 403, "message": "forbidden" }));
+        let live = read(&inventory, &ports, &|_| false, Sources::Api).await.unwrap();
+        assert_eq!(live.missing_access.as_deref(), Some(heartbeat::MISSING_RIGHT));
+    }
+}

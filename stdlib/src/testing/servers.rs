@@ -1,0 +1,79 @@
+//! Control plane nodes on the bench, whose members of etcd and API servers answer when kup asks them.
+
+use serde_json::json;
+
+use super::bench::Bench;
+
+/// The command that finds the member of a node.
+pub(crate) const FIND: &str = "crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q";
+
+/// The command that asks the API server of a node.
+pub(crate) const READYZ: &str =
+    "curl -sk -o /dev/null -w %{http_code} --max-time 5 https://127.0.0.1:6443/readyz";
+
+const ETCDCTL: &str = "crictl exec abc1 etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt \
+    --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key";
+
+/// The state of a control plane node of kubeadm. The API server of a broken member still answers, so that a test sees only one
+/// problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Healthy,
+    StoppedMember,
+    FailingMember,
+    FailingApiServer,
+    /// The member and the API server run, and both fail.
+    NoQuorum,
+    Alarm,
+    NoSudo,
+    Unreachable,
+}
+
+/// Returns healthy control plane nodes.
+pub(crate) fn healthy(names: &[&str]) -> Bench {
+    with(&Vec::from_iter(names.iter().map(|name| (*name, State::Healthy))))
+}
+
+/// Returns control plane nodes in these states. Each of them has a member of etcd.
+pub(crate) fn with(nodes: &[(&str, State)]) -> Bench {
+    let error = |state: State| match state {
+        State::Healthy | State::FailingApiServer | State::NoSudo => "",
+        State::Alarm => "Active Alarm(s): NOSPACE ",
+        State::StoppedMember | State::FailingMember | State::NoQuorum | State::Unreachable => {
+            "context deadline exceeded"
+        }
+    };
+    let health = |(name, state): &(&str, State)| json!({ "endpoint": format!("https://{name}:2379"), "health": error(*state).is_empty(), "error": error(*state) });
+    let member =
+        |(name, _): &(&str, State)| json!({ "name": name, "clientURLs": [format!("https://{name}:2379")] });
+    let members = json!({ "members": Vec::from_iter(nodes.iter().map(member)) }).to_string();
+    let all = json!(Vec::from_iter(nodes.iter().map(health))).to_string();
+    let mut bench = Bench::unreachable();
+    for node @ (name, state) in nodes.iter().filter(|(_, state)| *state != State::Unreachable) {
+        bench = match state {
+            State::NoSudo => bench.on(name).ends(FIND, 1, "", "sudo: a password is required\n"),
+            State::StoppedMember => bench.on(name).says(FIND, ""),
+            _ => bench.on(name).says(FIND, "abc1\n"),
+        };
+        let code = i32::from(!error(*state).is_empty());
+        let fails = matches!(state, State::FailingApiServer | State::NoQuorum);
+        bench = bench
+            .ends(&format!("{ETCDCTL} endpoint health -w json"), code, &json!([health(node)]).to_string(), "")
+            .says(&format!("{ETCDCTL} member list -w json"), &members)
+            .says(&format!("{ETCDCTL} endpoint health --cluster -w json"), &all)
+            .says(READYZ, if fails { "500" } else { "200" });
+    }
+    bench
+}
+
+/// Returns healthy servers of k3s or RKE2, which run as this unit.
+pub(crate) fn rancher(unit: &str, names: &[&str]) -> Bench {
+    let program = unit.trim_end_matches("-server");
+    let start =
+        format!("ExecStart={{ path=/usr/local/bin/{program} ; argv[]=/usr/local/bin/{program} server ; }}");
+    let rke2 = "/var/lib/rancher/rke2/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml get --raw /readyz";
+    names.iter().fold(Bench::unreachable(), |bench, name| {
+        let bench = bench.on(name).says(&format!("systemctl show {unit} -p ExecStart"), &start);
+        bench.says("/usr/local/bin/k3s kubectl get --raw /readyz", "ok").says(rke2, "ok")
+    })
+}
