@@ -31,6 +31,7 @@ for part in "$@"; do
     clusters)
       tests/testbed/run.sh
       tests/lab/run.sh
+      KUP=$CARGO_TARGET_DIR/debug/kup tests/lab/careful.sh
       ;;
   esac
 done

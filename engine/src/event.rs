@@ -84,8 +84,8 @@ pub enum Event {
         before: Value,
     },
     /// The check found work that the plan did not show. The step starts a new attempt after its preparations.
-    /// `{"type":"unplanned_work","step":"workers/w1/install","attempt":1,"now":"v1.33.4","then":"v1.34.2",
-    /// "steps":["workers/w1/drain","workers/w1/install","workers/w1/uncordon"],"first":["workers/w1/drain"]}`
+    /// `{"type":"unplanned_work","step":"workers/w1/reboot","attempt":1,"now":"a new kernel","then":"rebooted",
+    /// "steps":["workers/w1/drain","workers/w1/reboot","workers/w1/uncordon"],"first":["workers/w1/drain"]}`
     UnplannedWork {
         /// The step that has work.
         step: StepId,

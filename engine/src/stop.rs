@@ -1,11 +1,9 @@
 //! Why a run stops, who asked, and what follows. This results from the journal, so a new process knows it too.
 
-use dsl::program::OnFailure;
 use serde::{Deserialize, Serialize};
 
 use crate::event::{Event, HookEnd, Outcome};
-use crate::plan::Plan;
-use crate::scheduler::Mode;
+use crate::plan::Step;
 
 /// What a run does after its running steps have finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,8 +74,8 @@ pub struct Stops {
 }
 
 impl Stops {
-    /// Applies an event. `mode` is the mode of the run before it.
-    pub(crate) fn add(&mut self, plan: &Plan, mode: Mode, event: &Event) {
+    /// Applies an event.
+    pub(crate) fn add(&mut self, event: &Event) {
         match event {
             Event::Stopping { by, why, then: Some(then), cause: Some(cause) } => {
                 let stop = Stop { cause: *cause, by: by.clone(), why: why.clone() };
@@ -86,13 +84,6 @@ impl Stops {
                     StopAction::Rollback => *self = Stops { rollback: Some(stop), ..Stops::default() },
                     StopAction::Abort => *self = Stops { abort: Some(stop), ..Stops::default() },
                 }
-            }
-            // The run can finish other nodes first, so its `Stopping` can come much later.
-            Event::StepFailed { step, .. }
-                if mode == Mode::Going && matches!(plan.on_failure, OnFailure::Pause(_)) =>
-            {
-                let by = format!("the failure of `{}`", plan.step(*step).key);
-                self.pause.get_or_insert(Stop { cause: StopCause::Failure, by, why: String::new() });
             }
             // A hook has replaced the `on failure` of the playbook by a pause.
             Event::HookEnded { end: HookEnd::Stopped(_), .. } => {
@@ -109,6 +100,12 @@ impl Stops {
             | Event::Stopping { .. } => *self = Stops::default(),
             _ => {}
         }
+    }
+
+    /// Adds the pause after a failed step. The run can finish other nodes first, so its `Stopping` can come much later.
+    pub(crate) fn add_failure(&mut self, step: &Step) {
+        let by = format!("the failure of `{}`", step.key);
+        self.pause.get_or_insert(Stop { cause: StopCause::Failure, by, why: String::new() });
     }
 
     fn add_pause(&mut self, stop: Stop) {

@@ -164,7 +164,7 @@ impl Trace {
                 stop = Some(Stop::Hook(plan.hooks[fired.hook as usize].text.clone()));
             }
             Event::Stopping { by, .. } => {
-                let law = Law::ALL.into_iter().find(|law| *by == format!("the law {}", law.name()));
+                let law = Law::ALL.into_iter().find(|law| *by == law.as_stopper());
                 let held = self.held.iter().find_map(|(step, why)| Some((*step, why.clone()?)));
                 stop = law.zip(held).map(|(law, (step, why))| Stop::Law(law, step, why));
             }

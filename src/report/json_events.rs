@@ -151,6 +151,7 @@ mod tests {
                 step("workers/w1/uncordon", "uncordon", "uncordon", Some("w1")),
                 step("preflight/check-machines", "check machines", "check machines to=v1.34.4", None),
                 step("workers/w2/drain", "drain", "drain", Some("w2")),
+                step("workers/w1/reboot", "reboot", "reboot", Some("w1")),
             ],
             "scopes": [
                 scope("workers/each", json!({"each": {"lanes": [], "windows": [1], "canary": 1, "soak": 0}})),

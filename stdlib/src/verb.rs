@@ -157,8 +157,13 @@ pub(crate) fn steady(
     again: Duration,
 ) -> Progress {
     match missing {
-        None if *passes == Value::Number(1) => Progress::Done(Value::Text(result.to_string())),
+        None if is_last_check(passes) => Progress::Done(Value::Text(result.to_string())),
         None => pending(&Value::Number(1), format!("{holds}; is it stable?"), again),
         Some(missing) => pending(&Value::Number(0), missing, again),
     }
+}
+
+/// Returns whether [`steady`] ends the step if nothing is missing now.
+pub(crate) fn is_last_check(passes: &Value) -> bool {
+    *passes == Value::Number(1)
 }

@@ -34,7 +34,8 @@ struct Ran {
 /// Runs some steps on a node, after a fault. If the run pauses, reboots the host of the fault, and checks that the run then ends.
 fn run(shape: &'static str, fault: &str, node: &str, steps: &[&str]) -> Ran {
     let stage = format!("stage work {{\n  each node in nodes(\"{node}\") {{\n{}\n  }}\n}}", steps.join("\n"));
-    let program = program(&format!("use std/etcd\n\nplaybook \"Stale\"\n\n{FIRST_STAGE}\n{stage}\n"));
+    let program =
+        program(&format!("use std/etcd, std/addon\n\nplaybook \"Stale\"\n\n{FIRST_STAGE}\n{stage}\n"));
     let fault = Fault::parse(fault).unwrap();
     sim::runtime().block_on(async {
         let job = Job { playbook: "stale", given: &[], shape };
@@ -82,6 +83,12 @@ fn no_control_plane_node_reboots_while_the_pod_of_a_stopped_member_looks_ready()
 }
 
 #[test]
+fn a_local_command_for_a_control_plane_node_waits_for_a_stopped_member() {
+    run(STACKED, "F67@cp3", "cp2", &["run command \"power-cycle ${node}\" on=local"])
+        .pauses_before_any_change("the etcd of cp3 is not ready");
+}
+
+#[test]
 fn wait_healthy_does_not_believe_the_pod_of_a_stopped_member() {
     for scope in ["control_plane", "cluster", "node node=\"cp3\""] {
         let wait = format!("wait healthy {scope} {{ timeout 20s }}");
@@ -97,6 +104,22 @@ fn no_node_is_drained_while_another_one_without_power_looks_ready() {
     let both = "w1\", \"w2";
     run("3+3@v1.33.4", "F68@w2", both, &REBOOT)
         .pauses_before_any_change("w2 is not ready, and `batch` allows 1");
+}
+
+#[test]
+fn a_wait_for_an_application_does_not_believe_the_pods_of_a_node_without_power() {
+    let waits = [
+        "wait rollout daemonset \"kube-proxy\" namespace=\"kube-system\" { timeout 15s }",
+        "wait pods [\"kube-system/DaemonSet/kube-proxy\"] { timeout 25s }",
+    ];
+    for wait in waits {
+        let ran = run(STACKED, "F68@w2", "w1", &["run command \"true\" on=local", "soak 16s", wait]);
+        assert!(
+            ran.reason.contains("only looks Ready <- node w2 still looks Ready"),
+            "{wait}: {}",
+            ran.reason
+        );
+    }
 }
 
 #[test]

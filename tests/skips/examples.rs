@@ -199,7 +199,8 @@ fn a_node_that_is_left_out_loses_its_whole_lane() {
     let steps = "after { run command \"tell ${node}\" on=local }; let role = read command \"role\"; run command \"fail\"; \
                  let state = read command \"state\"; when state == \"\" { run command \"cycle ${node} ${role}\" on=local }";
     let hook = "task tell (; node: node?) script \"\"\"\n  \"done\"\n\"\"\"\non node done { tell }\n";
-    let paused = run(&(workers("", steps) + hook), &answer("fail", "code = 1\nnode = \"w2\""), 3);
+    let answers = answer("role", "") + &answer("state", "") + &answer("fail", "code = 1\nnode = \"w2\"");
+    let paused = run(&(workers("", steps) + hook), &answers, 3);
     let resumed = enter(paused.kup, "resume --without w2 --yes", 0);
     assert_eq!(resumed.work("workers/w2/"), [""; 0]);
     assert_eq!(resumed.work("workers/w3/").len(), 5);
@@ -279,7 +280,9 @@ fn the_nearest_window_counts() {
 #[test]
 fn a_step_that_uses_a_missing_result_fails_and_names_its_source() {
     let steps = "let old = run command \"switch\" unless=\"true\"; run command \"rm -rf /srv/${old}\"";
-    let run = run(&workers("", steps), "", 3);
+    let kup = book(&workers("", steps), "");
+    kup.run("run p.kup --sim c.toml --yes").exits(4).says("has no result, because it did not run");
+    let run = enter(kup, "run p.kup --sim c.toml --yes --accept unjudged-steps --why test", 3);
     assert!(
         run.reason_of_pause().contains("`workers/w1/run-command` has no result"),
         "{}",

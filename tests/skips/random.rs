@@ -1,9 +1,10 @@
 //! Runs random playbooks on clusters that change between the plan and the run, and kills kup at a random record. Then it
 //! reads the journal: each step has run, or has a reason from this run.
 //!
-//! `KUP_SEEDS` sets the number of runs, and `KUP_SEED` selects a single one.
+//! `KUP_SEEDS` sets the number of runs, `KUP_FIRST_SEED` the first one, and `KUP_SEED` selects a single one and prints its events.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -31,7 +32,6 @@ struct Story {
     plan: Plan,
     /// The events, with the time of the cluster in milliseconds.
     events: Vec<(u64, Event)>,
-    outcome: Outcome,
     /// The laws that the simulator has seen broken.
     broken: Vec<String>,
 }
@@ -64,28 +64,34 @@ async fn run(text: &str, random: &mut Random) -> Option<Story> {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::new(folder.path());
     let recorded = || store.open(Some(run.run)).unwrap().read(&run.stored).unwrap().events;
-    let now = || run.cluster.clock().now().as_millis() as u64;
+    let driven_since = || run.driven_since().as_millis() as u64;
 
-    let start = now();
     let point =
         Point::Record { written: 2 + random.below(150) as usize, before_the_effects: random.below(2) == 0 };
-    let mut outcome = run.begin(&store, Some(point)).await;
+    run.begin(&store, Some(point)).await;
+    let start = driven_since();
     let mut events: Vec<(u64, Event)> =
         recorded().into_iter().map(|(at, event)| (start + at, event)).collect();
-    if outcome.is_none() {
+    if outcome_of(&events).is_none() {
         // A reboot that kup has started is over before a person uncordons the nodes.
         run.ports.clock.sleep(Duration::from_secs(180)).await;
         for node in WORKERS.into_iter().filter(|_| random.below(2) == 0) {
             uncordon(&run, node).await;
         }
+        run.resume(&store, &ann(), Input::StartRun { by: "ann".into(), why: String::new() }).await;
         // The time of a journal continues where it has stopped.
-        let offset = now() - events.last().map_or(0, |(at, _)| at - start);
-        outcome =
-            Some(run.resume(&store, &ann(), Input::StartRun { by: "ann".into(), why: String::new() }).await);
+        let offset = driven_since() - events.last().map_or(0, |(at, _)| at - start);
         let new = recorded().split_off(events.len());
         events.extend(new.into_iter().map(|(at, event)| (offset + at, event)));
     }
-    Some(Story { plan: run.stored.plan.clone(), events, outcome: outcome?, broken: observer.broken() })
+    Some(Story { plan: run.stored.plan.clone(), events, broken: observer.broken() })
+}
+
+fn outcome_of(events: &[(u64, Event)]) -> Option<Outcome> {
+    match events.last() {
+        Some((_, Event::RunFinished { outcome })) => Some(*outcome),
+        _ => None,
+    }
 }
 
 impl Story {
@@ -204,12 +210,23 @@ impl Story {
         wrong
     }
 
+    fn print(&self) {
+        self.plan
+            .ids()
+            .for_each(|id| println!("{id:?} {} {:?}", self.plan.step(id).key, self.plan.step(id).work));
+        self.events.iter().for_each(|(at, event)| println!("{at} {event:?}"));
+    }
+
     fn mistakes(&self) -> Vec<String> {
         let missed = |id| Some(format!("`{}` {}", self.plan.step(id).key, self.missed(id)?));
         let mut mistakes: Vec<String> = self.plan.ids().filter_map(missed).collect();
         mistakes.extend(self.outside_the_window());
         mistakes.extend(self.before_the_soak());
         mistakes.extend(self.broken.iter().cloned());
+        mistakes.extend(self.events.iter().filter_map(|(_, event)| match event {
+            Event::RunPaused { reason } => Some(format!("the run paused: {reason}")),
+            _ => None,
+        }));
         mistakes
     }
 }
@@ -221,10 +238,18 @@ fn each_step_runs_or_has_a_reason_from_this_run() {
     let wrong = side_by_side(&seeds, |seed| {
         let mut random = Random::new(*seed);
         let text = generator::playbook(&mut random);
-        let Some(story) = sim::runtime().block_on(run(&text, &mut random)) else { return Vec::new() };
+        let story = match catch_unwind(AssertUnwindSafe(|| sim::runtime().block_on(run(&text, &mut random))))
+        {
+            Ok(Some(story)) => story,
+            Ok(None) => return Vec::new(),
+            Err(_) => return vec![format!("KUP_SEED={seed}: a panic\n{text}")],
+        };
+        if seeds.len() == 1 {
+            story.print();
+        }
         let has = |is: fn(&Event) -> bool| story.events.iter().any(|(_, event)| is(event));
         for (kind, is_seen) in [
-            ("done", story.outcome == Outcome::Done),
+            ("done", outcome_of(&story.events) == Some(Outcome::Done)),
             ("resumed", has(|event| matches!(event, Event::RunResumed { .. }))),
             ("window", has(|event| matches!(event, Event::WindowAwaited { .. }))),
             (
@@ -242,7 +267,7 @@ fn each_step_runs_or_has_a_reason_from_this_run() {
         "{} of {} seeds:\n{}",
         wrong.len(),
         seeds.len(),
-        wrong[..wrong.len().min(5)].join("\n")
+        wrong[..wrong.len().min(20)].join("\n")
     );
     let seen = seen.into_inner().unwrap();
     println!("{} seeds: {seen:?}", seeds.len());

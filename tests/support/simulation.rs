@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -205,6 +205,8 @@ pub(crate) struct SimulatedRun {
     /// The ID of the run.
     pub(crate) run: &'static str,
     limit: ChangeLimit,
+    /// The time of the cluster at which a process has last begun to drive the run.
+    driven_since: Mutex<Duration>,
 }
 
 impl SimulatedRun {
@@ -269,6 +271,7 @@ impl SimulatedRun {
             },
             run,
             limit,
+            driven_since: Mutex::default(),
         }
     }
 
@@ -357,6 +360,7 @@ impl SimulatedRun {
             actions: kup::library::actions(),
             session: session(self.run, &self.stored.playbook_dir, &self.ports, &self.stored.inventory),
         };
+        *self.driven_since.lock().unwrap() = self.cluster.clock().now();
         let outcome = driver::drive(run, inputs, &mut told).await;
         match outcome {
             Ok(_) => lock.release().await,
@@ -364,6 +368,12 @@ impl SimulatedRun {
             Err(_) => drop(lock),
         }
         outcome
+    }
+
+    /// Returns the time of the cluster at which the last process got the lock. The times in a journal leave out all time
+    /// without a process.
+    pub(crate) fn driven_since(&self) -> Duration {
+        *self.driven_since.lock().unwrap()
     }
 
     /// Returns the final state of the cluster, without details that depend on the time.

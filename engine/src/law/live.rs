@@ -143,8 +143,9 @@ impl Guard {
             let is_lane = |lane| matches!(&plan.scope(lane).kind, ScopeKind::Lane { of, .. } if of == broken);
             let mut loops = plan.around(step.scope).filter_map(|scope| plan.lanes(scope));
             let in_loop = loops.any(|each| each.lanes.iter().copied().any(is_lane));
-            let changes_it = |later: &Step| later.changes() && later.node.as_deref() == Some(broken);
-            !in_loop && plan.steps[id.0 as usize..].iter().any(changes_it)
+            let changes_it =
+                |later: StepId| plan.step(later).changes() && plan.subject(later) == Some(broken);
+            !in_loop && plan.ids().skip(id.0 as usize).any(changes_it)
         };
         let mut conflict = outage(step, node, cluster, &is_repaired)?;
         conflict.fix.push_str(

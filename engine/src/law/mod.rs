@@ -105,6 +105,11 @@ impl Law {
         self.definition()[1]
     }
 
+    /// Returns the law as the `by` of the event `stopping`.
+    pub fn as_stopper(self) -> String {
+        format!("the law {}", self.name())
+    }
+
     /// Returns the law in one sentence.
     pub fn sentence(self) -> &'static str {
         self.definition()[2]

@@ -4,7 +4,7 @@
 use dsl::program::Effect;
 
 use super::live::{Conflict, LiveCluster, kept_out, started, stopped, taken_out};
-use super::{Law, interrupted};
+use super::{Law, interrupted, is_command};
 use crate::claim::Name;
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Plan, Step, Undo};
@@ -52,10 +52,12 @@ pub(super) fn taken_away(step: &Step) -> Option<&str> {
     node.filter(|_| started(step).is_none() && !step.allows(Law::OneControlPlaneAtATime))
 }
 
-/// Returns the node on which a step runs a command of the user, or writes the manifest of a static pod.
+/// Returns the node for which a step runs a command of the user, or writes the manifest of a static pod. A local command can
+/// switch off the node of its lane.
 pub(super) fn commanded(step: &Step) -> Option<&str> {
     let is_verb = step.effect == Effect::DisruptsNode || taken_away(step).is_some();
-    interrupted(step).filter(|_| !is_verb && !step.allows(Law::OneControlPlaneAtATime))
+    let of_lane = Name::Changed.subject_in(&step.ensures).filter(|_| is_command(step));
+    interrupted(step).or(of_lane).filter(|_| !is_verb && !step.allows(Law::OneControlPlaneAtATime))
 }
 
 /// Returns the node that a verb interrupts when it undoes its own step. The undo of a drain or of a stop only returns the node

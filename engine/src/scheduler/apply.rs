@@ -77,7 +77,7 @@ use crate::retry::Tries;
 impl State {
     /// Applies one event. Returns the vertices that can start because of it.
     pub(super) fn apply(&mut self, plan: &Plan, now: u64, event: &Event) -> Vec<Vertex> {
-        self.stops.add(plan, self.mode, event);
+        self.stops.add(event);
         self.out_of_service.add(plan, now, event);
         self.changes.add(plan, event);
         match event {
@@ -186,6 +186,9 @@ impl State {
                 self.step_mut(*step).failed = true;
                 if let Some(lane) = plan.lane_of(plan.step(*step).scope) {
                     self.scope_mut(lane).failed = true;
+                }
+                if self.mode == Mode::Going && self.pauses_after(plan, *step) {
+                    self.stops.add_failure(plan.step(*step));
                 }
             }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use dsl::program::OnFailure;
 use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
@@ -354,6 +355,18 @@ impl State {
             }
         }
         nodes.len() + others
+    }
+
+    /// Returns whether `on failure` pauses the run, now that a step has failed.
+    pub(super) fn pauses_after(&self, plan: &Plan, failed: StepId) -> bool {
+        match plan.on_failure {
+            OnFailure::Pause(_) => true,
+            OnFailure::Continue(budget) => {
+                let lane = plan.lane_of(plan.step(failed).scope);
+                lane.is_none_or(|lane| self.scope(lane).closed) || self.failures(plan) > budget as usize
+            }
+            OnFailure::Rollback | OnFailure::Abort => false,
+        }
     }
 
     /// Returns whether a lane belongs to a worker that did not answer during its downloads.

@@ -267,7 +267,7 @@ async fn an_sshd_that_allows_one_session_a_connection_is_served_one_command_afte
 }
 
 #[tokio::test]
-async fn an_sshd_that_turns_away_who_comes_when_it_is_crowded_is_asked_again() {
+async fn a_connection_that_a_busy_sshd_refuses_is_tried_again() {
     let Some(sshd) = Sshd::with(&["MaxStartups=4:100:4"]) else { return };
     let shells = sshd.shells("config");
     let commands = (0..24).map(|i| {
@@ -276,7 +276,7 @@ async fn an_sshd_that_turns_away_who_comes_when_it_is_crowded_is_asked_again() {
     });
     assert!(futures::future::join_all(commands).await.iter().all(|said| said == "here\n"));
     let log = fs::read_to_string(sshd.path("log")).unwrap();
-    assert!(log.contains("MaxStartups"), "nobody was turned away:\n{log}");
+    assert!(log.contains("MaxStartups"), "sshd has refused no connection:\n{log}");
 }
 
 #[tokio::test]

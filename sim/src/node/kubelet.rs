@@ -37,10 +37,7 @@ pub(crate) fn start(world: &mut World, name: &str) -> bool {
     let now = world.now();
     let Some(node) = world.nodes.get_mut(name) else { return false };
     node.kubelet_since = now;
-    let has_unknown_flag =
-        (changes_minor(node) && node.fault_occurs(FaultKind::KubeletFlag)) || windows::has_unknown_flag(node);
-    let failure = if has_unknown_flag { Some(UNKNOWN_FLAG) } else { swap::error(node) };
-    node.kubelet_failure = failure.map(str::to_string);
+    node.kubelet_failure = start_error(node).map(str::to_string);
     node.kubelet_active = node.kubelet_failure.is_none();
     if node.kubelet_active
         && let Some(version) = installed(node)
@@ -54,6 +51,13 @@ pub(crate) fn start(world: &mut World, name: &str) -> bool {
     let active = node.kubelet_active;
     world.nodes_changed();
     active
+}
+
+/// Returns the error with which the installed kubelet exits before its first report.
+fn start_error(node: &mut Node) -> Option<&'static str> {
+    let has_unknown_flag =
+        (changes_minor(node) && node.fault_occurs(FaultKind::KubeletFlag)) || windows::has_unknown_flag(node);
+    if has_unknown_flag { Some(UNKNOWN_FLAG) } else { swap::error(node) }
 }
 
 /// Marks the unit as started by a command. The process runs only after [`start`].
@@ -76,8 +80,7 @@ pub(crate) fn stop(process: &Process) {
 /// minor version, all static pods of a control plane restart once, some seconds after the node became Ready
 /// (observed on real clusters, 1.33 to 1.34).
 pub(crate) fn restart(process: &Process) {
-    // A kubelet that refuses swap exits before its first report.
-    begin_start(process, process.on(|node| swap::error(node)));
+    begin_start(process, process.on(start_error));
     let own = process.clone();
     process.later(1, move |world, name| {
         let before = world.nodes[name].kubelet_minor();

@@ -2,11 +2,15 @@
 //! from a file, or from a Helm release. If there is no progress for some time, the message names a pod that is not Ready, with the cause.
 
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::ResourceExt;
+use kube::core::{Selector, SelectorExt};
 
 use crate::addons::helm;
 use crate::addons::manifest::{ObjectName, WORKLOADS, objects, of_file};
 use crate::document::documents;
+use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{find_not_ready, not_ready};
 use crate::health::rollout;
 use crate::verb::*;
@@ -49,12 +53,14 @@ impl Action for WaitRollout {
         let kube = api::client(&cx.ports)?;
         let names = self.names(cx).await?;
         let now = i64::try_from(cx.ports.clock.wall().as_secs()).unwrap_or_default();
+        let mut selectors = Vec::new();
         for name in &names {
             let (problem, selector) = match read_rollout(&kube, name, &cx.inventory.excluded).await {
                 Ok(found) => found.ok_or_else(|| not_found(name))?,
                 // If the API does not answer for a moment, this is not a failure.
                 Err(failure) => return Ok(pending(last, failure.reason(), POLL_INTERVAL)),
             };
+            selectors.extend(Selector::try_from(selector.clone()).map(|labels| (&name.namespace, labels)));
             let cause = || find_not_ready(&kube, &name.namespace, &selector, not_ready);
             let problem = match problem {
                 Ok(None) => continue,
@@ -67,6 +73,15 @@ impl Action for WaitRollout {
             let cause = if is_idle { cause().await } else { None };
             let reason = Reason::from(problem.as_str()).because(cause.unwrap_or_default());
             return Ok(pending(&handle(&problem, since), reason, POLL_INTERVAL));
+        }
+        let is_awaited = |pod: &Pod| {
+            let selects = |(namespace, labels): &(&String, Selector)| {
+                pod.metadata.namespace.as_ref() == Some(namespace) && labels.matches(pod.labels())
+            };
+            selectors.iter().any(selects)
+        };
+        if let Some(problem) = stale_pod(cx, is_awaited).await {
+            return Ok(pending(last, problem, POLL_INTERVAL));
         }
         Ok(Progress::Done(Value::Text(match names.as_slice() {
             [one] => format!("{} is rolled out", one.title()),

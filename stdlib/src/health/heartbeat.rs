@@ -1,14 +1,17 @@
 //! Finds nodes that the API shows as Ready although their kubelet has stopped. The control plane marks such a node only after
 //! 50 seconds. <https://kubernetes.io/docs/reference/node/node-status/#heartbeats>
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use runtime::port::Ports;
 
 use super::node::LEASES;
+use crate::api::Source;
 use crate::host::{rancher, systemd};
 use crate::verb::*;
 
@@ -80,6 +83,30 @@ pub(crate) async fn silent_nodes(
         suspects.retain(|name| later.get(*name).is_none_or(|lease| first.get(*name) == Some(lease)));
     }
     Ok(SilentNodes { names: suspects.into_iter().map(String::from).collect(), lacks_right: false })
+}
+
+/// Returns the problem of an awaited pod that only looks Ready, because its node is silent. kup asks only the nodes with an
+/// overdue lease, so a wait on a healthy cluster needs no login.
+pub(crate) async fn stale_pod(cx: &Context, is_awaited: impl Fn(&Pod) -> bool) -> Problem {
+    let search = async {
+        let kube = api::client(&cx.ports)?;
+        let ((_, now), leases) = futures::try_join!(super::ready(&cx.ports, &kube), leases(&kube))?;
+        let mut suspects = BTreeMap::new();
+        let overdue = leases.iter().flatten().filter(|(_, lease)| is_overdue(lease, now));
+        for (node, _) in overdue.filter(|(node, _)| !cx.inventory.excluded.contains(node)) {
+            let pods = api::pods_of(&kube, node, Source::Cache).await?;
+            let pod = pods.iter().find(|pod| api::is_ready(pod) && is_awaited(pod));
+            suspects.extend(pod.map(|pod| (node.as_str(), pod.name_any())));
+        }
+        let names: Vec<&str> = suspects.keys().copied().collect();
+        let silent = silent_nodes(&cx.ports, &cx.inventory, &names).await?;
+        let describe = |node: &String| {
+            Reason::from(format!("pod {} only looks Ready", suspects[node.as_str()])).because(problem(node))
+        };
+        Ok::<_, Failure>(silent.names.first().map(describe))
+    };
+    // If the API does not answer for a moment, the step waits.
+    search.await.unwrap_or_else(|failure| Some(failure.reason()))
 }
 
 /// Returns whether a node to which kup does not log in is silent. This reads only its own lease.

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 
 use crate::api::Source;
+use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere, start_causes};
 use crate::node::cordon;
 use crate::verb::*;
@@ -68,6 +69,11 @@ impl Action for WaitPods {
             Ok(all) => reason(&kube, &all, &owners).await,
             // If the API does not answer for a moment, this is not a failure.
             Err(failure) => Some(failure.reason()),
+        };
+        let is_awaited = |pod: &Pod| owner(pod).is_some_and(|owner| owners.contains(&owner));
+        let missing = match missing {
+            None if is_last_check(passes) => stale_pod(cx, is_awaited).await,
+            missing => missing,
         };
         // When a controller replaces a pod, there is a moment without either, so one check is not enough.
         let ready = ready(owners.len());

@@ -19,6 +19,7 @@ use serde::Serialize;
 
 use crate::checks::MOST_NAMED;
 use crate::etcd::snapshot::unprivileged;
+use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{find_not_ready, not_ready_anywhere};
 use crate::host::pod_volume::must_outlive_pod;
 use crate::validate::check_events;
@@ -146,6 +147,8 @@ impl Action for WaitWorkloads {
             let pod = first.pod_not_ready(&kube).await.unwrap_or_default();
             let reason = Reason::from(join_first(&found.against)).because(pod);
             worse = Some(ending_with(&reason, &cordoned(&cx.inventory)));
+        } else if is_last_check(passes) {
+            worse = stale_pod(cx, |pod| api::controller(&pod.metadata).is_some()).await;
         }
         let summary = summary(&before, found.notes);
         match steady(passes, worse, AS_BEFORE, &summary, POLL_INTERVAL) {

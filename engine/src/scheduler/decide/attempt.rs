@@ -211,17 +211,18 @@ impl Scheduler {
                 AfterStop::Rollback { by: by.clone(), why: String::new(), is_automatic: true }
             }
             OnFailure::Abort => AfterStop::Abort,
+            OnFailure::Continue(_) if !self.state.pauses_after(&plan, step) => {
+                if may_be_lost {
+                    self.postpone_worker(step);
+                }
+                return;
+            }
             OnFailure::Continue(_) if lane.is_none() || guards_all => AfterStop::Pause(reason),
             OnFailure::Continue(budget) => {
                 let failed = self.state.failures(&plan);
-                if failed <= *budget as usize {
-                    if may_be_lost {
-                        self.postpone_worker(step);
-                    }
-                    return;
-                }
-                let lanes = format!("{failed} lanes have failed, the playbook allows {budget}");
-                AfterStop::Pause(format!("{reason}; {lanes}"))
+                AfterStop::Pause(format!(
+                    "{reason}; {failed} lanes have failed, the playbook allows {budget}"
+                ))
             }
         };
         match guards_all {

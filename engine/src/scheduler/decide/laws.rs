@@ -239,7 +239,7 @@ impl Scheduler {
             self.state.running == waiting && self.state.backing_off == 0 && self.run.undos.is_empty();
         if let Some((id, Conflict { law, reason, fix, .. })) = pause.filter(|_| is_alone) {
             let reason = format!("`{}` cannot start: {reason}; {fix}", self.plan.step(id).key);
-            self.stop(format!("the law {}", law.name()), String::new(), AfterStop::Pause(reason));
+            self.stop(law.as_stopper(), String::new(), AfterStop::Pause(reason));
         } else if needs_state {
             self.read_cluster();
         }

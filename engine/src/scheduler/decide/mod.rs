@@ -59,8 +59,10 @@ pub(super) struct ActiveRun {
     /// The undos in progress: of failed steps, or the next one of the rollback.
     undos: BTreeMap<StepId, OpenUndo>,
     rollback: RollbackQueue,
-    /// The number of interrupts (Ctrl-C).
+    /// How urgent the stop is: the number of signals, or 1 after `kup pause` alone.
     interrupts: u32,
+    /// The number of signals.
+    signals: u32,
     after_stop: AfterStop,
     /// Set after a failure, while the run finishes the other nodes that it has started.
     finishing: Option<Finishing>,

@@ -67,7 +67,8 @@ impl Scheduler {
         if !self.run.active {
             return;
         }
-        self.run.interrupts += 1;
+        self.run.signals += 1;
+        self.run.interrupts = self.run.interrupts.max(self.run.signals);
         self.start_pause(Stop { cause: StopCause::Signal, by, why });
         match self.run.interrupts {
             _ if self.run.ending.is_some() => {}

@@ -55,6 +55,7 @@ impl Scheduler {
         }
         // An interrupt before the rollback does not apply to the rollback.
         self.run.interrupts = 0;
+        self.run.signals = 0;
         self.emit(Event::RollbackStarted { by, why });
         self.queue_rollback();
         self.undo_next();

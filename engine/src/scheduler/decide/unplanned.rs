@@ -34,7 +34,7 @@ impl Scheduler {
                 "{found}, and this breaks the law {}: {text}; leave the step out with `kup skip`, or end the run with `kup abort`",
                 law.name()
             );
-            return self.stop(format!("the law {}", law.name()), String::new(), AfterStop::Pause(reason));
+            return self.stop(law.as_stopper(), String::new(), AfterStop::Pause(reason));
         }
         // The stop comes first in the journal. After a crash between both events, the run pauses once more instead of never.
         if self.plan.files.are_fixed {

@@ -172,13 +172,25 @@ fn the_next_process_finishes_the_undo_of_a_failed_step_before_it_pauses() {
 
 #[test]
 fn a_failure_holds_if_kup_is_killed_before_the_run_starts_to_stop() {
+    for on_failure in [OnFailure::Pause(String::new()), OnFailure::Continue(1)] {
+        let mut driver = busy(on_failure);
+        driver.work_fails("b");
+        let failed = driver.journal.iter().position(|(_, event)| matches!(event, Event::StepFailed { .. }));
+        let journal = driver.journal[..=failed.unwrap()].to_vec();
+        driver.scheduler = Scheduler::replay(driver.scheduler.plan().clone(), 7, journal.clone());
+        driver.journal = journal;
+        assert_eq!(driver.taken_over(next_pod()).asked(), ["follow c 1"]);
+    }
+}
+
+#[test]
+fn the_first_signal_after_a_pause_cancels_no_step() {
     let mut driver = pausing();
-    driver.work_fails("b");
-    let failed = driver.journal.iter().position(|(_, event)| matches!(event, Event::StepFailed { .. }));
-    let journal = driver.journal[..=failed.unwrap()].to_vec();
-    driver.scheduler = Scheduler::replay(driver.scheduler.plan().clone(), 7, journal.clone());
-    driver.journal = journal;
-    assert_eq!(driver.taken_over(next_pod()).asked(), ["follow c 1"]);
+    driver.put(pause(StopCause::Person));
+    driver.put(sigterm());
+    assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
+    driver.put(sigterm());
+    assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Paused });
 }
 
 #[test]

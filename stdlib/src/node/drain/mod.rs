@@ -74,20 +74,10 @@ impl Action for Drain {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let kube = api::client(&cx.ports)?;
-        let name = cordon::node_of(cx)?;
-        let ours = cordon::cordon(&kube, name, &cx.run_id).await?;
-        let sorted = sort_pods(&kube, name, Source::Etcd, allow(cx), pod::uid().as_deref()).await?.whole();
-        if sorted.is_err() && ours {
-            // Nothing was evicted, so restore the previous state of the node.
-            cordon::uncordon(&kube, name).await?;
-        }
-        let sorted = sorted?;
-        if sorted.evict.is_empty() {
+        let work = begin_drain(cx, &api::client(&cx.ports)?, cordon::node_of(cx)?).await?;
+        if work.pods.is_empty() {
             return Ok(Progress::Done(Value::Text("nothing to evict".into())));
         }
-        let volumes = volumes(&kube, &sorted).await?;
-        let work = DrainState::new(sorted.evict, volumes);
         Ok(pending(&work.to_value(), evictions(work.total), Duration::ZERO))
     }
 
@@ -112,6 +102,19 @@ impl Action for Drain {
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         cordon::uncordon_step(cx).await
     }
+}
+
+/// Cordons a node, and returns the pods to evict.
+async fn begin_drain(cx: &Context, kube: &kube::Client, node: &str) -> Result<DrainState> {
+    let ours = cordon::cordon(kube, node, &cx.run_id).await?;
+    let sorted = sort_pods(kube, node, Source::Etcd, allow(cx), pod::uid().as_deref()).await?.whole();
+    if sorted.is_err() && ours {
+        // Nothing was evicted, so restore the previous state of the node.
+        cordon::uncordon(kube, node).await?;
+    }
+    let sorted = sorted?;
+    let volumes = volumes(kube, &sorted).await?;
+    Ok(DrainState::new(sorted.evict, volumes))
 }
 
 /// Evicts the pods that are due. Returns what the drain waits for, or `None` when the node is empty. `own` is the UID of the
@@ -157,6 +160,13 @@ async fn step(
     note_answers(kube, node, work, &pods, answers, now).await?;
     if !work.pods.is_empty() {
         return Ok(Some(reason(work, &pods, now, own)));
+    }
+    if object.is_some_and(|object| !object.is_unschedulable) {
+        let mut again = begin_drain(cx, kube, node).await?;
+        again.total += work.total;
+        again.volumes.append(&mut work.volumes);
+        *work = again;
+        return Ok(Some(format!("someone has uncordoned {node}, so its drain begins again").into()));
     }
     wait_for_volumes(kube, node, work, now).await
 }

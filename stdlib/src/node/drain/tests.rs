@@ -69,6 +69,20 @@ async fn cordons_and_evicts_but_leaves_daemon_sets() {
 }
 
 #[tokio::test]
+async fn a_drain_begins_again_if_someone_has_uncordoned_its_node() {
+    let cluster = cluster();
+    let cx = context(&cluster, "w1", &[]).await;
+    let (handle, _) = poll(&cx, &begin(&cx).await).await.unwrap();
+    cluster.node("w1", "v1.33.4", false);
+    cluster.pod("shop", "new-1", "w1", |_| {});
+    let (handle, reason) = poll(&cx, &handle).await.unwrap();
+    assert_eq!(reason, "someone has uncordoned w1, so its drain begins again");
+    assert_eq!(cluster.get("/api/v1/nodes/w1")["spec"]["unschedulable"], true);
+    let (handle, _) = poll(&cx, &handle).await.unwrap();
+    assert_eq!(Drain.poll(&cx, &handle).await, Ok(Progress::Done(Value::Text("4 pods evicted".into()))));
+}
+
+#[tokio::test]
 async fn names_a_pod_that_may_take_longer_than_the_timeout() {
     let cluster = cluster();
     cluster.pod("shop", "stream-1", "w1", |pod| pod["spec"]["terminationGracePeriodSeconds"] = json!(7200));
