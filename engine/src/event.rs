@@ -100,6 +100,16 @@ pub enum Event {
         /// The steps whose turn was over, and that now run first, in this order.
         first: Vec<StepId>,
     },
+    /// The check found work that needs a drain or a snapshot which the run has skipped so far. The step starts a new attempt after it.
+    /// `{"type":"preparation_needed","step":"workers/w1/reboot","attempt":1,"first":["workers/w1/drain"]}`
+    PreparationNeeded {
+        /// The step that has work.
+        step: StepId,
+        /// The number of the attempt.
+        attempt: u32,
+        /// The preparations that now run, in this order. Empty if they have begun for another step.
+        first: Vec<StepId>,
+    },
     /// The step has started work that continues in the background.
     /// `{"type":"work_began","step":"workers/w1/drain","attempt":1}`
     WorkBegan {

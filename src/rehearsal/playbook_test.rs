@@ -406,8 +406,11 @@ impl TestRun {
         let begin = |id| position(&|event| *event == Event::AttemptStarted { step: id, attempt: 1 });
         let done = |id| position(&|event| matches!(event, Event::StepDone { step, .. } if *step == id));
         // Steps that did not run are ignored.
-        let performed =
-            |ids: Vec<StepId>| ids.into_iter().filter(|id| begin(*id).is_some()).collect::<Vec<_>>();
+        let has_run = |id: &StepId| {
+            let is_skipped = |event: &Event| matches!(event, Event::StepSkipped { step, .. } if step == id);
+            begin(*id).is_some() && (done(*id).is_some() || position(&is_skipped).is_none())
+        };
+        let performed = |ids: Vec<StepId>| ids.into_iter().filter(has_run).collect::<Vec<_>>();
         let (first, second) = (performed(first), performed(second));
         if first.is_empty() || second.is_empty() {
             return Some(format!("they did not run; {}", self.summary()));

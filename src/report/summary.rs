@@ -217,7 +217,9 @@ impl RunSummary {
                     self.end_probe(*step, at);
                 }
             }
-            Event::UnplannedWork { step, .. } => self.end_probe(*step, at),
+            Event::UnplannedWork { step, .. } | Event::PreparationNeeded { step, .. } => {
+                self.end_probe(*step, at)
+            }
             Event::AttemptStarted { step, attempt } => {
                 let step = self.start(*step, at, Activity::Running);
                 step.failures.iter_mut().for_each(|failed| failed.is_current = false);

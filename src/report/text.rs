@@ -129,7 +129,8 @@ impl Text {
                 of_step(step, (YELLOW, "!"), &painted(YELLOW, &text), "unplanned", &text)
             }
             // A person sees the step when it ends or waits.
-            Event::ScopeClosed { .. }
+            Event::PreparationNeeded { .. }
+            | Event::ScopeClosed { .. }
             | Event::AttemptStarted { .. }
             | Event::WorkFound { .. }
             | Event::WorkBegan { .. }

@@ -31,12 +31,14 @@ kubelet_versions() { op kubectl get nodes -o json | jq -r '.items[].status.nodeI
 # Prints the containers that run on each node, and the start of its kubelet.
 processes() { for node in $NODES; do on "$node" "crictl ps -q | sort; systemctl show kubelet -p ActiveEnterTimestamp"; done; }
 
-# reboot_playbook FIRST_STEP: prints a playbook that stops the member of cp3 behind the back of kup, and then reboots cp2.
+# reboot_playbook FIRST_STEP: prints a playbook that stops the member of cp3, and then reboots cp2.
+# The fault is in a script, because the rehearsal would understand the command and refuse the plan.
 reboot_playbook() {
+  echo "ssh -F $SSH_CONFIG cp3 mv $MANIFEST /root/ && sleep 14" > "$OUT/fault.sh"
   cat << END
 playbook "Reboot one control plane node"
 stage before {
-  run command "ssh -F $SSH_CONFIG cp3 mv $MANIFEST /root/ && sleep 14" on=local { allow no-undo "it is the fault" }
+  run command "sh $OUT/fault.sh" on=local { allow no-undo "it is the fault" }
 }
 stage reboot {
   each node in nodes("cp2") {

@@ -41,7 +41,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-minor",
         own_given: None,
-        shapes: [(BEHIND_A_MINOR, 19), (LOCKED, 38), ("5+1@v1.33.4", 56)],
+        shapes: [(BEHIND_A_MINOR, 20), (LOCKED, 38), ("5+1@v1.33.4", 56)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
         faults: &[
@@ -54,7 +54,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-minor",
         own_given: None,
-        shapes: [(BEHIND_WITH_DNF, 19), (EXTERNAL_33, 38), (EXTERNAL_BOTH, 38)],
+        shapes: [(BEHIND_WITH_DNF, 20), (EXTERNAL_33, 38), (EXTERNAL_BOTH, 38)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
         faults: &[
@@ -67,7 +67,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-hops",
         own_given: None,
-        shapes: [(BEHIND, 19), (DNF, 67), (EXTERNAL, 42)],
+        shapes: [(BEHIND, 20), (DNF, 67), (EXTERNAL, 42)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("hops/v1.33.13/cp1#2/kubeadm-upgrade-apply")],
         faults: &[
@@ -80,7 +80,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-patch",
         own_given: Some(&[("target", "v1.34.2")]),
-        shapes: [(BEHIND_A_PATCH, 17), (DNF_34, 34), (EXTERNAL_34, 34)],
+        shapes: [(BEHIND_A_PATCH, 18), (DNF_34, 34), (EXTERNAL_34, 34)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
         faults: &[
@@ -104,7 +104,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "rke2",
         own_given: Some(&[("target", "v1.34.2+rke2r1"), ("unsaved", "allow")]),
-        shapes: [(RKE2_BEHIND, 8), (RKE2_DNF, 17), (RKE2_EXTERNAL, 16)],
+        shapes: [(RKE2_BEHIND, 9), (RKE2_DNF, 17), (RKE2_EXTERNAL, 16)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("servers/cp1/rke2-restart")],
         faults: &[
@@ -205,7 +205,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
         faults: &[
-            ("F40@w1", 0, FaultResult::Succeeds),
+            ("F40@w1", 1, FaultResult::Succeeds),
             ("F41@cp2", 1, FaultResult::Succeeds),
             ("F56@cp1", 1, FaultResult::Pauses("cannot reach cp1")),
             ("F37@cp1", 2, FaultResult::Succeeds),
@@ -214,7 +214,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "binaries",
         own_given: None,
-        shapes: [(BUILT_BEHIND, 10), (BUILT, 36), (BUILT_EXTERNAL, 21)],
+        shapes: [(BUILT_BEHIND, 11), (BUILT, 36), (BUILT_EXTERNAL, 21)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
         faults: &[
@@ -226,7 +226,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "k3s",
         own_given: Some(&[("target", "v1.34.2+k3s1"), ("unsaved", "allow")]),
-        shapes: [(K3S_BEHIND, 8), ("3+2@v1.33.13+k3s1", 21), (K3S_EXTERNAL, 16)],
+        shapes: [(K3S_BEHIND, 9), ("3+2@v1.33.13+k3s1", 21), (K3S_EXTERNAL, 16)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("servers/cp1/k3s-restart")],
         faults: &[

@@ -105,6 +105,27 @@ fn a_snapshot_runs_before_any_change_and_not_without_one() {
 }
 
 #[test]
+fn a_snapshot_and_a_drain_that_only_a_when_can_need_wait_for_its_first_change() {
+    let steps = "let old = read command \"is-old\"; when old == \"yes\" { run command \"update\" }; \
+                 drain; restart kubelet; uncordon";
+    let stages = format!("stage backup {{ etcd snapshot into=\"./s\" }}\n{}", workers("batch=2", steps));
+    let changes = |answers: &str| {
+        let run = run(&stages, &(answer("is-old", "output = \"no\"") + answers), 0);
+        assert_eq!(run.steps("unplanned_work"), [""; 0]);
+        run.work("")
+            .into_iter()
+            .filter(|step| !step.ends_with("read-command"))
+            .map(String::from)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(changes(""), [""; 0]);
+    let of_w3 =
+        ["run-command", "drain", "restart-kubelet", "uncordon"].map(|step| format!("workers/w3/{step}"));
+    let changed = changes(&answer("is-old", "output = \"yes\"\nnode = \"w3\""));
+    assert_eq!((changed[0].as_str(), &changed[1..]), ("backup/etcd-snapshot", &of_w3[..]));
+}
+
+#[test]
 fn a_preparation_that_is_the_purpose_runs() {
     assert_eq!(run("stage s { cordon first(workers) }\n", "", 0).work("s/"), ["cordon"]);
     let moved = run(&workers("", "drain; soak 1m; uncordon"), "", 0);

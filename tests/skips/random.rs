@@ -171,7 +171,11 @@ impl Story {
                 let is_own = |change: StepId| {
                     self.plan.subject(change) == node && self.plan.step(change).touches_cluster()
                 };
-                let (.., change) = self.changes().find(|(.., change)| *change < id && is_own(*change))?;
+                // A drain can run after its turn.
+                let is_earlier = |place: usize| skipped_at.is_none_or(|skipped| place < skipped);
+                let mut earlier =
+                    self.changes().filter(|(place, _, change)| *change < id && is_earlier(*place));
+                let (.., change) = earlier.find(|(.., change)| is_own(*change))?;
                 let has_ended = skipped_at.is_some() || has_run;
                 has_ended.then(|| format!("did not restart after `{}`", self.plan.step(change).key))
             }

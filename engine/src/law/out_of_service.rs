@@ -93,6 +93,7 @@ impl OutOfService {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::UnplannedWork { .. }
+            | Event::PreparationNeeded { .. }
             | Event::WindowAwaited { .. }
             | Event::ApprovalAsked { .. }
             | Event::ApprovalGiven { .. }

@@ -7,7 +7,7 @@
 //! Waiting      AttemptStarted   Running(probing)
 //! Waiting      StepSkipped      Skipped
 //! Running      StepSkipped      Skipped              (its probe confirms that it has no work)
-//! Running      UnplannedWork    Waiting
+//! Running      UnplannedWork    Waiting              (the same for PreparationNeeded)
 //! Running      WindowAwaited    Waiting
 //! Skipped      UnplannedWork    Waiting              (an unused preparation is needed after all)
 //! Done         UnplannedWork    Waiting              (a check after such a preparation)
@@ -70,6 +70,7 @@ use super::state::{
     KUP, LateStep, Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState,
 };
 use crate::event::{Event, Fired, HookEnd, Outcome};
+use crate::law;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex};
 use crate::reason::Reason;
 use crate::retry::Tries;
@@ -130,13 +131,10 @@ impl State {
             }
             Event::AttemptStarted { step, attempt } => self.attempt_started(*step, *attempt),
             Event::UnplannedWork { step, steps, first, .. } => {
-                self.unplanned.extend(steps.iter().chain(first));
-                self.late.extend(first.iter().map(|late| LateStep { step: *late, cause: *step }));
-                self.passed_checks.retain(|(check, _)| !first.contains(check));
-                let starting = || first.iter().chain([step]).copied();
-                starting().for_each(|id| self.set(id, StepState::Waiting).reason = Reason::default());
-                return starting().map(Vertex::Step).collect();
+                self.unplanned.extend(steps);
+                return self.run_first(first, *step);
             }
+            Event::PreparationNeeded { step, first, .. } => return self.run_first(first, *step),
             Event::WorkFound { step, before, .. } => {
                 self.note_change(plan, *step);
                 // Downloads can run days before the window. The checks must still run again when it opens.
@@ -446,10 +444,34 @@ impl State {
         self.step_mut(id)
     }
 
+    /// Lets some steps run after their turn, and another one wait for them. Returns the vertices to start.
+    fn run_first(&mut self, first: &[StepId], cause: StepId) -> Vec<Vertex> {
+        let starting = || first.iter().copied().chain([cause]);
+        self.unplanned.extend(starting());
+        self.late.extend(first.iter().map(|late| LateStep { step: *late, cause }));
+        self.passed_checks.retain(|(check, _)| !first.contains(check));
+        starting().for_each(|id| self.set(id, StepState::Waiting).reason = Reason::default());
+        starting().map(Vertex::Step).collect()
+    }
+
+    /// Records the end of a step in the preparations that can still be needed. A drain is not needed after its `uncordon`.
+    fn update_deferred(&mut self, plan: &Plan, id: StepId) {
+        let record = self.step(id);
+        if plan.may_defer(id) && record.attempt == 0 && record.skipped_by.is_none() {
+            self.deferred.insert(id);
+        } else if !self.deferred.is_empty() {
+            let returned = law::returned(plan.step(id));
+            let has_ended =
+                |other: &StepId| returned.is_some() && law::kept_out(plan.step(*other)) == returned;
+            self.deferred.retain(|other| *other != id && !has_ended(other));
+        }
+    }
+
     /// Frees the successors of a step. This happens only once: a repeated check has already freed them. So has a late
     /// step, which frees the unplanned work instead.
     fn pass(&mut self, plan: &Plan, id: StepId) -> Vec<Vertex> {
         self.repeated_checks.remove(&id);
+        self.update_deferred(plan, id);
         if let Some(at) = self.late.iter().position(|late| late.step == id) {
             self.late.remove(at);
             let waits = |id: &StepId| {

@@ -55,10 +55,12 @@ pub struct State {
     pub(super) queues: BTreeMap<ScopeId, Vec<Queue>>,
     /// The workers that did not answer during their downloads. They count as failed, and their later lanes come last.
     pub(super) postponed: BTreeSet<String>,
-    /// The steps that got their work after the plan was made.
+    /// The steps that got their work after the plan was made, or that wait for a preparation that was skipped.
     pub(super) unplanned: BTreeSet<StepId>,
     /// The steps that run after their turn because of unplanned work, and have not ended. They run in this order.
     pub(super) late: Vec<LateStep>,
+    /// The preparations that the run has skipped until a later step needs them.
+    pub(super) deferred: BTreeSet<StepId>,
     /// The changes so far that matter to later steps.
     pub(super) changes: Changes,
     /// The number of failed attempts of all steps since a step last succeeded or the run was resumed.
@@ -355,6 +357,11 @@ impl State {
             }
         }
         nodes.len() + others
+    }
+
+    /// Returns whether a step runs after its turn, and has not ended.
+    pub(super) fn is_late(&self, id: StepId) -> bool {
+        self.late.iter().any(|late| late.step == id)
     }
 
     /// Returns whether `on failure` pauses the run, now that a step has failed.

@@ -81,6 +81,7 @@ pub async fn rebuild(
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::UnplannedWork { .. }
+            | Event::PreparationNeeded { .. }
             | Event::WindowAwaited { .. }
             | Event::ApprovalAsked { .. }
             | Event::ApprovalGiven { .. }

@@ -131,6 +131,7 @@ impl Metrics {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::UnplannedWork { .. }
+            | Event::PreparationNeeded { .. }
             | Event::WindowAwaited { .. }
             | Event::HookStarted { .. }
             | Event::HookWaiting { .. }

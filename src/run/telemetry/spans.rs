@@ -189,6 +189,7 @@ impl Spans {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::UnplannedWork { .. }
+            | Event::PreparationNeeded { .. }
             | Event::WindowAwaited { .. }
             | Event::ApprovalAsked { .. }
             | Event::ApprovalGiven { .. }

@@ -42,6 +42,9 @@ impl Order {
                 }
             }
         }
+        if sorted.is_empty() {
+            sorted.push(ScopeId(0));
+        }
         let steps: Vec<StepId> =
             sorted.iter().flat_map(|stage| ranges[stage.0 as usize].clone()).map(StepId).collect();
         let mut places = vec![0; plan.steps.len()];

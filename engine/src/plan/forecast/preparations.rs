@@ -20,7 +20,7 @@ use super::{Forecast, StepFacts};
 use crate::claim::Name;
 use crate::law;
 use crate::plan::expand::changes_node;
-use crate::plan::{Gate, ScopeId, Step, StepId};
+use crate::plan::{Gate, Plan, ScopeId, Step, StepId};
 
 impl Forecast<'_> {
     /// Marks the preparations that have work: those that a step with work uses, and those that are a `purpose`.
@@ -55,18 +55,23 @@ impl Forecast<'_> {
     /// an active step uses it. It returns whether the preparation becomes active, too.
     fn sweep_uses(&self, active: &mut [bool], mut decide: impl FnMut(usize, bool) -> bool) {
         let any_change = self.facts.of_any.len();
+        let any_cordon = any_change + 1;
         let mut needed = self.sweep(true);
-        let mut changes = super::Sweep::new(self.plan, self.order, true, any_change + 1);
+        let mut changes = super::Sweep::new(self.plan, self.order, true, any_cordon + 1);
         for id in self.order.steps.iter().rev().copied() {
             let i = id.0 as usize;
             let step = self.plan.step(id);
             let StepFacts { ensures, ends, .. } = self.facts.of_step(id);
             if step.prepares && !active[i] {
                 let own = step.ensures.iter().zip(ensures).filter(|(claim, _)| claim.name != Name::Changed);
-                let is_used = own.map(|(_, fact)| *fact).any(|fact| {
-                    needed.holds(id, fact)
-                        || (!step.only_downloads() && changes.holds_until(id, any_change, fact))
-                });
+                // A drain is a change for a snapshot, but not for another drain.
+                let mut is_changed = |fact| {
+                    changes.holds_until(id, any_change, fact)
+                        || (law::kept_out(step).is_none() && changes.holds_until(id, any_cordon, fact))
+                };
+                let mut facts = own.map(|(_, fact)| *fact);
+                let is_used =
+                    facts.any(|fact| needed.holds(id, fact) || (!step.only_downloads() && is_changed(fact)));
                 active[i] = decide(i, is_used);
             }
             for fact in ends {
@@ -77,6 +82,8 @@ impl Forecast<'_> {
                 self.needs_of(id).for_each(|fact| needed.note(id, fact));
                 if step.uses_preparations() {
                     changes.note(id, any_change);
+                } else if law::kept_out(step).is_some() {
+                    changes.note(id, any_cordon);
                 }
             }
         }
@@ -138,6 +145,15 @@ impl Forecast<'_> {
             }
         }
         lanes
+    }
+}
+
+impl Plan {
+    /// Returns whether a step is a preparation outside of each `when`, which has work only if a `when` takes a certain side. A
+    /// download is of no use if it comes late.
+    pub(crate) fn may_defer(&self, id: StepId) -> bool {
+        let step = self.step(id);
+        step.prepares && step.maybe && !step.only_downloads() && self.whens(step.scope).next().is_none()
     }
 }
 

@@ -97,7 +97,8 @@ impl Scheduler {
                 let work = FoundWork { current, desired, undo_state };
                 if self.plan.step(step).was_done() {
                     self.found_unplanned_work(step, attempt, work);
-                } else if !self.must_await_window_to_change(step) {
+                } else if !self.must_await_window_to_change(step) && !self.must_await_deferred(step, attempt)
+                {
                     self.start_lawful_work(step, attempt, work);
                 }
             }

@@ -4,6 +4,7 @@ mod attempt;
 mod checks;
 mod cleanup;
 mod deadlocks;
+mod deferred;
 mod drains;
 mod failures;
 mod gates;

@@ -1,5 +1,6 @@
 //! Decides what starts next: the vertices whose predecessors are all done, and the lanes of each `each`.
 
+use super::deferred::DEFERRED;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
 use crate::plan::{Branch, Gate, ScopeId, ScopeKind, StepId, Vertex, Work};
@@ -119,6 +120,9 @@ impl Scheduler {
         match &self.plan.step(id).work {
             Work::Unused(reason) | Work::NotNeeded(reason) => {
                 self.emit(Event::StepSkipped { step: id, reason: reason.clone() });
+            }
+            Work::Runs | Work::Change { .. } if self.can_defer(id) => {
+                self.emit(Event::StepSkipped { step: id, reason: DEFERRED.to_string() });
             }
             // What the plan has found says nothing about the current state, so the step is probed again.
             Work::Runs | Work::Change { .. } | Work::Done(_) => self.start_attempt(id),

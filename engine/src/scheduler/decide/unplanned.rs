@@ -68,8 +68,9 @@ impl Scheduler {
     /// and the checks between a late drain and the step, which have seen the node with its pods.
     fn steps_to_catch_up(&self, step: StepId, unplanned: &[StepId]) -> Vec<StepId> {
         let plan = &self.plan;
-        let mut late: Vec<StepId> =
-            unplanned.iter().copied().filter(|id| self.state.step(*id).passed).collect();
+        let mut late = self.deferred_for(step);
+        late.retain(|id| !self.state.is_late(*id));
+        late.extend(unplanned.iter().copied().filter(|id| self.state.step(*id).passed));
         let node = plan.subject(step);
         let drain = late.iter().find(|id| node.is_some() && law::kept_out(plan.step(**id)) == node);
         let between = drain.map_or(0..0, |drain| drain.0..step.0).map(StepId);

@@ -281,9 +281,9 @@ impl World {
             }
             _ => vec![],
         };
-        // Only the start of work must be inside the window.
+        // Only the first change of a node must be inside the window.
         let begins = match event {
-            Event::AttemptStarted { step: id, attempt: 1 } => Some(Gate::Step(*id)),
+            Event::AttemptStarted { step: id, attempt: 1 } if !self.has_begun(*id) => Some(Gate::Step(*id)),
             Event::ScopeOpened { scope: id } if !self.is_left_out(*id) => Some(Gate::Scope(*id)),
             _ => None,
         };
@@ -422,6 +422,18 @@ impl World {
             self.plan.lanes(*id).is_some_and(|lanes| self.counted_lanes(*id).len() < lanes.canary)
         };
         self.plan.around(self.plan.step(step).scope).filter(|id| !is_canary(id)).map(Gate::Scope).collect()
+    }
+
+    /// Returns whether the run has changed the node of a step, or something else in its lane.
+    fn has_begun(&self, id: StepId) -> bool {
+        let plan = &self.plan;
+        let lanes = || plan.around(plan.step(id).scope).filter(|scope| plan.node_of(*scope).is_some());
+        self.journal.iter().any(|(_, event)| match event {
+            Event::WorkFound { step, .. } if plan.step(*step).effect != Effect::Reads => {
+                lanes().any(|lane| plan.is_in(plan.step(*step).scope, lane))
+            }
+            _ => false,
+        })
     }
 
     /// Returns when the lanes of an `each` have ended that count for its canaries and its batch.

@@ -1,0 +1,60 @@
+//! Preparations that only a `when` can make necessary. The run skips them at their turn, and runs them directly before the first
+//! change that needs them. So a second run of an upgrade saves no snapshot, although an update of packages could follow.
+
+use crate::claim::Name;
+use crate::event::Event;
+use crate::law;
+use crate::plan::{Step, StepId};
+use crate::scheduler::Scheduler;
+
+/// Why such a preparation is skipped.
+pub(super) const DEFERRED: &str = "no step needs it so far";
+
+impl Scheduler {
+    /// Returns whether a step can wait until a later step needs it.
+    pub(super) fn can_defer(&self, id: StepId) -> bool {
+        let record = self.state.step(id);
+        if !self.plan.may_defer(id) || record.passed || record.attempt > 0 {
+            return false;
+        }
+        law::kept_out(self.plan.step(id)).is_none_or(|node| self.has_only_idle_followers(id, node))
+    }
+
+    /// Returns whether all changes up to the `uncordon` only follow a change of the node, and the run has made none. Otherwise a
+    /// later `when` may read something that depends on the drain.
+    fn has_only_idle_followers(&self, drain: StepId, node: &str) -> bool {
+        let plan = &self.plan;
+        let later = plan.steps[drain.0 as usize + 1..].iter();
+        let mut in_scope = later.take_while(|step| law::returned(step) != Some(node));
+        let is_follower = |step: &Step| {
+            let is_in_when = plan.whens(step.scope).next().is_some();
+            step.maybe && !is_in_when && step.follows.iter().any(|claim| claim.is(Name::Changed, node))
+        };
+        let is_idle = |step: &Step| !step.changes() || !step.uses_preparations() || is_follower(step);
+        !self.has_changed_node_of(drain) && in_scope.all(is_idle)
+    }
+
+    /// Returns the skipped preparations that must run before the work of a step.
+    pub(super) fn deferred_for(&self, id: StepId) -> Vec<StepId> {
+        let plan = &self.plan;
+        let step = plan.step(id);
+        let is_needed = |preparation: &StepId| match law::kept_out(plan.step(*preparation)) {
+            Some(node) => step.uses_preparations() && plan.subject(id).is_none_or(|subject| subject == node),
+            None => step.uses_preparations() || law::kept_out(step).is_some(),
+        };
+        let deferred = self.state.deferred.iter().copied();
+        deferred.filter(|preparation| plan.is_before(*preparation, id)).filter(is_needed).collect()
+    }
+
+    /// Returns whether a step that has found work must wait for a skipped preparation. If so, its attempt ends.
+    pub(super) fn must_await_deferred(&mut self, step: StepId, attempt: u32) -> bool {
+        let needed = self.deferred_for(step);
+        if needed.is_empty() {
+            return false;
+        }
+        self.clear_timeout(step);
+        let first = needed.into_iter().filter(|id| !self.state.is_late(*id)).collect();
+        self.emit(Event::PreparationNeeded { step, attempt, first });
+        true
+    }
+}
