@@ -1,8 +1,5 @@
 //! Two shipped playbooks spell out the steps of the task `upgrade control plane`. These tests fail if such a copy and
 //! the task differ.
-//!
-//! The playbooks cannot call the task without a change of their released plans, because the task begins with
-//! `check manifests` on each node. They check the manifests once, in `check cluster risks`.
 
 use engine::params::{self, GivenValue};
 use engine::plan::{self, Plan, Step};
@@ -10,13 +7,16 @@ use sim::{Cluster, Shape};
 
 use crate::support::simulation::shipped;
 
+const REFERENCE: &str =
+    "\nstage reference { each node in control_plane { upgrade control plane to=target } }\n";
+
 /// Plans a shipped playbook with an appended stage `reference`, which calls the task.
-fn plan_with(playbook: &str, reference: &'static str, given: &[(&str, &str)]) -> Plan {
+fn plan_with(playbook: &str, given: &[(&str, &str)]) -> Plan {
     let inventory = sim::runtime().block_on(async {
         let cluster = Cluster::start(Shape::parse("3+1@v1.33.4").unwrap(), 7, Vec::new());
         stdlib::inventory::read(&cluster.ports(), None, &[]).await.unwrap()
     });
-    let program = shipped(playbook, reference);
+    let program = shipped(playbook, REFERENCE);
     let given = given.iter().map(|(name, value)| (name.to_string(), GivenValue::set(*value))).collect();
     let values = params::resolve(&program, &given, &inventory).unwrap();
     plan::build(&program, &inventory, &values).unwrap()
@@ -38,7 +38,7 @@ fn lane(plan: &Plan, lane: &str, except: &[&str]) -> Vec<String> {
 fn has_the_steps_of_the_task(plan: &Plan, own_steps: &[&str]) {
     for node in ["cp1", "cp2"] {
         let copy = lane(plan, &format!("control_plane/{node}/"), own_steps);
-        let task = lane(plan, &format!("reference/{node}/"), &["check-manifests"]);
+        let task = lane(plan, &format!("reference/{node}/"), &[]);
         assert!(!task.is_empty(), "the task has no steps on {node}");
         assert_eq!(copy, task, "the playbook and the task differ on {node}");
     }
@@ -46,22 +46,6 @@ fn has_the_steps_of_the_task(plan: &Plan, own_steps: &[&str]) {
 
 #[test]
 fn kubeadm_minor_has_the_steps_of_the_task() {
-    let reference = "
-stage reference {
-  each node in control_plane {
-    upgrade control plane
-        to=target
-        emptydir=emptydir
-        unmanaged=unmanaged
-        grace=grace
-        base=mirror
-        key=key
-        patches=patches
-        skip_phases=skip_phases
-        ignore_preflight_errors=ignore_preflight_errors
-  }
-}
-";
     // No value is the default, so the test finds a parameter that is not passed on.
     let given = [
         ("target", "v1.34.2"),
@@ -74,18 +58,11 @@ stage reference {
         ("skip_phases", "[addon/kube-proxy]"),
         ("ignore_preflight_errors", "[Swap]"),
     ];
-    has_the_steps_of_the_task(&plan_with("kubeadm-minor", reference, &given), &[]);
+    has_the_steps_of_the_task(&plan_with("kubeadm-minor", &given), &[]);
 }
 
 #[test]
 fn kubeadm_and_os_has_the_steps_of_the_task_around_its_own() {
-    let reference = "
-stage reference {
-  each node in control_plane {
-    upgrade control plane to=target emptydir=emptydir unmanaged=unmanaged ignore_preflight_errors=ignore_preflight_errors
-  }
-}
-";
     let given = [
         ("target", "v1.34.2"),
         ("emptydir", "delete"),
@@ -93,6 +70,6 @@ stage reference {
         ("ignore_preflight_errors", "[Swap]"),
     ];
     // The first drain is for the operating system, and the second one for the kubelet.
-    let own_steps = ["os-updates", "drain", "os-upgrade", "reboot", "wait-healthy#2"];
-    has_the_steps_of_the_task(&plan_with("kubeadm-and-os", reference, &given), &own_steps);
+    let own_steps = ["os-updates", "drain", "os-upgrade", "reboot"];
+    has_the_steps_of_the_task(&plan_with("kubeadm-and-os", &given), &own_steps);
 }

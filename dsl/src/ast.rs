@@ -20,6 +20,25 @@ impl File {
         self.items.iter().filter_map(|item| if let Item::Use(paths) = item { Some(paths) } else { None })
     }
 
+    /// Returns the paths after each `playbook` that has no title.
+    pub(crate) fn bases(&self) -> impl Iterator<Item = Span> {
+        self.items.iter().filter_map(|item| if let Item::Base(path) = item { Some(*path) } else { None })
+    }
+
+    /// Returns whether the file changes each playbook that uses it.
+    pub(crate) fn changes_its_user(&self) -> bool {
+        self.items
+            .iter()
+            .any(|item| matches!(item, Item::At(_) | Item::On { .. } | Item::Set(_) | Item::Hosts(_)))
+    }
+
+    /// Returns whether the file is a module that changes each playbook that uses it.
+    pub(crate) fn is_extension(&self) -> bool {
+        let is_of_playbook =
+            |item: &Item| matches!(item, Item::Playbook { .. } | Item::Base(_) | Item::Stage { .. });
+        !self.items.iter().any(is_of_playbook) && self.changes_its_user()
+    }
+
     /// Returns the declarations of tasks.
     pub(crate) fn tasks(&self) -> impl Iterator<Item = &Task> {
         self.items.iter().filter_map(|item| if let Item::Task(task) = item { Some(task) } else { None })
@@ -40,6 +59,14 @@ pub(crate) enum Item {
         /// The whole item.
         span: Span,
     },
+    /// `playbook std/kubeadm-minor`, with the span of the path: the file is based on this playbook.
+    Base(Span),
+    /// `at point where condition { }`
+    At(Box<At>),
+    /// `set name=value name=value`
+    Set(Vec<Named>),
+    /// `hosts "name", "name"`
+    Hosts(Policy),
     /// `param name: type = default`
     Param(Param),
     /// `stage name after a, b { }`
@@ -69,7 +96,17 @@ pub(crate) enum Item {
     Test(Box<Test>),
 }
 
-/// A parameter of a playbook or a task.
+/// An attachment.
+#[derive(Clone, Debug)]
+pub(crate) struct At {
+    /// The words after `at`.
+    pub point: Span,
+    /// The condition after `where`.
+    pub filter: Option<Expr>,
+    pub block: Block,
+}
+
+/// A parameter of a playbook or a task, or a setting of a module.
 #[derive(Clone, Debug)]
 pub(crate) struct Param {
     pub name: Span,

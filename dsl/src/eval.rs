@@ -47,6 +47,7 @@ pub struct Env<'a> {
     /// The frame of the task or stage: parameters, loop variables and results.
     pub locals: &'a [Value],
     /// Slots of the frame that have no value yet, because they wait for the results of steps. Sorted by slot.
+    /// Settings are among them: see [`FIRST_SETTING`].
     pub later: &'a [(u32, Expr)],
     /// The node of the innermost `each`.
     pub here: Option<&'a str>,
@@ -67,8 +68,8 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
     let existing = |value: &'e Value| convert(Cow::Borrowed(value), &expr.ty, expr);
     let value = match &expr.kind {
         ExprKind::Literal(value) => return existing(value),
+        ExprKind::Param(_) | ExprKind::Local(_) if env.later(expr).is_some() => return Err(not_yet(expr)),
         ExprKind::Param(id) => return existing(slot(env.params, *id, expr)?),
-        ExprKind::Local(id) if env.later(*id).is_some() => return Err(not_yet(expr)),
         ExprKind::Local(id) => return existing(slot(env.locals, *id, expr)?),
         ExprKind::Result(step, _) => env.facts.result(*step).ok_or_else(|| not_yet(expr))?,
         ExprKind::Field(of, field) => match eval_ref(of, env)? {
@@ -121,9 +122,17 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
     convert(Cow::Owned(value), &expr.ty, expr)
 }
 
+/// In [`Env::later`], the slot of a setting is this number plus its ID.
+pub const FIRST_SETTING: u32 = 1 << 31;
+
 impl<'a> Env<'a> {
-    /// Returns the expression that a slot waits for, or `None` if the slot has a value.
-    pub(crate) fn later(&self, slot: u32) -> Option<&'a Expr> {
+    /// Returns the expression that a variable or a setting waits for, or `None` if it has a value.
+    pub(crate) fn later(&self, variable: &Expr) -> Option<&'a Expr> {
+        let slot = match variable.kind {
+            ExprKind::Local(slot) => slot,
+            ExprKind::Param(id) => FIRST_SETTING + id,
+            _ => return None,
+        };
         self.later.binary_search_by_key(&slot, |(waits, _)| *waits).ok().map(|at| &self.later[at].1)
     }
 }

@@ -26,7 +26,7 @@ pub mod vocabulary;
 pub mod window;
 
 pub use apply_fixes::apply_fixes;
-pub use check::{Checked, check, check_any, check_module};
+pub use check::{Checked, CheckedModule, check, check_any, check_module};
 pub use format::{SyntaxErrors, format};
 pub use lint::unattended;
 pub use similar_names::nearest;

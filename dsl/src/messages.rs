@@ -1,5 +1,5 @@
 //! All problems that the language reports. K01 is syntax, K02 names, K03 types, K04 structure, K05 tests, K07 scripts
-//! and hooks, and K10 lints. To add a problem, add a variant here and its texts to `messages.toml`. Codes that need a
+//! and hooks, K09 settings and attachments, and K10 lints. To add a problem, add a variant here and its texts to `messages.toml`. Codes that need a
 //! plan are elsewhere: K06 in the planner of the engine, and K08, the laws, in the command.
 
 use std::borrow::Borrow;
@@ -125,6 +125,18 @@ pub(crate) enum Problem<'t> {
     MisplacedHosts,
     ChangeInHook(&'t str),
     ChangeInOrder(&'t str),
+    // K09: settings and attachments
+    NoMatch { text: &'t str, playbook: &'t str, hint: &'t str },
+    PointWithoutNode,
+    NotInAnAttachment(&'t str),
+    StepInAttachment,
+    PolicyAtCanary(&'t str),
+    UnknownSetting { name: &'t str, known: &'t str },
+    UnreadSetting { of: &'t str, name: &'t str },
+    TwoDeclarations { name: &'t str, file: &'t str },
+    NotInABasedPlaybook(&'t str),
+    UnknownPlaybook { path: &'t str, why: &'t str },
+    CircularValue(&'t str),
     // K10: lints
     HiddenName { name: &'t str, what: &'t str },
     BatchOfAll(&'t str),
@@ -232,6 +244,9 @@ impl Problem<'_> {
             Problem::UnknownModule { path, .. } if !path.starts_with('.') && !path.starts_with("std/") => {
                 "file"
             }
+            Problem::UnknownSetting { known: "", .. } => "none",
+            Problem::PolicyAtCanary("approve") => "approve",
+            Problem::NotInABasedPlaybook("on failure") => "failure",
             Problem::UnusedParam(name) if fact(name).is_some() => "fact",
             Problem::WrongType { expected: "a version", found: "a minor version", .. } => "minor",
             Problem::WrongType { expected, found, .. } if *found == format!("{expected}, or none") => "none",
@@ -331,6 +346,9 @@ mod tests {
             Problem::WrongOperands { op: "==", left: "a string", right: "a number" },
             Problem::NotACondition("a record"),
             Problem::OnlyDuringTheRun { name: "", what: "the condition of an `if`" },
+            Problem::PolicyAtCanary("approve"),
+            Problem::UnknownSetting { name: "a", known: "" },
+            Problem::NotInABasedPlaybook("on failure"),
         ];
         assert_eq!(cases.len(), TEXTS.values().map(|texts| texts.special.len()).sum());
         for problem in cases {

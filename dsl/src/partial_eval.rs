@@ -16,7 +16,7 @@ pub fn simplify(expr: &Expr, env: &Env<'_>) -> Result<Expr, Diagnostic> {
     let part = |expr: &Expr| simplify(expr, env).map(Box::new);
     let parts = |exprs: &[Expr]| exprs.iter().map(|expr| simplify(expr, env)).collect::<Result<Vec<_>, _>>();
     let kind = match &expr.kind {
-        ExprKind::Local(slot) => env.later(*slot).unwrap_or(expr).kind.clone(),
+        ExprKind::Local(_) | ExprKind::Param(_) => env.later(expr).unwrap_or(expr).kind.clone(),
         ExprKind::Field(of, field) => match *part(of)? {
             // If only a part of a record is known, keep just the field that is accessed.
             Expr { kind: ExprKind::Record(fields), .. } if fields.iter().any(|(name, _)| name == field) => {
@@ -44,7 +44,6 @@ pub fn simplify(expr: &Expr, env: &Env<'_>) -> Result<Expr, Diagnostic> {
         ExprKind::Fact(..)
         | ExprKind::Where(..)
         | ExprKind::Literal(_)
-        | ExprKind::Param(_)
         | ExprKind::Result(..)
         | ExprKind::Here
         | ExprKind::Set(_)
@@ -72,10 +71,7 @@ fn remaining<'e>(op: Op, left: &'e Expr, right: &'e Expr) -> Option<&'e Expr> {
 
 /// Returns whether an expression depends on the result of a step.
 pub fn needs_result(expr: &Expr, env: &Env<'_>) -> bool {
-    expr.any(&mut |part| match &part.kind {
-        ExprKind::Local(slot) => env.later(*slot).is_some(),
-        kind => matches!(kind, ExprKind::Result(..)),
-    })
+    expr.any(&mut |part| matches!(part.kind, ExprKind::Result(..)) || env.later(part).is_some())
 }
 
 /// Collects the steps whose results an expression needs.

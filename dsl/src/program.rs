@@ -14,8 +14,10 @@ use crate::value::{Type, Value};
 pub struct Program {
     /// The title after `playbook`.
     pub title: String,
-    /// The parameters of the playbook.
+    /// The parameters of the playbook, and then the settings of its modules that accept a value.
     pub params: Vec<Param>,
+    /// The other settings. They keep their defaults.
+    pub fixed: Vec<Param>,
     /// All tasks that a step can call, native or written in kup. [`TaskId`] is the index.
     pub tasks: Vec<Task>,
     /// The stages in source order.
@@ -26,6 +28,8 @@ pub struct Program {
     pub hooks: Vec<Hook>,
     /// The policy of the playbook itself, which is the outermost scope.
     pub policy: Policy,
+    /// The attachments of all files, in their order.
+    pub attachments: Vec<Attachment>,
 }
 
 /// The index of a task in [`Program::tasks`].
@@ -36,15 +40,21 @@ pub struct TaskId(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StageId(pub u32);
 
-/// A parameter of the playbook.
+/// A parameter of the playbook, or a setting of a module.
 #[derive(Clone, Debug)]
 pub struct Param {
+    /// The number by which expressions refer to it.
+    pub id: u32,
     /// The name, as in `--set NAME=VALUE`.
     pub name: String,
     /// The type of the value.
     pub ty: Type,
-    /// The default value. It can refer to earlier parameters.
+    /// The default value, or that of a `set`. It can refer to other parameters.
     pub default: Option<Expr>,
+    /// The file and the line of the `set` that has replaced the default.
+    pub set_at: Option<String>,
+    /// Whether a module declares it, and not the playbook.
+    pub is_setting: bool,
     /// The doc comment: at the end of the line or above it.
     pub doc: String,
     /// The position in the source.
@@ -60,6 +70,8 @@ pub enum ParamRole {
     Window,
     /// `on failure { continue failures=NAME }` names the parameter.
     Failures,
+    /// A `timeout` names the parameter.
+    Timeout,
 }
 
 /// A task, which is a verb that steps can call.
@@ -93,6 +105,13 @@ pub struct TaskParam {
     pub positional: bool,
     /// The default value. If `None`, the argument is required.
     pub default: Option<Expr>,
+}
+
+impl TaskParam {
+    /// Returns the setting that is the default of the parameter. An argument replaces it for all steps inside the task.
+    pub fn setting(&self) -> Option<u32> {
+        if let ExprKind::Param(id) = self.default.as_ref()?.kind { Some(id) } else { None }
+    }
 }
 
 /// The implementation of a task.
@@ -358,8 +377,8 @@ pub struct OrderKey {
 /// a policy, so fields that are rarely used are boxed.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
-    /// The timeout of one attempt, in milliseconds.
-    pub timeout: Option<u64>,
+    /// The timeout of one attempt.
+    pub timeout: Option<Timeout>,
     /// The number of retries and the delay between them.
     pub retry: Option<Retry>,
     /// Steps that undo the change. They replace the undo of the verb's header.
@@ -371,7 +390,7 @@ pub struct Policy {
     /// The laws that do not apply here, each with a reason.
     pub allow: Vec<(String, String)>,
     /// The question that a person must approve before the step or scope starts. For an `each` with canary
-    /// lanes, the approval is needed before the remaining lanes start.
+    /// lanes, the approval is needed before the remaining lanes start. Without a value, nobody is asked.
     pub approve: Option<Box<Expr>>,
     /// The maintenance window in which nodes can start, and also stages and steps outside of nodes.
     pub window: Option<WindowPolicy>,
@@ -379,12 +398,21 @@ pub struct Policy {
     pub hosts: Vec<String>,
 }
 
+/// The value after `timeout`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timeout {
+    /// A duration in the playbook, in milliseconds.
+    Fixed(u64),
+    /// The ID of a parameter or a setting. If it has no value, the policy has no effect.
+    Param(u32),
+}
+
 /// The value after `window`. [`crate::window`] parses the text.
 #[derive(Clone, Debug)]
 pub enum WindowPolicy {
     /// A text in the playbook.
     Text(String),
-    /// An index into [`Program::params`]. If the parameter has no value, the policy has no effect.
+    /// The ID of a parameter. If the parameter has no value, the policy has no effect.
     Param(u32),
     /// `window none`: the windows of the outer blocks do not apply.
     Lifted,
@@ -441,6 +469,81 @@ pub struct Hook {
     pub span: Span,
 }
 
+/// `at POINT where CONDITION { }`: steps and policies for a place in a playbook.
+#[derive(Clone, Debug)]
+pub struct Attachment {
+    /// The places that it matches.
+    pub point: Point,
+    /// A set that contains the node of the point if the condition after `where` holds, and is empty otherwise.
+    pub filter: Option<Expr>,
+    /// The policies that replace those of the point.
+    pub policy: Policy,
+    /// The values of parameters and settings inside the point, by their IDs.
+    pub settings: Vec<(u32, Expr)>,
+    /// The steps before the point.
+    pub before: Block,
+    /// The steps after the point. They have the same frame as those before it.
+    pub after: Block,
+    /// The number of slots that the steps need.
+    pub slots: u32,
+    /// Why it may match nothing.
+    pub may_miss: Option<String>,
+    /// The name of its file without `.kup`, for the keys of its steps.
+    pub name: String,
+    /// Its file and line, such as `ceph.kup:4`.
+    pub place: String,
+    /// Its first line, such as `at outage where pool == "web"`.
+    pub text: String,
+    /// The position of the point and its condition in the source.
+    pub span: Span,
+}
+
+/// The places that an attachment matches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Point {
+    /// Each call of the verb or task with this name.
+    Verb(String),
+    /// The stage with this name, or each stage.
+    Stage(Option<String>),
+    /// Each `each` with outages of control plane nodes.
+    ControlPlane,
+    /// Each `each` with outages of other nodes.
+    Workers,
+    /// Each lane with a step that cordons or disrupts its node.
+    Outage,
+    /// Each outage that is a canary.
+    Canary,
+}
+
+impl Point {
+    /// Returns whether the point can have a node.
+    pub fn has_node(&self) -> bool {
+        match self {
+            Point::Verb(_) | Point::Outage | Point::Canary => true,
+            Point::Stage(_) | Point::ControlPlane | Point::Workers => false,
+        }
+    }
+}
+
+impl Attachment {
+    /// The slot of the variable `node`.
+    pub const NODE: u32 = 0;
+    /// The slot of the variable `stage`.
+    pub const STAGE: u32 = 1;
+    /// The slot of the variable `result`.
+    pub const RESULT: u32 = 2;
+    /// The number of these slots.
+    pub(crate) const SLOTS: u32 = 3;
+
+    /// Returns whether its steps, its question or its values use the variable in a slot.
+    pub fn uses(&self, slot: u32) -> bool {
+        let mut parts: Vec<&Expr> = self.settings.iter().map(|(_, value)| value).collect();
+        self.before.add_expressions(Some(&self.policy), &mut parts);
+        self.after.add_expressions(None, &mut parts);
+        parts.into_iter().flat_map(Expr::slots).any(|(used, _)| used == slot)
+    }
+}
+
 impl Task {
     /// Returns whether the task is implemented in Rust.
     pub(crate) fn is_native(&self) -> bool {
@@ -491,6 +594,32 @@ impl Block {
         all
     }
 
+    /// Collects the expressions in the block, and in the policy of its scope.
+    pub(crate) fn add_expressions<'p>(&'p self, policy: Option<&'p Policy>, into: &mut Vec<&'p Expr>) {
+        let mut policies: Vec<&Policy> = policy.into_iter().collect();
+        for stmt in self.all() {
+            match stmt {
+                Stmt::Step(step) => {
+                    into.extend(&step.args);
+                    policies.push(&step.policy);
+                }
+                Stmt::Each(each) => {
+                    into.extend(
+                        [&each.batch, &each.canary, &each.soak].into_iter().flatten().chain([&each.over]),
+                    );
+                    into.extend(each.asks.iter().flat_map(|asked| &asked.args));
+                    policies.push(&each.policy);
+                }
+                Stmt::If(choice) | Stmt::When(choice) => into.push(&choice.cond),
+                Stmt::Parallel(_) | Stmt::Sequence(_) => {}
+            }
+        }
+        for policy in policies {
+            into.extend([&policy.name, &policy.approve].into_iter().filter_map(Option::as_deref));
+            policy.undo.iter().for_each(|undo| undo.add_expressions(None, into));
+        }
+    }
+
     /// Returns all steps, including those in inner blocks.
     pub fn steps(&self) -> impl Iterator<Item = &Step> {
         self.all().into_iter().filter_map(|stmt| if let Stmt::Step(step) = stmt { Some(step) } else { None })
@@ -498,6 +627,39 @@ impl Block {
 }
 
 impl Program {
+    /// Returns the parameter or the setting with an ID.
+    pub fn param(&self, id: u32) -> &Param {
+        let mut all = self.params.iter().chain(&self.fixed);
+        all.find(|param| param.id == id).expect("the checker makes IDs only for its parameters")
+    }
+
+    /// Returns all parameters and settings. Each comes after those that its default reads.
+    pub fn params_in_order(&self) -> Vec<&Param> {
+        let mut all: Vec<&Param> = self.params.iter().chain(&self.fixed).collect();
+        all.sort_by_key(|param| param.id);
+        let mut is_placed = vec![false; all.len()];
+        let mut ordered = Vec::with_capacity(all.len());
+        // Only `set` can make a default read a later parameter, so one or two rounds are enough. The checker refuses circles.
+        while !all.is_empty() {
+            all.retain(|param| {
+                let mut read = param.default.iter().flat_map(Expr::params);
+                let is_ready = read.all(|(id, _)| is_placed[id as usize]);
+                if is_ready {
+                    is_placed[param.id as usize] = true;
+                    ordered.push(*param);
+                }
+                !is_ready
+            });
+        }
+        ordered
+    }
+
+    /// Returns the blocks with the steps of the stages and of the attachments.
+    pub fn bodies(&self) -> impl Iterator<Item = &Block> {
+        let attached = self.attachments.iter().flat_map(|attachment| [&attachment.before, &attachment.after]);
+        self.stages.iter().map(|stage| &stage.body).chain(attached)
+    }
+
     /// Returns the native verbs that a run can call: in stages, to order lanes, to undo steps, and in handlers and hooks.
     pub fn verbs(&self) -> BTreeSet<&str> {
         self.called().filter(|task| task.is_native()).map(|task| task.name.as_str()).collect()
@@ -505,7 +667,7 @@ impl Program {
 
     /// Returns all tasks that a run can call.
     pub(crate) fn called(&self) -> impl Iterator<Item = &Task> {
-        let bodies = self.stages.iter().map(|s| &s.body).chain(self.hooks.iter().map(|h| &h.body));
+        let bodies = self.bodies().chain(self.hooks.iter().map(|h| &h.body));
         let policies = self.stages.iter().map(|s| &s.policy).chain([&self.policy]);
         let undos = policies.filter_map(|policy| policy.undo.as_ref());
         let mut next: Vec<TaskId> = bodies.chain(undos).flat_map(called_by).collect();
@@ -627,6 +789,18 @@ impl Expr {
         slots
     }
 
+    /// Returns the parameters and settings that the expression reads, each with its position in the source.
+    pub(crate) fn params(&self) -> Vec<(u32, Span)> {
+        let mut ids = Vec::new();
+        self.any(&mut |part| {
+            if let ExprKind::Param(id) = part.kind {
+                ids.push((id, part.span));
+            }
+            false
+        });
+        ids
+    }
+
     /// Returns whether `is` returns true for this expression or any part of it. Stops at the first match.
     pub fn any<'a>(&'a self, is: &mut dyn FnMut(&'a Expr) -> bool) -> bool {
         if is(self) {
@@ -654,7 +828,7 @@ impl Expr {
 pub enum ExprKind {
     /// A literal.
     Literal(Value),
-    /// A parameter of the playbook: an index into [`Program::params`].
+    /// A parameter of the playbook or a setting, by its ID.
     #[serde(skip)]
     Param(u32),
     /// A task parameter, a loop variable or a result: a slot of the frame.

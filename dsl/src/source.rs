@@ -18,6 +18,16 @@ pub trait Loader {
         Vec::new()
     }
 
+    /// Returns the path of the playbook with which an extension is checked, if its tests name none.
+    fn usual_playbook(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns the extensions that the user adds to the playbook, in order. They count as its last `use`.
+    fn extensions(&self) -> &[String] {
+        &[]
+    }
+
     /// Returns the way from the folder of a playbook to a file that one of its modules names, if this file is next to the
     /// module.
     fn file_of_module(&self, _playbook: &str, _module: &str, _path: &str) -> Option<String> {
@@ -110,6 +120,13 @@ impl Sources {
         let start = lines[line] as usize;
         let end = source.text.floor_char_boundary(byte as usize);
         (line + 1, source.text[start.min(end)..end].chars().count() + 1)
+    }
+
+    /// Returns the name of the file and the line of a span, such as `ceph.kup:4`. It is the same on each machine.
+    pub fn place(&self, span: Span) -> String {
+        let path = self.path(span.file);
+        let name = if path.starts_with("std/") { path } else { path.rsplit('/').next().unwrap_or(path) };
+        format!("{name}:{}", self.line_col(span.file, span.start).0)
     }
 
     /// Returns all files in the order in which they were read.

@@ -26,6 +26,9 @@ pub struct Word {
 /// The keywords that start an item of a file.
 pub(crate) const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native", "on", "test"];
 
+/// The keywords that start an item only at the top level of a file. In a block, they start a step or a policy.
+pub(crate) const OUTER_ITEMS: [&str; 3] = ["at", "set", "hosts"];
+
 /// The keywords that start a clause of a native task.
 pub(crate) static CLAUSES: LazyLock<Vec<&str>> =
     LazyLock::new(|| VOCABULARY.clauses.iter().map(String::as_str).collect());

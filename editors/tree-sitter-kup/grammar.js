@@ -24,11 +24,13 @@ module.exports = grammar({
 
     // ---- items ----
     _item: ($) =>
-      choice($.use, $.playbook, $.param, $.stage, $.task, $.native_task, $.handler, $.test),
+      choice($.use, $.playbook, $.param, $.stage, $.task, $.native_task, $.handler, $.test, $.at, $.set, $.hosts),
 
     use: ($) => seq("use", commas($.path)),
     path: (_) => /[A-Za-z0-9_\-.\/]+/,
-    playbook: ($) => seq("playbook", field("title", $.string), optional($.block)),
+    playbook: ($) => seq("playbook", choice(seq(field("title", $.string), optional($.block)), field("base", $.path))),
+    at: ($) => seq("at", field("point", $.point), optional(seq("where", field("condition", $._expression))), $.block),
+    point: ($) => repeat1($.word),
     param: ($) => seq("param", $._declaration),
     stage: ($) => seq("stage", field("name", $.word), optional($.after), $.block),
     after: ($) => seq("after", commas($.word)),
@@ -95,14 +97,14 @@ module.exports = grammar({
 
     _policy: ($) =>
       choice($.timeout, $.retry, $.undo, $.name, $.long, $.allow, $.hosts, $.approve, $.window, $.before, $.after_block, $.on),
-    timeout: ($) => seq("timeout", $.quantity),
+    timeout: ($) => seq("timeout", choice($.quantity, $.word)),
     retry: ($) => seq("retry", $.quantity, optional(seq("backoff", $.quantity, "..", $.quantity))),
     undo: ($) => seq("undo", $.block),
     name: ($) => seq("name", $._text),
     long: (_) => "long",
     allow: ($) => seq("allow", field("law", $.word), $.string),
     hosts: ($) => seq("hosts", commas($.string)),
-    approve: ($) => seq("approve", $._text),
+    approve: ($) => seq("approve", choice($._text, $.word)),
     window: ($) => seq("window", choice($.string, $.word)),
     before: ($) => seq("before", $.block),
     after_block: ($) => seq("after", $.block),

@@ -48,6 +48,8 @@ pub enum Origin {
     Environment(String),
     /// A values file, with its name.
     Values(String),
+    /// A `set` in the playbook or in an extension, with its file and line.
+    Playbook(String),
     /// The default in the playbook.
     Default,
     /// The answer to a prompt at the terminal.
@@ -98,7 +100,7 @@ impl fmt::Display for Origin {
             Origin::Set => f.write_str("--set"),
             Origin::SetFile(file) => write!(f, "--set-file {file}"),
             Origin::Environment(variable) => write!(f, "${variable}"),
-            Origin::Values(file) => f.write_str(file),
+            Origin::Values(file) | Origin::Playbook(file) => f.write_str(file),
             Origin::Default => f.write_str("default"),
             Origin::Asked => f.write_str("asked"),
         }
@@ -107,7 +109,10 @@ impl fmt::Display for Origin {
 
 /// Returns where the value of each parameter comes from.
 pub fn origins(program: &Program, given: &IndexMap<String, GivenValue>) -> IndexMap<String, Origin> {
-    let of = |param: &Param| given.get(&param.name).map_or(Origin::Default, |given| given.origin.clone());
+    let of = |param: &Param| match given.get(&param.name) {
+        Some(given) => given.origin.clone(),
+        None => param.set_at.clone().map_or(Origin::Default, Origin::Playbook),
+    };
     program.params.iter().map(|param| (param.name.clone(), of(param))).collect()
 }
 
@@ -134,7 +139,7 @@ pub struct ParamError {
     pub missing: Option<String>,
 }
 
-/// Returns the values of all parameters, in the order of the playbook.
+/// Returns the values of [`Program::params`].
 pub fn resolve(
     program: &Program,
     given: &IndexMap<String, GivenValue>,
@@ -144,11 +149,12 @@ pub fn resolve(
     let unknown = given.iter().filter(|(name, _)| is_unknown(name));
     let mut errors: Vec<ParamError> =
         unknown.map(|(name, given)| unknown_param(program, name, given)).collect();
-    let mut values = Vec::with_capacity(program.params.len());
+    let mut values = vec![Value::None; program.params.len() + program.fixed.len()];
     // A default can use earlier parameters. If one of those is invalid, later defaults cannot be evaluated.
     let mut is_known = true;
-    for param in &program.params {
-        let value = match (given.get(&param.name), &param.default) {
+    for param in program.params_in_order() {
+        let is_fixed = program.fixed.iter().any(|fixed| fixed.id == param.id);
+        let value = match (given.get(&param.name).filter(|_| !is_fixed), &param.default) {
             // An empty shell variable must not start an upgrade at noon.
             (Some(given), _) if param.role == Some(ParamRole::Window) && given.is_empty() => {
                 Err(ParamError {
@@ -179,13 +185,14 @@ pub fn resolve(
             }
         };
         let value = value.and_then(|value| misuse(program, param, &value).map_or(Ok(value), Err));
-        values.push(value.unwrap_or_else(|error| {
+        values[param.id as usize] = value.unwrap_or_else(|error| {
             is_known = false;
             errors.push(error);
             Value::None
-        }));
+        });
     }
-    if errors.is_empty() { Ok(values) } else { Err(errors) }
+    let values = program.params.iter().map(|param| values[param.id as usize].clone());
+    if errors.is_empty() { Ok(values.collect()) } else { Err(errors) }
 }
 
 /// Returns the error for a value that has the right type, but does not fit the role of its parameter.
@@ -198,6 +205,9 @@ fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError>
             (wrong.why, if wrong.at.len() == text.len() { example } else { wrong.hint })
         }
         (Some(ParamRole::Failures), Value::Number(..0)) => ("the number is negative".to_string(), set(param)),
+        (Some(ParamRole::Timeout), Value::Duration(0)) => {
+            ("a timeout must be longer than 0".to_string(), set(param))
+        }
         // The included playbooks have `window`, and `windows` for Microsoft Windows.
         (None, Value::Text(text)) if text.contains(' ') && text.contains(':') => {
             let is_meant = |other: &&Param| {
@@ -234,7 +244,7 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
 fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
     let Param { name, ty, .. } = param;
     let (origin, hint) = match &given.origin {
-        Origin::Set | Origin::Default | Origin::Asked => (String::new(), set(param)),
+        Origin::Set | Origin::Default | Origin::Playbook(_) | Origin::Asked => (String::new(), set(param)),
         origin @ Origin::SetFile(_) => (format!(" ({origin})"), set(param)),
         origin @ Origin::Environment(variable) => {
             (format!(" ({origin})"), format!("for example `{variable}={}`", example(ty)))
@@ -317,7 +327,10 @@ mod tests {
     const SPAN: Span = Span { file: FileId(0), start: 0, end: 1 };
 
     fn program(params: &[(&str, Type, Option<ExprKind>)]) -> Program {
-        let param = |(name, ty, default): &(&str, Type, Option<ExprKind>)| Param {
+        let param = |(id, (name, ty, default)): (u32, &(&str, Type, Option<ExprKind>))| Param {
+            id,
+            set_at: None,
+            is_setting: false,
             name: name.to_string(),
             ty: ty.clone(),
             default: default.clone().map(|kind| Expr { kind, ty: ty.clone(), span: SPAN }),
@@ -327,7 +340,9 @@ mod tests {
         };
         Program {
             title: String::new(),
-            params: params.iter().map(param).collect(),
+            params: (0..).zip(params).map(param).collect(),
+            fixed: Vec::new(),
+            attachments: Vec::new(),
             tasks: vec![],
             stages: vec![],
             on_failure: OnFailure::Abort,

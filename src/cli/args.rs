@@ -10,6 +10,7 @@ use dsl::value::{Minor, Version};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use crate::cli::compile;
 use crate::cli::{Exit, shell_word, usage};
 use crate::run::simulation::with_path;
 
@@ -130,6 +131,9 @@ pub(crate) enum Command {
         /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
         #[arg(long, value_name = "DIR")]
         path: Vec<PathBuf>,
+        /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
+        #[arg(long, value_name = "FILE")]
+        with: Vec<PathBuf>,
         /// Replaces expected plans by the actual ones.
         #[arg(long)]
         update: bool,
@@ -321,6 +325,9 @@ pub(crate) enum Command {
         /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
         #[arg(long, value_name = "DIR")]
         path: Vec<PathBuf>,
+        /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
+        #[arg(long, value_name = "FILE")]
+        with: Vec<PathBuf>,
         /// The user to grant the rights to.
         #[arg(long, default_value = "kup")]
         user: String,
@@ -490,6 +497,9 @@ pub(crate) struct NewArgs {
     /// The new file.
     #[arg(default_value = "playbook.kup")]
     pub(crate) file: PathBuf,
+    /// The playbook adds your own steps to the upgrade that kup ships. This is the usual way to begin.
+    #[arg(long, group = "of_cluster")]
+    pub(crate) extension: bool,
     /// The playbook upgrades a kubeadm cluster by one minor version.
     #[arg(long, group = "of_cluster")]
     pub(crate) upgrade: bool,
@@ -513,6 +523,9 @@ pub(crate) struct CheckArgs {
     /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
     #[arg(long, value_name = "DIR")]
     pub(crate) path: Vec<PathBuf>,
+    /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) with: Vec<PathBuf>,
     /// Treats warnings as errors.
     #[arg(long, value_parser = ["warnings"], value_name = "WHAT")]
     pub(crate) deny: Option<String>,
@@ -653,6 +666,10 @@ pub(crate) struct RunArgs {
     /// The playbook: a file, or one that kup ships, e.g. `std/kubeadm-minor`.
     #[arg(value_name = "FILE", required_unless_present = "sim")]
     pub(crate) file: Option<PathBuf>,
+    /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) with: Vec<PathBuf>,
     /// Sets a parameter of the playbook. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) set: Vec<String>,
@@ -762,8 +779,11 @@ impl RunArgs {
             Some((name, path)) => format!("{name}={}", change(path.into()).display()),
             None => pair,
         };
+        let of_file =
+            |extension: PathBuf| if compile::is_file(&extension) { change(extension) } else { extension };
         RunArgs {
             file: self.file.map(&change),
+            with: self.with.into_iter().map(of_file).collect(),
             values: self.values.map(&change),
             set_file: self.set_file.into_iter().map(in_pair).collect(),
             hosts: self.hosts.map(&change),

@@ -8,7 +8,7 @@ use engine::hash::Sha256;
 use runtime::script;
 
 use crate::cli::config::{folder_of, normalized, relative, short};
-use crate::cli::{Result, loader, shipped};
+use crate::cli::{Error, Result, loader, shipped};
 use crate::package::{Project, tables};
 
 /// Loads unsaved texts first, then shipped modules and playbooks from the binary, and then files from disk.
@@ -17,6 +17,8 @@ pub(crate) struct Files<'l, U> {
     pub(crate) unsaved: U,
     /// The folders of the libraries.
     pub(crate) libraries: &'l [PathBuf],
+    /// The extensions of the playbook, as [`extensions`] returns them.
+    pub(crate) extensions: &'l [String],
     /// The packages.
     pub(crate) project: Project,
 }
@@ -60,7 +62,13 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
         if shipped::text(module).is_some() || Path::new(path).is_absolute() {
             return None;
         }
-        let (module, folder) = (self.find(module).ok()?, folder_of(Path::new(playbook)).ok()?);
+        // A shipped playbook has no folder, so its relative paths start at the working directory.
+        let folder = if shipped::text(playbook).is_some() {
+            ".".into()
+        } else {
+            folder_of(Path::new(playbook)).ok()?
+        };
+        let module = self.find(module).ok()?;
         let (file, folder) = (normalized(&module.parent()?.join(path)), folder.canonicalize().ok()?);
         let comes_first = self.project.package_of(&module).is_some() || !folder.join(path).exists();
         (comes_first && self.project.locate(&file).is_file()).then(|| relative(&folder, &file))
@@ -68,6 +76,14 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
 
     fn shipped(&self) -> Vec<&'static str> {
         crate::library::modules().iter().map(|(name, _)| *name).collect()
+    }
+
+    fn usual_playbook(&self) -> Option<&'static str> {
+        Some("std/kubeadm-minor.kup")
+    }
+
+    fn extensions(&self) -> &[String] {
+        self.extensions
     }
 
     fn script(&self, text: &str, names: &[&str]) -> Result<(), BadScript> {
@@ -83,27 +99,60 @@ pub(crate) fn open_project(playbook: &Path) -> Result<Project> {
     Ok(project)
 }
 
-/// Reads and checks a playbook and all modules that it uses, after [`open_project`].
-pub(crate) fn read(path: &Path, libraries: &[PathBuf]) -> Result<Checked> {
+/// Reads and checks a playbook with the extensions of `--with`, and all modules that they use, after [`open_project`].
+pub(crate) fn read(path: &Path, libraries: &[PathBuf], with: &[PathBuf]) -> Result<Checked> {
     let project = open_project(path)?;
-    if let Some(playbook) = shipped::find(path).transpose()? {
+    let extensions = extensions(with)?;
+    let (path, text) = match shipped::find(path).transpose()? {
         // A module can have the same name. The path ends with `.kup` to distinguish them.
-        return Ok(check_in(project, Path::new(&playbook.path()), playbook.text, libraries));
-    }
-    Ok(check_in(project, path, &loader::read(path, loader::PLAYBOOK)?, libraries))
+        Some(playbook) => (playbook.path().into(), playbook.text.to_string()),
+        None => (path.to_path_buf(), loader::read(path, loader::PLAYBOOK)?),
+    };
+    Ok(check_in(project, &path, &text, libraries, &extensions))
+}
+
+/// Returns whether `--with` names a file, and not a shipped extension or one of a library.
+pub(crate) fn is_file(extension: &Path) -> bool {
+    extension.extension().is_some_and(|ending| ending == "kup")
+}
+
+/// Returns the paths of the extensions of `--with`, in the form that `use` gives to the same files.
+pub(crate) fn extensions(with: &[PathBuf]) -> Result<Vec<String>> {
+    let path = |extension: &PathBuf| {
+        let name = extension.to_string_lossy();
+        if is_file(extension) {
+            loader::read(extension, "extension")?;
+        } else if name.starts_with("std/") && shipped::extension(&name).is_none() {
+            let known: Vec<String> =
+                shipped::extensions().map(|known| format!("std/{}", known.name)).collect();
+            return Err(Error::usage(format!("kup ships no extension `{name}`"))
+                .hint(format!("it ships {}", known.join(", "))));
+        } else if name.starts_with(['.', '/']) || !name.contains('/') {
+            return Err(Error::usage(format!("`--with {name}` names no extension"))
+                .hint("a file ends in `.kup`; others look like `std/ceph` or `lib/PACKAGE/NAME`"));
+        }
+        Ok(name.trim_start_matches("./").to_string())
+    };
+    with.iter().map(path).collect()
 }
 
 /// Checks a text as the content of a file. This does not verify its packages.
 pub(crate) fn check(path: &Path, text: &str, libraries: &[PathBuf]) -> Checked {
-    check_in(Project::of(path).unwrap_or_default(), path, text, libraries)
+    check_in(Project::of(path).unwrap_or_default(), path, text, libraries, &[])
 }
 
-/// Does the same as [`check`], with the packages of a certain project.
-pub(crate) fn check_in(project: Project, path: &Path, text: &str, libraries: &[PathBuf]) -> Checked {
+/// Does the same as [`check`], with the packages of a certain project, and with extensions.
+pub(crate) fn check_in(
+    project: Project,
+    path: &Path,
+    text: &str,
+    libraries: &[PathBuf],
+    extensions: &[String],
+) -> Checked {
     // The path is only shown in messages, so invalid UTF-8 can be replaced.
     let name = path.to_string_lossy();
     let unsaved = |path: &str| (path == name).then(|| text.to_string());
-    check_any(&name, &Files { unsaved, libraries, project }, stdlib::PRELUDE)
+    check_any(&name, &Files { unsaved, libraries, extensions, project }, stdlib::PRELUDE)
 }
 
 /// Returns the digest of the user's own playbook and modules, or an empty text if there are none. Those of kup may change

@@ -145,8 +145,10 @@ pub(crate) fn report_changed_playbook(cli: &Cli, saved: &RunRecord) {
     report_changed_files(cli, saved);
     let Some(args) = load(&saved.folder).map(RunArgs::corrected) else { return };
     // A pipe cannot be read again.
-    let Some(file) = args.file.as_deref().filter(|file| file.is_file()) else { return };
-    let Ok(now) = compile::read(file, &args.path) else { return };
+    let Some(file) = args.file.as_deref().filter(|file| file.is_file() || !args.with.is_empty()) else {
+        return;
+    };
+    let Ok(now) = compile::read(file, &args.path, &args.with) else { return };
     let before = &saved.stored.playbook_digest;
     if before.is_empty() || own_digest(&now.sources) == *before {
         return;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cli::{Error, Result, loader};
+use crate::cli::{Error, Result, compile, loader};
 
 /// The prefix of shipped playbooks. Modules have the same prefix.
 const STD: &str = "std/";
@@ -39,6 +39,14 @@ const PLAYBOOKS: &[(&str, &str)] = &[
     ("workers-only", include_str!("../../playbooks/workers-only.kup")),
 ];
 
+/// The extensions with their names.
+const EXTENSIONS: &[(&str, &str)] = &[
+    ("ceph", include_str!("../../playbooks/extensions/ceph.kup")),
+    ("chat", include_str!("../../playbooks/extensions/chat.kup")),
+    ("load-balancer", include_str!("../../playbooks/extensions/load-balancer.kup")),
+    ("smoke-test", include_str!("../../playbooks/extensions/smoke-test.kup")),
+];
+
 /// The tests of the playbooks. They show on which cluster and with which values a copy of a playbook can run.
 const TESTS: &str = concat!(
     include_str!("../../playbooks/tests/containerd.kup"),
@@ -67,9 +75,10 @@ impl Shipped {
         format!("{STD}{}.kup", self.name)
     }
 
-    /// Returns whether the playbook has a parameter.
+    /// Returns whether the playbook has a parameter or a setting.
     pub(crate) fn has_param(&self, name: &str) -> bool {
-        self.text.contains(&format!("\nparam {name}:"))
+        let program = compile::check(Path::new(&self.path()), self.text, &[]).program;
+        program.is_some_and(|program| program.params.iter().any(|param| param.name == name))
     }
 
     /// Returns whether a text is a copy of the playbook: it still has its first line or its title.
@@ -94,9 +103,19 @@ pub(crate) fn all() -> impl Iterator<Item = Shipped> {
     PLAYBOOKS.iter().map(|(name, text)| Shipped { name, text })
 }
 
-/// Returns the text of a shipped module, such as `std/node`, or of a playbook with the path `std/NAME.kup`.
+/// Returns all extensions, sorted by name.
+pub(crate) fn extensions() -> impl Iterator<Item = Shipped> {
+    EXTENSIONS.iter().map(|(name, text)| Shipped { name, text })
+}
+
+/// Returns the extension with a path such as `std/ceph`.
+pub(crate) fn extension(path: &str) -> Option<Shipped> {
+    extensions().find(|extension| path.strip_prefix(STD) == Some(extension.name))
+}
+
+/// Returns the text of a shipped module or extension, such as `std/node`, or of a playbook with the path `std/NAME.kup`.
 pub(crate) fn text(path: &str) -> Option<&'static str> {
-    let module = crate::library::module(path);
+    let module = crate::library::module(path).or_else(|| Some(extension(path)?.text));
     module.or_else(|| all().find(|playbook| playbook.path() == path).map(|playbook| playbook.text))
 }
 
@@ -111,6 +130,10 @@ pub(crate) fn find(path: &Path) -> Option<Result<Shipped>> {
     let wanted = path.to_str().filter(|_| is_named(path))?.strip_prefix(STD)?;
     let known = all().find(|playbook| playbook.name == wanted);
     Some(known.ok_or_else(|| {
+        if extensions().any(|extension| extension.name == wanted) {
+            let hint = format!("add it to a playbook: `--with {STD}{wanted}`");
+            return Error::usage(format!("`{STD}{wanted}` is an extension, and no playbook")).hint(hint);
+        }
         let hint = match dsl::nearest(wanted, all().map(|playbook| playbook.name)) {
             Some(name) => format!("did you mean `{STD}{name}`?"),
             None => "`kup doc` lists them all; a file of your own ends in `.kup`".to_string(),

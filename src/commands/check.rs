@@ -11,6 +11,7 @@ use crate::cli::diagnostics::{draw, errors, explanation, first_code};
 use crate::cli::fix::{Change, fix};
 use crate::cli::loader::{self, PLAYBOOK, is_stdin, stdin};
 use crate::cli::{Console, Error, Exit, Result, atomic_write, compile, one_line, printable};
+use crate::package::Project;
 use crate::plan::example_clusters;
 use crate::report::{annotations, count, diagnostics_line};
 
@@ -20,7 +21,7 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
     for file in &args.files {
         let name = if is_stdin(file) { "stdin".to_string() } else { file.display().to_string() };
         let name = printable(&name);
-        let (Checked { sources, program, mut diagnostics, .. }, changes) = match read(file, args) {
+        let (Checked { sources, program, tried, mut diagnostics, .. }, changes) = match read(file, args) {
             Ok(read) => read,
             Err(error) if error.exit == Exit::Usage => {
                 console.error(&error);
@@ -29,7 +30,7 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
             }
             Err(error) => return Err(error),
         };
-        if let Some(program) = program {
+        if let Some(program) = program.or(tried) {
             diagnostics.extend(example_clusters::judge(&program));
             diagnostics.sort_by_key(|d| d.span.map(|span| (span.file, span.start)));
             // Do not drop the last program, because this takes time and the process ends anyway.
@@ -73,15 +74,18 @@ fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>)> {
     if is_stdin(file) || args.fix {
         compile::open_project(file)?;
     }
+    let extensions = compile::extensions(&args.with)?;
+    let check = |file: &Path, text: &str| {
+        compile::check_in(Project::of(file).unwrap_or_default(), file, text, &args.path, &extensions)
+    };
     match (is_stdin(file), args.fix) {
         (true, true) => {
             Err(Error::usage("`--fix` cannot write to stdin").hint("name the file instead of `-`"))
         }
-        (true, false) => Ok((compile::check(Path::new("stdin"), &stdin()?, &args.path), Vec::new())),
-        (false, false) => Ok((compile::read(file, &args.path)?, Vec::new())),
+        (true, false) => Ok((check(Path::new("stdin"), &stdin()?), Vec::new())),
+        (false, false) => Ok((compile::read(file, &args.path, &args.with)?, Vec::new())),
         (false, true) => {
-            let check = |text: &str| compile::check(file, text, &args.path);
-            let fixed = fix(loader::read(file, PLAYBOOK)?, check);
+            let fixed = fix(loader::read(file, PLAYBOOK)?, |text: &str| check(file, text));
             if !fixed.changes.is_empty() {
                 atomic_write::replace(file, &fixed.text)?;
             }

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
 use crate::cli::console::{BOLD, DIM, GREEN, RESET, Style};
-use crate::cli::{Cli, Console, Error, Exit, Result, RunArgs, printable, shipped};
+use crate::cli::{Cli, Console, Error, Exit, Result, RunArgs, compile, printable, shell_word, shipped};
 use crate::doc::pages::{self, Page};
 use crate::doc::{PageLine, Playbook, Reference, Verb, Word, site, terminal};
 use crate::report::{count, line};
@@ -79,7 +79,8 @@ fn print(console: Console, object: &impl Serialize, text: impl FnOnce() -> Strin
 fn print_reference(console: Console, reference: &Reference, name: &str, source: bool) -> Result<bool> {
     let playbook = reference.playbooks.iter().find(|playbook| playbook.name == name);
     if let Some(module) = reference.modules.iter().find(|module| module.name == name) {
-        if source {
+        // A module without verbs has only settings.
+        if source || module.verbs.is_empty() {
             console.result(module.text.trim_end());
         } else {
             playbook.into_iter().for_each(|playbook| print(console, playbook, || same_name(playbook)));
@@ -88,7 +89,11 @@ fn print_reference(console: Console, reference: &Reference, name: &str, source: 
     } else if let Some(text) = shipped::text(name) {
         console.result(text.trim_end());
     } else if let Some(playbook) = playbook {
-        print(console, playbook, || playbook.text.trim_end().to_string());
+        print(console, playbook, || {
+            if source { playbook.text.trim_end().to_string() } else { playbook.with_settings() }
+        });
+    } else if compile::is_file(Path::new(name)) && Path::new(name).is_file() {
+        print_settings(console, name)?;
     } else if let Some(unknown) = shipped::find(Path::new(name)) {
         unknown?;
     } else if let Some(verb) = reference.verbs().find(|verb| verb.name == name) {
@@ -103,6 +108,18 @@ fn print_reference(console: Console, reference: &Reference, name: &str, source: 
         return Ok(!longer.is_empty());
     }
     Ok(true)
+}
+
+/// Prints the parameters and settings of a playbook of the user.
+fn print_settings(console: Console, file: &str) -> Result<()> {
+    let checked = compile::read(Path::new(file), &[], &[])?;
+    if checked.program.is_none() {
+        let hint = format!("`kup check {}` shows its mistakes", shell_word(file));
+        return Err(Error::usage(format!("`{file}` is not a playbook that can run")).hint(hint));
+    }
+    let playbook = Playbook::of(file.to_string(), &checked);
+    print(console, &playbook, || printable(&playbook.with_settings()).to_string());
+    Ok(())
 }
 
 fn verb_text(Verb { name, module, doc, header, .. }: &Verb) -> String {
@@ -197,6 +214,11 @@ fn all(cli: &Cli, reference: &Reference) {
         let names: Vec<&str> = others.iter().map(|playbook| playbook.name.as_str()).collect();
         let (kind, names) = (kind.name(), names.join(", "));
         console.result(&format!("\n{DIM}Not for this cluster ({kind}): {names}{RESET}"));
+    }
+    title("Extensions; `--with std/NAME` adds one to a playbook");
+    for extension in shipped::extensions() {
+        let about = extension.text.lines().next().unwrap_or_default().trim_start_matches("# ");
+        row(&format!("std/{}", extension.name), about);
     }
     title("Verbs, the steps of a playbook");
     verbs(console, reference.verbs());

@@ -22,6 +22,7 @@ const SIMULATED_TARGET: &str = "v1.34.2";
 /// A template of a playbook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Template {
+    Extension,
     Upgrade,
     Patch,
     Hosts,
@@ -29,8 +30,9 @@ enum Template {
 }
 
 /// The templates, as they are offered on a terminal.
-static MENU: [(Template, &str); 4] = [
-    (Template::Upgrade, "upgrade a kubeadm cluster by one minor version"),
+static MENU: [(Template, &str); 5] = [
+    (Template::Extension, "add your own steps to the upgrade that kup ships; the usual way to begin"),
+    (Template::Upgrade, "upgrade a kubeadm cluster by one minor version, with a whole playbook of your own"),
     (Template::Patch, "update the packages of the workers, and reboot them if necessary"),
     (Template::Hosts, "restart a service on your own hosts, without Kubernetes"),
     (Template::Example, "restart a service on every worker; an example to learn the language"),
@@ -40,6 +42,7 @@ impl Template {
     /// Returns the playbook. `FILE` is in place of its name and the option `--hosts`.
     fn text(self) -> &'static str {
         match self {
+            Template::Extension => include_str!("new/extension.kup"),
             Template::Upgrade => include_str!("new/upgrade.kup"),
             Template::Patch => include_str!("new/patch.kup"),
             Template::Hosts => include_str!("new/hosts.kup"),
@@ -59,7 +62,7 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
     let with_hosts = format!("{word} --hosts {}", shell_word(&hosts.display().to_string()));
     let template = choose(console, args)?;
     let cluster = match template {
-        Template::Upgrade | Template::Patch => read_cluster(cli, args)?,
+        Template::Extension | Template::Upgrade | Template::Patch => read_cluster(cli, args)?,
         Template::Hosts | Template::Example => None,
     };
     let (hosts_text, next) = match (template, &cluster) {
@@ -67,10 +70,12 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
             let text = own_hosts(console, &args.host)?;
             (Some(text), cli.global.complete(&format!("kup plan {with_hosts} --no-cluster")))
         }
-        (Template::Upgrade, None) => (None, format!("kup plan {word} --sim --set target={SIMULATED_TARGET}")),
+        (Template::Extension | Template::Upgrade, None) => {
+            (None, format!("kup plan {word} --sim --set target={SIMULATED_TARGET}"))
+        }
         (Template::Patch | Template::Example, None) => (None, format!("kup plan {word} --sim")),
-        (Template::Upgrade | Template::Patch | Template::Example, Some(cluster)) => {
-            let target = match template == Template::Upgrade {
+        (Template::Extension | Template::Upgrade | Template::Patch | Template::Example, Some(cluster)) => {
+            let target = match matches!(template, Template::Extension | Template::Upgrade) {
                 true => format!(" --set target={}", target(cluster)?),
                 false => String::new(),
             };
@@ -124,6 +129,7 @@ fn exists(file: &Path) -> Error {
 /// Selects the template by the options. Without them, asks on a terminal.
 fn choose(console: Console, args: &NewArgs) -> Result<Template> {
     let chosen = [
+        (args.extension, Template::Extension),
         (args.upgrade, Template::Upgrade),
         (args.patch, Template::Patch),
         (!args.host.is_empty(), Template::Hosts),

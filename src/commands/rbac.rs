@@ -9,15 +9,21 @@ use crate::library::access::{Access, Right, access};
 use crate::cli::{Console, Error, Exit, Result, compile, diagnostics, one_line, shell_word};
 
 /// Prints the permissions that a playbook needs.
-pub(crate) fn rbac(console: Console, file: &Path, libraries: &[PathBuf], user: &str) -> Result<Exit> {
+pub(crate) fn rbac(
+    console: Console,
+    file: &Path,
+    libraries: &[PathBuf],
+    with: &[PathBuf],
+    user: &str,
+) -> Result<Exit> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-@:".contains(c);
     if user.is_empty() || !user.chars().all(plain) {
         return Err(Error::usage(format!("`{}` is not the name of a user", one_line(user)))
             .hint("a name has letters, digits and any of `._-@:`"));
     }
-    let checked = compile::read(file, libraries)?;
+    let checked = compile::read(file, libraries, with)?;
     diagnostics::print(console, &checked.sources, &checked.diagnostics);
-    let Some(program) = checked.program else { return Err(Error::printed(Exit::Usage)) };
+    let Some(program) = checked.program.or(checked.tried) else { return Err(Error::printed(Exit::Usage)) };
     let access = access(program.verbs());
     console.result(&manifests(&one_line(&file.display().to_string()), &access, user));
     access.notes.iter().for_each(|note| console.say(&format!("note: {note}")));

@@ -16,11 +16,17 @@ use crate::rehearsal::playbook_test::{TestRun, run_test, shape, simulation};
 use crate::report::{Miss, count, diagnostics_line, tested_line};
 
 /// Runs the tests of files, and of all `.kup` files in folders. `path` has the folders of libraries.
-pub(crate) fn test(console: Console, paths: &[PathBuf], path: &[PathBuf], update: bool) -> Result<Exit> {
+pub(crate) fn test(
+    console: Console,
+    paths: &[PathBuf],
+    path: &[PathBuf],
+    with: &[PathBuf],
+    update: bool,
+) -> Result<Exit> {
     let here = [PathBuf::from(".")];
     let mut tally = Tally::default();
     for given in if paths.is_empty() { &here[..] } else { paths } {
-        playbooks(given)?.iter().try_for_each(|file| tally.file(console, file, path, update))?;
+        playbooks(given)?.iter().try_for_each(|file| tally.file(console, file, path, with, update))?;
     }
     let Tally { passed, failed, broken, updated } = tally;
     if passed + failed + broken == 0 {
@@ -46,8 +52,15 @@ struct Tally {
 
 impl Tally {
     /// Runs the tests of a file.
-    fn file(&mut self, console: Console, file: &Path, path: &[PathBuf], update: bool) -> Result<()> {
-        let checked = match compile::read(file, path) {
+    fn file(
+        &mut self,
+        console: Console,
+        file: &Path,
+        path: &[PathBuf],
+        with: &[PathBuf],
+        update: bool,
+    ) -> Result<()> {
+        let checked = match compile::read(file, path, with) {
             Ok(checked) => checked,
             Err(error) => {
                 console.error(&error);

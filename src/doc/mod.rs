@@ -159,14 +159,14 @@ impl Loader for Shipped<'_> {
 
 impl Module {
     fn read(name: &'static str, text: &'static str) -> Module {
-        let (sources, tasks, _) = dsl::check_module(name, &Shipped(""), stdlib::PRELUDE);
-        let verbs = tasks.iter().map(|task| Verb::of(task, name, text, &sources)).collect();
+        let checked = dsl::check_module(name, &Shipped(""), stdlib::PRELUDE);
+        let verbs = checked.tasks.iter().map(|task| Verb::of(task, name, text, &checked)).collect();
         Module { name, about: head(text), text, verbs }
     }
 }
 
 impl Verb {
-    fn of(task: &program::Task, module: &str, text: &str, sources: &Sources) -> Verb {
+    fn of(task: &program::Task, module: &str, text: &str, checked: &dsl::CheckedModule) -> Verb {
         let native = matches!(task.body, TaskBody::Native);
         let start = text[..task.span.start as usize].rfind('\n').map_or(0, |at| at + 1);
         let mut lines = text[start..].lines();
@@ -176,7 +176,7 @@ impl Verb {
             name: p.name.clone(),
             ty: p.ty.to_string(),
             named: !p.positional,
-            default: p.default.as_ref().map(|d| default(d, sources)),
+            default: p.default.as_ref().map(|d| default(value_of(d, &checked.settings), &checked.sources)),
             doc: String::new(),
         };
         Verb {
@@ -199,10 +199,31 @@ impl Verb {
     }
 }
 
+/// The settings that most people need. A list has them first, after the playbook's own parameters.
+const COMMON: [&str; 12] = [
+    "batch",
+    "canary",
+    "soak",
+    "canary_question",
+    "window",
+    "failures",
+    "drain_timeout",
+    "emptydir",
+    "unmanaged",
+    "way_back",
+    "url",
+    "snapshots",
+];
+
 impl Playbook {
     fn read(playbook: shipped::Shipped) -> Playbook {
         let name = playbook.path().trim_end_matches(".kup").to_string();
         let checked = compile::check(Path::new(&playbook.path()), playbook.text, &[]);
+        Playbook { doc: head(playbook.text), text: playbook.text, ..Playbook::of(name, &checked) }
+    }
+
+    /// Returns the title, the parameters and the settings of any playbook.
+    pub(crate) fn of(name: String, checked: &dsl::Checked) -> Playbook {
         let program = checked.program.as_ref();
         let param = |p: &program::Param| Param {
             name: p.name.clone(),
@@ -211,15 +232,38 @@ impl Playbook {
             default: p.default.as_ref().map(|d| default(d, &checked.sources)),
             doc: p.doc.clone(),
         };
+        let mut params: Vec<&program::Param> = program.iter().flat_map(|program| &program.params).collect();
+        let is_shipped =
+            |param: &program::Param| crate::library::module(checked.sources.path(param.span.file)).is_some();
+        let rank = |param: &program::Param| {
+            COMMON.iter().position(|name| *name == param.name).unwrap_or(COMMON.len())
+        };
+        params.sort_by_key(|param| is_shipped(param).then(|| rank(param)));
         Playbook {
             v: VERSION,
             kind: "playbook".to_string(),
             name,
             title: program.map_or(String::new(), |p| p.title.clone()),
-            doc: head(playbook.text),
-            params: program.map_or(Vec::new(), |p| p.params.iter().map(param).collect()),
-            text: playbook.text,
+            doc: String::new(),
+            params: params.into_iter().map(param).collect(),
+            text: "",
         }
+    }
+
+    /// Returns the source text, and then all parameters and settings as a comment. So it still is a playbook.
+    pub(crate) fn with_settings(&self) -> String {
+        let declaration = |Param { name, ty, default, .. }: &Param| match default.as_deref() {
+            None | Some("none") => format!("{name}: {ty}"),
+            Some(default) => format!("{name}: {ty} = {default}"),
+        };
+        let mut text = self.text.trim_end().to_string();
+        if !self.params.is_empty() {
+            text += "\n\n# `--set NAME=VALUE` gives a value to these parameters and settings:";
+            text.extend(
+                self.params.iter().map(|param| format!("\n#   {:<38}  {}", declaration(param), param.doc)),
+            );
+        }
+        text.trim().to_string()
     }
 }
 
@@ -227,6 +271,12 @@ impl Playbook {
 fn head(text: &str) -> String {
     let lines = text.lines().take_while(|line| line.starts_with('#'));
     lines.map(|line| line.trim_start_matches('#').trim_end()).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the default of a setting in place of its name.
+fn value_of<'e>(expr: &'e program::Expr, settings: &'e [program::Param]) -> &'e program::Expr {
+    let program::ExprKind::Param(id) = expr.kind else { return expr };
+    settings[id as usize].default.as_ref().map_or(expr, |default| value_of(default, settings))
 }
 
 /// Formats a default value as written. An optional parameter without a default has `none`.

@@ -57,8 +57,10 @@ fn print_notes(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     if real.is_empty() {
         return Ok(());
     }
-    let sources = RunRequest::read(cli, &fleet.shared_args(&fleet.folder))?.sources;
-    let has_snapshots = sources.files().any(|file| sources.text(file).contains("\"./snapshots\""));
+    let RunRequest { sources, program, .. } = RunRequest::read(cli, &fleet.shared_args(&fleet.folder))?;
+    let mut own = sources.files().filter(|file| crate::library::module(sources.path(*file)).is_none());
+    let has_snapshots = program.params.iter().any(|param| param.name == "snapshots")
+        || own.any(|file| sources.text(file).contains("\"./snapshots\""));
     if has_snapshots && jobs.snapshots.is_none() && !fleet.request().contains("snapshots=") {
         cli.console.note(
             "the playbook makes snapshots, and `jobs.snapshots` names no volume for them, so a check will block each \
@@ -92,9 +94,8 @@ fn shared(fleet: &Fleet, jobs: &Jobs) -> String {
 
 /// Returns the shell script that runs kup for a cluster.
 fn script(fleet: &Fleet, jobs: &Jobs, cluster: &Cluster) -> Vec<String> {
-    let here = Path::new("");
     let hosts = cluster.access.hosts.as_ref().map(|_| Path::new(CLUSTER_DIR).join("hosts.toml"));
-    let args = RunArgs { hosts, sim: cluster.access.sim(here), ..fleet.shared_args(here) };
+    let args = RunArgs { hosts, ..fleet.args_of(cluster, Path::new("")) };
     // The pod can start long after these manifests were made, so it checks the date.
     let accepted = cluster.accepted.iter().map(|one| {
         let until = one.until.strftime("%Y%m%d");

@@ -1,6 +1,7 @@
 //! Plans the clusters of a fleet side by side, in this process.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use dsl::value::{Value, Version};
 use indexmap::IndexMap;
@@ -17,7 +18,7 @@ use super::{side_by_side, table};
 use crate::cli::console::{RED, RESET, Style, YELLOW};
 use crate::cli::environment::Environment;
 use crate::cli::loader::reason;
-use crate::cli::{Cli, Error, Exit, Result, one_line};
+use crate::cli::{Cli, Error, Exit, Result, RunArgs, one_line};
 use crate::plan::output::{Timetable, Verdict, forecast_drains};
 use crate::plan::planning::{self, PlanRequest};
 use crate::plan::{accept, params};
@@ -61,19 +62,27 @@ pub(crate) struct PlanLine {
 struct Planner<'f> {
     cli: &'f Cli,
     fleet: &'f Fleet,
-    request: &'f RunRequest,
+    /// The playbook for each list of extensions that a cluster has of its own.
+    requests: IndexMap<&'f [PathBuf], RunRequest>,
     /// The runtime for real clusters. Each simulated one has its own.
     runtime: Runtime,
 }
 
 /// Plans all clusters, and prints a table.
 pub(crate) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit> {
-    let request = RunRequest::read(cli, &fleet.shared_args(&fleet.folder))?;
-    // A mistake in the parameters is the same for all clusters.
-    request.given()?;
+    let mut requests = IndexMap::new();
+    for cluster in fleet.clusters() {
+        if !requests.contains_key(cluster.with.as_slice()) {
+            let args = RunArgs { sim: None, ..fleet.args_of(cluster, &fleet.folder) };
+            let request = RunRequest::read(cli, &args)?;
+            // A mistake in the parameters is the same for all these clusters.
+            request.given()?;
+            requests.insert(cluster.with.as_slice(), request);
+        }
+    }
     let runtime = Runtime::new()
         .map_err(|error| Error::environment(format!("cannot start threads: {}", reason(&error))))?;
-    let planner = Planner { cli, fleet, request: &request, runtime };
+    let planner = Planner { cli, fleet, requests, runtime };
     let clusters: Vec<&Cluster> = fleet.clusters().collect();
     let rows = side_by_side(&clusters, |_, cluster| planner.row(cluster));
     // Do not wait for connections that are still closing.
@@ -137,17 +146,18 @@ impl Planner<'_> {
 
     fn plan(&self, cluster: &Cluster) -> Result<PlanLine> {
         let args = self.fleet.run_args(cluster);
+        let shared = &self.requests[cluster.with.as_slice()];
         let cli = Cli { global: self.fleet.global(cluster, &self.cli.global), console: self.cli.console };
         let (environment, accepted) =
             (Environment::new(&cli, &args)?, accept::read(&args.accept, &args.why)?);
         let mut given = params::read(&args)?;
-        params::add_environment(&self.request.program, &mut given)?;
+        params::add_environment(&shared.program, &mut given)?;
         let row = async {
             let (ports, _) = environment.connect_or(&cli, |error| with_context(cluster, error)).await?;
             let hosts = environment.hosts();
             let request = PlanRequest {
-                program: &self.request.program,
-                playbook_dir: self.request.playbook_dir.clone(),
+                program: &shared.program,
+                playbook_dir: shared.playbook_dir.clone(),
                 given: &given,
                 hosts: hosts.as_deref(),
                 without: &[],
@@ -158,11 +168,11 @@ impl Planner<'_> {
             let planned = planning::plan(&ports, request).await;
             let mut planned =
                 planned.map_err(|refusal| Error::new(Exit::Blocked, of_refusal(refusal).text))?;
-            self.request.judge(&mut planned, &environment);
+            shared.judge(&mut planned, &environment);
             forecast_drains(&mut planned).await;
             let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
             let verdict = Verdict::of_plan(&planned, &unsendable);
-            let verdict = verdict.with_windows(&cli, &args, &self.request.program, &planned);
+            let verdict = verdict.with_windows(&cli, &args, &shared.program, &planned);
             let takes = Timetable::new(&cli, &args, &planned).map(|times| times.whole);
             let nodes = planned.session.inventory.nodes.values();
             let versions = nodes.flat_map(|node| [&node.apiserver, &node.kubelet]).flatten();

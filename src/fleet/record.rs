@@ -24,6 +24,7 @@ const FILE: &str = "fleet.jsonl";
 /// A line of the file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "most lines are of a process")]
 pub(super) enum Line {
     /// A person has started or continued the fleet.
     Started { file: PathBuf, at: Timestamp, by: String },

@@ -30,7 +30,7 @@ const SHELL: &str = "sh";
 
 /// The verbs of all modules. Only `kup rbac` and tests parse them all.
 static VERBS: LazyLock<Vec<Task>> = LazyLock::new(|| {
-    modules().iter().flat_map(|(path, _)| dsl::check_module(path, &Modules, PRELUDE).1).collect()
+    modules().iter().flat_map(|(path, _)| dsl::check_module(path, &Modules, PRELUDE).tasks).collect()
 });
 
 /// The verbs that have a `root` clause. Each plan needs them, and searching the lines is much faster than parsing.

@@ -78,7 +78,8 @@ mod tests {
     fn every_native_verb_has_a_header_and_an_action() {
         let mut headers: Vec<String> = Vec::new();
         for (path, _) in modules() {
-            let (_, tasks, found) = dsl::check_module(path, &Modules, stdlib::PRELUDE);
+            let dsl::CheckedModule { tasks, diagnostics: found, .. } =
+                dsl::check_module(path, &Modules, stdlib::PRELUDE);
             assert!(found.is_empty(), "{path}: {found:?}");
             // The scheduler implements the verbs that handlers use for decisions.
             let native = tasks.into_iter().filter(|task| {

@@ -63,7 +63,7 @@ impl Workspace {
         let others = self.files(&path);
         let check = |text: &str| {
             let unsaved = |of: &str| if of == path { Some(text.to_string()) } else { others.load(of).ok() };
-            let files = Files { unsaved, libraries: &[], project: Default::default() };
+            let files = Files { unsaved, libraries: &[], extensions: &[], project: Default::default() };
             dsl::check_any(&path, &files, stdlib::PRELUDE)
         };
         fix(document.text().to_string(), check).text

@@ -42,7 +42,12 @@ pub(crate) struct Workspace {
 /// Returns the loader for the open documents and all files, with the packages of the file `root`.
 fn files<'o>(open: &'o BTreeMap<String, Document>, root: &str) -> impl Loader + use<'o> {
     let project = Project::of(root.as_ref()).unwrap_or_default();
-    Files { unsaved: move |path: &str| Some(open.get(path)?.text().to_string()), libraries: &[], project }
+    Files {
+        unsaved: move |path: &str| Some(open.get(path)?.text().to_string()),
+        libraries: &[],
+        extensions: &[],
+        project,
+    }
 }
 
 impl Workspace {

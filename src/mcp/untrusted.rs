@@ -29,7 +29,10 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
         }
     }
     let mut values: Vec<&Expr> = program.params.iter().filter_map(|param| param.default.as_ref()).collect();
-    let mut bodies: Vec<&Block> = program.stages.iter().map(|stage| &stage.body).collect();
+    values.extend(
+        program.attachments.iter().flat_map(|attachment| &attachment.settings).map(|(_, value)| value),
+    );
+    let mut bodies: Vec<&Block> = program.bodies().collect();
     for task in &program.tasks {
         match &task.body {
             TaskBody::Steps { body, gives, .. } => {

@@ -121,7 +121,7 @@ fn details((old, before): (&Side, &Plan), (new, after): (&Side, &Plan)) -> Strin
 impl<'p> Side<'p> {
     fn read(project: &'p Project, file: &'p Path, libraries: &[PathBuf]) -> Result<Side<'p>> {
         let text = loader::read(&project.locate(file), PLAYBOOK)?;
-        let checked = compile::check_in(project.clone(), file, &text, libraries);
+        let checked = compile::check_in(project.clone(), file, &text, libraries, &[]);
         let mut errors = checked.diagnostics.clone();
         errors.extend(checked.program.iter().flat_map(example_clusters::judge));
         errors.retain(|found| found.severity == Severity::Error);

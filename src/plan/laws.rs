@@ -47,7 +47,8 @@ pub(crate) fn allowed(plan: &Plan) -> IndexSet<(&str, &str)> {
 
 /// Returns whether a playbook is a part of kup.
 pub(crate) fn is_shipped(sources: &Sources) -> bool {
-    sources.files().next().is_some_and(|file| shipped::text(sources.path(file)).is_some())
+    let is_own = |path: &str| shipped::text(path).is_none() || shipped::extension(path).is_some();
+    !sources.is_empty() && !sources.files().any(|file| is_own(sources.path(file)))
 }
 
 /// Returns what a plan must say about its laws: those that the playbook lifts, and the lines that kup cannot judge. This is

@@ -118,6 +118,10 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         .map_err(|e| Refusal::Accepted { message: e.message, hint: e.hints.concat() })?;
     let values = params::resolve(program, given, &inventory).map_err(Refusal::Params)?;
     let mut plan = plan::build(program, &inventory, &values).map_err(Refusal::Playbook)?;
+    let unmatched = plan::unmatched_attachments(program, &inventory, &values, &plan);
+    if !unmatched.is_empty() {
+        return Err(Refusal::Playbook(unmatched));
+    }
     let (lost, needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
         lost.into_iter().partition(|lost| can_run_without(&plan, &inventory, &lost.node));
     stdlib::inventory::check_lost(&inventory, needed, &|fact| plan.ensures(fact))
@@ -203,7 +207,10 @@ fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed
     (blockers, fails_now, risks)
 }
 
-/// Returns whether a command of the user runs before a step. Such a command could fix the problem.
+/// Returns whether a command of the user runs before a step. Such a command could fix the problem. An attached command has
+/// another purpose.
 fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
-    plan.steps[..id.0 as usize].iter().any(|step| step.kind == Kind::Command && step.work.is_wanted())
+    let is_command = |step: &Step| step.kind == Kind::Command && step.work.is_wanted();
+    let counts = |other: StepId| plan.is_attached(id) || !plan.is_attached(other);
+    plan.ids().take(id.0 as usize).any(|other| is_command(plan.step(other)) && counts(other))
 }

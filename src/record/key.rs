@@ -15,7 +15,7 @@ use runtime::pod;
 use serde::{Deserialize, Serialize};
 
 use crate::cli::args::RunCommand;
-use crate::cli::compile::{digest, own_digest};
+use crate::cli::compile::{self, digest, own_digest};
 use crate::cli::config::lock_owner;
 use crate::cli::{Cli, Error, Exit, Result, RunArgs, loader, one_line, shell_word};
 use crate::record::in_secrets::{self, Owner, SecretStore};
@@ -228,7 +228,15 @@ impl KeyedRequest {
         // The same file can have another path on another machine.
         let hosts = args.hosts.as_deref().map(|path| loader::read(path, "hosts file")).transpose()?;
         let hosts = hosts.map(|text| format!("a file with the hash {:.12}", digest(&text)));
+        // The digest has the texts of the user's own files, but not the names of the shipped ones.
+        let shipped = args
+            .file
+            .iter()
+            .chain(&args.with)
+            .filter(|path| !compile::is_file(path) && !args.with.is_empty());
+        let shipped: Vec<String> = shipped.map(|path| path.display().to_string()).collect();
         let options = [
+            ("--with", shipped.join(", ")),
             ("--without", names(args.without)),
             ("--only", names(args.only)),
             ("--hosts", hosts.unwrap_or_default()),

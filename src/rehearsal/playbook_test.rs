@@ -12,7 +12,7 @@ use dsl::playbook_test::{
 use dsl::value::Value;
 use engine::event::{Event, Failure, Outcome};
 use engine::inventory::Inventory;
-use engine::params::GivenValue;
+use engine::params::{GivenValue, Origin};
 use engine::plan::{self, Hook, Plan, Step, StepId};
 use runtime::session::Session;
 use sim::Cluster;
@@ -166,8 +166,12 @@ impl TestRun {
     /// Executes the plan, if an expectation needs that, no preflight check fails and no law is broken.
     async fn execute(&mut self, test: &Test, planned: Planned, cluster: &Cluster) {
         let Planned { mut plan, blockers, risks, mut violations, session, .. } = planned;
-        // All values come from the test, so an expected plan does not contain their origin.
-        Arc::make_mut(&mut plan).origins.clear();
+        // All values come from the test, so an expected plan does not contain their origin. A setting with its default
+        // keeps it, so that the plan does not show it.
+        let is_setting =
+            |name: &str| test.program.params.iter().any(|param| param.is_setting && param.name == name);
+        let default = Origin::Default.to_string();
+        Arc::make_mut(&mut plan).origins.retain(|name, origin| *origin == default && is_setting(name));
         self.plan = Some((plan.clone(), session.inventory.clone()));
         let mut failed: Vec<_> = blockers.into_iter().chain(risks).collect();
         failed.retain(|(id, failure)| plan.step(*id).preflight && !failure.is_busy());

@@ -8,7 +8,7 @@ use dsl::span::Span;
 use dsl::value::Value;
 use engine::event::Failure;
 use engine::law::{self, Violation};
-use engine::plan::{Plan, Step, StepId, Undo, Work};
+use engine::plan::{Attachment, Plan, Step, StepId, Undo, Work};
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use stdlib::drain_forecast::{BetterOrder, DrainForecast};
@@ -91,6 +91,8 @@ struct PlanLine {
     /// An order that disrupts less.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     better_order: Option<BetterOrder>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    attachments: Vec<AttachmentLine>,
     steps: Vec<StepLine>,
 }
 
@@ -167,6 +169,18 @@ struct UnjudgedLine {
     line: usize,
 }
 
+/// An attachment of a plan.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct AttachmentLine {
+    place: String,
+    text: String,
+    matches: usize,
+}
+
+fn attachment_line(Attachment { place, text, matches, .. }: &Attachment) -> AttachmentLine {
+    AttachmentLine { place: place.clone(), text: text.clone(), matches: *matches }
+}
+
 /// A step of a plan.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct StepLine {
@@ -185,6 +199,9 @@ struct StepLine {
     undo: String,
     timeout_ms: u64,
     retries: u32,
+    /// The file and the line of the attachment that has added the step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    attached: Option<String>,
 }
 
 /// Returns the line for a plan with its failed preflight checks, its broken laws and its estimated times.
@@ -231,7 +248,8 @@ pub(crate) fn plan_line(
         estimate: times.map(EstimateLine::from),
         drains: planned.drains.drains.clone(),
         better_order: planned.drains.order.clone(),
-        steps: plan.steps.iter().map(step_line).collect(),
+        attachments: plan.attachments.iter().map(attachment_line).collect(),
+        steps: plan.ids().map(|id| step_line(plan, id)).collect(),
     };
     typed_line("plan", &fields)
 }
@@ -266,7 +284,8 @@ fn unjudged_line(sources: &Sources, step: &Step) -> UnjudgedLine {
     UnjudgedLine { step: step.key.clone(), file, line }
 }
 
-fn step_line(step: &Step) -> StepLine {
+fn step_line(plan: &Plan, id: StepId) -> StepLine {
+    let step = plan.step(id);
     let (work, now, then) = match &step.work {
         Work::Runs => ("runs", "", ""),
         Work::Change { current: now, desired: then } => ("change", now.as_str(), then.as_str()),
@@ -293,6 +312,7 @@ fn step_line(step: &Step) -> StepLine {
         undo: undo.to_string(),
         timeout_ms: step.timeout,
         retries: step.retry.times,
+        attached: plan.attachment_of(id).map(|attachment| attachment.place.clone()),
     }
 }
 

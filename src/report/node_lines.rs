@@ -7,7 +7,7 @@ use dsl::program::Effect;
 use dsl::value::Value;
 use engine::event::Outcome;
 use engine::law;
-use engine::plan::Step;
+use engine::plan::{AttachedBlock, Step};
 use engine::scheduler::{Mode, Scheduler, StepState};
 use indexmap::IndexMap;
 
@@ -28,6 +28,15 @@ struct NotRolledBack {
     steps: Vec<String>,
 }
 
+/// Describes each attachment whose `before` has run, but not its `after`.
+pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
+    let describe = |after: &AttachedBlock| {
+        let place = &scheduler.plan().attachments[after.attachment].place;
+        format!("{}: {place} ran its before, but not its after", after.subject)
+    };
+    scheduler.unfinished_pairs().into_iter().map(describe).collect()
+}
+
 /// Returns the lines for people. `alive` is true if a process executes the run.
 pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let (scheduler, summary) = (saved.scheduler(), saved.summary());
@@ -40,6 +49,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("half undone", names(&left.half_undone)),
         ("not reached, so not rolled back", names(&left.unreachable)),
     ];
+    lines.extend(unfinished_pairs(scheduler).into_iter().map(|text| ("unfinished", text)));
     // Until the rollback ends, these nodes and steps only wait for their turn.
     if scheduler.state().mode == Mode::Finished(Outcome::Failed) {
         if !left.not_started.is_empty() {

@@ -45,6 +45,9 @@ pub(super) struct StatusLine {
     /// The nodes that the run has cordoned, and has not uncordoned since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     cordoned: Vec<String>,
+    /// The attachments whose `before` has run, but not their `after`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unfinished: Vec<String>,
     /// The causes of waits and failures, as in `kup why --json`.
     causes: Vec<Cause>,
     /// The next commands.
@@ -124,6 +127,7 @@ pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<Strin
         stages,
         accepted: accepted.map(AcceptedLine::from).collect(),
         joined: saved.summary().joined.clone(),
+        unfinished: super::node_lines::unfinished_pairs(saved.scheduler()),
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
         causes: run.explain().causes,
         next,

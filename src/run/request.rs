@@ -46,11 +46,17 @@ impl RunRequest {
         let environment = Environment::new(cli, &args)?;
         let params = params::read(&args)?;
         let accepted = accept::read(&args.accept, &args.why)?;
-        let checked = compile::read(file, &args.path)?;
+        let checked = compile::read(file, &args.path, &args.with)?;
         crate::package::tables::print(cli.console, &stdlib::tables::Tables::in_use());
         diagnostics::print(cli.console, &checked.sources, &checked.diagnostics);
         let Some(program) = checked.program else {
             return Err(match checked.diagnostics.is_empty() {
+                _ if checked.tried.is_some() => {
+                    let name = file.display();
+                    Error::usage(format!("`{name}` has no `playbook`: it is an extension")).hint(format!(
+                        "add it to a playbook with `--with {name}`, or begin it with `playbook std/NAME`"
+                    ))
+                }
                 true => Error::usage(format!("`{}` has no `playbook`: it is a module", file.display()))
                     .hint("name the playbook that uses it"),
                 false => Error::printed(Exit::Usage),

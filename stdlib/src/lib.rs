@@ -43,7 +43,7 @@ mod testing;
 /// The modules whose verbs are available without `use`.
 pub const PRELUDE: &[&str] = &["std/run", "std/node"];
 
-/// Returns all verbs that are implemented in Rust, with the lookups for removed nodes and for drained nodes.
+/// Returns all verbs that are implemented in Rust, with the lookups for removed nodes, drained nodes and work in the background.
 pub fn actions() -> Actions {
     let verbs = [
         preflight::verbs(),
@@ -76,6 +76,7 @@ pub const MODULES: &[(&str, &str)] = &[
     ("std/replace", include_str!("kubeadm/replace.kup")),
     ("std/rollback", include_str!("kubeadm/rollback.kup")),
     ("std/run", include_str!("commands/run.kup")),
+    ("std/schedule", include_str!("schedule.kup")),
     ("std/validate", include_str!("validate/validate.kup")),
 ];
 
@@ -115,7 +116,7 @@ mod tests {
         for (module, verb, fact) in
             [("std/replace", "delete node", DELETED), ("std/replace", "etcd remove member", LEFT)]
         {
-            let (_, tasks, _) = dsl::check_module(module, &Shipped, PRELUDE);
+            let tasks = dsl::check_module(module, &Shipped, PRELUDE).tasks;
             let task = tasks.iter().find(|task| task.name == verb).unwrap();
             assert!(task.header.ensures.iter().any(|claim| claim.fact == fact), "{verb}");
         }

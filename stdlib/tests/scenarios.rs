@@ -48,7 +48,7 @@ fn simulate<F: Future<Output = ()>>(shape: &str, faults: &[&str], act: impl FnOn
         let inventory = stdlib::inventory::read(&ports, None, &[]).await.unwrap();
         let mut long = HashMap::new();
         for (path, _) in modules() {
-            let (_, tasks, _) = dsl::check_module(path, &Shipped, stdlib::PRELUDE);
+            let tasks = dsl::check_module(path, &Shipped, stdlib::PRELUDE).tasks;
             let native = tasks.into_iter().filter(|task| matches!(task.body, TaskBody::Native));
             long.extend(native.map(|task| (task.name, task.header.long)));
         }

@@ -114,9 +114,7 @@ fn environment_variables_control_the_colours() {
 fn doc_finds_verbs_by_their_name_or_its_beginning() {
     let kup = Kup::new();
     kup.run("doc drain").exits(0).prints("native task drain (").prints("  disrupts node");
-    kup.run("doc upgrade worker")
-        .exits(0)
-        .prints("uncordon node { undo { drain node emptydir=emptydir unmanaged=unmanaged grace=grace } }\n");
+    kup.run("doc upgrade worker").exits(0).prints("replace kubelet node to=to\n");
     kup.run("doc kubeadm").exits(0).prints("kubeadm upgrade apply").prints("kubeadm upgrade node");
     kup.run("doc drian").exits(2).says("did you mean `drain`?");
     kup.run("doc frobnicate").exits(2).says("`kup doc` lists them all");

@@ -72,7 +72,8 @@ fn the_help_begins_with_six_commands() {
 fn the_list_has_the_playbooks_that_fit_the_cluster_and_experimental_ones_last() {
     let playbooks = |kup: Kup| -> Vec<String> {
         let list = kup.run("doc").exits(0).stdout;
-        list.lines().filter(|line| line.starts_with("std/")).map(str::to_string).collect()
+        let lines = list.lines().take_while(|line| !line.starts_with("Extensions;"));
+        lines.filter(|line| line.starts_with("std/")).map(str::to_string).collect()
     };
     let has = |rows: &[String], name: &str| rows.iter().any(|row| row.starts_with(name));
     let all = playbooks(Kup::new());

@@ -48,7 +48,8 @@ fn pods_do_not_start_again_on_a_node_that_a_person_has_cordoned() {
         .exits(0)
         .prints("\n  down     w1 was cordoned before the run and stays cordoned, so some pods do not start again: ")
         .prints("\n           to do before or after the run: kubectl uncordon w1\n");
-    let ran = kup.run(&format!("run {job} --yes")).exits(0);
+    // The workloads have no other node, so the last step waits for them in vain.
+    let ran = kup.run(&format!("run {job} --yes")).exits(3);
     ran.prints("w1 takes no new pods until you uncordon it: kubectl uncordon w1");
 }
 

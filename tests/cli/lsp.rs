@@ -137,7 +137,7 @@ fn hover_shows_the_header_and_the_doc_of_a_verb() {
     let hover = ask_at(&Kup::new(), text, "textDocument/hover", json!({}));
     let said = hover["contents"]["value"].as_str().unwrap();
     assert!(
-        said.starts_with("```kup\nnative task drain (\n  node: node = here;\n  grace: duration?,\n"),
+        said.starts_with("```kup\nnative task drain (\n  node: node = here;\n  grace: duration? = grace,\n"),
         "{said}"
     );
     assert!(said.contains("\n  disrupts node\n") && said.contains("Cordons the node, evicts"), "{said}");

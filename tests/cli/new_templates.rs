@@ -103,9 +103,9 @@ fn on_a_terminal_kup_asks_what_the_options_do_not_say() {
     let api = api("v1.33.4");
     let kup = with_cluster(&api);
     let Some(terminal) = Terminal::open(&kup, (120, 40), "kup new up.kup") else { return };
-    terminal.shows("1  upgrade a kubeadm cluster");
+    terminal.shows("1  add your own steps");
     terminal.types("7");
-    terminal.shows("a number from 1 to 4:");
+    terminal.shows("a number from 1 to 5:");
     terminal.types("1");
     terminal.shows("How does ssh reach cp1? For example ops@10.0.0.1 [cp1]:");
     terminal.types("ops@10.0.0.9");

@@ -87,7 +87,7 @@ fn workers_only_upgrades_old_workers_and_can_be_rolled_back() {
     for (shape, _) in &shapes {
         let ran = kup.run(&format!("run std/workers-only --sim {shape} --yes --json")).exits(0);
         let all = changes(&ran);
-        assert!(all.iter().all(|one| one.contains(" on w")), "{shape}: {all:?}");
+        assert!(all.iter().all(|one| one.contains(" on w") || one == "note workloads"), "{shape}: {all:?}");
         let workers = if *shape == "3+3.toml" { 3 } else { 2 };
         assert_eq!(nodes_of(&all, "restart kubelet").len(), workers, "{shape}");
     }

@@ -292,3 +292,18 @@ fn a_reviewed_plan_and_a_resumed_run_keep_their_tables() {
     let resumed = ops(&kup, &format!("rm -r ../new && kup approve {}", super::run_id(&kup))).exits(0);
     resumed.prints("eats pods").says("the run keeps those with which it has started");
 }
+
+#[test]
+fn an_extension_and_a_base_playbook_can_come_from_a_package() {
+    let extension = "at drain { before { read command \"announce ${node}\" on=local } }\n";
+    let kup = published()
+        .with("books/announce.kup", extension)
+        .with("books/upgrade.kup", "playbook std/kubeadm-minor\nuse ./announce\n")
+        .with("ops/my.kup", "playbook lib/books/upgrade\nset batch=2\n");
+    sh(&kup, "release v1.1").exits(0);
+    ops(&kup, "kup add ../books@v1.1").exits(0);
+    for playbook in ["std/kubeadm-patch --with lib/books/announce", "my.kup"] {
+        let line = format!("kup plan {playbook} --set target=v1.33.5 --sim 1+1@v1.33.4");
+        ops(&kup, &line).exits(0).prints("announce w1");
+    }
+}

@@ -96,7 +96,7 @@ fn a_plan_as_markdown_fits_into_a_change_request() {
         .prints("\n- check etcd to=v1.34.2: etcd 3.5.21 ")
         .prints("\n## Way back\n\n`kup rollback` undoes the changes until ")
         .prints(&format!("    kup run {MINOR} 3+5@v1.33.4 --plan {}\n", &hash[..12]))
-        .prints("\n    preflight\n      = check nodes ready ");
+        .prints("\n    preflight\n      check kubeadm upgrade\n");
     let page = kup.run(&format!("plan {MINOR} --markdown")).stdout;
     let (page, _) = page.split_once("\n# Appendix\n").unwrap();
     assert!(page.lines().count() < 50, "{page}");

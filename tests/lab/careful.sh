@@ -2,7 +2,7 @@
 # careful.sh [PART...]: tests on 3+2 nodes that kup asks before it changes something. Without a PART, it runs all three.
 #   stale      a member of etcd stops while its pod looks ready: no other node reboots, and kup can repair the member
 #   rollback   a rollback uses the ssh configuration of its run, and changes nothing if a host key is refused
-#   twice      an upgrade from FROM to TO, and a second run that changes nothing
+#   twice      an upgrade from FROM to TO that takes each worker out of HAProxy, and a second run that changes nothing
 # KUP selects the program. IS_UP=1 uses a cluster that runs already. $LAB/log/careful has the output.
 set -euo pipefail
 # shellcheck source=/dev/null
@@ -100,13 +100,27 @@ rollback() {
   same "the API servers" "$(api_versions)" "v$FROM"
 }
 
+# Prints a script that disables or enables a worker in HAProxy. It logs the state before and after; 1 means maintenance.
+lbctl() {
+  cat << END
+ask() { echo "\$1" | curl -s --unix-socket $RUN/admin.sock telnet://haproxy; }
+state() { ask "show servers state web" | awk -v node="\$1" '\$4 == node { print \$7 }'; }
+before=\$(state "\$2")
+ask "\$1 server web/\$2"
+echo "\$2:\$before-\$(state "\$2")" >> $OUT/haproxy.log
+END
+}
+
 twice() {
-  local before
-  upgrade first 0
+  local before balanced=(--with std/load-balancer --set "lb_leave=sh $OUT/lbctl disable" --set "lb_join=sh $OUT/lbctl enable")
+  lbctl > "$OUT/lbctl"
+  : > "$OUT/haproxy.log"
+  upgrade first 0 "${balanced[@]}"
   same "the API servers" "$(api_versions)" "v$TO"
   same "the kubelets" "$(kubelet_versions)" "v$TO"
   before=$(processes)
-  upgrade second 0
+  upgrade second 0 "${balanced[@]}"
+  same "the changes in HAProxy" "$(xargs < "$OUT/haproxy.log")" "w1:0-1 w1:1-0 w2:0-1 w2:1-0"
   expect second "done: 0 changes"
   same "the processes" "$(processes)" "$before"
 }

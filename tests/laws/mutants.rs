@@ -93,6 +93,7 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("downgrade kubelet", "install kubelet | restart kubelet", ONLY_KUBELETS),
     ("", "without install kubelet", OLD_KUBELET),
     ("", "without restart kubelet", OLD_KUBELET),
+    ("", "without replace kubelet", OLD_KUBELET),
     ("", "without upgrade worker", OLD_KUBELET),
     ("", "without upgrade windows worker", OLD_KUBELET),
     ("upgrade windows worker", "without windows upgrade kubelet", OLD_KUBELET),
@@ -100,7 +101,7 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("rollback-worker", "without downgrade kubelet", "a kubelet can have the version of the control plane"),
     // On a worker, `kubeadm upgrade node` only writes the configuration of the kubelet.
     ("upgrade worker", "without kubeadm upgrade node", CONFIGURATION),
-    ("upgrade worker", "kubeadm upgrade node | drain", CONFIGURATION),
+    ("upgrade worker", "kubeadm upgrade node | replace kubelet", CONFIGURATION),
     ("upgrade windows worker", "without kubeadm upgrade node", CONFIGURATION),
     ("upgrade windows worker", "drain | kubeadm upgrade node", CONFIGURATION),
     ("upgrade windows worker", "kubeadm upgrade node | windows upgrade kubelet", CONFIGURATION),
@@ -145,8 +146,8 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("os-patch", "workers | gpu", "each loop has its own workers and its own batch"),
     ("os-patch", "patch os | patch os", "each loop has its own workers and its own batch"),
     ("patch os", "drain | os upgrade", "`os upgrade` can run on a node in service"),
-    ("renew node", "drain | os upgrade", "`os upgrade` can run on a node in service"),
-    ("renew node", "drain | drain", "only the first one has work"),
+    ("renew node", "drain patiently | os upgrade", "`os upgrade` can run on a node in service"),
+    ("renew node", "drain patiently | drain patiently", "only the first one has work"),
     ("kubeadm-and-os", "without renew node", OLD_KUBELET),
     ("kubeadm-and-os workers", "", CONFIGURATION),
     // The way back: first the kubelets, then kube-proxy and the control plane.

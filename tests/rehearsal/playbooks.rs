@@ -252,7 +252,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "workers-only",
         own_given: Some(&[]),
-        shapes: [(BEHIND, 18), (BEHIND_WITH_DNF, 18), (BEHIND_EXTERNAL, 18)],
+        shapes: [(BEHIND, 19), (BEHIND_WITH_DNF, 19), (BEHIND_EXTERNAL, 19)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Nodes("w")],
         faults: &[
@@ -276,7 +276,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-and-os",
         own_given: None,
-        shapes: [("1+2@v1.33.4", 26), (DNF_33, 34), (EXTERNAL_33, 34)],
+        shapes: [("1+2@v1.33.4", 33), (DNF_33, 43), (EXTERNAL_33, 43)],
         again: [0; 3],
         rollback: [
             Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply"),

@@ -228,6 +228,8 @@ impl Story {
         mistakes.extend(self.before_the_soak());
         mistakes.extend(self.broken.iter().cloned());
         mistakes.extend(self.events.iter().filter_map(|(_, event)| match event {
+            // After a kill during a reboot, nobody knows whether its command has succeeded.
+            Event::RunPaused { reason } if reason.contains("its outcome is unknown") => None,
             Event::RunPaused { reason } => Some(format!("the run paused: {reason}")),
             _ => None,
         }));

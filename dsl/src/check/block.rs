@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
+use super::settings::setting_of_slot;
 use crate::ast::{self, PolicyKind, Stmt as Written};
 use crate::literal::quantity;
 use crate::messages::Problem;
 use crate::program::{
-    Block, Each, Effect, ExprKind, If, OnFailure, OrderKey, ParamRole, Policy, Retry, Step, Stmt,
+    Block, Each, Effect, ExprKind, If, OnFailure, OrderKey, ParamRole, Policy, Retry, Step, Stmt, Timeout,
     WindowPolicy,
 };
 use crate::span::Span;
@@ -109,7 +110,12 @@ impl<'a> Checker<'a> {
 
     /// Checks statements and keeps their results in scope. If the statements can run in any order, none of
     /// them can use the result of another.
-    fn statements(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block, in_order: bool) -> Block {
+    pub(super) fn statements(
+        &mut self,
+        frame: &mut Frame<'a>,
+        block: &'a ast::Block,
+        in_order: bool,
+    ) -> Block {
         let mut stmts = Vec::with_capacity(block.stmts.len());
         let known = frame.locals.len();
         for (at, stmt) in block.stmts.iter().enumerate() {
@@ -143,7 +149,7 @@ impl<'a> Checker<'a> {
         self.block(frame, block, true)
     }
 
-    fn no_policy(&mut self, block: &ast::Block) {
+    pub(super) fn no_policy(&mut self, block: &ast::Block) {
         for policy in block.stmts.iter().filter_map(Written::policy) {
             self.report(Problem::PolicyNotAllowed, policy.span);
         }
@@ -171,7 +177,10 @@ impl<'a> Checker<'a> {
     pub(super) fn broken_items(&mut self) {
         for item in &self.root().ast.items {
             if let ast::Item::Broken { head, block } = item {
-                self.broken_block(&mut Frame::default(), *head, block);
+                // The lines of an `at` are no steps.
+                if !self.text(*head).starts_with("at ") {
+                    self.broken_block(&mut Frame::default(), *head, block);
+                }
             }
         }
     }
@@ -294,7 +303,7 @@ impl<'a> Checker<'a> {
         let (mut policy, mut around) = (Policy::default(), Around::default());
         for line in lines {
             let twice = match &line.kind {
-                PolicyKind::Timeout(span) => policy.timeout.replace(self.duration(*span)).is_some(),
+                PolicyKind::Timeout(span) => policy.timeout.replace(self.timeout(frame, *span)).is_some(),
                 PolicyKind::Retry(times, backoff) => {
                     policy.retry.replace(self.retry(*times, *backoff)).is_some()
                 }
@@ -307,7 +316,9 @@ impl<'a> Checker<'a> {
                     std::mem::replace(&mut policy.name, text.map(Box::new)).is_some()
                 }
                 PolicyKind::Approve(question) => {
-                    let question = self.expr(frame, question, Some(&Type::Text));
+                    let is_name = matches!(question.kind, ast::ExprKind::Word);
+                    let ty = if is_name { Type::Optional(Box::new(Type::Text)) } else { Type::Text };
+                    let question = self.expr(frame, question, Some(&ty));
                     let question = self.keep(question);
                     self.must_be_in_time(frame, question.as_ref(), "the question of an `approve`");
                     std::mem::replace(&mut policy.approve, question.map(Box::new)).is_some()
@@ -416,6 +427,30 @@ impl<'a> Checker<'a> {
     }
 
     /// Parses a duration literal. After an error, it returns an arbitrary value.
+    /// Checks a timeout: a duration, or the name of a parameter or a setting.
+    fn timeout(&mut self, frame: &Frame<'a>, span: Span) -> Timeout {
+        let name = self.text(span);
+        let is_duration = |id: &u32| *self.params[*id as usize].ty.bare() == Type::Duration;
+        let is_setting = |slot| setting_of_slot(&self.tasks, frame, slot).is_some();
+        let is_hidden = frame.locals.get(name).is_some_and(|(_, slot)| !is_setting(*slot));
+        match self.param_id(frame, name).filter(is_duration).filter(|_| !is_hidden) {
+            Some(id) => {
+                self.references.add(span, Meaning::Param(id));
+                self.note_use(id, span);
+                self.params[id as usize].role.get_or_insert(ParamRole::Timeout);
+                Timeout::Param(id)
+            }
+            None if name.starts_with(char::is_alphabetic) => {
+                self.report(
+                    Problem::invalid(name, "is no duration such as `30m`, and no parameter of this type"),
+                    span,
+                );
+                Timeout::Fixed(1)
+            }
+            None => Timeout::Fixed(self.duration(span)),
+        }
+    }
+
     fn duration(&mut self, span: Span) -> u64 {
         let text = self.text(span);
         let problem = match quantity(text) {
@@ -445,8 +480,8 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks `on failure { }`, which must contain exactly one step that decides how the run continues.
-    pub(super) fn handler(&mut self, event: Span, block: &'a ast::Block) -> Option<OnFailure> {
-        let mut frame = Frame { handler: true, ..Frame::default() };
+    pub(super) fn handler(&mut self, module: usize, event: Span, block: &'a ast::Block) -> Option<OnFailure> {
+        let mut frame = Frame { handler: true, ..Frame::of(module) };
         let [Written::Step(written)] = block.stmts.as_slice() else {
             self.report(Problem::HandlerNeedsDecision, event);
             self.block(&mut lenient(&frame, block), block, true);

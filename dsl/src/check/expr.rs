@@ -10,6 +10,7 @@ use crate::span::Span;
 use crate::value::{Batch, BatchSize, LOCAL, Minor, Type, Value, Version};
 use crate::vocabulary::{Function, VOCABULARY, fact, fact_names, function_names, is_taken, variant};
 
+use super::settings::setting_of_slot;
 use super::{Checker, Fallible, Meaning};
 
 /// The `task` of a [`Frame`] in the header of a task. The undo step of a header is not a call from a body.
@@ -20,6 +21,8 @@ pub(super) const HEADER: u32 = u32::MAX;
 pub(super) struct Frame<'a> {
     /// The module that contains the expression.
     pub(super) module: usize,
+    /// Whether the expression can read the parameters of the playbook, although it is in a module.
+    pub(super) sees_playbook: bool,
     /// The task that contains the expression, if any, or [`HEADER`].
     pub(super) task: Option<u32>,
     /// Task parameters, loop variables and results, each with its type and slot.
@@ -40,6 +43,18 @@ pub(super) struct Frame<'a> {
     pub(super) body: Option<Span>,
     /// The result of the task.
     pub(super) given: Option<Expr>,
+}
+
+impl Frame<'_> {
+    /// Returns the frame at the top level of a module.
+    pub(super) fn of(module: usize) -> Self {
+        Frame { module, ..Frame::default() }
+    }
+
+    /// Returns the frame of an item with which a module changes the playbook.
+    pub(super) fn of_extension(module: usize) -> Self {
+        Frame { sees_playbook: true, ..Frame::of(module) }
+    }
 }
 
 /// The meaning of `here`.
@@ -208,19 +223,18 @@ impl<'a> Checker<'a> {
     /// Returns the variable with this name, if there is one.
     pub(super) fn variable(&self, frame: &Frame<'a>, name: &str, span: Span) -> Option<Expr> {
         if let Some((ty, slot)) = frame.locals.get(name) {
-            return Some(Expr { kind: ExprKind::Local(*slot), ty: ty.clone(), span });
+            // An attachment inside the task can give the setting another value.
+            let kind = setting_of_slot(&self.tasks, frame, *slot).unwrap_or(ExprKind::Local(*slot));
+            return Some(Expr { kind, ty: ty.clone(), span });
         }
-        if frame.module != 0 {
-            return None;
-        }
-        let id = *self.param_ids.get(name)?;
+        let id = self.param_id(frame, name)?;
         Some(Expr { kind: ExprKind::Param(id), ty: self.params[id as usize].ty.clone(), span })
     }
 
     fn used(&mut self, variable: Expr) -> Expr {
         match variable.kind {
             ExprKind::Param(id) => {
-                self.used_params.insert(id);
+                self.note_use(id, variable.span);
                 self.references.add(variable.span, Meaning::Param(id));
             }
             ExprKind::Local(slot) => self.references.add_local(variable.span, slot),
@@ -360,16 +374,17 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the default of a parameter of the playbook. As in `--set`, a node can be given by its name.
-    pub(super) fn default_value(&mut self, written: &ast::Expr, ty: &Type) -> Checked {
+    pub(super) fn default_value(&mut self, frame: &Frame<'a>, written: &ast::Expr, ty: &Type) -> Checked {
         let (name, span) = (self.text(written.span), written.span);
         let is_param =
             |item: &ast::Item| matches!(item, ast::Item::Param(param) if self.text(param.name) == name);
-        let is_known =
-            is_taken(name) || self.broken_names.contains(name) || self.root().ast.items.iter().any(is_param);
+        let is_declared = self.loaded.modules[frame.module].ast.items.iter().any(is_param);
+        let is_variable = is_declared || self.variable(frame, name, span).is_some();
+        let is_known = is_taken(name) || self.broken_names.contains(name) || is_variable;
         let name = match &written.kind {
             ast::ExprKind::Word if *ty.bare() == Type::Node && !is_known => name,
             ast::ExprKind::Text(name) if *ty.bare() == Type::Node && name != LOCAL => name.as_str(),
-            _ => return self.expr(&Frame::default(), written, Some(ty)),
+            _ => return self.expr(frame, written, Some(ty)),
         };
         let call = |func, of, ty| Expr { kind: ExprKind::Call(func, vec![of]), ty, span };
         let nodes = call(Func::Nodes, literal(Value::Text(name.to_string()), Type::Text, span), Type::Nodes);

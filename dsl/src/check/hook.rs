@@ -13,7 +13,12 @@ use super::{Checker, Meaning};
 
 impl<'a> Checker<'a> {
     /// Checks `on EVENT { }`. The stage in the event is resolved later, when all stages are known.
-    pub(super) fn hook(&mut self, event: Span, block: &'a ast::Block) -> Option<(Hook, Option<Span>)> {
+    pub(super) fn hook(
+        &mut self,
+        module: usize,
+        event: Span,
+        block: &'a ast::Block,
+    ) -> Option<(Hook, Option<Span>)> {
         let words: Vec<&str> = self.text(event).split_whitespace().collect();
         let (on, when, stage) = match words[..] {
             [on, when] => (variant(on), variant(when), None),
@@ -28,7 +33,7 @@ impl<'a> Checker<'a> {
             self.found.push(Problem::UnknownEvent(&text).at(event).or_did_you_mean(near.as_deref()));
             return None;
         };
-        let mut frame = Frame { slots: Hook::NAMES.len() as u32, ..Frame::default() };
+        let mut frame = Frame { slots: Hook::NAMES.len() as u32, ..Frame::of_extension(module) };
         let is_of_step = matches!(on, HookSubject::Step | HookSubject::Attempt);
         for (slot, name) in (0..).zip(Hook::NAMES) {
             let known = match name {

@@ -17,6 +17,8 @@ pub(super) struct Module {
     pub(super) ast: ast::File,
     /// The span of each `use`, and the module if it could be loaded.
     pub(super) uses: Vec<(Span, Option<usize>)>,
+    /// The playbook on which the file is based.
+    pub(super) base: Option<usize>,
 }
 
 impl Module {
@@ -33,6 +35,14 @@ pub(super) struct Loaded {
     indexes: HashMap<String, usize>,
     pub(super) sources: Sources,
     pub(super) modules: Vec<Module>,
+    /// The module with the title and the stages. This is the root, unless the root is based on another playbook.
+    pub(super) playbook: usize,
+    /// The root, and each playbook on which the one before it is based.
+    pub(super) chain: Vec<usize>,
+    /// All modules, in the order in which they count: each after those that it uses, and the extensions last.
+    pub(super) order: Vec<usize>,
+    /// Whether the root is an extension, which is only tried with the playbook.
+    pub(super) is_tried: bool,
     pub(super) prelude: Vec<usize>,
     /// The shipped modules whose verbs a file calls without a `use`.
     pub(super) implied: Vec<usize>,
@@ -41,8 +51,21 @@ pub(super) struct Loaded {
     pub(super) found: Vec<Diagnostic>,
 }
 
-/// Loads `root`, the modules in `prelude` and `implied`, and all modules that they use.
-pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str], implied: &[&str]) -> Loaded {
+/// The files to load, besides those that they use.
+#[derive(Clone, Copy)]
+pub(super) struct Files<'a> {
+    pub(super) root: &'a str,
+    /// The modules that are always in scope.
+    pub(super) prelude: &'a [&'a str],
+    /// The shipped modules whose verbs a file calls without a `use`.
+    pub(super) implied: &'a [&'a str],
+    /// The extensions of the playbook.
+    pub(super) extensions: &'a [String],
+}
+
+/// Loads some files and all modules that they use. If `may_try` is true, a root that is an extension gets a playbook.
+pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Loaded {
+    let Files { root, prelude, implied, extensions } = files;
     let mut loaded = Loaded { shipped: loader.shipped(), ..Loaded::default() };
     match loader.load(root) {
         Ok(text) => loaded.add(root, text),
@@ -56,11 +79,15 @@ pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str], implied: &
             };
             loaded.found.push(problem.of_file());
             loaded.add(root, String::new());
+            (loaded.chain, loaded.order) = (vec![0], vec![0]);
             return loaded;
         }
     }
-    loaded.prelude = loaded.add_shipped(prelude, loader);
-    loaded.implied = loaded.add_shipped(implied, loader);
+    loaded.prelude = loaded.add_unnamed(prelude, loader);
+    loaded.implied = loaded.add_unnamed(implied, loader);
+    loaded.add_bases(loader, may_try);
+    let extensions: Vec<&str> = extensions.iter().map(String::as_str).collect();
+    let extensions = loaded.add_unnamed(&extensions, loader);
     let mut next = 0;
     while next < loaded.modules.len() {
         let spans: Vec<Span> = loaded.modules[next].ast.uses().flatten().copied().collect();
@@ -82,6 +109,9 @@ pub(super) fn load(root: &str, loader: &dyn Loader, prelude: &[&str], implied: &
         next += 1;
     }
     loaded.cycles();
+    let firsts =
+        loaded.prelude.iter().chain(&loaded.implied).chain(loaded.chain.iter().rev()).chain(&extensions);
+    loaded.order = loaded.after_their_uses(firsts.copied());
     loaded.check_scripts(loader);
     loaded
 }
@@ -100,16 +130,100 @@ pub(super) fn shipped_verbs(loader: &dyn Loader) -> Vec<(String, &'static str)> 
 }
 
 impl Loaded {
+    /// Returns whether a module belongs to the standard library.
+    pub(super) fn is_shipped(&self, module: usize) -> bool {
+        let Module { path, ast, .. } = &self.modules[module];
+        module != self.playbook && path.starts_with("std/") && !path.ends_with(".kup") && !ast.is_extension()
+    }
+
+    /// Returns the items of all files in the order in which they count, each with its module.
+    pub(super) fn items(&self) -> impl Iterator<Item = (usize, &ast::Item)> {
+        let of = |module: usize| self.modules[module].ast.items.iter().map(move |item| (module, item));
+        self.order.iter().copied().flat_map(of)
+    }
+
+    /// Loads the playbook on which the root is based, and so on.
+    fn add_bases(&mut self, loader: &dyn Loader, may_try: bool) {
+        self.chain = vec![0];
+        while let Some((path, span)) = self.base_of_playbook(loader, may_try) {
+            if !self.indexes.contains_key(&path) {
+                match loader.load(&path) {
+                    Ok(text) => self.add(&path, text),
+                    // The test reports its own playbook.
+                    Err(_) if self.modules[self.playbook].ast.bases().next().is_none() => return,
+                    Err(error) => return self.cannot_be_based(&path, span, &error),
+                }
+            }
+            let base = self.indexes[&path];
+            if self.chain.contains(&base) {
+                let names =
+                    self.chain.iter().chain([&base]).map(|module| self.modules[*module].path.as_str());
+                let problem = Problem::ModuleCycle(&names.collect::<Vec<_>>().join(" -> ")).of_file();
+                return self.found.push(Diagnostic { span, ..problem });
+            }
+            self.is_tried |= self.playbook == 0 && self.modules[0].ast.bases().next().is_none();
+            self.modules[self.playbook].base = Some(base);
+            self.playbook = base;
+            self.chain.push(base);
+        }
+    }
+
+    /// Returns the path of the playbook on which the last one is based, and where it is written.
+    fn base_of_playbook(&self, loader: &dyn Loader, may_try: bool) -> Option<(String, Option<Span>)> {
+        let Module { path, ast, .. } = &self.modules[self.playbook];
+        let written = |span: Span| (playbook_path(path, self.sources.slice(span)), Some(span));
+        if self.playbook > 0 || !may_try || !ast.is_extension() {
+            return ast.bases().next().map(written);
+        }
+        let tested = ast.items.iter().find_map(|item| match item {
+            ast::Item::Test(test) => test.lines.playbook,
+            _ => None,
+        });
+        tested.map(written).or_else(|| Some((loader.usual_playbook()?.to_string(), None)))
+    }
+
+    fn cannot_be_based(&mut self, path: &str, span: Option<Span>, error: &LoadError) {
+        let why = match error {
+            LoadError::NotFound if path.starts_with("std/") => "kup ships no such playbook".to_string(),
+            error => error.to_string(),
+        };
+        let problem =
+            Problem::UnknownPlaybook { path: span.map_or(path, |span| self.sources.slice(span)), why: &why };
+        self.found.push(Diagnostic { span, ..problem.of_file() });
+    }
+
+    /// Returns some modules and all that they use, each once and after those that it uses.
+    fn after_their_uses(&self, modules: impl Iterator<Item = usize>) -> Vec<usize> {
+        let mut order = Vec::with_capacity(self.modules.len());
+        let mut is_seen = vec![false; self.modules.len()];
+        for first in modules {
+            let mut path = Vec::new();
+            let mut next = Some(first);
+            loop {
+                if let Some(module) = next.filter(|module| !std::mem::replace(&mut is_seen[*module], true)) {
+                    path.push((module, self.modules[module].used()));
+                }
+                let Some((module, uses)) = path.last_mut() else { break };
+                next = uses.next().map(|(used, _)| used);
+                if next.is_none() {
+                    order.push(*module);
+                    path.pop();
+                }
+            }
+        }
+        order
+    }
+
     fn add(&mut self, path: &str, text: String) {
         let file = self.sources.add(path, text);
         let (ast, found) = parse(file, self.sources.text(file));
         self.found.extend(found);
         self.indexes.insert(path.to_string(), self.modules.len());
-        self.modules.push(Module { path: path.to_string(), ast, uses: Vec::new() });
+        self.modules.push(Module { path: path.to_string(), ast, uses: Vec::new(), base: None });
     }
 
     /// Loads modules that no `use` names, and returns their indexes.
-    fn add_shipped(&mut self, paths: &[&str], loader: &dyn Loader) -> Vec<usize> {
+    fn add_unnamed(&mut self, paths: &[&str], loader: &dyn Loader) -> Vec<usize> {
         for path in paths {
             match loader.load(path) {
                 _ if self.indexes.contains_key(*path) => {}
@@ -171,6 +285,15 @@ pub(super) fn target(from: &str, used: &str, library: bool) -> String {
     }
     let path = parts.join("/");
     if path.ends_with(".kup") || library { path } else { format!("{path}.kup") }
+}
+
+/// Resolves the path of a playbook. That of a shipped one ends with `.kup`, because a module can have the same name.
+pub(super) fn playbook_path(from: &str, written: &str) -> String {
+    let is_of_library =
+        !written.starts_with(['.', '/']) && !written.starts_with("std/") && written.contains('/');
+    let path = target(from, written, !from.ends_with(".kup") && from.contains('/'));
+    let has_no_file = is_of_library || (written.starts_with('.') && !path.ends_with(".kup"));
+    if path.ends_with(".kup") || has_no_file { path } else { format!("{path}.kup") }
 }
 
 /// Returns the span of the token at a byte offset of a script. At the end of the script, returns the last

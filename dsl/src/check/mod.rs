@@ -1,6 +1,7 @@
 //! Checks a playbook: resolves names to IDs, puts arguments into the order of the parameters, and checks
 //! types. It reports all errors at once.
 
+mod attachment;
 mod block;
 mod command_line;
 mod cycle;
@@ -12,6 +13,7 @@ mod playbook_test;
 mod record;
 mod references;
 mod semantic_model;
+mod settings;
 mod step;
 mod step_result;
 mod task;
@@ -34,13 +36,14 @@ use crate::similar_names::synonym;
 use crate::source::{Loader, Sources};
 use crate::span::{FileId, Span};
 use crate::value::Type;
-use crate::vocabulary::{is_taken, type_names};
+use crate::vocabulary::type_names;
 use block::Around;
 use cycle::{Progress, cycles};
 use expr::Frame;
 use load::{Loaded, Module};
 use playbook_test::{Incomplete, Tested};
 use references::References;
+use settings::ParamIds;
 
 pub(crate) use expr::batch_size;
 pub(crate) use references::{Meaning, Reference};
@@ -53,6 +56,8 @@ pub struct Checked {
     pub sources: Sources,
     /// The program, if there are no errors.
     pub program: Option<Program>,
+    /// If the file is an extension without errors: a playbook with it. It is only for further checks.
+    pub tried: Option<Program>,
     /// The tests of the file, if there are no errors.
     pub tests: Vec<Test>,
     /// Errors and warnings in source order.
@@ -61,8 +66,9 @@ pub struct Checked {
 
 impl From<SemanticModel> for Checked {
     fn from(model: SemanticModel) -> Checked {
-        let SemanticModel { sources, program, tests, diagnostics, .. } = model;
-        Checked { sources, program, tests, diagnostics }
+        let SemanticModel { sources, program, is_tried, tests, diagnostics, .. } = model;
+        let (program, tried) = if is_tried { (None, program) } else { (program, None) };
+        Checked { sources, program, tried, tests, diagnostics }
     }
 }
 
@@ -77,14 +83,22 @@ pub fn check_any(root: &str, loader: &dyn Loader, prelude: &[&str]) -> Checked {
 }
 
 /// Checks the module `root` and returns the tasks that it declares.
-pub fn check_module(
-    root: &str,
-    loader: &dyn Loader,
-    prelude: &[&str],
-) -> (Sources, Vec<Task>, Vec<Diagnostic>) {
+pub fn check_module(root: &str, loader: &dyn Loader, prelude: &[&str]) -> CheckedModule {
     let model = SemanticModel::of(root, loader, prelude, FileKind::Module);
     let tasks = model.tasks().iter().filter(|task| task.module == root).cloned().collect();
-    (model.sources, tasks, model.diagnostics)
+    CheckedModule { sources: model.sources, tasks, settings: model.params, diagnostics: model.diagnostics }
+}
+
+/// The result of [`check_module`].
+pub struct CheckedModule {
+    /// The module, and those that it uses.
+    pub sources: Sources,
+    /// Its own tasks.
+    pub tasks: Vec<Task>,
+    /// The settings of all these modules, by their IDs.
+    pub settings: Vec<Param>,
+    /// The errors and warnings.
+    pub diagnostics: Vec<Diagnostic>,
 }
 
 /// The verbs that are in scope in a module: the tasks that have each name.
@@ -130,8 +144,10 @@ struct Checker<'a> {
     broken_names: HashSet<&'a str>,
     /// Tasks with parameters that could not be checked.
     broken_tasks: HashSet<u32>,
+    /// The parameters and settings, by their IDs.
     params: Vec<Param>,
-    param_ids: FxHashMap<&'a str, u32>,
+    /// Those that are in scope in each module.
+    param_scopes: Vec<ParamIds<'a>>,
     used_params: FxHashSet<u32>,
     used_tasks: Vec<bool>,
     /// The progress of checking the body of each task.
@@ -172,7 +188,7 @@ impl<'a> Checker<'a> {
             broken_names: broken_names.map(|s| loaded.sources.slice(*s)).collect(),
             broken_tasks: HashSet::new(),
             params: Vec::new(),
-            param_ids: FxHashMap::default(),
+            param_scopes: Vec::new(),
             used_params: FxHashSet::default(),
             used_tasks: Vec::new(),
             progress: Vec::new(),
@@ -188,20 +204,36 @@ impl<'a> Checker<'a> {
 
     /// Checks the root as a playbook. Returns the program if there are no errors.
     fn check_playbook(&mut self) -> Option<Program> {
-        let program = self.playbook();
+        self.declare_settings();
+        self.declare(false);
+        let assigned = self.set_defaults();
+        self.bodies();
+        let mut program = self.playbook();
         if !self.finish(true) {
             return None;
         }
         self.unused();
-        Some(self.lint(program))
+        program.tasks = std::mem::take(&mut self.tasks);
+        let conflicts = self.add_params(&mut program);
+        self.found.extend(conflicts);
+        self.check_points(&program, &assigned);
+        if self.has_errors() {
+            self.tasks = program.tasks;
+            return None;
+        }
+        self.lint(&program);
+        Some(program)
     }
 
     /// Checks the root as a module.
     fn check_module(&mut self) {
+        self.declare_settings();
         self.declare(true);
         self.bodies();
         if self.finish(false) {
-            self.tasks = self.lint(Program::default()).tasks;
+            let program = Program { tasks: std::mem::take(&mut self.tasks), ..Program::default() };
+            self.lint(&program);
+            self.tasks = program.tasks;
         }
     }
 
@@ -289,20 +321,31 @@ impl<'a> Checker<'a> {
         first.map_or(Ok(all), Err)
     }
 
-    /// Checks the root as a playbook. The tasks stay with the checker.
+    /// Checks the playbook with the hooks and attachments of all files. The tasks and parameters stay with the checker.
     fn playbook(&mut self) -> Program {
-        self.declare(false);
-        self.params();
-        self.bodies();
+        let loaded = self.loaded;
         let mut title: Option<String> = None;
         let mut policy = Policy::default();
-        let mut stages: Vec<Stage> = Vec::with_capacity(self.root().ast.items.len());
+        let mut stages: Vec<Stage> = Vec::with_capacity(loaded.modules[loaded.playbook].ast.items.len());
         let mut earlier: Vec<Option<&'a [Span]>> = Vec::with_capacity(stages.capacity());
         let mut on_failure = None;
         let mut hooks = Vec::new();
+        let mut attachments = Vec::new();
+        let mut hosts = Vec::new();
         let (mut around, mut outer_slots) = (Around::default(), 0);
-        for item in &self.root().ast.items {
+        for (module, item) in loaded.items() {
             match item {
+                ast::Item::At(written) => attachments.push(self.attachment(module, written)),
+                ast::Item::Hosts(line) => {
+                    self.outermost = true;
+                    hosts.extend(self.policies(&mut Frame::of(module), &[line]).0.hosts);
+                    self.outermost = false;
+                }
+                ast::Item::On { event, block } if self.text(*event) != "failure" => {
+                    hooks.extend(self.hook(module, *event, block));
+                }
+                // `declare` has reported the other items that a module cannot have.
+                _ if module != loaded.playbook => {}
                 ast::Item::Playbook { title: text, block, span } => {
                     if title.is_some() {
                         self.found.push(Problem::TwoPlaybooks.at(Span { end: span.start + 8, ..*span }));
@@ -311,27 +354,26 @@ impl<'a> Checker<'a> {
                     title = Some(self.plain(text, "the title").unwrap_or_default());
                     if let Some(block) = block {
                         self.outermost = true;
-                        let mut frame = Frame::default();
+                        let mut frame = Frame::of(module);
                         (policy, around) = self.only_policy(&mut frame, block);
                         outer_slots = frame.slots;
                         self.outermost = false;
                     }
                 }
                 ast::Item::Stage { name, after, block } => {
-                    stages.push(self.stage(self.text(*name), *name, block));
+                    stages.push(self.stage(module, self.text(*name), *name, block));
                     earlier.push(after.as_deref());
                 }
-                ast::Item::On { event, block } if self.text(*event) != "failure" => {
-                    hooks.extend(self.hook(*event, block));
-                }
                 ast::Item::On { event, block } => {
-                    let handler = self.handler(*event, block);
+                    let handler = self.handler(module, *event, block);
                     if on_failure.is_some() {
                         self.duplicate("handler of", *event);
                     }
                     on_failure = on_failure.or(handler);
                 }
                 ast::Item::Use(_)
+                | ast::Item::Base(_)
+                | ast::Item::Set(_)
                 | ast::Item::Param(_)
                 | ast::Item::Task(_)
                 | ast::Item::Broken { .. }
@@ -339,10 +381,13 @@ impl<'a> Checker<'a> {
             }
         }
         // If a part of the file could not be parsed, it may contain the title or a stage.
-        let whole =
-            self.found.iter().all(|d| d.span.is_none_or(|s| s.file.0 != 0 || !d.code.starts_with("K01")));
+        let is_in_playbook = |span: Span| span.file.0 as usize == loaded.playbook;
+        let is_broken =
+            self.found.iter().any(|d| d.span.is_some_and(is_in_playbook) && d.code.starts_with("K01"));
+        let lacks_base = loaded.modules[loaded.playbook].ast.bases().next().is_some();
         match title {
-            _ if !whole => {}
+            _ if is_broken || lacks_base => {}
+            None if loaded.playbook > 0 => self.not_a_playbook(),
             None => self.found.push(Problem::NoPlaybook.of_file()),
             Some(_) if stages.is_empty() => self.found.push(Problem::NoStages.of_file()),
             Some(_) => {}
@@ -355,39 +400,17 @@ impl<'a> Checker<'a> {
         let mut hooks: Vec<Hook> = hooks.into_iter().map(resolve).collect();
         let stages = stages_around(stages, &mut hooks, around, outer_slots);
         let (title, on_failure) = (title.unwrap_or_default(), on_failure.unwrap_or_default());
-        Program { title, params: self.params.clone(), tasks: Vec::new(), hooks, stages, on_failure, policy }
+        policy.hosts.extend(hosts);
+        Program { title, hooks, stages, on_failure, policy, attachments, ..Program::default() }
     }
 
-    fn params(&mut self) {
-        for item in &self.root().ast.items {
-            let ast::Item::Param(param) = item else { continue };
-            let name = self.text(param.name);
-            let Some(ty) = self.ty(&param.ty) else {
-                self.broken_names.insert(name);
-                continue;
-            };
-            if self.param_ids.contains_key(name) {
-                self.duplicate("parameter", param.name);
-                continue;
-            }
-            if is_taken(name) && name != "none" {
-                self.report(Problem::ReservedName(name), param.name);
-                continue;
-            }
-            let default = match &param.default {
-                Some(default) => {
-                    let expr = self.default_value(default, &ty);
-                    self.keep(expr)
-                }
-                None if matches!(ty, Type::Optional(_)) => Some(expr::none(&ty, param.span)),
-                None => None,
-            };
-            let (id, span) = (self.params.len() as u32, param.name);
-            let doc = task::param_doc(self.loaded.sources.text(span.file), param.span);
-            self.param_ids.insert(name, id);
-            self.references.add(span, Meaning::Param(id));
-            self.params.push(Param { name: name.to_string(), ty, default, doc, span, role: None });
-        }
+    /// Reports that a file is based on a module.
+    fn not_a_playbook(&mut self) {
+        let loaded = self.loaded;
+        let problem =
+            Problem::UnknownPlaybook { path: &loaded.modules[loaded.playbook].path, why: "it is a module" };
+        let span = loaded.chain.iter().rev().find_map(|module| loaded.modules[*module].ast.bases().next());
+        self.found.push(Diagnostic { span, ..problem.of_file() });
     }
 
     /// Resolves the dependencies of the stages and reports cycles. `earlier` contains the names after the `after` of
@@ -449,8 +472,8 @@ impl<'a> Checker<'a> {
     /// Warns about declarations that are never used. It runs only if there are no errors, because the use
     /// could be in a part that was not parsed.
     fn unused(&mut self) {
-        for (id, param) in self.params.iter().enumerate() {
-            if !self.used_params.contains(&(id as u32)) {
+        for param in self.params.iter().filter(|param| param.span.file == Subject::ROOT) {
+            if !self.used_params.contains(&param.id) {
                 self.found.push(Problem::UnusedParam(&param.name).at(param.span));
             }
         }
@@ -462,7 +485,11 @@ impl<'a> Checker<'a> {
                 }
             }
         }
-        let mut used_modules = vec![false; self.loaded.modules.len()];
+        let mut used_modules: Vec<bool> =
+            self.loaded.modules.iter().map(|m| m.ast.changes_its_user()).collect();
+        for id in &self.used_params {
+            used_modules[self.params[*id as usize].span.file.0 as usize] = true;
+        }
         for (i, (module, declaration)) in self.declarations.iter().enumerate() {
             if self.used_tasks[i] {
                 used_modules[*module] = true;
@@ -478,18 +505,16 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Moves the tasks into the program and runs the lints, which warn about valid code that is probably a mistake.
-    fn lint(&mut self, program: Program) -> Program {
-        let program = Program { tasks: std::mem::take(&mut self.tasks), ..program };
+    /// Runs the lints, which warn about valid code that is probably a mistake.
+    fn lint(&mut self, program: &Program) {
         let Loaded { sources, modules, prelude, .. } = self.loaded;
         let always: Vec<&str> = prelude.iter().map(|module| modules[*module].path.as_str()).collect();
-        let subject = Subject { sources, tree: &self.root().ast, always: &always, program: &program };
+        let subject = Subject { sources, tree: &self.root().ast, always: &always, program };
         self.found.extend(lint(&subject));
-        program
     }
 
-    fn stage(&mut self, name: &str, span: Span, block: &'a ast::Block) -> Stage {
-        let mut frame = Frame::default();
+    fn stage(&mut self, module: usize, name: &str, span: Span, block: &'a ast::Block) -> Stage {
+        let mut frame = Frame::of(module);
         let (policy, body) = self.scope(&mut frame, block);
         Stage { name: name.to_string(), after: Vec::new(), policy, body, slots: frame.slots, span }
     }

@@ -5,20 +5,20 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::ast::{self, Arg, Expect, TestCluster};
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{Diagnostic, Severity};
 use crate::literal::quantity;
 use crate::messages::Problem;
 use crate::playbook_test::{
     Answer, Condition, Expectation, ExpectedMessage, Join, Leave, SHAPE, SelectedArgument, StepSelector, Test,
 };
-use crate::program::{Expr, ExprKind, Func, Param, Program, Stage, Task, TaskBody, TaskParam};
+use crate::program::{Expr, ExprKind, Func, Program, Stage, Task, TaskBody, TaskParam};
 use crate::source::Loader;
 use crate::span::Span;
 use crate::value::{Type, Value};
 use crate::vocabulary::variant;
 
 use super::expr::Frame;
-use super::load::{Loaded, target};
+use super::load::{Files, Loaded, playbook_path};
 use super::step::{one_line, word};
 use super::{Checked, Checker, FileKind, Meaning, SemanticModel};
 
@@ -44,25 +44,21 @@ pub(super) struct Incomplete {
     test: Test,
 }
 
-/// Checks the playbooks that the tests of the root refer to.
+/// Checks the playbooks that the tests of the root refer to. If the root is an extension, each of them gets it.
 pub(super) fn tested_playbooks(loaded: &Loaded, loader: &dyn Loader, prelude: &[&str]) -> Tested {
     let mut tested = Tested::new();
     let root = &loaded.modules[0];
+    let own = root.ast.is_extension().then(|| root.path.clone());
+    let extensions: Vec<String> = own.into_iter().chain(loader.extensions().iter().cloned()).collect();
     for item in &root.ast.items {
         let ast::Item::Test(test) = item else { continue };
         let Some(span) = test.lines.playbook else { continue };
-        let path = path(&root.path, loaded.sources.slice(span));
-        let check = || SemanticModel::of(&path, loader, prelude, FileKind::TestedPlaybook).into();
+        let path = playbook_path(&root.path, loaded.sources.slice(span));
+        let files = Files { root: &path, prelude, implied: &[], extensions: &extensions };
+        let check = || SemanticModel::new(files, loader, FileKind::TestedPlaybook).into();
         tested.entry(path.clone()).or_insert_with(check);
     }
     tested
-}
-
-/// Returns the path of a playbook. It always ends with `.kup`, which distinguishes a shipped playbook from a
-/// module.
-fn path(root: &str, written: &str) -> String {
-    let path = target(root, written, false);
-    if path.ends_with(".kup") { path } else { format!("{path}.kup") }
 }
 
 impl<'a> Checker<'a> {
@@ -120,15 +116,16 @@ impl<'a> Checker<'a> {
 
     /// Checks the steps of a test. Returns what it tests, and the path of the file that contains this.
     fn subject(&mut self, test: &'a ast::Test, is_playbook: bool) -> Option<(Subject, String)> {
-        let stage = self.stage("test", test.name.span, &test.block);
+        let stage = self.stage(0, "test", test.name.span, &test.block);
         let (root, has_steps) = (&self.root().path, !test.block.stmts.is_empty());
         let subject = match test.lines.playbook {
             Some(span) if has_steps => Err(Problem::TwoSubjects.at(span)),
             Some(span) => {
-                let path = path(root, self.text(span));
+                let path = playbook_path(root, self.text(span));
                 let checked = self.tested?.get(&path)?;
                 let broken = || {
-                    let first = checked.diagnostics.first().cloned();
+                    let first =
+                        checked.diagnostics.iter().find(|found| found.severity == Severity::Error).cloned();
                     let why = first.unwrap_or_else(|| Problem::NoPlaybook.of_file()).message;
                     Problem::BrokenPlaybook { path: self.text(span), why: &why }.at(span)
                 };
@@ -224,7 +221,7 @@ impl<'a> Checker<'a> {
         let mut set: Vec<(String, String)> = Vec::with_capacity(values.len());
         for (name, written) in values {
             let text = self.text(*name);
-            let Some(at) = names().position(|known| known == text) else {
+            let Some(at) = names().rposition(|known| known == text) else {
                 let known: Vec<&str> = names().collect();
                 self.found.push(self.unknown_argument(text, *name, "the playbook", &known));
                 continue;
@@ -444,15 +441,21 @@ fn time(options: &HashMap<&str, Value>) -> u64 {
 pub(super) fn complete(
     tests: Vec<Incomplete>,
     file: Option<&Program>,
-    params: &[Param],
+    checker: &Checker<'_>,
     tasks: &[Task],
 ) -> Vec<Test> {
     // Clone the program only if a test needs it, because it can be large.
     let is_tested = tests.iter().any(|test| matches!(test.subject, Subject::File));
     let file = file.filter(|_| is_tested).map(|program| Arc::new(program.clone()));
     let own = |title: &str, stage: Stage| {
-        let (title, params, tasks) = (title.to_string(), params.to_vec(), tasks.to_vec());
-        Program { title, params, tasks, stages: vec![stage], ..Program::default() }
+        let mut program = Program {
+            title: title.to_string(),
+            tasks: tasks.to_vec(),
+            stages: vec![stage],
+            ..Program::default()
+        };
+        checker.add_params(&mut program);
+        program
     };
     let complete = |Incomplete { subject, test }: Incomplete| {
         let program = match subject {

@@ -1,7 +1,7 @@
 //! The result of checking a file and the modules that it uses: the program, the diagnostics, and the meaning of
 //! each name for the editor features.
 
-use super::load::{Module, load, shipped_verbs};
+use super::load::{Files, Module, load, shipped_verbs};
 use super::playbook_test::{absent_verbs, complete, tested_playbooks};
 use super::references::{Local, Meaning, Reference};
 use super::{Checker, Verbs};
@@ -42,13 +42,15 @@ pub(crate) struct SemanticModel {
     pub(crate) tree: ast::File,
     /// Whether the file was checked as a playbook.
     pub(crate) is_playbook: bool,
+    /// Whether the file is an extension, and the program is a playbook with it.
+    pub(crate) is_tried: bool,
     /// All tasks, unless they belong to the program.
     tasks: Vec<Task>,
     /// The syntax tree of each task. Only [`SemanticModel::for_editor`] keeps them.
     pub(crate) declarations: Vec<ast::Task>,
     /// The verbs that are in scope in each file, by name.
     pub(crate) scopes: Vec<Verbs>,
-    /// The parameters of the playbook.
+    /// The parameters and settings, by their IDs.
     pub(crate) params: Vec<Param>,
     /// The names of the stages in source order.
     pub(crate) stages: Vec<Span>,
@@ -75,13 +77,15 @@ impl SemanticModel {
 
     /// Loads and checks a file. The modules in `prelude` are always in scope.
     pub(crate) fn of(root: &str, loader: &dyn Loader, prelude: &[&str], kind: FileKind) -> SemanticModel {
-        SemanticModel::new(root, loader, prelude, kind, &[])
+        let extensions = if kind == FileKind::Module { &[] } else { loader.extensions() };
+        SemanticModel::new(Files { root, prelude, implied: &[], extensions }, loader, kind)
     }
 
     /// Does the same as [`Self::of`]. If steps need shipped modules that no `use` names, it starts again with these
     /// modules in `implied`.
-    fn new(root: &str, loader: &dyn Loader, prelude: &[&str], kind: FileKind, implied: &[&str]) -> Self {
-        let mut loaded = load(root, loader, prelude, implied);
+    pub(super) fn new(files: Files<'_>, loader: &dyn Loader, kind: FileKind) -> Self {
+        let Files { prelude, implied, .. } = files;
+        let mut loaded = load(files, loader, matches!(kind, FileKind::Any | FileKind::InEditor));
         let is_module = kind == FileKind::Module;
         if !is_module && loaded.modules[0].ast.items.is_empty() && loaded.found.is_empty() {
             loaded.found.push(Problem::Empty.of_file());
@@ -103,11 +107,12 @@ impl SemanticModel {
             }
             if checker.missing_modules.iter().any(|module| !implied.contains(module)) {
                 let implied: Vec<&str> = implied.iter().copied().chain(checker.missing_modules).collect();
-                return SemanticModel::new(root, loader, prelude, kind, &implied);
+                return SemanticModel::new(Files { implied: &implied, ..files }, loader, kind);
             }
             model.fill(checker);
         }
         model.diagnostics.sort_by_key(|d| d.span.map(|s| (s.file, s.start)));
+        model.is_tried = loaded.is_tried;
         model.tree = loaded.modules.swap_remove(0).ast;
         (model.sources, model.shipped) = (loaded.sources, loaded.shipped);
         model
@@ -129,15 +134,22 @@ impl SemanticModel {
         for (used, span) in checker.loaded.modules.iter().flat_map(Module::used) {
             checker.references.add(span, Meaning::Module(used as u32));
         }
+        for module in &checker.loaded.modules {
+            if let Some((base, span)) = module.base.zip(module.ast.bases().next()) {
+                checker.references.add(span, Meaning::Module(base as u32));
+            }
+        }
         if !checker.has_errors() {
             let program = self.program.as_ref();
-            let tasks = program.map_or(&checker.tasks, |program| &program.tasks);
-            self.tests = complete(std::mem::take(&mut checker.tests), program, &checker.params, tasks);
+            let tests = std::mem::take(&mut checker.tests);
+            self.tests =
+                complete(tests, program, &checker, program.map_or(&checker.tasks, |program| &program.tasks));
             checker.found.extend(self.tests.iter().flat_map(absent_verbs));
         }
         let stage =
             |item: &ast::Item| if let ast::Item::Stage { name, .. } = item { Some(*name) } else { None };
-        self.stages = checker.root().ast.items.iter().filter_map(stage).collect();
+        self.stages =
+            checker.loaded.modules[checker.loaded.playbook].ast.items.iter().filter_map(stage).collect();
         if checker.references.is_active {
             self.declarations = checker.declarations.iter().map(|(_, task)| (*task).clone()).collect();
         }

@@ -161,6 +161,7 @@ impl<'a> Checker<'a> {
         for item in self.loaded.modules.iter().flat_map(|module| &module.ast.items) {
             match item {
                 Item::Stage { block, .. } => bindings(block, &mut lets),
+                Item::At(at) => bindings(&at.block, &mut lets),
                 Item::Task(ast::Task { body: TaskBody::Block(block), .. }) => bindings(block, &mut lets),
                 _ => {}
             }

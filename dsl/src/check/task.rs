@@ -20,20 +20,33 @@ impl<'a> Checker<'a> {
         let mut own: Vec<Vec<u32>> = Vec::with_capacity(self.loaded.modules.len());
         for (m, module) in self.loaded.modules.iter().enumerate() {
             let mut ids = Vec::new();
+            let is_based = self.loaded.chain.contains(&m) && module.ast.bases().next().is_some();
             for item in &module.ast.items {
                 let (what, span) = match item {
                     ast::Item::Task(task) => {
                         ids.push(self.declare_task(m, task));
                         continue;
                     }
-                    ast::Item::Use(_) | ast::Item::Broken { .. } | ast::Item::Test(_) => continue,
-                    _ if m == 0 && !root_is_module => continue,
+                    ast::Item::Use(_)
+                    | ast::Item::Param(_)
+                    | ast::Item::At(_)
+                    | ast::Item::Set(_)
+                    | ast::Item::Hosts(_)
+                    | ast::Item::Broken { .. }
+                    | ast::Item::Test(_) => continue,
+                    ast::Item::On { event, .. } if self.text(*event) != "failure" => continue,
+                    ast::Item::Base(path) if is_based && module.ast.bases().next() == Some(*path) => continue,
+                    _ if m == self.loaded.playbook && !root_is_module && !is_based => continue,
                     ast::Item::Playbook { span, .. } => ("playbook", Span { end: span.start + 8, ..*span }),
-                    ast::Item::Param(param) => ("param", param.name),
+                    ast::Item::Base(path) => ("playbook", *path),
                     ast::Item::Stage { name, .. } => ("stage", *name),
-                    ast::Item::On { event, .. } => ("on", *event),
+                    ast::Item::On { event, .. } => ("on failure", *event),
                 };
-                self.report(Problem::NotInAModule(what), span);
+                match (is_based, what) {
+                    (true, "playbook") => self.report(Problem::TwoPlaybooks, span),
+                    (true, _) => self.report(Problem::NotInABasedPlaybook(what), span),
+                    (false, _) => self.report(Problem::NotInAModule(what), span),
+                }
             }
             own.push(ids);
         }
@@ -41,7 +54,7 @@ impl<'a> Checker<'a> {
         self.progress = vec![Progress::New; self.tasks.len()];
         self.calls = vec![Vec::new(); self.tasks.len()];
         for m in 0..self.loaded.modules.len() {
-            let uses = self.loaded.modules[m].used().map(|(used, _)| used);
+            let uses = self.loaded.modules[m].used().map(|(used, _)| used).chain(self.loaded.modules[m].base);
             let mut visible: Vec<usize> =
                 std::iter::once(m).chain(self.loaded.prelude.iter().copied()).chain(uses).collect();
             visible.sort_unstable();

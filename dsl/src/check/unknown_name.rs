@@ -27,9 +27,8 @@ impl<'a> Checker<'a> {
             return Problem::ResultOutOfScope { name, why }.at(span);
         }
         let mut known: Vec<&str> = frame.locals.iter().map(|(name, _)| *name).collect();
-        if frame.module == 0 {
-            known.extend(self.params.iter().map(|p| p.name.as_str()));
-        }
+        let params = self.params.iter().map(|param| param.name.as_str());
+        known.extend(params.filter(|name| self.param_id(frame, name).is_some()));
         known.extend(["nodes", "control_plane", "workers", "etcd", "local", "here", "true", "false"]);
         if frame.it {
             known.extend(fact_names().map(|fact| -> &str { fact }));

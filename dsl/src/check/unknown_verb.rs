@@ -109,6 +109,11 @@ impl<'a> Checker<'a> {
         others.map(|(verb, module)| (verb.as_str(), *module))
     }
 
+    /// Returns whether a shipped module has a verb, even if no file uses this module.
+    pub(super) fn is_shipped_verb(&self, name: &str) -> bool {
+        self.shipped_verbs.get_or_init(|| shipped_verbs(self.loader)).iter().any(|(verb, _)| verb == name)
+    }
+
     /// Records the shipped modules that have a verb with which a wrong step begins.
     pub(super) fn note_missing_modules(&mut self, frame: &Frame<'a>, words: &str) {
         let verbs = self.verbs_out_of_scope(frame.module).filter(|(verb, _)| starts_with_words(words, verb));

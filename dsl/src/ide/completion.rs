@@ -4,7 +4,7 @@
 use super::completion_context::{BlockKind, Context, POLICY, Purpose, context};
 use super::{Analysis, FILE};
 use crate::check::Meaning;
-use crate::program::{Effect, Task, TaskBody};
+use crate::program::{Effect, Param, Task, TaskBody};
 use crate::span::Span;
 use crate::value::Type;
 use crate::vocabulary::{Entry, Fact, Function, LineOption, VOCABULARY, fact, option_doc, options_of};
@@ -90,7 +90,11 @@ impl Analysis {
                 list.keywords(&EXPECTED);
                 self.verbs(&mut list, "", may_be_step);
             }
-            Context::TestParam => {
+            Context::Point => {
+                list.keywords(&["outage", "canary", "control_plane", "workers", "stage"]);
+                self.verbs(&mut list, "", may_be_step);
+            }
+            Context::Setting => {
                 for (at, param) in self.model.params.iter().enumerate() {
                     let doc = self.describe(Meaning::Param(at as u32), &param.name).unwrap_or_default();
                     let label = format!("{}=", param.name);
@@ -264,7 +268,15 @@ impl Analysis {
             |span: Span| span.file == FILE && (span.start as usize) < byte && byte <= span.end as usize;
         let locals = self.model.locals.iter().rev().filter(|l| known(l.within));
         let locals = locals.map(|l| (l.name.as_str(), &l.ty, ""));
-        let params = self.model.params.iter().map(|p| (p.name.as_str(), &p.ty, p.doc.as_str()));
+        // The many shipped settings would hide the few names that people look for.
+        let is_shipped =
+            |p: &&Param| p.is_setting && self.model.sources.path(p.span.file).starts_with("std/");
+        let params = self
+            .model
+            .params
+            .iter()
+            .filter(|p| !is_shipped(p))
+            .map(|p| (p.name.as_str(), &p.ty, p.doc.as_str()));
         locals.chain(params).collect()
     }
 

@@ -6,7 +6,12 @@ use crate::value::Type;
 use crate::vocabulary::{CLAIMS, CLAUSES, LAWS, options_of};
 
 /// The first words of the top-level items.
-const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native task", "on failure", "test"];
+const ITEMS: [&str; 11] =
+    ["use", "playbook", "param", "stage", "task", "native task", "on failure", "test", "at", "set", "hosts"];
+
+/// The first words of the lines of an `at`.
+const ATTACHED: [&str; 8] =
+    ["before", "after", "timeout", "retry", "approve", "window", "set", "allow no-match"];
 
 /// The words that can follow the set of an `each`.
 const AFTER_SET: [&str; 5] = ["where", "order by", "batch=", "canary=", "soak="];
@@ -36,8 +41,10 @@ pub(super) enum Context<'t> {
     Statement(BlockKind),
     /// An expectation of a test.
     Expectation,
-    /// The name of a parameter that a test sets.
-    TestParam,
+    /// The name of a parameter or a setting after `set`.
+    Setting,
+    /// The point of an attachment.
+    Point,
     /// An option of a line of a test. The value is the first word of the line.
     TestOption(&'t str),
     /// Further words of a verb, or arguments. Contains the offset of the step, its words so far, and how many
@@ -119,7 +126,7 @@ pub(super) fn context(text: &str, byte: usize) -> (Context<'_>, usize) {
 pub(super) fn item_start(text: &str, byte: usize) -> usize {
     let mut end = text[..byte].rfind('\n').map_or(0, |at| at + 1);
     loop {
-        if crate::parse::starts_item(&text[end..]) {
+        if crate::parse::starts_item(&text[end..]) || crate::parse::starts_outer_item(&text[end..]) {
             return end;
         }
         match text[..end].strip_suffix('\n') {
@@ -178,6 +185,8 @@ fn context_after<'t>(
     let line: &[Token<'t>] = if is_new_line && brackets == 0 { &[] } else { &all[from..] };
     match heads.last() {
         None => item(text, begin, line, start),
+        Some(&"at") if heads.len() == 1 && line.is_empty() => Context::Keywords(&ATTACHED),
+        Some(&"at") if heads.len() == 1 && line.len() == 1 && line[0].is("set") => Context::Setting,
         // The record type that a native task returns.
         Some(&"gives") if line.last().is_some_and(|last| last.is(":")) => Context::Type,
         Some(&"gives") => Context::Nothing,
@@ -233,6 +242,13 @@ fn item<'t>(text: &'t str, begin: usize, line: &[Token<'t>], start: usize) -> Co
     };
     match (*first, rest) {
         ("use", _) => Context::Module,
+        ("set", []) => Context::Setting,
+        ("at", []) => Context::Point,
+        ("at", ["stage"]) => Context::Stage,
+        ("at", rest) => match rest.iter().position(|word| *word == "where") {
+            Some(at) => expression(&line[at + 1..], Purpose::Any),
+            None => Context::Keywords(&["where"]),
+        },
         ("on", []) => Context::Keywords(&["failure", "run", "stage", "node", "step", "attempt"]),
         ("on", ["stage"]) => Context::Stage,
         ("on", ["run" | "node" | "step" | "attempt"] | ["stage", _]) => {
@@ -269,7 +285,7 @@ fn statement<'t>(line: &[Token<'t>], block: BlockKind) -> Context<'t> {
     match words.as_slice() {
         [] => Context::Statement(block),
         ["expect", ..] if block == BlockKind::Test => expectation(&line[1..]),
-        ["set"] if block == BlockKind::Test => Context::TestParam,
+        ["set"] if block == BlockKind::Test => Context::Setting,
         ["on"] if block == BlockKind::Test => Context::Keywords(&["sim(", "hosts("]),
         ["playbook"] if block == BlockKind::Test => Context::Module,
         ["on" | "set" | "fault" | "playbook", ..] if block == BlockKind::Test => Context::Nothing,

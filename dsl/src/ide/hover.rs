@@ -43,7 +43,10 @@ impl Analysis {
             }
             Meaning::Param(id) => {
                 let param = model.params.get(id as usize)?;
-                let line = self.text()[param.span.end as usize..].lines().next().unwrap_or_default();
+                let line = model.sources.text(param.span.file)[param.span.end as usize..]
+                    .lines()
+                    .next()
+                    .unwrap_or_default();
                 let rest = line.split('#').next().unwrap_or_default().trim_end();
                 let doc = if param.doc.is_empty() { String::new() } else { format!("\n{}", param.doc) };
                 format!("{}{doc}", code(&format!("param {}{rest}", param.name)))

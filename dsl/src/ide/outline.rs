@@ -32,7 +32,7 @@ pub enum OutlineKind {
     Task,
     /// A loop.
     Each,
-    /// A handler.
+    /// A handler or an attachment.
     Handler,
     /// A test.
     Test,
@@ -59,10 +59,16 @@ impl Analysis {
             }
             Item::On { event, block } => (OutlineKind::Handler, *event, block.span, None),
             Item::Test(test) => (OutlineKind::Test, test.name.span, test.block.span, Some(&test.block)),
-            Item::Use(_) | Item::Broken { .. } => return None,
+            Item::Base(path) => (OutlineKind::Playbook, *path, *path, None),
+            Item::At(at) => (OutlineKind::Handler, at.point, at.block.span, Some(&at.block)),
+            Item::Use(_) | Item::Set(_) | Item::Hosts(_) | Item::Broken { .. } => return None,
         };
         let name = self.model.sources.slice(name_span).trim_matches('"');
-        let name = if kind == OutlineKind::Handler { format!("on {name}") } else { name.to_string() };
+        let name = match item {
+            Item::On { .. } => format!("on {name}"),
+            Item::At(_) => format!("at {name}"),
+            _ => name.to_string(),
+        };
         let children = block.map(|block| self.loops(block)).unwrap_or_default();
         Some(OutlineItem { name, kind, span: name_span.to(end), name_span, children })
     }

@@ -73,6 +73,7 @@ pub(crate) fn lint(subject: &Subject<'_>) -> Vec<Diagnostic> {
     for lint in LINTS {
         lint(subject, &mut found);
     }
+    found.retain(|warning| warning.span.is_none_or(|span| span.file == Subject::ROOT));
     found
 }
 

@@ -2,7 +2,7 @@
 
 use crate::ast::PolicyKind;
 use crate::messages::Problem;
-use crate::program::{Effect, ExprKind, TaskBody, UndoClass};
+use crate::program::{Effect, ExprKind, TaskBody, Timeout, UndoClass};
 use crate::span::Span;
 use crate::value::{Value, duration};
 
@@ -22,7 +22,16 @@ pub(super) fn timeout_below_grace(subject: &Subject<'_>, found: &mut Found) {
         // The timeout of the header has the lowest priority. In a task it is not used, because a caller can
         // set another timeout.
         let header = task.header.policy.timeout.filter(|_| !around.in_task);
-        let Some(timeout) = policies.find_map(|policy| policy.timeout).or(header) else { return };
+        let timeout = match policies.find_map(|policy| policy.timeout).or(header) {
+            Some(Timeout::Fixed(timeout)) => timeout,
+            Some(Timeout::Param(id)) => {
+                match subject.program.param(id).default.as_ref().map(|default| &default.kind) {
+                    Some(ExprKind::Literal(Value::Duration(timeout))) => *timeout,
+                    _ => return,
+                }
+            }
+            None => return,
+        };
         if timeout < grace {
             let (timeout, grace) = (&duration(timeout), &duration(grace));
             found.push(Problem::TimeoutBelowGrace { timeout, grace }.at(step.args[at].span));

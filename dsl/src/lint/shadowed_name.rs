@@ -12,7 +12,8 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
     let mut scope = Scope::default();
     VOCABULARY.sets.names().for_each(|set| scope.push(set, "the set"));
     let sets = scope.clone();
-    subject.program.params.iter().for_each(|param| scope.push(&param.name, "the parameter"));
+    let own = subject.program.params.iter().filter(|param| param.span.file == Subject::ROOT);
+    own.for_each(|param| scope.push(&param.name, "the parameter"));
     for item in &subject.tree.items {
         if let Item::Stage { block, .. } = item {
             within(subject, block, &mut scope, found);

@@ -13,7 +13,8 @@ pub fn unattended(program: &Program, asks: &str) -> Option<Diagnostic> {
     let mut search = Search { program, seen: HashSet::new() };
     let mut stages = program.stages.iter();
     let asked = || stages.find_map(|stage| search.scope(&stage.policy, &stage.body));
-    let question = program.policy.approve.as_deref().or_else(asked)?;
+    let attached = program.attachments.iter().find_map(|attachment| attachment.policy.approve.as_deref());
+    let question = program.policy.approve.as_deref().or(attached).or_else(asked)?;
     Some(Problem::UnattendedApproval(asks).at(question.span))
 }
 

@@ -54,7 +54,9 @@ pub(super) fn unused_task_param(subject: &Subject<'_>, found: &mut Found) {
             // A task can have the node of the lane as a parameter without using it.
             let default = task.params[slot].default.as_ref();
             let is_here = default.is_some_and(|default| matches!(default.kind, ExprKind::Here));
-            if !is_here && !body.0.is_empty() && !used.contains(&(slot as u32)) {
+            // The steps inside read the argument as a setting.
+            let is_setting = task.params[slot].setting().is_some();
+            if !is_here && !is_setting && !body.0.is_empty() && !used.contains(&(slot as u32)) {
                 found.push(Problem::UnusedTaskParam { task: &task.name, name }.at(param.name));
             }
         }

@@ -28,7 +28,7 @@ pub(super) enum Owner<'t> {
     Else,
     /// A `parallel` block.
     Parallel,
-    /// The block after a step.
+    /// The block after a step, or that of an `at`.
     Step,
     /// An `undo`, `before` or `after` block.
     Undo,
@@ -43,12 +43,16 @@ pub(super) fn blocks<'t>(tree: &'t ast::File, visit: &mut dyn FnMut(Owner<'t>, &
             ast::Item::Playbook { block: Some(block), .. } => within(Owner::Playbook, block, visit),
             ast::Item::Stage { name, block, .. } => within(Owner::Stage(*name), block, visit),
             ast::Item::On { block, .. } => within(Owner::Handler, block, visit),
+            ast::Item::At(at) => within(Owner::Step, &at.block, visit),
             ast::Item::Task(task) => match &task.body {
                 ast::TaskBody::Block(block) => within(Owner::Task(task.name()), block, visit),
                 ast::TaskBody::Native | ast::TaskBody::Script(_) => {}
             },
             ast::Item::Playbook { block: None, .. }
             | ast::Item::Use(_)
+            | ast::Item::Base(_)
+            | ast::Item::Set(_)
+            | ast::Item::Hosts(_)
             | ast::Item::Param(_)
             | ast::Item::Broken { .. }
             | ast::Item::Test(_) => {}
@@ -98,17 +102,22 @@ fn within<'t>(owner: Owner<'t>, block: &'t ast::Block, visit: &mut dyn FnMut(Own
 pub(super) struct Around<'p> {
     /// The policies of the enclosing scopes, starting with the outermost one.
     pub(super) policies: Vec<&'p Policy>,
-    /// Whether the statement is in a task. The policy of the caller then applies as well.
+    /// Whether the statement is in a task or an attachment. The policy around its place then applies as well.
     pub(super) in_task: bool,
 }
 
-/// Visits all statements in the stages and tasks of the file. Outer statements are visited first.
+/// Visits all statements in the stages, attachments and tasks. Outer statements are visited first.
 pub(super) fn stmts<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Stmt, &Around<'p>)) {
     let mut around = Around { policies: vec![&subject.program.policy], in_task: false };
     for stage in &subject.program.stages {
         around.policies.push(&stage.policy);
         through(&stage.body, &mut around, visit);
         around.policies.pop();
+    }
+    for attachment in &subject.program.attachments {
+        for block in [&attachment.before, &attachment.after] {
+            through(block, &mut Around { policies: Vec::new(), in_task: true }, visit);
+        }
     }
     for task in subject.program.tasks.iter().filter(|t| t.span.file == Subject::ROOT) {
         if let TaskBody::Steps { policy, body, .. } = &task.body {
@@ -174,32 +183,6 @@ pub(super) fn used_slots<'p>(
     further: impl IntoIterator<Item = &'p Expr>,
 ) -> HashSet<u32> {
     let mut parts: Vec<&Expr> = further.into_iter().collect();
-    expressions(Some(policy), body, &mut parts);
+    body.add_expressions(Some(policy), &mut parts);
     parts.into_iter().flat_map(Expr::slots).map(|(slot, _)| slot).collect()
-}
-
-/// Collects the expressions in a policy and in a block.
-fn expressions<'p>(policy: Option<&'p Policy>, block: &'p Block, into: &mut Vec<&'p Expr>) {
-    let mut policies: Vec<&Policy> = policy.into_iter().collect();
-    for stmt in block.all() {
-        match stmt {
-            Stmt::Step(step) => {
-                into.extend(&step.args);
-                policies.push(&step.policy);
-            }
-            Stmt::Each(each) => {
-                into.extend(
-                    [&each.batch, &each.canary, &each.soak].into_iter().flatten().chain([&each.over]),
-                );
-                into.extend(each.asks.iter().flat_map(|asked| &asked.args));
-                policies.push(&each.policy);
-            }
-            Stmt::If(choice) | Stmt::When(choice) => into.push(&choice.cond),
-            Stmt::Parallel(_) | Stmt::Sequence(_) => {}
-        }
-    }
-    for policy in policies {
-        into.extend([&policy.name, &policy.approve].into_iter().filter_map(Option::as_deref));
-        policy.undo.iter().for_each(|undo| expressions(None, undo, into));
-    }
 }

@@ -143,6 +143,16 @@ impl<'t> Builder<'t> {
                 let title = self.atom(next(&mut inner));
                 Item::Playbook { title, block: inner.next().map(|p| self.block(p)), span }
             }
+            Rule::base_item => Item::Base(self.next_span(&mut inner)),
+            Rule::set_item => Item::Set(inner.map(|p| self.named(p)).collect()),
+            Rule::hosts => {
+                Item::Hosts(Policy { kind: PolicyKind::Hosts(inner.map(|p| self.atom(p)).collect()), span })
+            }
+            Rule::at_item => {
+                let point = self.next_span(&mut inner);
+                let filter = (inner.len() > 1).then(|| self.expr(next(&mut inner)));
+                Item::At(Box::new(At { point, filter, block: self.block(next(&mut inner)) }))
+            }
             Rule::param_item => Item::Param(self.param(next(&mut inner))),
             Rule::stage_item => {
                 let name = self.next_span(&mut inner);

@@ -14,7 +14,7 @@ use std::thread;
 
 pub(crate) use ast_builder::parse_expr;
 pub(crate) use foreign_syntax::{EQUALS, SEPARATE_UNIT, is_name, program};
-pub(crate) use syntax_error::starts_item;
+pub(crate) use syntax_error::{starts_item, starts_outer_item};
 
 use crate::ast;
 use crate::diagnostic::Diagnostic;

@@ -12,7 +12,7 @@ use crate::diagnostic::Diagnostic;
 use crate::messages::{END_OF_LINE, Problem, alternatives};
 use crate::similar_names::{nearest, synonym};
 use crate::span::Span;
-use crate::vocabulary::{CLAIMS, CLAUSES, ITEMS};
+use crate::vocabulary::{CLAIMS, CLAUSES, ITEMS, OUTER_ITEMS};
 
 /// Returns whether a line starts an item.
 pub(crate) fn starts_item(line: &str) -> bool {
@@ -25,8 +25,16 @@ pub(super) fn begins_item(line: &str) -> bool {
     let word = first_word(line);
     let is_key = line[word.len()..].starts_with(':');
     ITEMS.contains(&word)
+        || starts_outer_item(line)
         || (!is_key && synonym("item", word).is_some())
         || (!is_key && word.len() > 2 && nearest(word, ITEMS).is_some())
+}
+
+/// Returns whether a line starts an item that a block can contain too. `hosts:` and `set -e` belong to other languages.
+pub(crate) fn starts_outer_item(line: &str) -> bool {
+    let word = first_word(line);
+    let rest = &line[word.len()..];
+    OUTER_ITEMS.contains(&word) && rest.starts_with(' ') && !rest.trim_start().starts_with(['-', '+', '='])
 }
 
 /// Explains text at the top level of a file that cannot be parsed.
@@ -35,7 +43,7 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         return Problem::StrayClose.at(span.range(0..1));
     }
     let word = first_word(text);
-    if ITEMS.contains(&word) {
+    if ITEMS.contains(&word) || starts_outer_item(text) {
         return explain(Rule::item, text, span);
     }
     let line = text.lines().next().unwrap_or_default().trim_end();

@@ -8,8 +8,8 @@ use crate::explanation::{Explanation, explanations};
 
 /// The beginnings of codes that a short example cannot show, because they depend on a file, on the length of a text,
 /// on a plan or on a run. The tests of the command check the examples of the laws.
-const WITHOUT_EXAMPLE: [&str; 9] =
-    ["K0109", "K0113", "K0114", "K0116", "K0316", "K0318", "K06", "K08", "K1021"];
+const WITHOUT_EXAMPLE: [&str; 10] =
+    ["K0109", "K0113", "K0114", "K0116", "K0316", "K0318", "K06", "K08", "K0902", "K1021"];
 
 /// Returns whether a page has no example that this test can check.
 fn is_without_example(page: &Explanation) -> bool {

@@ -796,3 +796,17 @@ proptest! {
         check_unchanged(&text, &format_valid(&text));
     }
 }
+
+#[test]
+fn an_extension_is_formatted() {
+    check(
+        "playbook   std/kubeadm-minor\nset  batch=3   canary=2\nat drain   where pool==\"web\"{timeout  slow}\n",
+        expect![[r#"
+            playbook std/kubeadm-minor
+
+            set batch=3 canary=2
+
+            at drain where pool == "web" { timeout slow }
+        "#]],
+    );
+}

@@ -52,7 +52,12 @@ fn completes(line: &str, expect: Expect) {
 
 #[test]
 fn completion_proposes_arguments_by_name_and_type() {
-    completes("drain ¦", expect!["box, local, here, first, node=, grace=, emptydir=, unmanaged="]);
+    completes(
+        "drain ¦",
+        expect![
+            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged="
+        ],
+    );
     completes(
         "drain box gr¦",
         expect!["node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`"],
@@ -117,7 +122,8 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["expect", "on", "answer", "approve", "leave", "set", "playbook", "each", "drain"] {
         assert!(test("¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["target="].assert_eq(&test("set ¦"));
+    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, mirror=, key=, target="]
+        .assert_eq(&test("set ¦"));
     expect!["sim(, hosts("].assert_eq(&test("on ¦"));
     expect!["on, with"].assert_eq(&test("answer \"cat /version\" ¦"));
     expect!["after=, exit="].assert_eq(&test("answer \"cat /version\" on w1 with \"2.3\" ¦"));
@@ -186,9 +192,9 @@ fn completion_proposes_the_names_in_scope() {
 
 #[test]
 fn completion_at_the_top_level_proposes_items_and_their_parts() {
-    expect!["use, playbook, param, stage, task, native task, on failure, test"]
+    expect!["use, playbook, param, stage, task, native task, on failure, test, at, set, hosts"]
         .assert_eq(&completions("playbook \"p\"\n¦"));
-    expect!["std/preflight for `std/ku`, std/kubeadm for `std/ku`, std/windows for `std/ku`, std/addon for `std/ku`, std/os for `std/ku`, std/validate for `std/ku`, std/gate for `std/ku`, std/notify for `std/ku`"]
+    expect!["std/preflight for `std/ku`, std/schedule for `std/ku`, std/kubeadm for `std/ku`, std/windows for `std/ku`, std/addon for `std/ku`, std/os for `std/ku`, std/validate for `std/ku`, std/gate for `std/ku`, std/notify for `std/ku`"]
         .assert_eq(&completions("playbook \"p\"\nuse std/etcd, std/ku¦"));
     expect!["version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret"]
         .assert_eq(&completions("param x: ¦"));
@@ -249,7 +255,7 @@ fn hover_describes_a_word() {
         expect![[r#"
             `package repository`
             ```kup
-            native task package repository (; minor: minor, node: node = here, base: string?, key: keep | fetch = keep)
+            native task package repository (; minor: minor, node: node = here, base: string? = mirror, key: keep | fetch = key)
               changes  node
               ensures  repository(node)
               undo     itself
@@ -276,12 +282,12 @@ fn hover_describes_a_word() {
     hovers(
         "drain gr|ace=1m",
         expect![[r#"
-        `grace`
-        ```kup
-        grace: duration?
-        ```
+            `grace`
+            ```kup
+            grace: duration? = grace
+            ```
 
-        of `drain`"#]],
+            of `drain`"#]],
     );
     hovers(
         "package repository minor=tar|get",
@@ -411,9 +417,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:120:13 `install`
+            std/node:138:13 `install`
             - test.kup:4:46 `install`
-            - std/node:120:13 `install`"#]],
+            - std/node:138:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),
@@ -574,4 +580,18 @@ proptest! {
         let byte = text.floor_char_boundary((place * text.len() as f64) as usize);
         use_all_features(&analysis, byte, &Files(&[("test.kup", &text)]));
     }
+}
+
+#[test]
+fn completion_knows_the_points_and_the_lines_of_an_attachment() {
+    let proposes = |line: &str, wanted: &[&str]| {
+        let all =
+            completions(&format!("playbook \"p\"\nstage s {{ each node in workers {{ drain }} }}\n{line}\n"));
+        assert!(wanted.iter().all(|one| all.split(", ").any(|label| label == *one)), "{line}: {all}");
+    };
+    proposes("¦", &["at", "set"]);
+    proposes("at ¦", &["outage", "canary", "drain"]);
+    proposes("at drain { ¦ }", &["before", "after", "timeout"]);
+    proposes("at outage { before { ¦ } }", &["run command"]);
+    proposes("at outage where ¦", &["pool"]);
 }

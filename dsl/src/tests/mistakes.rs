@@ -578,7 +578,7 @@ fn a_native_task_must_declare_its_effect() {
                 write `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts node` or `decides`
             6:3 `neds` K0106 unknown clause `neds`
                 did you mean `needs`?
-            7:11 `soon` K0101 expected a number such as `3` or `10m`, found `soon`
+            7:11 `soon` K0107 `soon` is no duration such as `30m`, and no parameter of this type
             8:13 `b` K0411 the native task `b` does not declare its effect
                 add `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts node` or `decides`
         "#]],
@@ -754,10 +754,8 @@ fn modules_that_use_each_other_are_reported_with_their_cycle() {
     expect![[r#"
         books/b.kup:1:5 `./a` K0407 modules use each other in a cycle: books/a.kup -> books/b.kup -> books/a.kup
             move the shared tasks into a third file
-        books/b.kup:2:7 `x` K0403 `param` is not allowed in a module
-            a module contains only `use`, `task` and `test`
         books/b.kup:3:7 `s` K0403 `stage` is not allowed in a module
-            a module contains only `use`, `task` and `test`
+            a module has no title, no stage and no `on failure`; it adds steps with `at stage NAME`
     "#]].assert_eq(&super::draw(&super::run(&files)));
 }
 

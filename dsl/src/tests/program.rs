@@ -67,11 +67,13 @@ fn value(expr: &str) -> String {
     let program = program(&text);
     let Stmt::Each(each) = &program.stages[0].body.0[0] else { panic!("no loop") };
     let Stmt::If(branch) = &each.body.0[0] else { panic!("no condition") };
-    show(&branch.cond)
+    show(&branch.cond, program.params[0].id)
 }
 
-fn show(expr: &Expr) -> String {
-    let params = [Value::Version("v1.34.2".parse().unwrap()), Value::Word("refuse".to_string())];
+/// Evaluates an expression. The parameters come after the settings, and `first` is the ID of the first one.
+fn show(expr: &Expr, first: u32) -> String {
+    let mut params = vec![Value::None; first as usize];
+    params.extend([Value::Version("v1.34.2".parse().unwrap()), Value::Word("refuse".to_string())]);
     let locals = [Value::Node("w1".to_string())];
     let env =
         Env { params: &params, locals: &locals, later: &[], here: Some("w1"), it: None, facts: &Cluster };
@@ -131,14 +133,15 @@ fn defaults_are_converted_to_the_type_of_their_parameter() {
                 param v: version = v1.34.2\nparam m: minor = v\nparam k: batch = n\nparam s: string = p\n\
                 stage s { run command \"${n} ${b} ${p} ${v} ${m} ${k} ${s}\" on=local }";
     let program = program(text);
-    let mut params: Vec<Value> = Vec::new();
+    let first = program.params[0].id as usize;
+    let mut params = vec![Value::None; first];
     for param in &program.params {
         let env = Env { params: &params, locals: &[], later: &[], here: None, it: None, facts: &Cluster };
         let value = eval(param.default.as_ref().unwrap(), &env).unwrap();
         params.push(value);
     }
     debug(
-        &params,
+        &params[first..],
         expect![[
             r#"[Number(2), Batch(Batch([Count(1), Count(5), Share(2000)])), Path("./x"), Version(Version { major: 1, minor: 34, patch: 2, pre: "", vendor: "" }), Minor(Minor { major: 1, minor: 34 }), Batch(Batch([Count(2)])), Text("./x")]"#
         ]],
@@ -176,7 +179,7 @@ fn a_word_is_first_a_member_of_the_enumeration_and_then_a_name() {
     );
     let Stmt::Each(each) = &program.stages[0].body.0[0] else { panic!("no loop") };
     let Stmt::Step(drain) = &each.body.0[0] else { panic!("no step") };
-    assert!(matches!(drain.args[2].kind, ExprKind::Param(0)));
+    assert_eq!(drain.args[2].kind, ExprKind::Param(program.params[0].id));
     assert!(matches!(&drain.args[3].kind, ExprKind::Literal(Value::Word(w)) if w == "delete"));
 }
 
@@ -281,7 +284,7 @@ fn a_multiline_string_loses_its_indentation() {
         "playbook \"p\"\nstage s {\n  run command \"\"\"\n    a ${b}\n      c\n    \"\"\" on=local\n}",
     );
     let Stmt::Step(step) = &program.stages[0].body.0[0] else { panic!("no step") };
-    assert_eq!(show(&step.args[0]), "a ${b}\n  c\n");
+    assert_eq!(show(&step.args[0], 0), "a ${b}\n  c\n");
 }
 
 #[test]
@@ -291,7 +294,7 @@ fn a_line_break_in_a_string_does_not_depend_on_the_line_ends_of_the_file() {
     for text in [text.to_string(), text.replace('\n', "\r\n"), text.replace('\n', "\r\r\n")] {
         let program = program(&text);
         let steps: Vec<_> = program.stages[0].body.steps().collect();
-        assert_eq!([show(&steps[0].args[0]), show(&steps[1].args[0])], ["set -e\n\nmake\n", "a\n  b"]);
+        assert_eq!([show(&steps[0].args[0], 0), show(&steps[1].args[0], 0)], ["set -e\n\nmake\n", "a\n  b"]);
         assert_eq!(steps[1].text, "run command \"\"\"a\\n  b\"\"\" on=local");
         let TaskBody::Script(script) = &program.tasks[steps[2].task.0 as usize].body else {
             panic!("no script")

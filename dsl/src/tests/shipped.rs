@@ -6,10 +6,11 @@ use crate::vocabulary;
 #[test]
 fn every_shipped_module_has_no_diagnostics() {
     for (path, _) in STD {
-        let (sources, tasks, found) = crate::check_module(path, &Files(&[]), &PRELUDE);
+        let crate::CheckedModule { sources, tasks, diagnostics: found, .. } =
+            crate::check_module(path, &Files(&[]), &PRELUDE);
         let drawn: String = found.iter().map(|d| line(&sources, d)).collect();
         assert_eq!(drawn, "", "{path}");
-        assert!(!tasks.is_empty(), "{path}");
+        assert!(!tasks.is_empty() || path == "std/schedule", "{path}");
         assert!(tasks.iter().all(|t| t.module == path && !t.doc.is_empty()), "{path}");
     }
 }

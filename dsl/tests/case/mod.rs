@@ -208,7 +208,8 @@ impl Case {
         let text = format!("{before}{}\n{after}", self.lines.join("\n"));
         let files = Files { root: text, folder: self.folder.clone() };
         if let Frame::Module = self.frame {
-            let (sources, _, found) = kup_dsl::check_module(ROOT, &files, &PRELUDE);
+            let kup_dsl::CheckedModule { sources, diagnostics: found, .. } =
+                kup_dsl::check_module(ROOT, &files, &PRELUDE);
             return (sources, found);
         }
         let checked = kup_dsl::check(ROOT, &files, &PRELUDE);

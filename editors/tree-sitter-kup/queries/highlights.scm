@@ -13,6 +13,7 @@
 
 (stage name: (word) @namespace)
 (after (word) @namespace)
+(point (word) @namespace)
 (task name: (verb) @function)
 (native_task name: (verb) @function)
 (step verb: (word) @function)
@@ -30,7 +31,7 @@
 (entry name: (word) @property)
 
 [
-  "use" "playbook" "param" "stage" "after" "task" "native" "script" "on" "test"
+  "use" "playbook" "param" "stage" "after" "task" "native" "script" "on" "test" "at"
   "each" "in" "order" "by" "last" "if" "else" "when" "parallel" "let"
   "timeout" "retry" "backoff" "undo" "name" "allow" "hosts" "approve" "window" "before"
   "reads" "changes" "disrupts" "decides" "needs" "ensures" "follows" "ends" "gives" "prepares" "preflight" "itself" "none"

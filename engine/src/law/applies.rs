@@ -11,7 +11,7 @@ use super::{Law, MANIFESTS};
 /// Returns whether a plan of the program could break a law. If not, `violations` finds nothing in any of its plans.
 pub fn applies_to(program: &Program) -> bool {
     // The laws judge the steps of the stages and of their `undo` blocks. A hook changes nothing.
-    let mut blocks: Vec<&Block> = program.stages.iter().map(|stage| &stage.body).collect();
+    let mut blocks: Vec<&Block> = program.bodies().collect();
     let mut seen = HashSet::new();
     while let Some(block) = blocks.pop() {
         for stmt in &block.0 {
@@ -45,7 +45,7 @@ fn reads(law: Law, program: &Program, task: &Task, call: &Step) -> bool {
                 || header.effect == Effect::DisruptsNode
                 || (is_command && !is_local(task, call))
         }
-        Law::UndoOrSaySo => program.on_failure == OnFailure::Rollback,
+        Law::UndoOrSaySo => program.on_failure == OnFailure::Rollback || !program.attachments.is_empty(),
     }
 }
 

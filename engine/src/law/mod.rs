@@ -253,13 +253,13 @@ impl Judge<'_> {
 
     /// Reports steps that a rollback cannot undo, if the playbook has `on failure { rollback }`.
     fn judge_undo(&mut self) {
-        if self.plan.on_failure != OnFailure::Rollback {
-            return;
-        }
+        let rolls_back = self.plan.on_failure == OnFailure::Rollback;
         for id in self.plan.ids() {
             let step = self.plan.step(id);
             let Undo::OneWay(why) = &step.undo else { continue };
-            if step.changes() && self.is_new(id, Law::UndoOrSaySo) {
+            // An attached step must not close the way back of the playbook without a word.
+            let counts = rolls_back || self.plan.is_attached(id);
+            if counts && step.changes() && self.is_new(id, Law::UndoOrSaySo) {
                 let text = format!("after `{}`, a rollback is impossible: {why}", step.action);
                 let fix = "add an `undo` block to the step, or `allow no-undo \"reason\"`";
                 self.report(Law::UndoOrSaySo, id, &[id], text, fix);

@@ -5,28 +5,42 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::eval::{Env, Facts, eval, eval_ref};
+use dsl::eval::{Env, FIRST_SETTING, Facts, eval, eval_ref};
 use dsl::partial_eval::{needs_result, simplify};
-use dsl::program::{Effect, Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task};
+use dsl::program::{
+    self, Effect, Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task,
+};
 use dsl::span::Span;
 use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
+use super::attach::Outages;
+use super::expand::Place;
 use super::missing_facts::{none_in_text, refuse_missing_facts};
-use super::{Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, expand, hooks, pools, stale_facts};
+use super::policies::Policies;
+use super::{
+    Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, expand, hooks, pools, stale_facts,
+};
 use crate::claim::Name;
 use crate::inventory::Inventory;
 
 /// The result of planning a part of a playbook.
 pub(super) type Result<T, E = Diagnostic> = std::result::Result<T, E>;
 
-/// Expands a program over an inventory. On failure, it returns all errors at once.
+/// Expands a program over an inventory. `params` are the values of [`Program::params`]. On failure, it returns all errors at once.
 pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Result<Plan, Vec<Diagnostic>> {
-    let mut draft = Draft::new(program, inventory, params);
+    let values = values_by_id(program, params, inventory).map_err(|error| vec![error])?;
+    let mut draft = Draft::new(program, inventory, &values);
+    if Outages::are_needed(program) {
+        let mut first = Draft::new(program, inventory, &values);
+        expand::pass(&mut first);
+        draft.outages = Outages::of(&first.plan, inventory);
+    }
     draft.note_defaults();
     expand::pass(&mut draft); // stages, loops, choices and tasks become scopes and steps
     edges::pass(&mut draft); // the order of the text becomes edges
@@ -37,6 +51,22 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
         leave_out_snapshots_for_others(&mut plan, program, inventory, params);
     }
     Ok(plan)
+}
+
+/// Returns the values of all parameters and settings. Those that are not in `params` have their defaults.
+fn values_by_id(program: &Program, params: &[Value], facts: &dyn Facts) -> Result<Vec<Value>> {
+    let mut values = vec![Value::None; program.params.len() + program.fixed.len()];
+    let given: HashMap<u32, &Value> = program.params.iter().map(|param| param.id).zip(params).collect();
+    for param in program.params_in_order() {
+        values[param.id as usize] = match (given.get(&param.id), &param.default) {
+            (Some(value), _) => Value::clone(value),
+            (None, Some(default)) => {
+                eval(default, &Env { params: &values, locals: &[], later: &[], here: None, it: None, facts })?
+            }
+            (None, None) => Value::None,
+        };
+    }
+    Ok(values)
 }
 
 /// Leaves out a snapshot that only the nodes outside of `--only` need. It stays if the rest of the plan changes more than its
@@ -73,8 +103,9 @@ pub fn durations(program: &Program) -> BTreeMap<String, Takes> {
 
 /// Returns the reaction to a failure, with the number of failures that a parameter allows.
 fn on_failure(program: &Program, params: &[Value]) -> OnFailure {
-    match program.params.iter().zip(params).find(|(param, _)| param.role == Some(ParamRole::Failures)) {
-        Some((_, Value::Number(n @ 1..))) => OnFailure::Continue(u32::try_from(*n).unwrap_or(u32::MAX)),
+    let budget = program.params.iter().find(|param| param.role == Some(ParamRole::Failures));
+    match budget.map(|param| &params[param.id as usize]) {
+        Some(Value::Number(n @ 1..)) => OnFailure::Continue(u32::try_from(*n).unwrap_or(u32::MAX)),
         Some(_) => OnFailure::Pause("Look at the failed step, fix its cause, then: kup resume".to_string()),
         None => program.on_failure.clone(),
     }
@@ -89,8 +120,9 @@ pub(super) struct Draft<'p> {
     pub(super) stages: Vec<ScopeId>,
     /// The facts about nodes that conditions and sets have read, in the order of the plan.
     pub(super) facts_read: Vec<FactsRead>,
-    /// The values of the parameters.
-    pub(super) params: &'p [Value],
+    /// The values of the parameters and settings, by their IDs.
+    params: &'p [Value],
+    pub(super) outages: Outages,
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
     keys: HashMap<u64, u32>,
     findings: Vec<Diagnostic>,
@@ -103,14 +135,32 @@ pub(super) struct Frame {
     /// The slots that depend on earlier results and have no value yet.
     pub(super) later: Vec<(u32, Expr)>,
     pub(super) here: Option<String>,
+    /// The values of all parameters and settings, if an argument or an attachment has changed one of them.
+    pub(super) settings: Option<Rc<[Value]>>,
+    /// Whether attachments match nothing here, as in hooks and in attached steps.
+    pub(super) has_no_points: bool,
 }
 
 impl Frame {
-    /// Creates the frame of a call with the given arguments and number of slots.
-    pub(super) fn of(args: Args, slots: u32, here: Option<String>) -> Frame {
+    /// Creates a frame inside this one, with the given arguments and number of slots.
+    pub(super) fn inner(&self, args: Args, slots: u32) -> Frame {
         let Args { known: mut locals, later } = args;
         locals.resize((slots as usize).max(locals.len()), Value::None);
-        Frame { locals, later, here }
+        let (here, settings) = (self.here.clone(), self.settings.clone());
+        Frame { locals, later, here, settings, has_no_points: self.has_no_points }
+    }
+
+    /// Returns the settings that wait for the result of a step, by their slots.
+    pub(super) fn waiting_settings(&self) -> impl Iterator<Item = (u32, Expr)> {
+        self.later.iter().filter(|(slot, _)| *slot >= FIRST_SETTING).cloned()
+    }
+
+    /// Puts the result of a step or a task into a slot.
+    pub(super) fn bind(&mut self, slot: u32, given: Expr) {
+        match self.later.binary_search_by_key(&slot, |(slot, _)| *slot) {
+            Ok(at) => self.later[at].1 = given,
+            Err(at) => self.later.insert(at, (slot, given)),
+        }
     }
 
     /// Puts the element of a lane into its slot.
@@ -125,7 +175,7 @@ impl Frame {
 }
 
 /// The arguments of a call.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Args {
     /// The values, in the order of the parameters. Arguments that depend on earlier results are `none`.
     pub(super) known: Vec<Value>,
@@ -157,12 +207,21 @@ pub(super) struct FactsRead {
 
 impl<'p> Draft<'p> {
     fn new(program: &'p Program, inventory: &'p Inventory, params: &'p [Value]) -> Draft<'p> {
-        let named = program.params.iter().map(|p| p.name.clone()).zip(params.iter().cloned());
+        let named =
+            program.params.iter().map(|param| (param.name.clone(), params[param.id as usize].clone()));
+        let attachment = |written: &program::Attachment| Attachment {
+            place: written.place.clone(),
+            text: written.text.clone(),
+            points: 0,
+            matches: 0,
+            may_miss: written.may_miss.clone(),
+        };
         // These capacities are a lower bound. They avoid copying large vectors again and again while they grow.
         let stages = program.stages.len();
         Draft {
             program,
             params,
+            outages: Outages::default(),
             cluster: Cluster::new(program, inventory),
             plan: Plan {
                 title: program.title.clone(),
@@ -173,6 +232,7 @@ impl<'p> Draft<'p> {
                 on_failure: on_failure(program, params),
                 takes: durations(program),
                 hosts: program.policy.hosts.clone(),
+                attachments: program.attachments.iter().map(attachment).collect(),
                 ..Plan::default()
             },
             stages: Vec::with_capacity(stages),
@@ -185,7 +245,8 @@ impl<'p> Draft<'p> {
     /// Notes the parameters whose value is a default with the word `none`.
     fn note_defaults(&mut self) {
         let frame = Frame::default();
-        for (param, value) in self.program.params.iter().zip(self.params) {
+        for param in &self.program.params {
+            let value = &self.params[param.id as usize];
             if let Some(default) = &param.default
                 && let Some(part) = none_in_text(default, &self.env(&frame))
                 && self.eval_in(default, &frame).as_ref() == Ok(value)
@@ -261,7 +322,47 @@ impl<'p> Draft<'p> {
 
     fn env<'e>(&'e self, frame: &'e Frame) -> Env<'e> {
         let (locals, later, here) = (&frame.locals, &frame.later, frame.here.as_deref());
-        Env { params: self.params, locals, later, here, it: None, facts: &self.cluster }
+        Env { params: self.settings(frame), locals, later, here, it: None, facts: &self.cluster }
+    }
+
+    /// Returns the values of the parameters and settings in a frame.
+    pub(super) fn settings<'e>(&'e self, frame: &'e Frame) -> &'e [Value] {
+        frame.settings.as_deref().unwrap_or(self.params)
+    }
+
+    /// Returns the settings of a frame, with other values for some of them.
+    pub(super) fn changed_settings(&self, frame: &Frame, changed: Vec<(u32, Value)>) -> Option<Rc<[Value]>> {
+        if changed.is_empty() {
+            return frame.settings.clone();
+        }
+        let mut values = self.settings(frame).to_vec();
+        changed.into_iter().for_each(|(id, value)| values[id as usize] = value);
+        Some(values.into())
+    }
+
+    /// Returns the frame for the steps of a task. An argument replaces the setting that is the default of its parameter.
+    pub(super) fn frame_of_task(&self, task: &Task, args: Args, slots: u32, outer: &Frame) -> Frame {
+        let values = self.settings(outer);
+        let settings =
+            task.params.iter().zip(&args.known).filter_map(|(param, value)| Some((param.setting()?, value)));
+        let changed = settings.filter(|(id, value)| values[*id as usize] != **value);
+        let settings = self.changed_settings(outer, changed.map(|(id, value)| (id, value.clone())).collect());
+        let waiting = args
+            .later
+            .iter()
+            .filter_map(|(slot, expr)| Some((task.params[*slot as usize].setting()?, expr.clone())));
+        let mut waiting: Vec<(u32, Expr)> = waiting.map(|(id, expr)| (FIRST_SETTING + id, expr)).collect();
+        let is_replaced =
+            |slot: u32| task.params.iter().any(|param| param.setting() == Some(slot - FIRST_SETTING));
+        waiting.extend(outer.waiting_settings().filter(|(slot, _)| !is_replaced(*slot)));
+        let mut frame = Frame { settings, ..outer.inner(args, slots) };
+        waiting.into_iter().for_each(|(slot, expr)| frame.bind(slot, expr));
+        frame
+    }
+
+    /// Returns the maintenance window of some policies.
+    pub(super) fn window(&self, policies: &Policies<'_>) -> Option<String> {
+        policies.window(self.params)
     }
 
     /// Evaluates an expression of a verb's header, with the arguments of a call.
@@ -300,7 +401,7 @@ impl<'p> Draft<'p> {
     /// Adds the approval that a policy requires before a step or a scope.
     pub(super) fn ask(&mut self, policy: &Policy, frame: &Frame, gate: Gate) {
         let question = policy.approve.as_deref().and_then(|question| self.eval(question, frame));
-        if let Some(question) = question {
+        if let Some(question) = question.filter(|question| *question != Value::None) {
             let asked = self.plan.approvals.entry(gate).or_default();
             // Both a task and its caller can require an approval.
             if !asked.is_empty() {
@@ -317,16 +418,18 @@ impl<'p> Draft<'p> {
         }
     }
 
-    /// Returns a unique key for a step or a scope with this name. It begins with the key of the stage or lane `around`.
-    pub(super) fn key(&mut self, around: ScopeId, name: &str) -> String {
-        let prefix = &self.plan.scope(around).key;
+    /// Returns a unique key for a step or a scope with this name. It begins with the key of the stage or lane of a place.
+    pub(super) fn key_in(&mut self, place: &Place<'_>, name: &str) -> String {
+        let prefix = &self.plan.scope(place.prefix).key;
         let mut key = String::with_capacity(prefix.len() + 1 + name.len());
-        if !prefix.is_empty() {
-            key.push_str(prefix);
-            key.push('/');
-        }
+        key.push_str(prefix);
         let is_allowed = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_' | ':');
-        key.extend(name.chars().map(|c| if is_allowed(c) { c } else { '-' }));
+        for part in place.file.into_iter().chain([name]) {
+            if !key.is_empty() {
+                key.push('/');
+            }
+            key.extend(part.chars().map(|c| if is_allowed(c) { c } else { '-' }));
+        }
         self.unique(key)
     }
 

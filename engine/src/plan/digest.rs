@@ -115,6 +115,9 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
     for step in &plan.steps {
         describe_step(step, text)?;
     }
+    for block in &plan.attached {
+        writeln!(text, "attached {} {:?} canary={}", block.scope.0, block.point, block.is_for_canary)?;
+    }
     for (what, gates) in [("approve", &plan.approvals), ("window", &plan.windows)] {
         for (gate, about) in gates {
             let (kind, id) = match gate {

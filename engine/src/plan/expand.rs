@@ -7,11 +7,13 @@ use dsl::diagnostic::Diagnostic;
 use dsl::eval::Facts;
 use dsl::partial_eval::display;
 use dsl::program::{
-    self, Binding, Block, Each, Effect, Expr, ExprKind, Func, If, OrderKey, Policy, Set, Stmt, Task, TaskBody,
+    self, Block, Each, Effect, Expr, ExprKind, Func, If, OrderKey, Point, Policy, Set, Stmt, Task, TaskBody,
+    TaskParam,
 };
 use dsl::span::Span;
 use dsl::value::{Batch, BatchSize, LOCAL, Value};
 
+use super::attach::{Matches, Outages};
 use super::build::{Args, Draft, Frame, finding};
 use super::policies::Policies;
 use super::{Branch, Gate, Lanes, Note, Pools, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work};
@@ -26,18 +28,20 @@ const LARGEST: usize = 500_000;
 
 /// The place in the plan where a block is expanded. The default is the playbook itself.
 #[derive(Clone, Default)]
-struct Place<'p> {
-    stage: ScopeId,
-    scope: ScopeId,
+pub(super) struct Place<'p> {
+    pub(super) stage: ScopeId,
+    pub(super) scope: ScopeId,
     /// The stage or lane whose key is the prefix of the keys inside the block.
-    prefix: ScopeId,
-    policies: Policies<'p>,
+    pub(super) prefix: ScopeId,
+    /// Directly in an attached block, the name of its file. It follows the prefix.
+    pub(super) file: Option<&'p str>,
+    pub(super) policies: Policies<'p>,
     /// The laws that the playbook lifts, each with its reason. Those that a standard module lifts are not included.
-    allow: Rc<[(String, String)]>,
+    pub(super) allow: Rc<[(String, String)]>,
     /// Inside a task of a standard module, the line of the playbook that calls it.
-    line: Option<Span>,
+    pub(super) line: Option<Span>,
     /// The number of task calls around the block.
-    depth: usize,
+    pub(super) depth: usize,
 }
 
 impl<'p> Place<'p> {
@@ -49,6 +53,16 @@ impl<'p> Place<'p> {
         };
         Place { policies: self.policies.with(policy), allow, ..self }
     }
+
+    /// Adds the policies of the attachments of a point.
+    fn with_attached(self, matches: &Matches<'p>) -> Place<'p> {
+        matches.policies().fold(self, Place::with)
+    }
+
+    /// Returns the place for the steps that a file attaches here.
+    pub(super) fn of_attachment(&self, file: &'p str) -> Place<'p> {
+        Place { file: Some(file), line: None, ..self.clone() }
+    }
 }
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
@@ -57,19 +71,26 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     let playbook = Place::default().with(&program.policy);
     draft.ask(&program.policy, &Frame::default(), Gate::Scope(root));
     for stage in &program.stages {
-        let key = draft.key(root, &stage.name);
+        let key = draft.key_in(&playbook, &stage.name);
         let scope = draft.scope(ScopeKind::Stage(stage.name.clone()), key, Some(root));
         draft.stages.push(scope);
-        let mut frame = Frame::of(Args::default(), stage.slots, None);
-        let place = Place { stage: scope, scope, prefix: scope, ..playbook.clone() }.with(&stage.policy);
+        let mut frame = Frame::default().inner(Args::default(), stage.slots);
+        let is_point = |_: &Outages, point: &Point| matches!(point, Point::Stage(name) if name.iter().all(|name| *name == stage.name));
+        let mut matches = draft.matches(&is_point, None, Some(scope), &frame);
+        frame.settings = draft.settings_at(&matches, &frame);
+        let place = Place { stage: scope, scope, prefix: scope, ..playbook.clone() };
+        let place = place.with(&stage.policy).with_attached(&matches);
         draft.ask(&stage.policy, &frame, Gate::Scope(scope));
         draft.hold(Gate::Scope(scope), &place.policies);
+        draft.attach_gates(&matches, Gate::Scope(scope), &place, root);
+        draft.attach_before(&mut matches, &place);
         draft.block(&stage.body, &place, &mut frame);
+        draft.attach_after(matches, &place, None);
     }
 }
 
 impl<'p> Draft<'p> {
-    fn scope(&mut self, kind: ScopeKind, key: String, parent: Option<ScopeId>) -> ScopeId {
+    pub(super) fn scope(&mut self, kind: ScopeKind, key: String, parent: Option<ScopeId>) -> ScopeId {
         let id = ScopeId(self.plan.scopes.len() as u32);
         let open = self.plan.graph.add_node(Vertex::Open(id));
         let close = self.plan.graph.add_node(Vertex::Close(id));
@@ -79,13 +100,13 @@ impl<'p> Draft<'p> {
 
     /// Creates a scope inside a place. Its key consists of the prefix of the place and a name.
     fn inner(&mut self, kind: ScopeKind, name: &str, place: &Place<'p>) -> Place<'p> {
-        let key = self.key(place.prefix, name);
+        let key = self.key_in(place, name);
         Place { scope: self.scope(kind, key, Some(place.scope)), ..place.clone() }
     }
 
     /// Records the innermost maintenance window around a stage, a lane or a step.
     fn hold(&mut self, gate: Gate, policies: &Policies<'p>) {
-        if let Some(window) = policies.window(self.params) {
+        if let Some(window) = self.window(policies) {
             self.plan.windows.insert(gate, window);
         } else if self.plan.window_at(gate).is_some() {
             self.plan.without_window.insert(gate);
@@ -94,7 +115,14 @@ impl<'p> Draft<'p> {
 
     /// Applies the `window` of a step or block. Inside the lane of a node this is an error, because a started
     /// node is always completed.
-    fn hold_own(&mut self, gate: Gate, own: &Policy, policies: &Policies<'p>, around: ScopeId, span: Span) {
+    pub(super) fn hold_own(
+        &mut self,
+        gate: Gate,
+        own: &Policy,
+        policies: &Policies<'p>,
+        around: ScopeId,
+        span: Span,
+    ) {
         match own.window {
             // An approval can come days after the start of its stage.
             None if own.approve.is_some() && !self.has_begun(around) => self.hold(gate, policies),
@@ -113,7 +141,7 @@ impl<'p> Draft<'p> {
         self.plan.lane_node(scope).is_some()
     }
 
-    fn block(&mut self, block: &'p Block, place: &Place<'p>, frame: &mut Frame) {
+    pub(super) fn block(&mut self, block: &'p Block, place: &Place<'p>, frame: &mut Frame) {
         for stmt in &block.0 {
             if self.plan.steps.len() + self.plan.scopes.len() > LARGEST {
                 let text = format!("the plan has more than {LARGEST} steps and blocks");
@@ -183,7 +211,40 @@ impl<'p> Draft<'p> {
         }
     }
 
+    /// Returns the place for a point and its attached blocks. They keep their order even inside a `parallel` block.
+    fn around_point(&mut self, matches: &Matches<'p>, place: &Place<'p>) -> Place<'p> {
+        match self.is_parallel(place) && !matches.is_empty() {
+            true => self.inner(ScopeKind::Task("in order".to_string()), "attached", place),
+            false => place.clone(),
+        }
+    }
+
+    /// Expands a call with its attachments.
     fn call(&mut self, step: &'p program::Step, place: &Place<'p>, frame: &mut Frame) {
+        let mut matches = self.matches_of_call(step, Some(place.stage), frame);
+        let result = if matches.is_empty() {
+            self.point(step, place, frame, &matches)
+        } else {
+            let place = self.around_point(&matches, place);
+            self.attach_before(&mut matches, &place);
+            let inner = Frame { settings: self.settings_at(&matches, frame), ..frame.clone() };
+            let result = self.point(step, &place, &inner, &matches);
+            self.attach_after(matches, &place, result.as_ref());
+            result
+        };
+        if let Some((binding, result)) = step.result.as_ref().zip(result) {
+            frame.bind(binding.slot, result);
+        }
+    }
+
+    /// Expands a call without its attached steps. Returns its result, if something uses it.
+    fn point(
+        &mut self,
+        step: &'p program::Step,
+        place: &Place<'p>,
+        frame: &Frame,
+        matches: &Matches<'p>,
+    ) -> Option<Expr> {
         let task = self.task(step);
         let mut args = Args { known: Vec::with_capacity(step.args.len()), later: Vec::new() };
         for (arg, param) in step.args.iter().zip(&task.params) {
@@ -191,7 +252,7 @@ impl<'p> Draft<'p> {
             self.keep(added);
         }
         if args.known.len() < step.args.len() {
-            return;
+            return None;
         }
         for (written, arg) in step.args.iter().zip(&args.known) {
             if matches!(arg, Value::Nodes(nodes) if nodes.is_empty()) {
@@ -200,10 +261,11 @@ impl<'p> Draft<'p> {
         }
         let place = place.clone().with(&step.policy);
         let TaskBody::Steps { policy, body, gives, slots } = &task.body else {
-            return self.step(step, args, &place, frame);
+            return self.step(step, args, &place.with_attached(matches), frame, matches);
         };
         if place.depth >= DEEPEST {
-            return self.find(too_deep(task, step.span));
+            self.find(too_deep(task, step.span));
+            return None;
         }
         if step.policy.undo.is_some() {
             let text = format!("`{}` is made of steps, each with its own undo", task.name);
@@ -213,23 +275,21 @@ impl<'p> Draft<'p> {
         let name = self.name(&step.policy, frame).unwrap_or_else(|| task.name.clone());
         let inner = self.inner(ScopeKind::Task(name), &task.name, &place);
         let gate = Gate::Scope(inner.scope);
-        let mut inner_frame = Frame::of(args, *slots, frame.here.clone());
+        let mut inner_frame = self.frame_of_task(task, args, *slots, frame);
         // A shipped playbook can have its own tasks.
         let is_of_module = task.module.starts_with("std/") && task.span.file != step.span.file;
         let line = place.line.or_else(|| is_of_module.then_some(step.span));
-        let inner = Place { line, depth: place.depth + 1, ..inner }.with(policy);
+        let inner = Place { line, depth: place.depth + 1, ..inner }.with(policy).with_attached(matches);
         self.ask(&step.policy, frame, gate);
         self.ask(policy, &inner_frame, gate);
         self.hold_own(gate, &step.policy, &place.policies, place.scope, step.span);
         self.hold_own(gate, policy, &inner.policies, place.scope, step.span);
+        self.attach_gates(matches, gate, &inner, place.scope);
         let first = self.plan.steps.len();
         self.block(body, &inner, &mut inner_frame);
         self.add_task_claims(&task.header, &inner_frame, inner.scope, first);
-        if let (Some(result), Some(gives)) = (&step.result, gives)
-            && let Some(given) = self.keep(self.simplify(gives, &inner_frame))
-        {
-            bind(frame, result, given);
-        }
+        let gives = gives.as_ref().filter(|_| step.result.is_some() || matches.use_result())?;
+        self.keep(self.simplify(gives, &inner_frame))
     }
 
     /// Returns the `name` of a policy.
@@ -238,7 +298,15 @@ impl<'p> Draft<'p> {
         Some(display(&self.keep(name)?))
     }
 
-    fn step(&mut self, call: &program::Step, args: Args, place: &Place<'p>, frame: &mut Frame) {
+    /// Adds a step. Returns its result, if something uses it.
+    fn step(
+        &mut self,
+        call: &program::Step,
+        args: Args,
+        place: &Place<'p>,
+        frame: &Frame,
+        matches: &Matches<'p>,
+    ) -> Option<Expr> {
         let task = self.task(call);
         let action = self.action(task);
         let mut node = node_of(task, &args.known);
@@ -262,14 +330,25 @@ impl<'p> Draft<'p> {
         // A command on the local host changes the node of its lane.
         let subject = node.as_deref().or(frame.here.as_deref());
         let claims = self.claims(header, &args.known, subject, frame.here.as_deref());
-        if let (Some(result), Some(ty)) = (&call.result, &header.gives) {
-            let kind = ExprKind::Result(id.0, result.name.clone());
-            bind(frame, result, Expr { kind, ty: ty.clone(), span: call.span });
-        }
+        let result = match &call.result {
+            Some(binding) => Some(binding.name.as_str()),
+            None if matches.use_result() => {
+                self.plan.results_for_attachments.insert(id);
+                Some("result")
+            }
+            None => None,
+        };
+        let gives = result.and(header.gives.clone());
+        let result = result.zip(gives.clone());
+        let result = result.map(|(name, ty)| Expr {
+            kind: ExprKind::Result(id.0, name.to_string()),
+            ty,
+            span: call.span,
+        });
         let undo = self.undo(call, &args, frame);
         let undo = self.keep(undo).unwrap_or(Undo::Nothing);
-        let (timeout, retry) = place.policies.limits(&header.policy);
-        let key = self.key(place.prefix, &task.name);
+        let (timeout, retry) = place.policies.limits(&header.policy, self.settings(frame));
+        let key = self.key_in(place, &task.name);
         let vertex = self.plan.graph.add_node(Vertex::Step(id));
         let (args, later) = args.by_name(task);
         // The same steps then work for the members of a stacked and of an external etcd.
@@ -291,7 +370,7 @@ impl<'p> Draft<'p> {
             node,
             args,
             later,
-            gives: call.result.as_ref().and_then(|_| header.gives.clone()),
+            gives,
             effect: header.effect,
             long: header.long || call.policy.long,
             timeout,
@@ -312,6 +391,8 @@ impl<'p> Draft<'p> {
             span: place.line.unwrap_or(call.span),
         });
         self.hold_own(gate, &call.policy, &place.policies, place.scope, call.span);
+        self.attach_gates(matches, gate, place, place.scope);
+        result
     }
 
     /// Returns the name of a task's action. If the task is a script, its text is stored in the plan under this name.
@@ -343,7 +424,10 @@ impl<'p> Draft<'p> {
                 // Outside a lane there is no current node.
                 Some(default) if here.is_none() && default.kind == ExprKind::Here => false,
                 Some(default) => {
-                    self.eval_header(default, &args.known, here).is_ok_and(|default| *default == *value)
+                    let default = self
+                        .declared(default)
+                        .and_then(|default| self.eval_header(default, &args.known, here).ok());
+                    default.is_some_and(|default| *default == *value)
                 }
             };
             if waits.is_none() && (*value == Value::None || is_here || is_default()) {
@@ -362,13 +446,40 @@ impl<'p> Draft<'p> {
         text
     }
 
+    /// Returns a default as it is declared. The value that a user gives to a setting is part of the text of a step.
+    fn declared<'e>(&'e self, default: &'e Expr) -> Option<&'e Expr> {
+        let ExprKind::Param(id) = default.kind else { return Some(default) };
+        let setting = self.program.param(id);
+        self.declared(setting.default.as_ref().filter(|_| setting.set_at.is_none())?)
+    }
+
+    /// Expands an `each` with its attachments.
     fn each(&mut self, each: &'p Each, place: &Place<'p>, frame: &Frame) {
+        let key = self.key_in(place, "each");
+        let is_point = |outages: &Outages, point: &Point| outages.is_each(point, &key);
+        let mut matches = self.matches(&is_point, None, Some(place.stage), frame);
+        let place = self.around_point(&matches, place);
+        self.attach_before(&mut matches, &place);
+        let inner = Frame { settings: self.settings_at(&matches, frame), ..frame.clone() };
+        self.each_point(each, key, &place, &inner, &matches);
+        self.attach_after(matches, &place, None);
+    }
+
+    /// Expands an `each` without its attached steps.
+    fn each_point(
+        &mut self,
+        each: &'p Each,
+        key: String,
+        place: &Place<'p>,
+        frame: &Frame,
+        matches: &Matches<'p>,
+    ) {
         let Some(over) = self.decide(&each.over, frame, place.stage) else { return };
         let mut elements = elements(over);
         if elements.is_empty() {
             // The default of a parameter can also contain a condition.
             let default = match &each.over.kind {
-                ExprKind::Param(id) => self.program.params[*id as usize].default.as_ref(),
+                ExprKind::Param(id) => self.program.param(*id).default.as_ref(),
                 _ => None,
             };
             self.note_unmatched(default.unwrap_or(&each.over), each.over.span, frame);
@@ -380,25 +491,31 @@ impl<'p> Draft<'p> {
             elements.retain(|element| self.is_chosen(element));
         }
         let barriers = self.sort(&mut elements, &each.order);
-        let place = place.clone().with(&each.policy);
+        let place = place.clone().with(&each.policy).with_attached(matches);
         let Some(batch) = self.batch(each, frame) else { return };
         let Some(lanes) = self.lanes(each, &elements, &batch, &place.policies, frame) else { return };
         let first = self.plan.steps.len();
         let canaries = each.canary.as_ref().map(|_| lanes.canary);
-        let scope = self.inner(ScopeKind::Each(lanes), "each", &place).scope;
+        let has_canaries = lanes.canary > 0;
+        let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
         let (mut ids, mut questions) = (Vec::with_capacity(elements.len()), Vec::new());
         let mut inner = frame.clone();
         for element in elements {
             let is_node = matches!(element, Value::Node(_));
             let of = lane_name(&element);
-            let key = self.key(place.prefix, &of);
+            let key = self.key_in(&place, &of);
+            let is_point = |outages: &Outages, point: &Point| outages.is_lane(point, &key, has_canaries);
+            let mut of_lane = self.matches(&is_point, Some(&of), Some(place.stage), frame);
             let lane = self.scope(ScopeKind::Lane { of, is_node }, key, Some(scope));
+            let in_lane =
+                Place { scope: lane, prefix: lane, file: None, ..place.clone() }.with_attached(&of_lane);
             ids.push(lane);
             if has_begun {
-                self.hold_own(Gate::Scope(lane), &each.policy, &place.policies, place.scope, each.span);
+                self.hold_own(Gate::Scope(lane), &each.policy, &in_lane.policies, place.scope, each.span);
             } else {
-                self.hold(Gate::Scope(lane), &place.policies);
+                self.hold(Gate::Scope(lane), &in_lane.policies);
             }
+            inner.settings = self.settings_at(&of_lane, frame);
             // The results of a lane do not exist in the next one.
             inner.later.clone_from(&frame.later);
             inner.set_element(each.slot, element);
@@ -411,8 +528,12 @@ impl<'p> Draft<'p> {
             if let Some(call) = &each.asks {
                 questions.extend(self.question(call, &inner));
             }
-            self.block(&each.body, &Place { scope: lane, prefix: lane, ..place.clone() }, &mut inner);
+            self.attach_gates(&of_lane, Gate::Scope(lane), &in_lane, place.scope);
+            self.attach_before(&mut of_lane, &in_lane);
+            self.block(&each.body, &in_lane, &mut inner);
+            self.attach_after(of_lane, &in_lane, None);
         }
+        self.attach_gates(matches, Gate::Scope(scope), &place, place.scope);
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
             (lanes.lanes, lanes.questions) = (ids, questions);
         }
@@ -566,14 +687,6 @@ pub(super) fn too_deep(task: &Task, span: Span) -> Diagnostic {
     finding("K0601", Some(span), text, "called once more", &[])
 }
 
-/// Binds a name to the result of a step or task.
-pub(super) fn bind(frame: &mut Frame, result: &Binding, given: Expr) {
-    match frame.later.binary_search_by_key(&result.slot, |(slot, _)| *slot) {
-        Ok(at) => frame.later[at].1 = given,
-        Err(at) => frame.later.insert(at, (result.slot, given)),
-    }
-}
-
 /// Returns the elements that an `each` iterates over.
 pub(super) fn elements(over: Value) -> Vec<Value> {
     match over {
@@ -620,11 +733,23 @@ fn compare(a: &Option<Value>, b: &Option<Value>) -> Ordering {
 
 /// Returns the node of a step: its parameter `node` or `on`. The local host does not count as a node.
 pub(super) fn node_of(task: &Task, args: &[Value]) -> Option<String> {
-    let named = task.params.iter().zip(args).filter(|(p, _)| p.name == "node" || p.name == "on");
-    named.into_iter().find_map(|(_, value)| match value {
+    task.params
+        .iter()
+        .zip(args)
+        .filter(|(param, _)| is_node_param(param))
+        .find_map(|(_, value)| node_in(value))
+}
+
+pub(super) fn is_node_param(param: &TaskParam) -> bool {
+    param.name == "node" || param.name == "on"
+}
+
+/// Returns the name of a node, unless the value is the local host or no node.
+pub(super) fn node_in(value: &Value) -> Option<String> {
+    match value {
         Value::Node(name) if name != LOCAL => Some(name.clone()),
         _ => None,
-    })
+    }
 }
 
 /// Returns whether a verb with this effect may change its node.

@@ -1,6 +1,7 @@
 //! Predicts which steps have work, based on the results of probes. It finds the steps that follow a change, and the steps
 //! that prepare one. The run probes each step again when its turn comes.
 
+mod attached;
 mod order;
 mod preparations;
 mod reopened;
@@ -11,6 +12,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use dsl::program::{Effect, Kind};
 
+use self::attached::Blocks;
 use self::order::{Order, Sweep, number};
 use self::reopened::Places;
 pub(crate) use self::unplanned::unplanned_steps;
@@ -47,18 +49,41 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
         Forecast::new(plan, &order, known.iter().map(|probe| is_done(*probe)).collect(), previous.clone());
     let purposes = forecast.purposes();
     let in_plan: Vec<bool> = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_))).collect();
-    let (wanted, is_any_reopened) = forecast.wanted_with_reopened(&in_plan, &purposes);
+    let blocks = &forecast.blocks;
+    let counts = blocks.settle(&in_plan, |counts| forecast.wanted_with_reopened(counts, &purposes).0);
+    let (wanted, is_any_reopened) = forecast.wanted_with_reopened(&counts, &purposes);
     // The steps that have work even if every undecided `when` skips its steps, and if no work must be repeated.
     let in_any_case: Vec<bool> = branches.iter().map(|branch| matches!(branch, InBranch::Runs)).collect();
-    let certain = match is_any_reopened || in_any_case != in_plan {
-        true => forecast.wanted(&in_any_case, &purposes, &[]),
+    let mut certain = match is_any_reopened || in_any_case != in_plan {
+        true => {
+            let wanted_of = |counts: &[bool]| forecast.wanted(counts, &purposes, &[]);
+            wanted_of(&blocks.settle(&in_any_case, wanted_of))
+        }
         false => vec![true; plan.steps.len()],
     };
-    let (later, too_early) = repeats::checks_after_changes(plan, &order, &wanted);
+    blocks.of_later_canaries(&wanted).into_iter().for_each(|id| certain[id.0 as usize] = false);
+    let (mut later, too_early) =
+        repeats::checks_after_changes(plan, &order, &blocks.without_attached(&wanted));
+    if !plan.attached.is_empty() {
+        // Only an attached check can wait for an attached change. A check of the playbook still blocks the run.
+        let (after_any, _) = repeats::checks_after_changes(plan, &order, &wanted);
+        (0..later.len())
+            .filter(|i| blocks.is_attached[*i])
+            .for_each(|i| later[i] = after_any[i] || !counts[i]);
+    }
+    for (block, steps) in blocks.all() {
+        for i in steps.filter(|i| in_plan[*i] && !counts[*i]) {
+            branches[i] = InBranch::Unused(match blocks.can_change(block) {
+                true => "the steps to which it is attached have no work",
+                false => "the playbook has no work",
+            });
+        }
+    }
     for id in order.steps.iter().copied() {
         let i = id.0 as usize;
         let mut work = match &branches[i] {
             InBranch::Skipped(why) => Work::NotNeeded(why.clone()),
+            InBranch::Unused(why) => Work::Unused(why.to_string()),
             InBranch::Runs | InBranch::Undecided => work_of(plan.step(id), known[i], wanted[i]),
         };
         // When the step starts, the current state is what the earlier step has left.
@@ -103,6 +128,8 @@ enum InBranch {
     Undecided,
     /// The step is skipped, for this reason.
     Skipped(String),
+    /// The step is attached to steps without work.
+    Unused(&'static str),
 }
 
 impl InBranch {
@@ -200,6 +227,7 @@ struct Forecast<'a> {
     plan: &'a Plan,
     order: &'a Order,
     facts: Facts<'a>,
+    blocks: Blocks<'a>,
     /// For each step, whether its probe has found its work done.
     is_done: Vec<bool>,
     /// For each step, the previous step that brings the same thing to another version.
@@ -208,7 +236,7 @@ struct Forecast<'a> {
 
 impl<'a> Forecast<'a> {
     fn new(plan: &'a Plan, order: &'a Order, is_done: Vec<bool>, previous: Vec<Option<StepId>>) -> Self {
-        Forecast { plan, order, facts: Facts::of(plan), is_done, previous }
+        Forecast { plan, order, facts: Facts::of(plan), blocks: Blocks::of(plan), is_done, previous }
     }
 
     /// Returns for each step whether it has work, and whether this includes work that is done, but that an earlier

@@ -40,7 +40,7 @@ fn add(draft: &mut Draft<'_>, hook: &program::Hook, scope: Option<ScopeId>, node
         locals[0] = Value::Node(node.clone());
     }
     locals.resize(hook.slots as usize, Value::None);
-    let frame = Frame { locals, later: Vec::new(), here: node };
+    let frame = Frame { locals, here: node, has_no_points: true, ..Frame::default() };
     let steps = draft.flatten(&hook.body, &frame, 0);
     if let Some(mut steps) = draft.keep(steps).filter(|steps| !steps.is_empty()) {
         steps.iter_mut().for_each(|step| step.text = unmarked(&step.text));

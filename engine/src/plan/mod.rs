@@ -4,6 +4,8 @@
 //! The vertices are the steps, and the beginning and end of each scope. `a { b }` becomes
 //! `Open(a) -> b -> Close(a)`, so a barrier over 500 lanes needs 500 edges instead of 500 x 500.
 
+mod attach;
+mod attachments;
 mod branch;
 mod build;
 mod claims;
@@ -42,6 +44,7 @@ use crate::claim::{Claim, Name};
 use crate::finding::Accepted;
 use crate::law::Law;
 
+pub use self::attachments::{AttachedBlock, Attachment, unmatched_attachments};
 pub use self::branch::Branch;
 pub use self::build::{build, durations};
 pub use self::digest::{LocalFiles, digest};
@@ -68,7 +71,7 @@ pub struct ScopeId(pub u32);
 pub struct Plan {
     /// The title of the playbook.
     pub title: String,
-    /// The parameters of the playbook with their values.
+    /// The parameters of the playbook and the settings of its modules, with their values.
     pub params: IndexMap<String, Value>,
     /// Where the value of each parameter comes from, for display. This does not change the plan's digest.
     #[serde(default)]
@@ -120,6 +123,15 @@ pub struct Plan {
     /// plans of kup 0.3.0 and older.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub task_claims: BTreeMap<String, Vec<Claim>>,
+    /// The attachments of the playbook and of its extensions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub attachments: Vec<Attachment>,
+    /// The blocks that they have added, in the order of their scopes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub attached: Vec<AttachedBlock>,
+    /// The steps whose result only an attachment uses. They are used while the plan is made, and a stored plan has none.
+    #[serde(skip)]
+    pub results_for_attachments: HashSet<StepId>,
     /// The lanes for which the plan leaves out the steps of an `if` or `else`. Outside of all lanes, this is the playbook. They
     /// are used while the plan is made, and a stored plan has none.
     #[serde(skip)]

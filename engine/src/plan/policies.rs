@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use dsl::program::{Policy, Retry, WindowPolicy};
+use dsl::program::{Policy, Retry, Timeout, WindowPolicy};
 use dsl::value::Value;
 
 /// The default timeout of an attempt, in milliseconds.
@@ -26,10 +26,11 @@ impl<'p> Policies<'p> {
         Policies(self.0.iter().copied().chain([policy]).collect())
     }
 
-    /// Returns the timeout and the retries that apply to a verb with this header.
-    pub(super) fn limits(&self, header: &Policy) -> (u64, Retry) {
+    /// Returns the timeout and the retries that apply to a verb with this header. `params` are the values of the parameters
+    /// and settings.
+    pub(super) fn limits(&self, header: &Policy, params: &[Value]) -> (u64, Retry) {
         let all = || self.0.iter().rev().copied().chain([header]);
-        let timeout = all().find_map(|policy| policy.timeout).unwrap_or(TIMEOUT);
+        let timeout = all().find_map(|policy| timeout(policy, params)).unwrap_or(TIMEOUT);
         (timeout, all().find_map(|policy| policy.retry).unwrap_or(NO_RETRY))
     }
 
@@ -54,5 +55,19 @@ impl<'p> Policies<'p> {
     /// Returns whether a law does not apply.
     pub(super) fn allow(&self, law: &str) -> bool {
         self.0.iter().any(|policy| policy.allow.iter().any(|(name, _)| name == law))
+    }
+}
+
+/// Returns the timeout of a policy in milliseconds, if it has one.
+pub(super) fn timeout(policy: &Policy, params: &[Value]) -> Option<u64> {
+    match policy.timeout? {
+        Timeout::Fixed(ms) => Some(ms),
+        Timeout::Param(id) => {
+            if let Value::Duration(ms) = params[id as usize] {
+                Some(ms)
+            } else {
+                None
+            }
+        }
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::UndoStep;
 use super::build::{Draft, Frame, Result, finding};
-use super::expand::{DEEPEST, bind, too_deep};
+use super::expand::{DEEPEST, too_deep};
 use crate::event::Failure;
 
 /// A question about a lane. If the answer is true, the lane comes last.
@@ -94,14 +94,14 @@ impl Draft<'_> {
         if depth == 0 && !args.later.is_empty() {
             return Err(needs_result(call, task));
         }
-        let mut inner = Frame::of(args, *slots, frame.here.clone());
+        let mut inner = self.frame_of_task(task, args, *slots, frame);
         for stmt in &body.0 {
             let Stmt::Step(step) = stmt else {
                 return Err(too_complex(call, format!("`{}` contains a loop or a condition", task.name)));
             };
             let result = self.answer(step, &inner, depth + 1, into)?;
             if let Some(binding) = &step.result {
-                bind(&mut inner, binding, result);
+                inner.bind(binding.slot, result);
             }
         }
         let nothing = Expr { kind: ExprKind::Literal(Value::None), ty: Type::Text, span: call.span };

@@ -8,7 +8,7 @@ use dsl::program::HookSubject;
 use dsl::value::{Value, Version};
 use indexmap::IndexSet;
 
-use super::{Gate, Hook, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
+use super::{Attachment, Gate, Hook, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
 use crate::finding::Accepted;
 use crate::inventory::Inventory;
 use crate::params::Origin;
@@ -25,6 +25,7 @@ pub fn show(plan: &Plan, inventory: &Inventory) -> String {
         let idle = if *found { "" } else { "; no check reports it now" };
         line(&mut out, 1, &format!("accepted: {finding} by {by}: {why}{idle}"));
     }
+    plan.attachments.iter().for_each(|attachment| line(&mut out, 1, &attached(attachment)));
     nodes(&mut out, plan, inventory);
     let deferred = plan.deferred_approvals().into_values().flatten().collect();
     let (children, approvals, windows) = (plan.children(), plan.needed_approvals(), plan.needed_windows());
@@ -43,6 +44,17 @@ pub fn show(plan: &Plan, inventory: &Inventory) -> String {
     out.push('\n');
     summary(&mut out, plan);
     out
+}
+
+/// Describes an attachment with the number of its matches.
+fn attached(Attachment { place, text, matches, may_miss, .. }: &Attachment) -> String {
+    let found = match (matches, may_miss) {
+        (0, Some(why)) => format!("no match: {why}"),
+        (0, None) => "no match in this run".to_string(),
+        (1, _) => "1 match".to_string(),
+        (matches, _) => format!("{matches} matches"),
+    };
+    format!("{place}: {text}: {found}")
 }
 
 /// Returns for which stages a stage waits, or an empty text if it waits for all stages above it. `last` contains the stages
@@ -193,13 +205,14 @@ struct Stages<'p> {
 impl Stages<'_> {
     fn scope(&self, out: &mut String, id: ScopeId, depth: usize) {
         let children = &self.children[id.0 as usize];
-        if children.is_empty() {
+        if children.iter().all(|child| self.is_empty_task(*child)) {
             line(out, depth, "nothing");
         }
         // Adjacent steps share their column widths.
         let mut rows: Vec<[String; 2]> = Vec::new();
         for child in children {
             match child {
+                _ if self.is_empty_task(*child) => {}
                 Vertex::Step(id) => {
                     let gate = Gate::Step(*id);
                     if self.approvals.contains_key(&gate) || self.windows.contains_key(&gate) {
@@ -215,6 +228,11 @@ impl Stages<'_> {
             }
         }
         columns(out, depth, &rows);
+    }
+
+    fn is_empty_task(&self, vertex: Vertex) -> bool {
+        let (Vertex::Open(id) | Vertex::Close(id)) = vertex else { return false };
+        matches!(self.plan.scope(id).kind, ScopeKind::Task(_)) && self.children[id.0 as usize].is_empty()
     }
 
     /// Writes the maintenance window and the approval of a gate. The window of lanes is written once, above them.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::build::{Args, Draft, Frame, Result, finding};
 use super::expand::{DEEPEST, elements, node_of, too_deep};
-use super::policies::Policies;
+use super::policies::{self, Policies};
 use super::{Step, Undo, UndoStep, Work};
 use crate::claim::Claim;
 use crate::law::Law;
@@ -93,8 +93,7 @@ impl Draft<'_> {
                 UndoClass::OneWay(_) if is_lifted => Undo::Nothing,
                 UndoClass::OneWay(why) => Undo::OneWay(why.clone()),
                 UndoClass::By(step) => {
-                    let (locals, later, here) = (args.known.clone(), args.later.clone(), frame.here.clone());
-                    Undo::Steps(self.flatten_step(step, &Frame { locals, later, here }, 0)?)
+                    Undo::Steps(self.flatten_step(step, &frame.inner(args.clone(), 0), 0)?)
                 }
             });
         }
@@ -141,12 +140,16 @@ impl Draft<'_> {
             let hints = ["call a task without `let` in the `undo`"];
             return Err(finding("K0606", Some(call.span), text, "known during the run", &hints));
         }
+        let matches = self.matches_of_call(call, None, frame);
+        let with_settings = (!matches.is_empty())
+            .then(|| Frame { settings: self.settings_at(&matches, frame), ..frame.clone() });
+        let frame = with_settings.as_ref().unwrap_or(frame);
         let (task, args) = (self.task(call), self.args(call, frame)?);
         let mut steps = if let TaskBody::Steps { body, slots, policy, .. } = &task.body {
             if depth >= DEEPEST {
                 return Err(too_deep(task, call.span));
             }
-            let inner = Frame::of(args, *slots, frame.here.clone());
+            let inner = self.frame_of_task(task, args, *slots, frame);
             let mut steps = self.flatten(body, &inner, depth + 1)?;
             let claims = self.claims(&task.header, &inner.locals, None, inner.here.as_deref());
             add_task_claims(&mut steps, claims);
@@ -155,7 +158,14 @@ impl Draft<'_> {
         } else {
             let node = node_of(task, &args.known);
             let claims = Some(self.claims(&task.header, &args.known, node.as_deref(), frame.here.as_deref()));
-            vec![UndoStep { claims, ..self.single_step(call, args, frame) }]
+            let step = self.single_step(call, args, frame);
+            let timeout = matches
+                .policies()
+                .rev()
+                .find_map(|policy| policies::timeout(policy, self.settings(frame)))
+                .unwrap_or(step.timeout);
+            let retry = matches.policies().rev().find_map(|policy| policy.retry).unwrap_or(step.retry);
+            vec![UndoStep { claims, timeout, retry, ..step }]
         };
         lift_laws(&mut steps, &call.policy);
         Ok(steps)
@@ -164,7 +174,8 @@ impl Draft<'_> {
     /// Returns the call of a native verb or a script as a step that is not part of the graph.
     pub(super) fn single_step(&mut self, call: &Call, args: Args, frame: &Frame) -> UndoStep {
         let task = self.task(call);
-        let (timeout, retry) = Policies::default().with(&call.policy).limits(&task.header.policy);
+        let (timeout, retry) =
+            Policies::default().with(&call.policy).limits(&task.header.policy, self.settings(frame));
         let (action, node) = (self.action(task), node_of(task, &args.known));
         let text = self.text(task, &args, frame.here.as_deref());
         let (args, later) = args.by_name(task);

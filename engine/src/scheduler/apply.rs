@@ -333,7 +333,8 @@ impl State {
         let step = plan.step(id);
         for scope in plan.around(step.scope).filter(|_| step.can_change()) {
             let record = self.scope_mut(scope);
-            record.changed = true;
+            // An attached change alone makes no canary.
+            record.changed |= !plan.is_attached(id);
             record.begun |= step.touches_cluster() && !step.only_downloads();
         }
     }

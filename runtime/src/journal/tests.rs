@@ -88,6 +88,9 @@ pub(crate) fn plan() -> Plan {
         steps: vec![undo.clone()],
     };
     Plan {
+        attachments: Vec::new(),
+        attached: Vec::new(),
+        results_for_attachments: Default::default(),
         title: "test".into(),
         params: IndexMap::from([("to".to_string(), Value::Version("v1.34.2".parse().unwrap()))]),
         origins: IndexMap::from([("to".to_string(), "--set".to_string())]),

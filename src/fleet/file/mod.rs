@@ -52,6 +52,8 @@ pub(crate) struct Fleet {
     /// The version at which the clusters stay. Without it, the playbook runs once on each cluster.
     pub(crate) target: Option<Target>,
     playbook: PathBuf,
+    /// The extensions of all clusters.
+    with: Vec<PathBuf>,
     pub(super) set: Vec<String>,
     libraries: Vec<PathBuf>,
     /// The folder of the file. Its relative paths start here.
@@ -93,6 +95,8 @@ pub(crate) struct Cluster {
     pub(crate) accepted: Vec<Acceptance>,
     /// When its upgrade can begin.
     pub(super) window: Option<WindowText>,
+    /// Its own extensions. They come after those of the fleet.
+    pub(super) with: Vec<PathBuf>,
     /// What kup does with it, if the fleet has a `target`.
     pub(super) goal: Option<Goal>,
     /// How it differs from the `target`.
@@ -113,6 +117,9 @@ pub(crate) struct Access {
     /// It is in the same table of the file, and moves to [`Cluster::window`].
     #[serde(skip_serializing)]
     window: Option<WindowText>,
+    /// It moves to [`Cluster::with`] in the same way.
+    #[serde(default, skip_serializing)]
+    with: Vec<PathBuf>,
 }
 
 /// An accepted finding of a check.
@@ -153,6 +160,8 @@ pub(crate) struct Jobs {
 struct File {
     name: Option<Spanned<String>>,
     playbook: Option<PathBuf>,
+    #[serde(default)]
+    with: Vec<PathBuf>,
     target: Option<Spanned<Wanted>>,
     age: Option<Spanned<Time>>,
     bad: Option<Spanned<Vec<Version>>>,
@@ -295,8 +304,14 @@ impl Fleet {
     /// Fails if `set` has a password instead of its source. The commands for the clusters would show it.
     pub(crate) fn without_passwords(self) -> Result<Fleet> {
         // Other mistakes are reported with the plan.
-        let program = self.compile().ok().and_then(|checked| checked.program);
-        let params = program.map(|program| program.params).unwrap_or_default();
+        let extended = self.clusters().filter(|cluster| !cluster.with.is_empty());
+        let others = extended.map(|cluster| {
+            let RunArgs { file, path, with, .. } = self.args_of(cluster, &self.folder);
+            compile::read(&file.unwrap_or_default(), &path, &with)
+        });
+        let programs =
+            std::iter::once(self.compile()).chain(others).filter_map(|checked| checked.ok()?.program);
+        let params: Vec<_> = programs.flat_map(|program| program.params).collect();
         let secrets = || params.iter().filter(|param| param.ty.is_secret());
         let file = self.file.display();
         for (name, text) in self.set.iter().filter_map(|pair| pair.split_once('=')) {
@@ -314,8 +329,8 @@ impl Fleet {
 
     /// Reads and checks the playbook.
     pub(super) fn compile(&self) -> Result<dsl::Checked> {
-        let RunArgs { file, path, .. } = self.shared_args(&self.folder);
-        compile::read(&file.unwrap_or_default(), &path)
+        let RunArgs { file, path, with, .. } = self.shared_args(&self.folder);
+        compile::read(&file.unwrap_or_default(), &path, &with)
     }
 
     /// Returns the name of the run of a cluster. With a `target`, each version has its own run.
@@ -341,8 +356,7 @@ impl Fleet {
 
     /// Returns the part of the command for a cluster that cannot change after its run has begun.
     pub(super) fn request_of(&self, cluster: &Cluster) -> String {
-        let here = Path::new("");
-        RunArgs { sim: cluster.access.sim(here), ..self.shared_args(here) }.words("run")
+        self.args_of(cluster, Path::new("")).words("run")
     }
 
     /// Returns the clusters of all waves.
@@ -390,7 +404,15 @@ impl Fleet {
         let is_shipped = shipped::is_named(&self.playbook);
         let file = if is_shipped { self.playbook.clone() } else { folder.join(&self.playbook) };
         let path = self.libraries.iter().map(|library| folder.join(library)).collect();
-        RunArgs { file: Some(file), set: self.set.clone(), path, ..RunArgs::default() }
+        let with = extensions(&self.with, folder).collect();
+        RunArgs { file: Some(file), with, set: self.set.clone(), path, ..RunArgs::default() }
+    }
+
+    /// Returns the same as [`Fleet::shared_args`], with the extensions and the simulated shape of a cluster.
+    pub(super) fn args_of(&self, cluster: &Cluster, folder: &Path) -> RunArgs {
+        let mut args = self.shared_args(folder);
+        args.with.extend(extensions(&cluster.with, folder));
+        RunArgs { sim: cluster.access.sim(folder), ..args }
     }
 
     /// Returns the options of `kup run` for a cluster on this machine, without those of [`Fleet::global`].
@@ -401,11 +423,10 @@ impl Fleet {
         let hosts = cluster.access.hosts.as_ref().map(|hosts| self.folder.join(hosts));
         RunArgs {
             hosts,
-            sim: cluster.access.sim(&self.folder),
             accept,
             why,
             set: cluster.goal.as_ref().map_or(&self.set, |goal| &goal.set).clone(),
-            ..self.shared_args(&self.folder)
+            ..self.args_of(cluster, &self.folder)
         }
     }
 
@@ -505,6 +526,7 @@ impl File {
             jobs: self.jobs,
             target,
             playbook,
+            with: self.with,
             set,
             libraries: self.path,
         })
@@ -523,8 +545,8 @@ impl File {
         };
         for (cluster, access) in &self.cluster {
             must_exist(cluster)?;
-            let Access { sim, window, .. } = access.clone();
-            if sim.is_some() && *access != (Access { sim, window, ..Access::default() }) {
+            let Access { sim, window, with, .. } = access.clone();
+            if sim.is_some() && *access != (Access { sim, window, with, ..Access::default() }) {
                 let why = "has `sim` and something else; a simulated cluster needs only `sim`";
                 return mistake(cluster.span().start, format!("`{cluster}` {why}"), "");
             }
@@ -563,8 +585,14 @@ impl File {
         let shared = wave.window.as_ref().or(self.window.as_ref());
         let window = access.window.take().or(shared.map(|window| window.get_ref().clone()));
         let (name, wave) = (name.to_string(), wave.name.to_string());
-        Cluster { name, wave, access, accepted, window, ..Cluster::default() }
+        let with = std::mem::take(&mut access.with);
+        Cluster { name, wave, access, accepted, window, with, ..Cluster::default() }
     }
+}
+
+/// Returns extensions for `--with`. The paths of files start at this folder.
+fn extensions(with: &[PathBuf], folder: &Path) -> impl Iterator<Item = PathBuf> {
+    with.iter().map(move |path| if compile::is_file(path) { folder.join(path) } else { path.clone() })
 }
 
 /// Returns a parameter for `--set`.

@@ -204,7 +204,7 @@ fn plan_without_probes(
     let mut nodes = example_nodes(inventory);
     let mut value = |param: &Param| match param.role {
         Some(ParamRole::Window) => "daily 00:00-24:00 UTC".to_string(),
-        Some(ParamRole::Failures) | None => example(&param.ty, &mut nodes, target),
+        Some(ParamRole::Failures | ParamRole::Timeout) | None => example(&param.ty, &mut nodes, target),
     };
     let given: IndexMap<String, GivenValue> = params::open(program, &none)
         .map(|param| (param.name.clone(), GivenValue::set(value(param))))

@@ -118,7 +118,8 @@ fn is_server(name: &str) -> bool {
 /// Returns the expressions that can select nodes, in the playbook and in the tasks that it calls.
 fn expressions(program: &Program) -> Vec<&Expr> {
     let mut found: Vec<&Expr> = program.params.iter().filter_map(|param| param.default.as_ref()).collect();
-    let mut blocks: Vec<&Block> = program.stages.iter().map(|stage| &stage.body).collect();
+    found.extend(program.attachments.iter().filter_map(|attachment| attachment.filter.as_ref()));
+    let mut blocks: Vec<&Block> = program.bodies().collect();
     let mut seen = HashSet::new();
     while let Some(block) = blocks.pop() {
         for stmt in &block.0 {
@@ -165,7 +166,7 @@ fn texts(program: &Program, expr: &Expr) -> Vec<String> {
             value.as_text().filter(|text| !text.is_empty()).map(String::from).into_iter().collect()
         }
         ExprKind::List(items) => items.iter().flat_map(|item| texts(program, item)).collect(),
-        ExprKind::Param(id) => match &program.params[*id as usize].default {
+        ExprKind::Param(id) => match &program.param(*id).default {
             Some(default) => texts(program, default),
             // Such a parameter gets this value.
             None => vec![super::TEXT.to_string()],

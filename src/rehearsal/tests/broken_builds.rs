@@ -75,10 +75,13 @@ const NONE: Broken =
 static BUILDS: [Broken; 22] = [
     Broken {
         name: "does not check whether the control plane has its quorum",
-        mistakes: &[(
-            "      wait healthy control_plane { timeout 10m }  # the previous node may still be starting\n",
-            "",
-        )],
+        mistakes: &[
+            (
+                "      wait healthy control_plane { timeout 10m }  # the previous node may still be starting\n",
+                "",
+            ),
+            ("      wait healthy\n", ""),
+        ],
         finding: "one-control-plane-at-a-time: cp1 and cp2 are down",
         ..NONE
     },
@@ -102,10 +105,7 @@ static BUILDS: [Broken; 22] = [
     },
     Broken {
         name: "forgets that the control plane is cordoned",
-        mistakes: &[(
-            "      uncordon { undo { drain emptydir=emptydir unmanaged=unmanaged grace=grace } }\n",
-            "",
-        )],
+        mistakes: &[("      uncordon { undo { drain } }\n", "")],
         finding: "left-cordoned: cp1",
         ..NONE
     },
@@ -118,7 +118,7 @@ static BUILDS: [Broken; 22] = [
     },
     Broken {
         name: "drains two workers at the same time",
-        mistakes: &[("batch=batch canary=1", "batch=2")],
+        mistakes: &[("upgrade workers to=target", "upgrade workers to=target batch=2 canary=0")],
         finding: "budget: no worker is in service",
         ..NONE
     },
@@ -168,10 +168,7 @@ static BUILDS: [Broken; 22] = [
                 "      wait healthy control_plane { timeout 10m }  # the previous node may still be starting\n",
                 KUBELET,
             ),
-            (
-                "      }\n      drain emptydir=emptydir unmanaged=unmanaged grace=grace { timeout 15m }\n",
-                "      }\n",
-            ),
+            ("      }\n      drain\n", "      }\n"),
         ],
         finding: "no-skew: kubelet v1.34 on cp1",
         ..NONE
@@ -205,8 +202,8 @@ static BUILDS: [Broken; 22] = [
         name: "reboots a control plane node while the last one still starts",
         job: &REBOOT,
         mistakes: &[(
-            "    reboot drained always=always emptydir=emptydir unmanaged=unmanaged\n    wait healthy control_plane\n",
-            "    drain emptydir=emptydir unmanaged=unmanaged\n    reboot always=always\n    uncordon\n",
+            "    reboot drained always=always\n    wait healthy control_plane\n",
+            "    drain\n    reboot always=always\n    uncordon\n",
         )],
         finding: "one-control-plane-at-a-time: cp1 and cp2 are down",
         ..NONE
@@ -221,10 +218,7 @@ static BUILDS: [Broken; 22] = [
     Broken {
         name: "skips a minor version",
         job: &BINARIES_35,
-        mistakes: &[(
-            "  check version skew to=target candidates=candidates\n",
-            "  if candidates == allow { check nodes ready }\n",
-        )],
+        mistakes: &[("  check version skew to=target\n", "  if candidates == allow { check nodes ready }\n")],
         finding: "one-minor-at-a-time: ",
         ..NONE
     },
@@ -237,7 +231,7 @@ static BUILDS: [Broken; 22] = [
     },
 ];
 
-const KUBELET: &str = "      drain emptydir=emptydir unmanaged=unmanaged grace=grace { timeout 15m }\n      \
+const KUBELET: &str = "      drain\n      \
     install kubelet, kubectl version=target\n      restart kubelet\n";
 const WORKERS: &str =
     "stage early {\n  each node in workers { upgrade worker to=target }\n}\n\nstage control_plane {\n";

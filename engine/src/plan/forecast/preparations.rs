@@ -38,14 +38,17 @@ impl Forecast<'_> {
         }
         let is_ended = self.ended();
         let shortened = self.shortened_lanes();
-        let mut all_others: Vec<bool> = steps.iter().map(|step| !step.prepares).collect();
+        let all_others: Vec<bool> = steps.iter().map(|step| !step.prepares).collect();
+        let mut all_others = self.blocks.without_attached(&all_others);
         self.sweep_uses(&mut all_others, |i, can_be_used| {
             let step = &steps[i];
             let cordons = law::kept_out(step).is_some();
             let lane = self.plan.lane_of(step.scope);
             let is_for_left_out_steps = cordons && lane.is_some_and(|lane| shortened.contains(&lane));
+            let is_result_used =
+                step.gives.is_some() && !self.plan.results_for_attachments.contains(&StepId(i as u32));
             purposes[i] =
-                step.gives.is_some() || (cordons && !is_ended[i]) || !(can_be_used || is_for_left_out_steps);
+                is_result_used || (cordons && !is_ended[i]) || !(can_be_used || is_for_left_out_steps);
             false
         });
         purposes

@@ -1,6 +1,6 @@
 //! Continues the forecast during a run, when a step has work although the plan expected none.
 
-use super::{Forecast, Order};
+use super::{Forecast, Order, stands_alone};
 use crate::plan::{Plan, StepId, Work};
 
 /// Returns the steps that get work because the probe of `found` has found some, in the order in which they run: its
@@ -15,7 +15,8 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
         Forecast::new(plan, &order, plan.ids().map(is_done).collect(), vec![None; plan.steps.len()]);
     let is_planned = |id: StepId| plan.step(id).work.is_wanted();
     let is_open = |id: StepId| matches!(plan.step(id).work, Work::Done(_) | Work::Unused(_)) && can_run(id);
-    let mut counts: Vec<bool> = plan.ids().map(is_open).collect();
+    let open: Vec<bool> = plan.ids().map(is_open).collect();
+    let mut counts = forecast.blocks.without_attached(&open);
     counts[at] = true;
 
     if plan.step(found).prepares {
@@ -28,6 +29,32 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
     // The steps that had work in the plan have their preparations and followers already.
     let mut wanted = vec![false; plan.steps.len()];
     wanted[at] = true;
-    forecast.complete(&counts, &vec![false; plan.steps.len()], &mut wanted);
-    order.steps.iter().copied().filter(|id| wanted[id.0 as usize]).collect()
+    loop {
+        forecast.complete(&counts, &vec![false; plan.steps.len()], &mut wanted);
+        if !add_attached(&forecast, found, &open, (&mut counts, &mut wanted)) {
+            return order.steps.iter().copied().filter(|id| wanted[id.0 as usize]).collect();
+        }
+    }
+}
+
+/// Adds the attached steps whose points have got work to the steps that count and that are wanted. Returns whether there are any.
+fn add_attached(
+    forecast: &Forecast<'_>,
+    found: StepId,
+    open: &[bool],
+    (counts, wanted): (&mut [bool], &mut [bool]),
+) -> bool {
+    let (plan, blocks) = (forecast.plan, &forecast.blocks);
+    let can_run: Vec<bool> = plan.steps.iter().map(|step| !matches!(step.work, Work::NotNeeded(_))).collect();
+    let needed = blocks.all().zip(blocks.needed(&can_run, wanted)).filter(|(_, is_needed)| *is_needed);
+    // A point that only reads is not repeated.
+    let due = needed.filter(|((block, steps), _)| blocks.can_change(block) || steps.start > found.0 as usize);
+    let mut has_added = false;
+    for i in due.flat_map(|((_, steps), _)| steps).filter(|i| open[*i]) {
+        if !std::mem::replace(&mut counts[i], true) {
+            wanted[i] = matches!(plan.steps[i].work, Work::Unused(_)) && stands_alone(&plan.steps[i]);
+            has_added = true;
+        }
+    }
+    has_added
 }

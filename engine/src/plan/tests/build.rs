@@ -140,12 +140,12 @@ fn the_undo_block_of_a_step_outranks_its_header() {
 #[test]
 fn the_nearest_policy_counts_field_by_field() {
     let mut program = upgrade();
-    program.policy.timeout = Some(1_000);
+    program.policy.timeout = Some(dsl::program::Timeout::Fixed(1_000));
     program.stages[2].policy.retry = Some(Retry { times: 7, min: 1, max: 2 });
     if let Stmt::Each(each) = &mut program.stages[2].body.0[0]
         && let Stmt::Step(drain) = &mut each.body.0[2]
     {
-        drain.policy.timeout = Some(2_000);
+        drain.policy.timeout = Some(dsl::program::Timeout::Fixed(2_000));
     }
     let plan = plan(&program, &inventory(1, 1));
     let settled = |key| (plan.step(id(&plan, key)).timeout, plan.step(id(&plan, key)).retry.times);

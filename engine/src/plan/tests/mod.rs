@@ -116,7 +116,8 @@ fn verbs() -> Vec<Task> {
     let itself = || vec![(UndoClass::Itself, None)];
     let one_way = || UndoClass::OneWay("kubeadm cannot downgrade a control plane".into());
     let is_control_plane = |slot| binary(Op::In, local(slot), set(Set::ControlPlane));
-    let minutes = |m: u64| Policy { timeout: Some(m * 60_000), ..Policy::default() };
+    let minutes =
+        |m: u64| Policy { timeout: Some(dsl::program::Timeout::Fixed(m * 60_000)), ..Policy::default() };
     let steps = vec![
         call(KUBEADM, vec![local(1), local(0)]),
         call(UPGRADE_NODE, vec![local(0)]),
@@ -291,6 +292,9 @@ pub(crate) fn stage(name: &str, after: &[u32], body: Vec<Stmt>) -> Stage {
 
 pub(crate) fn program(stages: Vec<Stage>) -> Program {
     let param = Param {
+        id: 0,
+        set_at: None,
+        is_setting: false,
         name: "target".into(),
         ty: Type::Version,
         default: None,
@@ -301,6 +305,8 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
     Program {
         title: "Upgrade".into(),
         params: vec![param],
+        fixed: Vec::new(),
+        attachments: Vec::new(),
         tasks: verbs(),
         stages,
         on_failure: OnFailure::Pause(String::new()),

@@ -47,34 +47,36 @@ fn the_shipped_playbook_becomes_the_official_order() {
     let plan = crate::plan::build(&program, &inventory, &values(&program, &inventory)).expect("a plan");
     expect![[r#"
         Upgrade a kubeadm cluster by one minor version, control plane first
-          target=v1.34.2  way_back=0s  batch=10%  early=  snapshots=./snapshots  emptydir=refuse  unmanaged=refuse  grace=none  candidates=refuse  unsaved=refuse  addons=  conflicts=refuse  mirror=none  key=keep  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  charts=  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  window=none  failures=0  url=
+          target=v1.34.2  emptydir=refuse  unmanaged=refuse  grace=none  drain_timeout=15m  gpu_drain_timeout=3h  mirror=none  key=keep  batch=10%  canary=1  soak=0s  canary_question=none  window=none  failures=0  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  candidates=refuse  unsaved=refuse  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  snapshots=./snapshots  way_back=0s  early=  move_once=false  addons=  conflicts=refuse  charts=  url=
 
         node  role           now -> target       steps
-        cp1   control plane  v1.33.4 -> v1.34.2  10 of 12
-        cp2   control plane  v1.33.4 -> v1.34.2  9 of 10
+        cp1   control plane  v1.33.4 -> v1.34.2  10 of 14
+        cp2   control plane  v1.33.4 -> v1.34.2  9 of 12
         w1    worker         v1.33.4 -> v1.34.2  9 of 10
         w2    worker         v1.33.4 -> v1.34.2  9 of 13
         w3    worker         v1.33.4 -> v1.34.2  9 of 10
 
         preflight
-          ? check nodes ready
-          ? check etcd to=v1.34.2
-          ? check version skew to=v1.34.2
-          ? check packages version=v1.34.2
-          ? check kubeadm options to=v1.34.2
-          ? check disruption budgets
-          check cluster risks
-            ? check bad releases to=v1.34.2
-            ? check images to=v1.34.2
-            ? check manifests
-            ? check kubelet configuration
-            ? check removed apis to=v1.34.2 unseen=note
-            ? check addons to=v1.34.2
-            check node risks
-              ? check machines to=v1.34.2
-              ? check flags to=v1.34.2
-              ? check webhooks
-              ? check certificate requests
+          check kubeadm upgrade
+            check upgrade
+              ? check nodes ready
+              ? check etcd to=v1.34.2
+              ? check version skew to=v1.34.2
+              ? check packages version=v1.34.2
+              ? check disruption budgets
+            ? check kubeadm options to=v1.34.2
+            check cluster risks
+              ? check bad releases to=v1.34.2
+              ? check images to=v1.34.2
+              ? check manifests
+              ? check kubelet configuration
+              ? check removed apis to=v1.34.2 unseen=note
+              ? check addons to=v1.34.2
+              check node risks
+                ? check machines to=v1.34.2
+                ? check flags to=v1.34.2
+                ? check webhooks
+                ? check certificate requests
 
         downloads
           download upgrade
@@ -97,6 +99,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
         control_plane
           2 lanes, one at a time
           cp1
+            ? check manifests
             ? package repository minor=v1.34
             ? install kubeadm version=v1.34.2
             ? wait healthy control_plane
@@ -105,8 +108,10 @@ fn the_shipped_playbook_becomes_the_official_order() {
             ? drain
             ? install kubelet, kubectl version=v1.34.2
             ? restart kubelet
+            ? wait healthy
             ? uncordon
           cp2
+            ? check manifests
             ? package repository minor=v1.34
             ? install kubeadm version=v1.34.2
             ? wait healthy control_plane
@@ -114,6 +119,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
             ? drain
             ? install kubelet, kubectl version=v1.34.2
             ? restart kubelet
+            ? wait healthy
             ? uncordon
           ? wait healthy control_plane
 
@@ -121,31 +127,34 @@ fn the_shipped_playbook_becomes_the_official_order() {
           nothing
 
         workers
-          3 lanes, one at a time, one canary first
-          w1
-            upgrade worker
-              ? package repository minor=v1.34
-              ? install kubeadm version=v1.34.2
-              ? kubeadm upgrade node
-              ? drain
-              ? install kubelet, kubectl version=v1.34.2
-              ? restart kubelet
-              ? wait healthy
-              ? uncordon
-          w3: as w1
-          w2
-            upgrade worker
-              ? package repository minor=v1.34
-              ? install kubeadm version=v1.34.2
-              ? kubeadm upgrade node
-              ? note pods
-              ? drain
-              ? install kubelet, kubectl version=v1.34.2
-              ? restart kubelet
-              ? wait healthy
-              ? wait gpus
-              ? uncordon
-              ? wait pods ‹was.owners›
+          upgrade workers
+            3 lanes, one at a time, one canary first
+            w1
+              upgrade worker
+                ? package repository minor=v1.34
+                ? install kubeadm version=v1.34.2
+                ? kubeadm upgrade node
+                replace kubelet
+                  ? drain
+                  ? install kubelet, kubectl version=v1.34.2
+                  ? restart kubelet
+                  ? wait healthy
+                  ? uncordon
+            w3: as w1
+            w2
+              upgrade worker
+                ? package repository minor=v1.34
+                ? install kubeadm version=v1.34.2
+                ? kubeadm upgrade node
+                replace kubelet
+                  ? note pods
+                  ? drain
+                  ? install kubelet, kubectl version=v1.34.2
+                  ? restart kubelet
+                  ? wait healthy
+                  ? wait gpus
+                  ? uncordon
+                  ? wait pods ‹was.owners›
 
         validate
           validate cluster
@@ -154,6 +163,6 @@ fn the_shipped_playbook_becomes_the_official_order() {
           ? wait workloads noted=./snapshots
 
         no way back after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane; std/rollback-control-plane goes back by one minor
-        47 changes, 29 to look, 0 done already, 0 not needed
+        47 changes, 33 to look, 0 done already, 0 not needed
     "#]].assert_eq(&crate::plan::show(&plan, &inventory));
 }

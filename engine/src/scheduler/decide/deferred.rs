@@ -34,6 +34,15 @@ impl Scheduler {
         !self.has_changed_node_of(drain) && in_scope.all(is_idle)
     }
 
+    /// Returns whether a step only looks at changes, with the help of a preparation that no change has needed.
+    pub(super) fn looks_at_no_change(&self, id: StepId) -> bool {
+        let step = self.plan.step(id);
+        let is_needed = |preparation: &StepId| {
+            self.plan.step(*preparation).ensures.iter().any(|claim| step.needs.contains(claim))
+        };
+        !step.can_change() && !step.follows.is_empty() && self.state.deferred.iter().any(is_needed)
+    }
+
     /// Returns the skipped preparations that must run before the work of a step.
     pub(super) fn deferred_for(&self, id: StepId) -> Vec<StepId> {
         let plan = &self.plan;

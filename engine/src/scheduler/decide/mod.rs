@@ -1,5 +1,6 @@
 //! The policy of a run. Each decision is an event, and operations follow from events.
 
+mod attached;
 mod attempt;
 mod checks;
 mod cleanup;

@@ -71,7 +71,7 @@ impl Scheduler {
                 true
             }
             // The condition does not matter, for example in the lane of a node that was left out.
-            Err(failure) if self.are_all_steps_skipped(id) => {
+            Err(failure) if self.are_all_steps_skipped(id) || self.why_no_canary(id).is_some() => {
                 self.emit(Event::WhenDecided { scope: id, done: false, reason: failure.message });
                 true
             }
@@ -105,7 +105,10 @@ impl Scheduler {
         if !record.state.may_start() || self.is_out_of_service(step.scope) {
             return;
         }
-        if let Some(reason) = record.skipped_by.clone().or_else(|| self.skipped_by_when(step.scope)) {
+        let skipped = record.skipped_by.clone().or_else(|| self.skipped_by_when(step.scope));
+        if let Some(reason) =
+            skipped.or_else(|| self.why_no_canary(step.scope).filter(|_| step.work.is_wanted()))
+        {
             return self.emit(Event::StepSkipped { step: id, reason });
         }
         if self.must_give_way(id)
@@ -123,6 +126,12 @@ impl Scheduler {
             }
             Work::Runs | Work::Change { .. } if self.can_defer(id) => {
                 self.emit(Event::StepSkipped { step: id, reason: DEFERRED.to_string() });
+            }
+            Work::Runs | Work::Change { .. } if self.looks_at_no_change(id) => {
+                self.emit(Event::StepSkipped {
+                    step: id,
+                    reason: "nothing before it has changed anything".to_string(),
+                });
             }
             // What the plan has found says nothing about the current state, so the step is probed again.
             Work::Runs | Work::Change { .. } | Work::Done(_) => self.start_attempt(id),

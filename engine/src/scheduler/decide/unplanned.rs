@@ -25,6 +25,14 @@ impl Scheduler {
         }
         let first = self.steps_to_catch_up(step, &steps);
         let found = format!("`{}` has work that the plan did not show", self.plan.step(step).key);
+        if let Some(undecided) = self.undecided_attached_step(&steps) {
+            self.run.abandoned.insert(step);
+            let reason = format!(
+                "{found}, but the `when` around the attached step `{}` was decided without it; end the run with `kup abort`, and start a new one",
+                self.plan.step(undecided).key
+            );
+            return self.stop("unplanned work".to_string(), String::new(), AfterStop::Pause(reason));
+        }
         let event =
             Event::UnplannedWork { step, attempt, now: work.current, then: work.desired, steps, first };
 
@@ -56,11 +64,12 @@ impl Scheduler {
         }
     }
 
-    /// Returns whether the run can still start a step. An unused preparation can start after its turn.
+    /// Returns whether the run can still start a step. An unused preparation or attached step can start after its turn.
     fn can_get_work(&self, id: StepId) -> bool {
         let step = self.plan.step(id);
         let record = self.state.step(id);
-        let is_open = !record.passed || (step.prepares && record.state == StepState::Skipped);
+        let can_be_late = step.prepares || self.plan.is_attached(id);
+        let is_open = !record.passed || (can_be_late && record.state == StepState::Skipped);
         is_open && record.skipped_by.is_none() && self.skipped_by_when(step.scope).is_none()
     }
 

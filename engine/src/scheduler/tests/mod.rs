@@ -229,6 +229,9 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
             takes: Default::default(),
+            attachments: Vec::new(),
+            attached: Vec::new(),
+            results_for_attachments: Default::default(),
             title: "made by hand".into(),
             params: IndexMap::new(),
             origins: IndexMap::new(),

@@ -1,0 +1,298 @@
+//! Checks `at POINT where CONDITION { }`: the point, the policies, and the steps before and after it.
+
+use super::expr::{Frame, Here};
+use super::settings::{Ids, Reader};
+use super::step::{one_line, word};
+use super::{Checker, Meaning};
+use crate::ast::{self, Arg, PolicyKind};
+use crate::messages::{Problem, name_list};
+use crate::program::{Attachment, Block, Expr, ExprKind, Point, Program, Step, Stmt, TaskBody};
+use crate::similar_names::nearest;
+use crate::span::Span;
+use crate::value::Type;
+
+/// The word after `allow` for an attachment that may match nothing.
+const NO_MATCH: &str = "no-match";
+
+/// The points that are neither a verb nor a stage.
+const ROLES: [(&str, Point); 4] = [
+    ("control_plane", Point::ControlPlane),
+    ("workers", Point::Workers),
+    ("outage", Point::Outage),
+    ("canary", Point::Canary),
+];
+
+/// The lines of an `at` block, sorted by their kind.
+#[derive(Default)]
+struct Lines<'a> {
+    policies: Vec<&'a ast::Policy>,
+    assignments: Vec<ast::Named>,
+    before: Option<&'a ast::Block>,
+    after: Option<&'a ast::Block>,
+    may_miss: Option<String>,
+}
+
+impl<'a> Checker<'a> {
+    /// Checks an attachment of a module.
+    pub(super) fn attachment(&mut self, module: usize, written: &'a ast::At) -> Attachment {
+        let point = self.point(written.point);
+        let lines = self.lines(&point, &written.block);
+        let mut frame = Frame { slots: Attachment::SLOTS, ..Frame::of_extension(module) };
+        let declare = |checker: &mut Self, frame: &mut Frame<'a>, name, ty: Type, slot| {
+            checker.references.declare(slot, name, &ty, written.point, written.block.span);
+            frame.locals.push(name, (ty, slot));
+        };
+        if point.has_node() {
+            declare(self, &mut frame, "node", Type::Node, Attachment::NODE);
+            frame.here = Here::Task;
+        }
+        let filter = written.filter.as_ref().and_then(|filter| self.node_filter(&frame, &point, filter));
+        let settings = lines.assignments.iter().filter_map(|named| self.assignment(&frame, named)).collect();
+        declare(self, &mut frame, "stage", Type::Text, Attachment::STAGE);
+        let (policy, _) = self.policies(&mut frame, &lines.policies);
+
+        // The results of `before` stay in scope for `after`.
+        let before = self.attached_steps(&mut frame, lines.before);
+        if let Some(ty) = self.result_of(&point).filter(|_| frame.locals.get("result").is_none()) {
+            declare(self, &mut frame, "result", ty, Attachment::RESULT);
+            frame.results.insert(Attachment::RESULT);
+        }
+        let after = self.attached_steps(&mut frame, lines.after);
+
+        let span = written.filter.as_ref().map_or(written.point, |filter| written.point.to(filter.span));
+        let path = self.loaded.sources.path(span.file).trim_end_matches(".kup");
+        Attachment {
+            point,
+            filter,
+            policy,
+            settings,
+            before,
+            after,
+            slots: frame.slots,
+            may_miss: lines.may_miss,
+            name: path.rsplit('/').next().unwrap_or(path).to_string(),
+            place: self.loaded.sources.place(span),
+            text: format!("at {}", one_line(self.text(span))),
+            span,
+        }
+    }
+
+    fn point(&mut self, span: Span) -> Point {
+        let words: Vec<&str> = self.text(span).split_whitespace().collect();
+        let text = words.join(" ");
+        match words[..] {
+            ["stage"] => Point::Stage(None),
+            ["stage", name] => Point::Stage(Some(name.to_string())),
+            _ => match ROLES.into_iter().find(|(name, _)| *name == text) {
+                Some((_, point)) => point,
+                None => {
+                    if let Some(id) = self.tasks.iter().position(|task| task.name == text) {
+                        self.references.add(span, Meaning::Verb(id as u32));
+                    }
+                    Point::Verb(text)
+                }
+            },
+        }
+    }
+
+    fn lines(&mut self, point: &Point, block: &'a ast::Block) -> Lines<'a> {
+        let mut lines = Lines::default();
+        for stmt in &block.stmts {
+            let first = self.text(stmt.span()).split_whitespace().next().unwrap_or_default();
+            let policy = stmt.policy();
+            let is_repeated = match policy.map(|policy| &policy.kind) {
+                Some(PolicyKind::Before(block)) => lines.before.replace(block).is_some(),
+                Some(PolicyKind::After(block)) => lines.after.replace(block).is_some(),
+                Some(PolicyKind::Allow(what, why)) if self.text(*what) == NO_MATCH => {
+                    self.references.add(*what, Meaning::Law);
+                    lines.may_miss.replace(self.plain(why, "the reason").unwrap_or_default()).is_some()
+                }
+                Some(
+                    PolicyKind::Timeout(_)
+                    | PolicyKind::Retry(..)
+                    | PolicyKind::Approve(_)
+                    | PolicyKind::Window(_),
+                ) => {
+                    lines.policies.extend(policy);
+                    self.refuse_at_canary(point, first, stmt.span());
+                    false
+                }
+                Some(_) => {
+                    self.report(Problem::NotInAnAttachment(first), stmt.span());
+                    false
+                }
+                None => {
+                    match self.assignments(stmt) {
+                        Some(assignments) => {
+                            lines.assignments.extend(assignments);
+                            self.refuse_at_canary(point, first, stmt.span());
+                        }
+                        // A line with a syntax error was reported already.
+                        None if stmt.step().is_some_and(|step| step.args.is_empty()) => {}
+                        None => self.report(Problem::StepInAttachment, stmt.span()),
+                    }
+                    false
+                }
+            };
+            if is_repeated {
+                self.duplicate_line("policy", stmt.span());
+            }
+        }
+        lines
+    }
+
+    /// Only the run knows which nodes are canaries, but the plan has the policies and the values of each step.
+    fn refuse_at_canary(&mut self, point: &Point, word: &str, line: Span) {
+        if *point == Point::Canary {
+            self.report(Problem::PolicyAtCanary(word), line);
+        }
+    }
+
+    /// Returns the values of a line such as `set grace=5m`. It has the form of a step.
+    fn assignments(&self, stmt: &ast::Stmt) -> Option<Vec<ast::Named>> {
+        let ast::Stmt::Step(ast::Step { args, block: None, .. }) = stmt else { return None };
+        let (first, rest) = args.split_first().filter(|(_, rest)| !rest.is_empty())?;
+        word(first).filter(|first| self.text(*first) == "set")?;
+        let named = |arg: &Arg| match arg {
+            Arg::Named(name, values) => Some((*name, values.clone())),
+            Arg::Plain(_) => None,
+        };
+        rest.iter().map(named).collect()
+    }
+
+    /// Checks the condition after `where`. Returns the set with the node of the point, if the condition holds for it.
+    fn node_filter(&mut self, frame: &Frame<'a>, point: &Point, written: &ast::Expr) -> Option<Expr> {
+        let span = written.span;
+        if !point.has_node() {
+            self.report(Problem::PointWithoutNode, span);
+            return None;
+        }
+        let condition = self.condition(&Frame { it: true, ..frame.clone() }, written)?;
+        let node = Expr { kind: ExprKind::Local(Attachment::NODE), ty: Type::Node, span };
+        let set = Expr { kind: ExprKind::List(vec![node]), ty: Type::Nodes, span };
+        Some(Expr { kind: ExprKind::Where(Box::new(set), Box::new(condition)), ty: Type::Nodes, span })
+    }
+
+    fn attached_steps(&mut self, frame: &mut Frame<'a>, block: Option<&'a ast::Block>) -> Block {
+        let Some(block) = block else { return Block::default() };
+        self.no_policy(block);
+        self.statements(frame, block, true)
+    }
+
+    /// Returns the type of the result of a point, if it is a verb that has one.
+    fn result_of(&self, point: &Point) -> Option<Type> {
+        let Point::Verb(name) = point else { return None };
+        let mut results = self.tasks.iter().filter(|task| task.name == *name).map(|task| &task.header.gives);
+        let first = results.next()?;
+        first.clone().filter(|_| results.all(|other| other == first))
+    }
+
+    /// Reports the attachments whose point is not in a program, and each `set` that no step reads. `assigned` has those at the
+    /// top level of a file.
+    pub(super) fn check_points(&mut self, program: &Program, assigned: &[(u32, Span)]) {
+        if program.attachments.is_empty() && assigned.is_empty() {
+            return;
+        }
+        let read_anywhere = self.read_by(program);
+        for (_, name) in assigned.iter().filter(|(id, _)| !read_anywhere.contains(id)) {
+            self.report(Problem::UnreadSetting { of: "the playbook", name: self.text(*name) }, *name);
+        }
+        let calls = own_steps(program);
+        for attachment in &program.attachments {
+            let mut reader = Reader::new(&program.tasks);
+            let mut read = Ids::new();
+            let is_found = match &attachment.point {
+                Point::Verb(name) => {
+                    let of_verb =
+                        calls.iter().filter(|step| program.tasks[step.task.0 as usize].name == *name);
+                    of_verb.map(|step| reader.step(step, &mut read)).count() > 0
+                }
+                Point::Stage(name) => {
+                    let stages =
+                        program.stages.iter().filter(|stage| name.iter().all(|name| stage.name == *name));
+                    stages.map(|stage| reader.scope(&stage.policy, &stage.body, &mut read)).count() > 0
+                }
+                // Only a plan shows which lanes have an outage.
+                Point::ControlPlane | Point::Workers | Point::Outage | Point::Canary => {
+                    let loops = own_blocks(program).into_iter().flat_map(|block| &block.0);
+                    reader.block(&Block(loops.filter(|stmt| is_loop(stmt)).cloned().collect()), &mut read);
+                    true
+                }
+            };
+            if !is_found {
+                self.missing_point(program, attachment, &calls);
+                continue;
+            }
+            for (id, value) in attachment.settings.iter().filter(|(id, _)| !read.contains(id)) {
+                let (of, name) = (format!("`{}`", attachment.text), self.params[*id as usize].name.clone());
+                self.report(Problem::UnreadSetting { of: &of, name: &name }, value.span);
+            }
+        }
+    }
+
+    fn missing_point(&mut self, program: &Program, attachment: &Attachment, calls: &[&Step]) {
+        let roles = || ROLES.into_iter().map(|(name, _)| name);
+        let hint = match &attachment.point {
+            Point::Stage(Some(name)) if attachment.may_miss.is_none() => {
+                let stages = || program.stages.iter().map(|stage| stage.name.as_str());
+                match (roles().find(|role| role == name), nearest(name, stages())) {
+                    (Some(role), _) => format!("did you mean `at {role}`?"),
+                    (None, Some(near)) => format!("did you mean `at stage {near}`?"),
+                    (None, None) => format!("the stages are {}", name_list(stages())),
+                }
+            }
+            Point::Verb(name) => {
+                let is_verb =
+                    program.tasks.iter().any(|task| task.name == *name) || self.is_shipped_verb(name);
+                let called = calls.iter().map(|step| program.tasks[step.task.0 as usize].name.as_str());
+                let is_stage = program.stages.iter().any(|stage| stage.name == *name);
+                match nearest(name, called.chain(roles())) {
+                    _ if is_verb && attachment.may_miss.is_some() => return,
+                    _ if is_stage => format!("did you mean `at stage {name}`?"),
+                    _ if is_verb => {
+                        "no step calls this verb; if that is right, add `allow no-match \"reason\"`".into()
+                    }
+                    Some(near) => format!("did you mean `at {near}`?"),
+                    None => {
+                        format!("a point is a verb, `stage`, `stage NAME`, or one of {}", name_list(roles()))
+                    }
+                }
+            }
+            Point::Stage(_) | Point::ControlPlane | Point::Workers | Point::Outage | Point::Canary => return,
+        };
+        let playbook = self.loaded.modules[self.loaded.playbook].path.as_str();
+        let playbook =
+            playbook.strip_suffix(".kup").filter(|name| name.starts_with("std/")).unwrap_or(playbook);
+        self.report(Problem::NoMatch { text: &attachment.text, playbook, hint: &hint }, attachment.span);
+    }
+}
+
+fn is_loop(stmt: &Stmt) -> bool {
+    matches!(stmt, Stmt::Each(_))
+}
+
+/// Returns all blocks of the stages of a program, and of the tasks that they call.
+fn own_blocks(program: &Program) -> Vec<&Block> {
+    let mut blocks: Vec<&Block> = program.stages.iter().map(|stage| &stage.body).collect();
+    let mut is_seen = vec![false; program.tasks.len()];
+    let mut next = 0;
+    while let Some(block) = blocks.get(next).copied() {
+        next += 1;
+        for stmt in &block.0 {
+            blocks.extend(stmt.blocks());
+            if let Stmt::Step(step) = stmt
+                && let TaskBody::Steps { body, .. } = &program.tasks[step.task.0 as usize].body
+                && !std::mem::replace(&mut is_seen[step.task.0 as usize], true)
+            {
+                blocks.push(body);
+            }
+        }
+    }
+    blocks
+}
+
+/// Returns the steps that an attachment can match. Those of hooks and of attachments are not among them.
+fn own_steps(program: &Program) -> Vec<&Step> {
+    let stmts = own_blocks(program).into_iter().flat_map(|block| &block.0);
+    stmts.filter_map(|stmt| if let Stmt::Step(step) = stmt { Some(step) } else { None }).collect()
+}

@@ -1,0 +1,305 @@
+//! Checks the parameters of a playbook, the settings of its modules, and the values that `set` gives them. It also finds the
+//! settings that a playbook can read: only these accept a value.
+
+use std::collections::BTreeSet;
+
+use rustc_hash::FxHashMap;
+
+use super::expr::{Frame, none};
+use super::{Checker, Meaning, cycles, task};
+use crate::ast;
+use crate::diagnostic::Diagnostic;
+use crate::messages::{Problem, name_list};
+use crate::program::{
+    Block, Expr, ExprKind, Param, ParamRole, Policy, Program, Step, Stmt, Task, TaskBody, Timeout,
+    WindowPolicy,
+};
+use crate::span::Span;
+use crate::value::Type;
+use crate::vocabulary::is_taken;
+
+/// Parameters and settings by their names.
+pub(super) type ParamIds<'a> = FxHashMap<&'a str, u32>;
+
+/// The IDs of some parameters and settings.
+pub(super) type Ids = BTreeSet<u32>;
+
+impl<'a> Checker<'a> {
+    /// Declares the parameters and settings of all files. A file sees its own, and those of the modules that it uses.
+    pub(super) fn declare_settings(&mut self) {
+        let loaded = self.loaded;
+        self.param_scopes = vec![ParamIds::default(); loaded.modules.len()];
+        for module in loaded.order.iter().copied() {
+            let used = loaded.modules[module].used().map(|(used, _)| used);
+            let visible: Vec<usize> = loaded.prelude.iter().copied().chain(used).collect();
+            for param in self.params.iter().filter(|param| visible.contains(&file_of(param))) {
+                self.param_scopes[module].insert(loaded.sources.slice(param.span), param.id);
+            }
+            for item in &loaded.modules[module].ast.items {
+                if let ast::Item::Param(param) = item {
+                    self.declare_param(module, param);
+                }
+            }
+        }
+    }
+
+    fn declare_param(&mut self, module: usize, param: &'a ast::Param) {
+        let name = self.text(param.name);
+        let Some(ty) = self.ty(&param.ty) else {
+            self.broken_names.insert(name);
+            return;
+        };
+        let known = self.param_scopes[module].get(name);
+        if known.is_some_and(|id| file_of(&self.params[*id as usize]) == module) {
+            return self.duplicate("parameter", param.name);
+        }
+        if is_taken(name) && name != "none" {
+            return self.report(Problem::ReservedName(name), param.name);
+        }
+        let default = match &param.default {
+            Some(default) => {
+                let expr = self.default_value(&Frame::of_extension(module), default, &ty);
+                self.keep(expr)
+            }
+            None if matches!(ty, Type::Optional(_)) => Some(none(&ty, param.span)),
+            None => None,
+        };
+        let id = self.params.len() as u32;
+        let doc = task::param_doc(self.loaded.sources.text(param.name.file), param.span);
+        self.param_scopes[module].insert(name, id);
+        self.references.add(param.name, Meaning::Param(id));
+        let name = name.to_string();
+        self.params.push(Param {
+            id,
+            name,
+            ty,
+            default,
+            doc,
+            span: param.name,
+            role: None,
+            set_at: None,
+            is_setting: module != self.loaded.playbook,
+        });
+    }
+
+    /// Returns the parameter or setting that a name means in a frame.
+    pub(super) fn param_id(&self, frame: &Frame<'a>, name: &str) -> Option<u32> {
+        let of_playbook = || self.param_scopes[self.loaded.playbook].get(name);
+        let sees_playbook = frame.sees_playbook || frame.module == 0;
+        self.param_scopes[frame.module].get(name).or_else(|| of_playbook().filter(|_| sees_playbook)).copied()
+    }
+
+    /// Records that an expression reads a parameter or a setting. What other modules read of each other does not make them used.
+    pub(super) fn note_use(&mut self, id: u32, place: Span) {
+        if place.file.0 == 0 || file_of(&self.params[id as usize]) == 0 {
+            self.used_params.insert(id);
+        }
+    }
+
+    /// Returns the parameter or setting to which `set` gives a value. As in `--set`, it can belong to any file.
+    fn assigned_id(&self, name: &str) -> Option<u32> {
+        let named = self.params.iter().filter(|param| param.name == name);
+        named.min_by_key(|param| self.loaded.is_shipped(file_of(param))).map(|param| param.id)
+    }
+
+    /// Checks one `NAME=VALUE` of a `set`.
+    pub(super) fn assignment(
+        &mut self,
+        frame: &Frame<'a>,
+        (name, values): &ast::Named,
+    ) -> Option<(u32, Expr)> {
+        let text = self.text(*name);
+        let Some(id) = self.assigned_id(text) else {
+            if !self.broken_names.contains(text) {
+                let known: Vec<&str> = self.params.iter().map(|param| param.name.as_str()).collect();
+                let problem =
+                    Problem::UnknownSetting { name: text, known: &name_list(known.iter().copied()) };
+                self.found.push(problem.at(*name).suggest(text, known));
+            }
+            return None;
+        };
+        self.references.add(*name, Meaning::Param(id));
+        let ty = self.params[id as usize].ty.clone();
+        let value = match values.as_slice() {
+            [value] => self.default_value(frame, value, &ty),
+            values => self.joined(frame, values, &ty),
+        };
+        Some((id, self.keep(value)?))
+    }
+
+    /// Replaces defaults by the values of each `set` at the top level of a file. The last one wins. Returns what they set.
+    pub(super) fn set_defaults(&mut self) -> Vec<(u32, Span)> {
+        let loaded = self.loaded;
+        let mut assigned: Vec<(u32, Span)> = Vec::new();
+        for (module, item) in loaded.items() {
+            let ast::Item::Set(assignments) = item else { continue };
+            for assignment @ (name, _) in assignments {
+                let Some((id, value)) = self.assignment(&Frame::of_extension(module), assignment) else {
+                    continue;
+                };
+                if assigned.iter().any(|(other, span)| *other == id && span.file == name.file) {
+                    self.duplicate("setting", *name);
+                }
+                assigned.push((id, *name));
+                let param = &mut self.params[id as usize];
+                param.default = Some(value);
+                param.set_at = Some(loaded.sources.place(*name));
+            }
+        }
+        if !assigned.is_empty() {
+            self.report_circular_values();
+        }
+        assigned
+    }
+
+    fn report_circular_values(&mut self) {
+        let reads = |id: usize| {
+            let read = self.params[id].default.iter().flat_map(Expr::params);
+            read.map(|(other, span)| (other as usize, span))
+        };
+        for (cycle, span) in cycles(self.params.len(), reads) {
+            let names: Vec<&str> = cycle.iter().map(|id| self.params[*id].name.as_str()).collect();
+            self.found.push(Problem::CircularValue(&names.join(" -> ")).at(span));
+        }
+    }
+
+    /// Puts the parameters and settings into a program that has its tasks. A shipped setting accepts no value if no step can read
+    /// it, or if the playbook has its own parameter with this name.
+    pub(super) fn add_params(&self, program: &mut Program) -> Vec<Diagnostic> {
+        let is_shipped = |param: &Param| self.loaded.is_shipped(file_of(param));
+        let is_own = |param: &Param| file_of(param) == self.loaded.playbook;
+        let read = match self.params.iter().any(is_shipped) {
+            true => self.read_by(program),
+            false => Ids::new(),
+        };
+        let is_hidden = |param: &Param| self.params.iter().any(|own| is_own(own) && own.name == param.name);
+        let accepts_value =
+            |param: &Param| !is_shipped(param) || (read.contains(&param.id) && !is_hidden(param));
+        (program.params, program.fixed) = self.params.iter().cloned().partition(accepts_value);
+        program.params.sort_by_key(|param| (!is_own(param), is_shipped(param)));
+        self.name_conflicts(&program.params)
+    }
+
+    /// Returns the parameters and settings that the steps of a program can read, also through a default.
+    pub(super) fn read_by(&self, program: &Program) -> Ids {
+        let mut reader = Reader::new(&program.tasks);
+        let mut read = Ids::new();
+        reader.policy(&program.policy, &mut read);
+        for stage in &program.stages {
+            reader.scope(&stage.policy, &stage.body, &mut read);
+        }
+        program.hooks.iter().for_each(|hook| reader.block(&hook.body, &mut read));
+        for attachment in &program.attachments {
+            reader.scope(&attachment.policy, &attachment.before, &mut read);
+            reader.block(&attachment.after, &mut read);
+            let values = attachment.settings.iter().map(|(_, value)| value);
+            add_reads(values.chain(&attachment.filter), &mut read);
+        }
+        let is_budget = |param: &&Param| param.role == Some(ParamRole::Failures);
+        read.extend(self.params.iter().filter(is_budget).map(|param| param.id));
+        let mut next: Vec<u32> = read.iter().copied().collect();
+        while let Some(id) = next.pop() {
+            let others = self.params[id as usize].default.iter().flat_map(Expr::params);
+            next.extend(others.map(|(other, _)| other).filter(|other| read.insert(*other)));
+        }
+        read
+    }
+
+    /// Returns an error for each name that two files declare, because `--set` could not tell them apart.
+    fn name_conflicts(&self, params: &[Param]) -> Vec<Diagnostic> {
+        let mut first: FxHashMap<&str, &Param> = FxHashMap::default();
+        let mut found = Vec::new();
+        for param in params {
+            let other = *first.entry(&param.name).or_insert(param);
+            if other.id != param.id {
+                let is_theirs = self.loaded.is_shipped(file_of(param));
+                let (yours, theirs) = if is_theirs { (other, param) } else { (param, other) };
+                let file = self.loaded.sources.path(theirs.span.file);
+                found.push(Problem::TwoDeclarations { name: &param.name, file }.at(yours.span));
+            }
+        }
+        found
+    }
+}
+
+/// Returns the index of the module that declares a parameter or a setting.
+fn file_of(param: &Param) -> usize {
+    param.span.file.0 as usize
+}
+
+fn add_reads<'e>(exprs: impl IntoIterator<Item = &'e Expr>, read: &mut Ids) {
+    read.extend(exprs.into_iter().flat_map(Expr::params).map(|(id, _)| id));
+}
+
+/// Finds the parameters and settings that steps read, also inside the tasks that they call.
+pub(super) struct Reader<'p> {
+    tasks: &'p [Task],
+    /// What the body of each task reads from its caller.
+    of_tasks: FxHashMap<u32, Ids>,
+}
+
+impl<'p> Reader<'p> {
+    pub(super) fn new(tasks: &'p [Task]) -> Reader<'p> {
+        Reader { tasks, of_tasks: FxHashMap::default() }
+    }
+
+    pub(super) fn scope(&mut self, policy: &Policy, body: &Block, read: &mut Ids) {
+        self.policy(policy, read);
+        self.block(body, read);
+    }
+
+    fn policy(&mut self, policy: &Policy, read: &mut Ids) {
+        add_reads([&policy.name, &policy.approve].into_iter().filter_map(Option::as_deref), read);
+        if let Some(WindowPolicy::Param(id)) = policy.window {
+            read.insert(id);
+        }
+        if let Some(Timeout::Param(id)) = policy.timeout {
+            read.insert(id);
+        }
+        policy.undo.iter().for_each(|undo| self.block(undo, read));
+    }
+
+    pub(super) fn block(&mut self, block: &Block, read: &mut Ids) {
+        for stmt in &block.0 {
+            match stmt {
+                Stmt::Step(step) => self.step(step, read),
+                Stmt::Each(each) => {
+                    let options = [&each.batch, &each.canary, &each.soak].into_iter().flatten();
+                    add_reads(options.chain([&each.over]), read);
+                    each.asks.iter().for_each(|asked| self.step(asked, read));
+                    self.policy(&each.policy, read);
+                }
+                Stmt::If(choice) | Stmt::When(choice) => add_reads([&choice.cond], read),
+                Stmt::Parallel(_) | Stmt::Sequence(_) => {}
+            }
+            stmt.blocks().for_each(|inner| self.block(inner, read));
+        }
+    }
+
+    pub(super) fn step(&mut self, step: &Step, read: &mut Ids) {
+        add_reads(&step.args, read);
+        self.policy(&step.policy, read);
+        let task = &self.tasks[step.task.0 as usize];
+        let TaskBody::Steps { policy, body, gives, .. } = &task.body else {
+            if step.policy.timeout.is_none() {
+                self.policy(&task.header.policy, read);
+            }
+            return;
+        };
+        if !self.of_tasks.contains_key(&step.task.0) {
+            let mut inside = Ids::new();
+            self.scope(policy, body, &mut inside);
+            add_reads(gives, &mut inside);
+            // For these, the body reads the arguments of the call.
+            task.params.iter().filter_map(|param| param.setting()).for_each(|id| _ = inside.remove(&id));
+            self.of_tasks.insert(step.task.0, inside);
+        }
+        read.extend(&self.of_tasks[&step.task.0]);
+    }
+}
+
+/// Returns the setting that a local variable stands for: it is a parameter of its task, with this setting as its default.
+pub(super) fn setting_of_slot(tasks: &[Task], frame: &Frame<'_>, slot: u32) -> Option<ExprKind> {
+    let task = tasks.get(frame.task? as usize)?;
+    task.params.get(slot as usize)?.setting().map(ExprKind::Param)
+}

@@ -1,0 +1,262 @@
+//! Applies the attachments of a program while it is expanded: finds those that match a point, and adds their steps, values and
+//! policies.
+
+use std::collections::HashSet;
+use std::rc::Rc;
+
+use dsl::program::{self, Attachment, Block, Expr, Point, Policy};
+use dsl::value::Value;
+
+use super::build::{Draft, Frame, finding};
+use super::expand::{Place, is_node_param, node_in};
+use super::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind};
+use crate::inventory::Inventory;
+use crate::law;
+
+/// The scopes of a plan that take nodes out of service, by their keys. Only a whole lane shows this, so they come from an
+/// earlier expansion.
+#[derive(Default)]
+pub(super) struct Outages {
+    lanes: HashSet<String>,
+    /// The `each` blocks with such a lane of a control plane node.
+    of_control_plane: HashSet<String>,
+    /// Those with such a lane of another node.
+    of_workers: HashSet<String>,
+}
+
+impl Outages {
+    /// Returns whether an attachment of a program needs them.
+    pub(super) fn are_needed(program: &program::Program) -> bool {
+        program
+            .attachments
+            .iter()
+            .any(|attachment| !matches!(attachment.point, Point::Verb(_) | Point::Stage(_)))
+    }
+
+    pub(super) fn of(plan: &Plan, inventory: &Inventory) -> Outages {
+        let mut outages = Outages::default();
+        for step in plan.ids().filter(|id| !plan.is_attached(*id)).map(|id| plan.step(id)) {
+            let Some(node) = law::taken_out(step) else { continue };
+            let Some(lane) = plan.around(step.scope).find(|scope| plan.node_of(*scope) == Some(node)) else {
+                continue;
+            };
+            outages.lanes.insert(plan.scope(lane).key.clone());
+            let eaches = match inventory.nodes.get(node).is_some_and(|node| node.control_plane) {
+                true => &mut outages.of_control_plane,
+                false => &mut outages.of_workers,
+            };
+            eaches.extend(plan.each_of(lane).map(|each| plan.scope(each).key.clone()));
+        }
+        outages
+    }
+
+    /// Returns whether a point is the `each` with this key.
+    pub(super) fn is_each(&self, point: &Point, key: &str) -> bool {
+        (*point == Point::ControlPlane && self.of_control_plane.contains(key))
+            || (*point == Point::Workers && self.of_workers.contains(key))
+    }
+
+    /// Returns whether a point is the lane with this key.
+    pub(super) fn is_lane(&self, point: &Point, key: &str, has_canaries: bool) -> bool {
+        (*point == Point::Outage || (*point == Point::Canary && has_canaries)) && self.lanes.contains(key)
+    }
+}
+
+/// An attachment at one point.
+pub(super) struct Match<'p> {
+    index: usize,
+    attachment: &'p Attachment,
+    /// The frame of its `before`, and later that of its `after`.
+    frame: Frame,
+    /// The index of its `before` in [`Plan::attached`].
+    before: Option<usize>,
+}
+
+/// The attachments at one point, in the order of their files.
+#[derive(Default)]
+pub(super) struct Matches<'p> {
+    all: Vec<Match<'p>>,
+    /// The id of the first step of the point.
+    first_step: u32,
+}
+
+impl<'p> Matches<'p> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Returns the policies that replace those of the point. The last one wins.
+    pub(super) fn policies(&self) -> impl DoubleEndedIterator<Item = &'p Policy> + use<'_, 'p> {
+        self.all.iter().map(|found| &found.attachment.policy)
+    }
+
+    /// Returns whether an `after` uses the result of the point.
+    pub(super) fn use_result(&self) -> bool {
+        self.all.iter().any(|found| found.attachment.uses(Attachment::RESULT))
+    }
+}
+
+impl<'p> Draft<'p> {
+    /// Returns the attachments of a call.
+    pub(super) fn matches_of_call(
+        &mut self,
+        call: &program::Step,
+        stage: Option<ScopeId>,
+        frame: &Frame,
+    ) -> Matches<'p> {
+        let task = self.task(call);
+        let is_point = |_: &Outages, point: &Point| matches!(point, Point::Verb(name) if *name == task.name);
+        if !self.program.attachments.iter().any(|attachment| is_point(&self.outages, &attachment.point)) {
+            return Matches::default();
+        }
+        // The call itself reports an argument without a value.
+        let named = task.params.iter().zip(&call.args).filter(|(param, _)| is_node_param(param));
+        let mut nodes = named.filter_map(|(_, arg)| node_in(&self.eval_in(arg, frame).ok()?));
+        let node = nodes.next().or_else(|| frame.here.clone());
+        self.matches(&is_point, node.as_deref(), stage, frame)
+    }
+
+    /// Returns the attachments of a point. Without a `stage`, the point is in an `undo` block, and is not counted.
+    pub(super) fn matches(
+        &mut self,
+        is_point: &dyn Fn(&Outages, &Point) -> bool,
+        node: Option<&str>,
+        stage: Option<ScopeId>,
+        outer: &Frame,
+    ) -> Matches<'p> {
+        let mut matches = Matches::default();
+        let program = self.program;
+        for (index, attachment) in program.attachments.iter().enumerate() {
+            if outer.has_no_points || !is_point(&self.outages, &attachment.point) {
+                continue;
+            }
+            let frame = self.frame_of(attachment, node, stage, outer);
+            let is_match = self.holds_for_node(attachment, &frame, stage);
+            if stage.is_some() {
+                self.plan.attachments[index].points += 1;
+                self.plan.attachments[index].matches += usize::from(is_match);
+            }
+            if is_match && node.is_none() && attachment.uses(Attachment::NODE) {
+                let text = format!("`{}` uses `node`, but matches a step without a node", attachment.text);
+                let hints = ["add `where name in nodes`, so that it matches only the steps with a node"];
+                self.find(finding("K0903", Some(attachment.span), text, "not always a node", &hints));
+            } else if is_match {
+                matches.all.push(Match { index, attachment, frame, before: None });
+            }
+        }
+        matches
+    }
+
+    fn frame_of(
+        &self,
+        attachment: &Attachment,
+        node: Option<&str>,
+        stage: Option<ScopeId>,
+        outer: &Frame,
+    ) -> Frame {
+        let mut locals = vec![Value::None; attachment.slots as usize];
+        if let Some(node) = node {
+            locals[Attachment::NODE as usize] = Value::Node(node.to_string());
+        }
+        if let Some(stage) = stage {
+            locals[Attachment::STAGE as usize] = Value::Text(self.plan.scope(stage).key.clone());
+        }
+        let (here, settings) = (node.map(String::from), outer.settings.clone());
+        Frame { locals, later: outer.waiting_settings().collect(), here, settings, has_no_points: true }
+    }
+
+    /// Returns whether the condition after `where` holds. It does not without a node.
+    fn holds_for_node(&mut self, attachment: &Attachment, frame: &Frame, stage: Option<ScopeId>) -> bool {
+        let Some(filter) = &attachment.filter else { return true };
+        let nodes = match (&frame.here, stage) {
+            (None, _) => None,
+            (Some(_), Some(stage)) => self.decide(filter, frame, stage),
+            (Some(_), None) => self.eval(filter, frame),
+        };
+        matches!(nodes, Some(Value::Nodes(nodes)) if !nodes.is_empty())
+    }
+
+    /// Returns the values of the parameters and settings inside a point, if they differ from those of the run.
+    pub(super) fn settings_at(&mut self, matches: &Matches<'p>, outer: &Frame) -> Option<Rc<[Value]>> {
+        let mut changed = Vec::new();
+        for Match { attachment, frame, .. } in &matches.all {
+            for (id, value) in &attachment.settings {
+                changed.extend(self.eval(value, frame).map(|value| (*id, value)));
+            }
+        }
+        self.changed_settings(outer, changed)
+    }
+
+    /// Adds the approval and the window of the attachments to the gate of their point. `place` has their policies.
+    pub(super) fn attach_gates(
+        &mut self,
+        matches: &Matches<'p>,
+        gate: Gate,
+        place: &Place<'p>,
+        around: ScopeId,
+    ) {
+        for Match { attachment, frame, .. } in &matches.all {
+            if attachment.policy.approve.is_some() {
+                self.plan.approvals.remove(&gate);
+                self.ask(&attachment.policy, frame, gate);
+            }
+            self.hold_own(gate, &attachment.policy, &place.policies, around, attachment.span);
+        }
+    }
+
+    /// Adds the `before` blocks. The steps of the point must follow.
+    pub(super) fn attach_before(&mut self, matches: &mut Matches<'p>, place: &Place<'p>) {
+        for found in &mut matches.all {
+            found.before = self.attach(found, &found.attachment.before, false, place);
+        }
+        matches.first_step = self.plan.steps.len() as u32;
+    }
+
+    /// Adds the `after` blocks, in reverse order. `result` is that of the point.
+    pub(super) fn attach_after(&mut self, matches: Matches<'p>, place: &Place<'p>, result: Option<&Expr>) {
+        let point = matches.first_step..self.plan.steps.len() as u32;
+        for mut found in matches.all.into_iter().rev() {
+            if let Some(result) = result {
+                found.frame.bind(Attachment::RESULT, result.clone());
+            }
+            let attachment = found.attachment;
+            let after = self.attach(&mut found, &attachment.after, true, place);
+            for at in found.before.into_iter().chain(after) {
+                self.plan.attached[at].point = point.clone();
+            }
+        }
+    }
+
+    /// Adds a block in a scope of its own. Returns its index in [`Plan::attached`], unless it is empty.
+    fn attach(
+        &mut self,
+        found: &mut Match<'p>,
+        block: &'p Block,
+        is_after: bool,
+        place: &Place<'p>,
+    ) -> Option<usize> {
+        if block.0.is_empty() {
+            return None;
+        }
+        let Attachment { name, place: line, point, .. } = found.attachment;
+        let side = if is_after { "after" } else { "before" };
+        let is_for_canary = *point == Point::Canary;
+        let title = format!("{side}, from {line}{}", if is_for_canary { ", only on a canary" } else { "" });
+        // The name of the file is part of the keys, so the keys of the other steps stay the same.
+        let inner = place.of_attachment(name);
+        let key = self.key_in(&inner, side);
+        let scope = self.scope(ScopeKind::Task(title), key, Some(place.scope));
+        let stage = &self.plan.scope(place.stage).key;
+        self.plan.attached.push(AttachedBlock {
+            attachment: found.index,
+            scope,
+            is_after,
+            before: found.before.map(|before| self.plan.attached[before].scope),
+            point: 0..0,
+            subject: found.frame.here.clone().unwrap_or_else(|| format!("stage {stage}")),
+            is_for_canary,
+        });
+        self.block(block, &Place { scope, ..inner }, &mut found.frame);
+        Some(self.plan.attached.len() - 1)
+    }
+}

@@ -1,0 +1,129 @@
+//! The attachments of a plan, and the blocks of steps that they have added. An attached step is an ordinary step in a scope of
+//! its own.
+
+use std::ops::Range;
+
+use dsl::diagnostic::Diagnostic;
+use dsl::eval::Facts;
+use dsl::program::{self, ExprKind, Program};
+use dsl::value::Value;
+use indexmap::IndexSet;
+use serde::{Deserialize, Serialize};
+
+use super::build::{build, finding};
+use super::{Plan, ScopeId, StepId};
+use crate::inventory::Inventory;
+
+/// An `at` of the playbook or of an extension.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attachment {
+    /// Its file and line, such as `ceph.kup:4`.
+    pub place: String,
+    /// Its first line, such as `at outage where pool == "web"`.
+    pub text: String,
+    /// The number of its points in the plan, also of those for which its condition does not hold.
+    pub points: usize,
+    /// The number of the points that it has matched.
+    pub matches: usize,
+    /// Why it may match nothing.
+    pub may_miss: Option<String>,
+}
+
+/// The `before` or the `after` of an attachment at one point.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttachedBlock {
+    /// The index in [`Plan::attachments`].
+    pub attachment: usize,
+    /// The scope of its steps.
+    pub scope: ScopeId,
+    /// Whether it comes after its point.
+    pub is_after: bool,
+    /// For an `after`: the scope of its `before`, if that has steps.
+    pub before: Option<ScopeId>,
+    /// The ids of the steps of the point. The steps of inner attachments are among them.
+    pub point: Range<u32>,
+    /// The node of the point, or else its stage.
+    pub subject: String,
+    /// Whether it runs only if its lane is a canary.
+    pub is_for_canary: bool,
+}
+
+impl Plan {
+    /// Returns the attached block that contains a scope.
+    pub fn attached_block(&self, scope: ScopeId) -> Option<&AttachedBlock> {
+        if self.attached.is_empty() {
+            return None;
+        }
+        let find = |scope| self.attached.binary_search_by_key(&scope, |block| block.scope).ok();
+        self.around(scope).find_map(find).map(|at| &self.attached[at])
+    }
+
+    /// Returns the attachment that has added a step.
+    pub fn attachment_of(&self, id: StepId) -> Option<&Attachment> {
+        Some(&self.attachments[self.attached_block(self.step(id).scope)?.attachment])
+    }
+
+    /// Returns whether an attachment has added a step.
+    pub fn is_attached(&self, id: StepId) -> bool {
+        self.attachment_of(id).is_some()
+    }
+}
+
+/// Returns an error for each attachment that matches nothing in a plan. `params` are the values of the plan's parameters.
+pub fn unmatched_attachments(
+    program: &Program,
+    inventory: &Inventory,
+    params: &[Value],
+    plan: &Plan,
+) -> Vec<Diagnostic> {
+    let misses = |attachment: &Attachment| attachment.matches == 0 && attachment.may_miss.is_none();
+    if !plan.attachments.iter().any(misses) {
+        return Vec::new();
+    }
+    // The nodes that `--only` leaves out count too. Those of `--without` are unknown, so each of them may match.
+    let all_nodes = Inventory { only: Vec::new(), ..inventory.clone() };
+    let whole = build(program, &all_nodes, params).ok();
+    let planned = whole.as_ref().unwrap_or(plan).attachments.iter().zip(&program.attachments);
+    let missing = planned.filter(|(planned, _)| misses(planned) && inventory.excluded.is_empty());
+    missing.map(|(planned, written)| no_match(planned, written, inventory)).collect()
+}
+
+fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inventory) -> Diagnostic {
+    const ALLOW: &str = "if this is right for some clusters, add `allow no-match \"reason\"` to its block";
+    let (text, span) = (&planned.text, Some(written.span));
+    if planned.points == 0 {
+        return finding(
+            "K0901",
+            span,
+            format!("`{text}` matches nothing in this plan"),
+            "no such point",
+            &[ALLOW],
+        );
+    }
+    let mut facts = IndexSet::new();
+    if let Some(filter) = &written.filter {
+        filter.any(&mut |part| {
+            if let ExprKind::Fact(_, fact) = &part.kind {
+                facts.insert(fact.as_str());
+            }
+            false
+        });
+    }
+    let hints: Vec<String> = facts.into_iter().filter_map(|fact| values_of(fact, inventory)).collect();
+    let hints: Vec<&str> = hints.iter().map(String::as_str).chain([ALLOW]).collect();
+    finding("K0902", span, format!("`{text}` matches no node"), "the condition never holds", &hints)
+}
+
+/// Returns a sentence with the first values that the nodes have for a fact.
+fn values_of(fact: &str, inventory: &Inventory) -> Option<String> {
+    const MOST: usize = 10;
+    let values = inventory.nodes.keys().filter_map(|node| inventory.fact(node, fact));
+    let mut values: Vec<String> =
+        values.map(|value| value.to_string()).filter(|text| !text.is_empty()).collect();
+    values.sort();
+    values.dedup();
+    let more = if values.len() > MOST { ", and more" } else { "" };
+    values.truncate(MOST);
+    (!values.is_empty())
+        .then(|| format!("the nodes have these values for `{fact}`: {}{more}", values.join(", ")))
+}

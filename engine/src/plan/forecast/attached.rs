@@ -1,0 +1,108 @@
+//! Decides which attached blocks run. The steps of the playbook decide this, and not the attached ones: a block runs if its point
+//! has a change with work. So a second run of an upgrade takes no node out of a load balancer. If a point only reads, the changes of
+//! the whole playbook decide.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use crate::plan::{AttachedBlock, Plan, StepId};
+
+/// The attached blocks of a plan, with their steps.
+pub(super) struct Blocks<'p> {
+    plan: &'p Plan,
+    /// The indexes of the steps of each block.
+    steps: Vec<Range<usize>>,
+    /// For each step, whether it is in one of the blocks.
+    pub(super) is_attached: Vec<bool>,
+}
+
+impl<'p> Blocks<'p> {
+    pub(super) fn of(plan: &'p Plan) -> Blocks<'p> {
+        let ranges = if plan.attached.is_empty() { Vec::new() } else { plan.step_ranges() };
+        let steps: Vec<Range<usize>> =
+            plan.attached.iter().map(|block| indexes(&ranges[block.scope.0 as usize])).collect();
+        let mut is_attached = vec![false; plan.steps.len()];
+        steps.iter().for_each(|steps| is_attached[steps.clone()].fill(true));
+        Blocks { plan, steps, is_attached }
+    }
+
+    /// Returns each block with the indexes of its steps.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&'p AttachedBlock, Range<usize>)> {
+        self.plan.attached.iter().zip(self.steps.iter().cloned())
+    }
+
+    /// Returns some marks without those of the attached steps.
+    pub(super) fn without_attached(&self, marks: &[bool]) -> Vec<bool> {
+        marks.iter().zip(&self.is_attached).map(|(mark, is_attached)| *mark && !is_attached).collect()
+    }
+
+    /// Returns the indexes of the steps of a point, without attached ones.
+    pub(super) fn own_steps(&self, block: &AttachedBlock) -> impl Iterator<Item = usize> + Clone {
+        indexes(&block.point).filter(|i| !self.is_attached[*i])
+    }
+
+    /// Returns whether the point of a block has a step that can change something.
+    pub(super) fn can_change(&self, block: &AttachedBlock) -> bool {
+        self.own_steps(block).any(|i| self.plan.steps[i].can_change())
+    }
+
+    /// Returns for each block whether it runs. `counts` marks the steps that can run, and `wanted` those with work.
+    pub(super) fn needed(&self, counts: &[bool], wanted: &[bool]) -> Vec<bool> {
+        let steps = &self.plan.steps;
+        let has_work = |i: usize| steps[i].can_change() && wanted[i];
+        let mut changes =
+            (0..steps.len()).filter(|i| !self.is_attached[*i] && steps[*i].can_change()).peekable();
+        let has_playbook_work = changes.peek().is_none() || changes.any(has_work);
+        let is_needed = |block: &AttachedBlock| {
+            let mut own = self.own_steps(block).peekable();
+            match self.can_change(block) {
+                true => own.any(has_work),
+                false => has_playbook_work && (own.peek().is_none() || own.any(|i| counts[i])),
+            }
+        };
+        self.plan.attached.iter().map(is_needed).collect()
+    }
+
+    /// Adds the blocks that run to the steps that count. An attached change can need a drain or a snapshot, which can be a point
+    /// too. Returns the steps that count at the end.
+    pub(super) fn settle(&self, counts: &[bool], wanted_of: impl Fn(&[bool]) -> Vec<bool>) -> Vec<bool> {
+        let mut settled = self.without_attached(counts);
+        while !self.steps.is_empty() {
+            let before = settled.clone();
+            let needed = self.needed(counts, &wanted_of(&settled));
+            for (steps, _) in self.steps.iter().zip(needed).filter(|(_, is_needed)| *is_needed) {
+                settled[steps.clone()].copy_from_slice(&counts[steps.clone()]);
+            }
+            if settled == before {
+                break;
+            }
+        }
+        settled
+    }
+
+    /// Returns the steps for a canary whose lane comes after enough other lanes with work. They run only if one of those does not
+    /// become a canary.
+    pub(super) fn of_later_canaries(&self, wanted: &[bool]) -> Vec<StepId> {
+        let plan = self.plan;
+        let mut seen = HashMap::new();
+        let mut later = Vec::new();
+        for (block, steps) in
+            self.all().filter(|(block, steps)| block.is_for_canary && wanted[steps.clone()].contains(&true))
+        {
+            let Some(each) = plan.scope(block.scope).parent.and_then(|lane| plan.each_of(lane)) else {
+                continue;
+            };
+            let lanes: &mut usize = seen.entry((each, block.attachment, block.is_after)).or_default();
+            *lanes += 1;
+            if plan.lanes(each).is_some_and(|each| *lanes > each.canaries().len()) {
+                later.extend(steps.map(|i| StepId(i as u32)));
+            }
+        }
+        later
+    }
+}
+
+/// Returns the indexes of some steps. The range of a scope without steps ends before its start.
+fn indexes(ids: &Range<u32>) -> Range<usize> {
+    ids.start.min(ids.end) as usize..ids.end as usize
+}
