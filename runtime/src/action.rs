@@ -194,6 +194,13 @@ pub trait DrainCheck: Send + Sync {
     async fn expect_drained(&self, node: &str, ports: &Ports) -> Result<(), Failure>;
 }
 
+/// Looks for the work of a `long` step, which continues on its node without kup.
+#[async_trait]
+pub trait BackgroundWork: Send + Sync {
+    /// Returns whether an attempt of the step still runs.
+    async fn is_running(&self, cx: &Context) -> Result<bool, Failure>;
+}
+
 /// Notifies other people of the work of a step before it starts.
 #[async_trait]
 pub trait Announcer: Send + Sync {
@@ -209,6 +216,7 @@ pub struct Actions {
     /// Finds out whether a node is still in its cluster.
     pub node_presence: Option<Arc<dyn NodePresence>>,
     pub(crate) drain_check: Option<Arc<dyn DrainCheck>>,
+    pub(crate) background_work: Option<Arc<dyn BackgroundWork>>,
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
 }
 
@@ -232,6 +240,11 @@ impl Actions {
     /// Adds a [`DrainCheck`]. Without one, kup believes all claims.
     pub fn with_drain_check(self, drain_check: Arc<dyn DrainCheck>) -> Actions {
         Actions { drain_check: Some(drain_check), ..self }
+    }
+
+    /// Adds a [`BackgroundWork`]. Without one, an undo does not wait for such work.
+    pub fn with_background_work(self, background_work: Arc<dyn BackgroundWork>) -> Actions {
+        Actions { background_work: Some(background_work), ..self }
     }
 
     /// Adds an [`Announcer`].

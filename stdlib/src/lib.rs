@@ -59,6 +59,7 @@ pub fn actions() -> Actions {
     Actions::new(verbs.into_iter().flatten())
         .with_node_presence(Arc::new(inventory::presence::ApiPresence))
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
+        .with_background_work(Arc::new(host::background::Units))
 }
 
 /// The modules written in kup, as pairs of the path for `use` and the source text.

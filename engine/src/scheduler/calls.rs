@@ -159,6 +159,6 @@ impl Scheduler {
 }
 
 /// Returns the key of a call in its round.
-fn with_round(key: String, round: u32) -> String {
+pub(super) fn with_round(key: String, round: u32) -> String {
     if round == 0 { key } else { format!("{key}/again/{round}") }
 }

@@ -375,6 +375,8 @@ pub enum Operation {
         /// Whether a step of the run has drained the node, and the run has not uncordoned it since. A repeated drain does not
         /// count, because it may be incomplete.
         is_drained: bool,
+        /// The key and the last attempt of a `long` step that has not succeeded. Its work may still run on its node.
+        unfinished: Option<(String, u32)>,
     },
     /// Stop waiting for the attempt. Its answer will be ignored.
     Cancel(StepId, u32),

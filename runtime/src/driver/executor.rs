@@ -195,12 +195,18 @@ impl Executor {
                     async { self.drain_again(step, attempt, drain, calls?.remove(0), false).await }.await;
                 self.answer(step, attempt, drained.map(|()| Input::DrainedAgain(step, attempt))).await;
             }),
-            Operation::Undo { step, attempt, before, drain, is_drained } => Box::pin(async move {
-                match self.undo(step, attempt, calls, &before, drain, is_drained).await {
-                    Ok(()) => self.send(Input::Undone(step, attempt, Ok(()))),
-                    Err(failure) => self.send(self.undo_failed(step, attempt, failure).await),
-                }
-            }),
+            Operation::Undo { step, attempt, before, drain, is_drained, unfinished } => {
+                Box::pin(async move {
+                    let undone = async {
+                        self.await_unfinished(step, attempt, unfinished).await?;
+                        self.undo(step, attempt, calls, &before, drain, is_drained).await
+                    };
+                    match undone.await {
+                        Ok(()) => self.send(Input::Undone(step, attempt, Ok(()))),
+                        Err(failure) => self.send(self.undo_failed(step, attempt, failure).await),
+                    }
+                })
+            }
             Operation::ReadCluster => Box::pin(async move { self.read_cluster(Sources::Api).await }),
             Operation::AskServers => Box::pin(async move { self.read_cluster(Sources::Servers).await }),
             Operation::AskAboutLane(lane) => {
@@ -377,6 +383,34 @@ impl Executor {
             // The step starts even after a panic.
             drop(guarded(announcer.announce(&self.session.ports, &self.plan, step).map(Ok)).await);
         }
+    }
+
+    /// Waits until the work of an interrupted step has ended on its node. Otherwise the undo would find nothing to do, and the
+    /// change would come after it.
+    pub(super) async fn await_unfinished(
+        &self,
+        step: StepId,
+        undo: u32,
+        unfinished: Option<(String, u32)>,
+    ) -> Result<(), Failure> {
+        let (Some((key, attempt)), Some(work)) = (unfinished, &self.actions.background_work) else {
+            return Ok(());
+        };
+        let cx = self.context(
+            Call { key, ..Call::default() },
+            attempt,
+            self.plan.step(step).node.as_deref(),
+            true,
+        );
+        if !guarded(work.is_running(&cx)).await? {
+            return Ok(());
+        }
+        self.send(Input::Waiting(step, undo, "the step still runs on its node".into()));
+        while guarded(work.is_running(&cx)).await? {
+            cx.ports.clock.sleep(Duration::from_secs(1)).await;
+        }
+        self.send(Input::Waiting(step, undo, Reason::default()));
+        Ok(())
     }
 
     /// Undoes a step. `drain` is the drain that it needed, and `is_drained` says whether the run still keeps the node

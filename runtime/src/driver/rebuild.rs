@@ -173,7 +173,8 @@ async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> 
                 Progress::Pending { handle, .. } => executor.follow(&job, handle, &|_, _| ()).await.map(drop),
             }
         }
-        Operation::Undo { step, attempt, before, drain, is_drained } => {
+        Operation::Undo { step, attempt, before, drain, is_drained, unfinished } => {
+            executor.await_unfinished(step, attempt, unfinished).await?;
             executor.undo(step, attempt, calls, &before, drain, is_drained).await
         }
         // The original run did not wait for it either. On a lost node it takes so long that all later steps would be late.

@@ -14,6 +14,7 @@
 //!
 //! Messages show the parameter `what` as it is: words such as "the download", or a command in backticks.
 
+use runtime::action::BackgroundWork;
 use runtime::port::ShellError;
 
 use crate::host::systemd::{self, property};
@@ -83,6 +84,25 @@ pub(crate) async fn find_any(cx: &Context, host: &Host) -> Result<Option<Value>>
         }
     }
     Ok(None)
+}
+
+/// Finds the running units of steps.
+pub(crate) struct Units;
+
+#[async_trait]
+impl BackgroundWork for Units {
+    async fn is_running(&self, cx: &Context) -> Result<bool> {
+        // This machine and Windows have no units.
+        let Some(host) = Host::of(cx).ok().filter(|host| !host.is_local()) else { return Ok(false) };
+        for attempt in (1..=cx.attempt).rev() {
+            let unit = unit_name(cx, &handle_of(cx, attempt))?;
+            let found = state(&host, &unit).await.map_err(|error| failure::shell(&error))?;
+            if found.is_some_and(|properties| !properties.ended()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// Removes the units of this attempt and of earlier ones, except those that are still running: the step has timed out, and its

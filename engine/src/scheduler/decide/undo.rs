@@ -15,6 +15,7 @@ use crate::event::{Class, Event, Failure, Outcome};
 use crate::law;
 use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex};
 use crate::retry::{self, Tries};
+use crate::scheduler::calls::with_round;
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Operation, Scheduler, StepState};
 
@@ -197,6 +198,8 @@ impl Scheduler {
             before: record.undo_state.clone().unwrap_or(Value::None),
             drain: self.drain_before_undo(step),
             is_drained: node.is_some_and(|node| self.state.out_of_service.is_drained(node)),
+            unfinished: (self.plan.step(step).long && !record.passed)
+                .then(|| (with_round(self.plan.step(step).key.clone(), record.round), record.attempt)),
         }
     }
 
