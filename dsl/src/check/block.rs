@@ -177,7 +177,7 @@ impl<'a> Checker<'a> {
     pub(super) fn broken_items(&mut self) {
         for item in &self.root().ast.items {
             if let ast::Item::Broken { head, block } = item {
-                // The lines of an `at` are no steps.
+                // The lines of an `at` are not steps.
                 if !self.text(*head).starts_with("at ") {
                     self.broken_block(&mut Frame::default(), *head, block);
                 }
@@ -442,7 +442,7 @@ impl<'a> Checker<'a> {
             }
             None if name.starts_with(char::is_alphabetic) => {
                 self.report(
-                    Problem::invalid(name, "is no duration such as `30m`, and no parameter of this type"),
+                    Problem::invalid(name, "must be a duration such as `30m`, or a parameter of this type"),
                     span,
                 );
                 Timeout::Fixed(1)

@@ -578,7 +578,7 @@ fn a_native_task_must_declare_its_effect() {
                 write `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts node` or `decides`
             6:3 `neds` K0106 unknown clause `neds`
                 did you mean `needs`?
-            7:11 `soon` K0107 `soon` is no duration such as `30m`, and no parameter of this type
+            7:11 `soon` K0107 `soon` must be a duration such as `30m`, or a parameter of this type
             8:13 `b` K0411 the native task `b` does not declare its effect
                 add `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts node` or `decides`
         "#]],
