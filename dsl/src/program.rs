@@ -1,13 +1,18 @@
 //! The checked form of a playbook. Names are resolved to IDs, arguments are complete and in the order of the
 //! parameters, and types are known. These types cannot represent an unresolved name.
 
+mod attachment;
+mod expr;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::attachment::{Attachment, Point};
+pub use self::expr::{Expr, ExprKind, Func, Set};
 pub use crate::ast::Op;
 use crate::span::Span;
-use crate::value::{Type, Value};
+use crate::value::Type;
 
 /// A checked playbook with all tasks that it can reach.
 #[derive(Clone, Debug, Default)]
@@ -469,81 +474,6 @@ pub struct Hook {
     pub span: Span,
 }
 
-/// `at POINT where CONDITION { }`: steps and policies for a place in a playbook.
-#[derive(Clone, Debug)]
-pub struct Attachment {
-    /// The places that it matches.
-    pub point: Point,
-    /// A set that contains the node of the point if the condition after `where` holds, and is empty otherwise.
-    pub filter: Option<Expr>,
-    /// The policies that replace those of the point.
-    pub policy: Policy,
-    /// The values of parameters and settings inside the point, by their IDs.
-    pub settings: Vec<(u32, Expr)>,
-    /// The steps before the point.
-    pub before: Block,
-    /// The steps after the point. They have the same frame as those before it.
-    pub after: Block,
-    /// The number of slots that the steps need.
-    pub slots: u32,
-    /// Why it may match nothing.
-    pub may_miss: Option<String>,
-    /// The name of its file without `.kup`, for the keys of its steps.
-    pub name: String,
-    /// Its file and line, such as `ceph.kup:4`.
-    pub place: String,
-    /// Its first line, such as `at outage where pool == "web"`.
-    pub text: String,
-    /// The position of the point and its condition in the source.
-    pub span: Span,
-}
-
-/// The places that an attachment matches.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Point {
-    /// Each call of the verb or task with this name.
-    Verb(String),
-    /// The stage with this name, or each stage.
-    Stage(Option<String>),
-    /// Each `each` with outages of control plane nodes.
-    ControlPlane,
-    /// Each `each` with outages of other nodes.
-    Workers,
-    /// Each lane with a step that cordons or disrupts its node.
-    Outage,
-    /// Each outage that is a canary.
-    Canary,
-}
-
-impl Point {
-    /// Returns whether the point can have a node.
-    pub fn has_node(&self) -> bool {
-        match self {
-            Point::Verb(_) | Point::Outage | Point::Canary => true,
-            Point::Stage(_) | Point::ControlPlane | Point::Workers => false,
-        }
-    }
-}
-
-impl Attachment {
-    /// The slot of the variable `node`.
-    pub const NODE: u32 = 0;
-    /// The slot of the variable `stage`.
-    pub const STAGE: u32 = 1;
-    /// The slot of the variable `result`.
-    pub const RESULT: u32 = 2;
-    /// The number of these slots.
-    pub(crate) const SLOTS: u32 = 3;
-
-    /// Returns whether its steps, its question or its values use the variable in a slot.
-    pub fn uses(&self, slot: u32) -> bool {
-        let mut parts: Vec<&Expr> = self.settings.iter().map(|(_, value)| value).collect();
-        self.before.add_expressions(Some(&self.policy), &mut parts);
-        self.after.add_expressions(None, &mut parts);
-        parts.into_iter().flat_map(Expr::slots).any(|(used, _)| used == slot)
-    }
-}
-
 impl Task {
     /// Returns whether the task is implemented in Rust.
     pub(crate) fn is_native(&self) -> bool {
@@ -763,155 +693,4 @@ impl HookEvent {
         ("failed", HookEvent::Failed),
         ("waiting", HookEvent::Waiting),
     ];
-}
-
-/// An expression with its type.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Expr {
-    /// The kind of the expression, with its operands.
-    pub kind: ExprKind,
-    /// The type of the value.
-    pub ty: Type,
-    /// The position in the source.
-    pub span: Span,
-}
-
-impl Expr {
-    /// Returns the slots of the frame that the expression reads, each with its position in the source.
-    pub(crate) fn slots(&self) -> Vec<(u32, Span)> {
-        let mut slots = Vec::new();
-        self.any(&mut |part| {
-            if let ExprKind::Local(slot) = part.kind {
-                slots.push((slot, part.span));
-            }
-            false
-        });
-        slots
-    }
-
-    /// Returns the parameters and settings that the expression reads, each with its position in the source.
-    pub(crate) fn params(&self) -> Vec<(u32, Span)> {
-        let mut ids = Vec::new();
-        self.any(&mut |part| {
-            if let ExprKind::Param(id) = part.kind {
-                ids.push((id, part.span));
-            }
-            false
-        });
-        ids
-    }
-
-    /// Returns whether `is` returns true for this expression or any part of it. Stops at the first match.
-    pub fn any<'a>(&'a self, is: &mut dyn FnMut(&'a Expr) -> bool) -> bool {
-        if is(self) {
-            return true;
-        }
-        match &self.kind {
-            ExprKind::Literal(_)
-            | ExprKind::Param(_)
-            | ExprKind::Local(_)
-            | ExprKind::Result(..)
-            | ExprKind::Here
-            | ExprKind::Set(_)
-            | ExprKind::It => false,
-            ExprKind::Fact(of, _) | ExprKind::Field(of, _) | ExprKind::Not(of) => of.any(is),
-            ExprKind::Call(_, of) | ExprKind::Text(of) | ExprKind::List(of) => of.iter().any(|of| of.any(is)),
-            ExprKind::Record(of) => of.iter().any(|(_, of)| of.any(is)),
-            ExprKind::Binary(_, left, right) | ExprKind::Where(left, right) => left.any(is) || right.any(is),
-        }
-    }
-}
-
-/// The kinds of expressions. A plan is stored with known values only, so it never contains the skipped kinds.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ExprKind {
-    /// A literal.
-    Literal(Value),
-    /// A parameter of the playbook or a setting, by its ID.
-    #[serde(skip)]
-    Param(u32),
-    /// A task parameter, a loop variable or a result: a slot of the frame.
-    #[serde(skip)]
-    Local(u32),
-    /// The result of a planned step: the index of the step and the name of the variable. This exists only in
-    /// plans; a program has a local instead.
-    Result(u32, String),
-    /// A field of a record: `todo.count`.
-    Field(Box<Expr>, String),
-    /// The node of the innermost `each`.
-    #[serde(skip)]
-    Here,
-    /// A set of the inventory.
-    #[serde(skip)]
-    Set(Set),
-    /// A fact of a node: `node.zone`.
-    #[serde(skip)]
-    Fact(Box<Expr>, String),
-    /// A call of a built-in function.
-    Call(Func, Vec<Expr>),
-    /// `not x`
-    Not(Box<Expr>),
-    /// `a OP b`
-    Binary(Op, Box<Expr>, Box<Expr>),
-    /// A string that contains `${...}`.
-    Text(Vec<Expr>),
-    /// `[a, b]`, or words joined by commas.
-    List(Vec<Expr>),
-    /// `{ a: x, b: y }`
-    Record(Vec<(String, Expr)>),
-    /// `set where condition`. The condition reads the facts of [`ExprKind::It`].
-    #[serde(skip)]
-    Where(Box<Expr>, Box<Expr>),
-    /// The node that `where` currently tests.
-    #[serde(skip)]
-    It,
-}
-
-/// The node sets that every inventory has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Set {
-    /// All nodes.
-    Nodes,
-    /// Nodes with an API server.
-    ControlPlane,
-    /// Nodes without an API server.
-    Workers,
-    /// Nodes with an etcd member.
-    Etcd,
-}
-
-/// The built-in functions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Func {
-    /// `first(nodes) -> node`
-    First,
-    /// `rest(nodes) -> nodes`
-    Rest,
-    /// `count(nodes) -> number`
-    Count,
-    /// `label("name") -> string`, of the node that `where` tests, or of the node in the second argument
-    Label,
-    /// `minor(version) -> minor`
-    Minor,
-    /// `bare(version) -> string`, without the `v`
-    Bare,
-    /// `nodes("name", ...) -> nodes`
-    Nodes,
-    /// `pools(nodes) -> [{ name: string, nodes: nodes }]`
-    Pools,
-    /// `zones(nodes) -> [{ name: string, nodes: nodes }]`
-    Zones,
-    /// `groups(nodes, fact) -> [{ name: string, nodes: nodes }]`
-    Groups,
-    /// `hops(to=version) -> [{ version: version, kubelets: bool, first: bool, last: bool }]`
-    Hops,
-    /// `env("NAME") -> secret`
-    Env,
-    /// `file("PATH") -> secret`
-    File,
-    /// `command("LINE") -> secret`
-    Command,
 }

@@ -1,0 +1,79 @@
+//! Checked attachments: the steps and policies that a file adds to a place in a playbook.
+
+use super::{Block, Expr, Policy};
+use crate::span::Span;
+
+/// `at POINT where CONDITION { }`: steps and policies for a place in a playbook.
+#[derive(Clone, Debug)]
+pub struct Attachment {
+    /// The places that it matches.
+    pub point: Point,
+    /// A set that contains the node of the point if the condition after `where` holds, and is empty otherwise.
+    pub filter: Option<Expr>,
+    /// The policies that replace those of the point.
+    pub policy: Policy,
+    /// The values of parameters and settings inside the point, by their IDs.
+    pub settings: Vec<(u32, Expr)>,
+    /// The steps before the point.
+    pub before: Block,
+    /// The steps after the point. They have the same frame as those before it.
+    pub after: Block,
+    /// The number of slots that the steps need.
+    pub slots: u32,
+    /// Why it may match nothing.
+    pub may_miss: Option<String>,
+    /// The name of its file without `.kup`, for the keys of its steps.
+    pub name: String,
+    /// Its file and line, such as `ceph.kup:4`.
+    pub place: String,
+    /// Its first line, such as `at outage where pool == "web"`.
+    pub text: String,
+    /// The position of the point and its condition in the source.
+    pub span: Span,
+}
+
+/// The places that an attachment matches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Point {
+    /// Each call of the verb or task with this name.
+    Verb(String),
+    /// The stage with this name, or each stage.
+    Stage(Option<String>),
+    /// Each `each` with outages of control plane nodes.
+    ControlPlane,
+    /// Each `each` with outages of other nodes.
+    Workers,
+    /// Each lane with a step that cordons or disrupts its node.
+    Outage,
+    /// Each outage that is a canary.
+    Canary,
+}
+
+impl Point {
+    /// Returns whether the point can have a node.
+    pub fn has_node(&self) -> bool {
+        match self {
+            Point::Verb(_) | Point::Outage | Point::Canary => true,
+            Point::Stage(_) | Point::ControlPlane | Point::Workers => false,
+        }
+    }
+}
+
+impl Attachment {
+    /// The slot of the variable `node`.
+    pub const NODE: u32 = 0;
+    /// The slot of the variable `stage`.
+    pub const STAGE: u32 = 1;
+    /// The slot of the variable `result`.
+    pub const RESULT: u32 = 2;
+    /// The number of these slots.
+    pub(crate) const SLOTS: u32 = 3;
+
+    /// Returns whether its steps, its question or its values use the variable in a slot.
+    pub fn uses(&self, slot: u32) -> bool {
+        let mut parts: Vec<&Expr> = self.settings.iter().map(|(_, value)| value).collect();
+        self.before.add_expressions(Some(&self.policy), &mut parts);
+        self.after.add_expressions(None, &mut parts);
+        parts.into_iter().flat_map(Expr::slots).any(|(used, _)| used == slot)
+    }
+}
