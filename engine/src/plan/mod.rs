@@ -10,6 +10,7 @@ mod branch;
 mod build;
 mod claims;
 mod digest;
+mod each;
 mod edges;
 mod expand;
 mod forecast;

@@ -6,7 +6,8 @@ use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use super::build::{Args, Draft, Frame, Result, finding};
-use super::expand::{DEEPEST, elements, node_of, too_deep};
+use super::each::elements;
+use super::expand::{DEEPEST, node_of, too_deep};
 use super::policies::{self, Policies};
 use super::{Step, Undo, UndoStep, Work};
 use crate::claim::Claim;

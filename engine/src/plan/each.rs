@@ -1,0 +1,363 @@
+//! Expands an `each` into its lanes, with their order, batches and canaries.
+
+use std::cmp::Ordering;
+
+use dsl::eval::Facts;
+use dsl::program::{Each, Expr, ExprKind, Func, OrderKey, Point, Set};
+use dsl::span::Span;
+use dsl::value::{Batch, BatchSize, Value};
+
+use super::attach::{Matches, Outages};
+use super::build::{Draft, Frame};
+use super::expand::Place;
+use super::policies::Policies;
+use super::{Gate, Lanes, Note, Pools, ScopeId, ScopeKind};
+use crate::law::{self, Law};
+
+impl<'p> Draft<'p> {
+    /// Expands an `each` with its attachments.
+    pub(super) fn each(&mut self, each: &'p Each, place: &Place<'p>, frame: &Frame) {
+        let key = self.key_in(place, "each");
+        let is_point = |outages: &Outages, point: &Point| outages.is_each(point, &key);
+        let mut matches = self.matches(&is_point, None, Some(place.stage), frame);
+        let place = self.around_point(&matches, place);
+        self.attach_before(&mut matches, &place);
+        let inner = Frame { settings: self.settings_at(&matches, frame), ..frame.clone() };
+        self.each_point(each, key, &place, &inner, &matches);
+        self.attach_after(matches, &place, None);
+    }
+
+    /// Expands an `each` without its attached steps.
+    fn each_point(
+        &mut self,
+        each: &'p Each,
+        key: String,
+        place: &Place<'p>,
+        frame: &Frame,
+        matches: &Matches<'p>,
+    ) {
+        let Some(over) = self.decide(&each.over, frame, place.stage) else { return };
+        let mut elements = elements(over);
+        if elements.is_empty() {
+            // The default of a parameter can also contain a condition.
+            let default = match &each.over.kind {
+                ExprKind::Param(id) => self.program.param(*id).default.as_ref(),
+                _ => None,
+            };
+            self.note_unmatched(default.unwrap_or(&each.over), each.over.span, frame);
+        }
+        self.note_ungrouped(each, &elements);
+        // Inside the lane of a node, all steps belong to this node.
+        let has_begun = self.has_begun(place.scope);
+        if !has_begun {
+            elements.retain(|element| self.is_chosen(element));
+        }
+        let barriers = self.sort(&mut elements, &each.order);
+        let place = place.clone().with(&each.policy).with_attached(matches);
+        let Some(batch) = self.batch(each, frame) else { return };
+        let Some(lanes) = self.lanes(each, &elements, &batch, &place.policies, frame) else { return };
+        let first = self.plan.steps.len();
+        let canaries = each.canary.as_ref().map(|_| lanes.canary);
+        let has_canaries = lanes.canary > 0;
+        let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
+        let (mut ids, mut questions) = (Vec::with_capacity(elements.len()), Vec::new());
+        let mut inner = frame.clone();
+        for element in elements {
+            let is_node = matches!(element, Value::Node(_));
+            let of = lane_name(&element);
+            let key = self.key_in(&place, &of);
+            let is_point = |outages: &Outages, point: &Point| outages.is_lane(point, &key, has_canaries);
+            let mut of_lane = self.matches(&is_point, Some(&of), Some(place.stage), frame);
+            let lane = self.scope(ScopeKind::Lane { of, is_node }, key, Some(scope));
+            let in_lane =
+                Place { scope: lane, prefix: lane, file: None, ..place.clone() }.with_attached(&of_lane);
+            ids.push(lane);
+            if has_begun {
+                self.hold_own(Gate::Scope(lane), &each.policy, &in_lane.policies, place.scope, each.span);
+            } else {
+                self.hold(Gate::Scope(lane), &in_lane.policies);
+            }
+            inner.settings = self.settings_at(&of_lane, frame);
+            // The results of a lane do not exist in the next one.
+            inner.later.clone_from(&frame.later);
+            inner.set_element(each.slot, element);
+            match canaries {
+                None => self.ask(&each.policy, &inner, Gate::Scope(lane)),
+                // The approval is requested once, with the values of the first lane after the canaries.
+                Some(n) if n + 1 == ids.len() => self.ask(&each.policy, &inner, Gate::Scope(scope)),
+                Some(_) => {}
+            }
+            if let Some(call) = &each.asks {
+                questions.extend(self.question(call, &inner));
+            }
+            self.attach_gates(&of_lane, Gate::Scope(lane), &in_lane, place.scope);
+            self.attach_before(&mut of_lane, &in_lane);
+            self.block(&each.body, &in_lane, &mut inner);
+            self.attach_after(of_lane, &in_lane, None);
+        }
+        self.attach_gates(matches, Gate::Scope(scope), &place, place.scope);
+        if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
+            (lanes.lanes, lanes.questions) = (ids, questions);
+        }
+        let takes_nodes_out = self.plan.steps[first..].iter().any(|step| law::taken_out(step).is_some());
+        // In a cluster with one pool, the law `budget` keeps a worker in service.
+        if takes_nodes_out && self.cluster.pool_sizes.len() > 1 && !place.policies.allow(Law::Budget.name()) {
+            self.limit_pools(scope, &batch, &barriers);
+        }
+    }
+
+    /// Lets the batch of an `each` count inside each pool. `barriers` are the places of the lanes that no later lane may pass.
+    fn limit_pools(&mut self, each: ScopeId, batch: &[BatchSize], barriers: &[usize]) {
+        if let Some(all) = self.pools(each, batch)
+            && let ScopeKind::Each(lanes) = &mut self.plan.scopes[each.0 as usize].kind
+        {
+            lanes.pools = Pools { all, barriers: barriers.iter().map(|at| lanes.lanes[*at]).collect() };
+        }
+    }
+
+    /// Returns whether an element gets a lane. A group does if it contains a chosen node.
+    fn is_chosen(&self, element: &Value) -> bool {
+        let inventory = self.cluster.inventory;
+        match (element, element.get("nodes")) {
+            (Value::Node(name), _) => inventory.is_chosen(name),
+            (_, Some(Value::Nodes(names))) => names.iter().any(|name| inventory.is_chosen(name)),
+            _ => true,
+        }
+    }
+
+    /// Notes an empty set if it has a condition that no node matches. Several lanes and calls note it only once.
+    pub(super) fn note_unmatched(&mut self, set: &Expr, written: Span, frame: &Frame) {
+        let mut conditions = Vec::new();
+        set.any(&mut |part| {
+            conditions.extend(matches!(part.kind, ExprKind::Where(..)).then_some(part));
+            false
+        });
+        let matches_none = |set: &&Expr| self.eval_in(set, frame) == Ok(Value::Nodes(Vec::new()));
+        if conditions.iter().any(matches_none) && !self.plan.unmatched.contains(&written) {
+            self.plan.unmatched.push(written);
+        }
+    }
+
+    /// Notes the nodes that have no value for the fact by which a set is grouped.
+    fn note_ungrouped(&mut self, each: &Each, groups: &[Value]) {
+        let has_no_name = |group: &&Value| group.get("name") == Some(&Value::Text(String::new()));
+        if each.over.any(&mut |part| matches!(part.kind, ExprKind::Call(Func::Zones | Func::Groups, _)))
+            && let Some(Value::Nodes(nodes)) =
+                groups.iter().find(has_no_name).and_then(|group| group.get("nodes"))
+        {
+            self.note(each.over.span, Note::Ungrouped(nodes.clone()));
+        }
+    }
+
+    /// Notes something about a part of the playbook, once for all lanes and calls that use it.
+    pub(super) fn note(&mut self, part: Span, note: Note) {
+        let note = (part, note);
+        if !self.plan.notes.contains(&note) {
+            self.plan.notes.push(note);
+        }
+    }
+
+    /// Returns the batch sizes of an `each` as they are written.
+    fn batch(&mut self, each: &Each, frame: &Frame) -> Option<Vec<BatchSize>> {
+        let Some(written) = &each.batch else { return Some(Vec::new()) };
+        Some(match self.eval(written, frame)? {
+            Value::Batch(Batch(sizes)) => sizes,
+            Value::Number(n) => vec![BatchSize::Count(u32::try_from(n).unwrap_or(1))],
+            Value::Share(share) => vec![BatchSize::Share(share)],
+            _ => Vec::new(),
+        })
+    }
+
+    /// Returns how the lanes run: one at a time for control plane nodes, whatever `batch` says.
+    fn lanes(
+        &mut self,
+        each: &'p Each,
+        elements: &[Value],
+        batch: &[BatchSize],
+        policies: &Policies<'p>,
+        frame: &Frame,
+    ) -> Option<Lanes> {
+        let total = elements.len();
+        let mut value = |expr: &Option<Expr>| match expr {
+            Some(expr) => self.eval(expr, frame),
+            None => Some(Value::None),
+        };
+        let (canary, soak) = (value(&each.canary)?, value(&each.soak)?);
+        let mut batches: Vec<usize> = batch.iter().map(|size| size.of(total)).collect();
+        let canary = match canary {
+            Value::Number(n) => usize::try_from(n).unwrap_or(0),
+            Value::Share(share) => BatchSize::Share(share).of(total),
+            _ => 0,
+        };
+        let soak = if let Value::Duration(ms) = soak { ms } else { 0 };
+        let inventory = self.cluster.inventory;
+        let node =
+            |value: &Value| if let Value::Node(name) = value { inventory.nodes.get(name) } else { None };
+        // The hosts of an external etcd lose their quorum in the same way.
+        let is_control_plane = |value: &Value| node(value).is_some_and(|node| !node.is_worker());
+        // Workers can also be members of etcd. If a set does not say this, a law reports it.
+        let names_etcd = each.over.any(&mut |part| part.kind == ExprKind::Set(Set::Etcd));
+        let is_server = |value: &Value| {
+            is_control_plane(value) || (names_etcd && node(value).is_some_and(|node| node.etcd))
+        };
+        let is_only_servers = total > 0 && elements.iter().all(is_server);
+        // kup does not know which files the control plane reads, so even `write file` may interrupt it.
+        let one_by_one = (is_only_servers || elements.iter().any(is_control_plane))
+            && !policies.allow(Law::OneControlPlaneAtATime.name());
+        if one_by_one && batches.iter().any(|size| *size > 1) && !is_only_servers {
+            self.note(each.over.span, Note::OneAtATime);
+        }
+        if one_by_one || batches.is_empty() {
+            batches = vec![1];
+        }
+        // Many playbooks use one canary, even with one node.
+        if canary > 1 && canary >= total && total > 0 && inventory.only.is_empty() {
+            self.note(each.over.span, Note::OnlyCanaries);
+        }
+        Some(Lanes { batches, canary: canary.min(total), soak, ..Lanes::default() })
+    }
+
+    /// Sorts nodes by facts. Equal nodes stay in the order of the set. Returns the places of the nodes that differ from the one before.
+    fn sort(&self, elements: &mut Vec<Value>, keys: &[OrderKey]) -> Vec<usize> {
+        if keys.is_empty() {
+            return Vec::new();
+        }
+        let facts = |element: &Value| -> Vec<Option<Value>> {
+            let fact = |key: &OrderKey| match element {
+                Value::Node(name) => self.cluster.fact(name, &key.fact),
+                other => other.get(&key.fact).cloned(),
+            };
+            keys.iter().map(fact).collect()
+        };
+        let mut keyed: Vec<(Vec<Option<Value>>, Value)> =
+            std::mem::take(elements).into_iter().map(|element| (facts(&element), element)).collect();
+        let order = |a: &[Option<Value>], b: &[Option<Value>]| {
+            let pairs = keys.iter().zip(a.iter().zip(b));
+            let by = pairs.map(|(key, (a, b))| if key.last { has(a).cmp(&has(b)) } else { compare(a, b) });
+            by.fold(Ordering::Equal, Ordering::then)
+        };
+        keyed.sort_by(|(a, _), (b, _)| order(a, b));
+        let places = (1..keyed.len()).filter(|at| order(&keyed[at - 1].0, &keyed[*at].0).is_ne()).collect();
+        elements.extend(keyed.into_iter().map(|(_, element)| element));
+        places
+    }
+}
+
+/// Returns the elements that an `each` iterates over.
+pub(super) fn elements(over: Value) -> Vec<Value> {
+    match over {
+        Value::Nodes(names) => names.into_iter().map(Value::Node).collect(),
+        Value::List(values) => values,
+        other => vec![other],
+    }
+}
+
+/// Returns the name of an element's lane. A record is named by its `name` or `version`.
+fn lane_name(element: &Value) -> String {
+    let name = ["name", "version"].into_iter().find_map(|field| element.get(field));
+    match name.map(Value::to_string).as_deref() {
+        Some("") => "none".to_string(),
+        Some(name) => name.to_string(),
+        None => element.to_string(),
+    }
+}
+
+/// Returns whether a node has a fact at all, such as a GPU, a zone or a pool.
+fn has(fact: &Option<Value>) -> bool {
+    match fact {
+        None | Some(Value::None) => false,
+        Some(Value::Bool(b)) => *b,
+        Some(Value::Number(n)) => *n != 0,
+        Some(Value::Text(text)) => !text.is_empty(),
+        Some(Value::List(items)) => !items.is_empty(),
+        Some(_) => true,
+    }
+}
+
+/// Compares two values of the same fact. Unknown values come last.
+fn compare(a: &Option<Value>, b: &Option<Value>) -> Ordering {
+    match (a, b) {
+        (None, None) => Ordering::Equal,
+        (None, Some(_)) => Ordering::Greater,
+        (Some(_), None) => Ordering::Less,
+        (Some(Value::Number(a)), Some(Value::Number(b))) => a.cmp(b),
+        (Some(Value::Bool(a)), Some(Value::Bool(b))) => a.cmp(b),
+        (Some(Value::Version(a)), Some(Value::Version(b))) => a.cmp(b),
+        (Some(a), Some(b)) => a.to_string().cmp(&b.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dsl::source::{LoadError, Loader};
+    use dsl::value::Value;
+    use indexmap::IndexMap;
+
+    use crate::inventory::{Inventory, Node};
+    use crate::plan::tests::playbook::Folders;
+    use crate::plan::{Note, Plan, ScopeKind, build};
+
+    struct Book(String);
+
+    impl Loader for Book {
+        fn load(&self, path: &str) -> Result<String, LoadError> {
+            if path == "book.kup" { Ok(self.0.clone()) } else { Folders.load(path) }
+        }
+    }
+
+    /// Makes the plan of some steps for three workers. The last one has no zone.
+    fn plan(steps: &str) -> Plan {
+        let text = format!(
+            "playbook \"p\"\nstage s {{\n{steps}\nrun command \"x\" on=local\n}}\n\
+             task cordon all (which: nodes) {{ each node in which {{ cordon }} }}\n\
+             task leads (node: node) {{ let role = read command \"role\" on=node\n gives role == \"leader\" }}\n"
+        );
+        let checked = dsl::check("book.kup", &Book(text), &["std/node", "std/run"]);
+        let program = checked.program.unwrap_or_else(|| panic!("{:#?}", checked.diagnostics));
+        let node = |(name, zone): (&str, &str)| {
+            let zone = ("topology.kubernetes.io/zone".to_string(), zone.to_string());
+            let labels: IndexMap<String, String> =
+                [zone].into_iter().filter(|(_, zone)| !zone.is_empty()).collect();
+            (name.to_string(), Node { name: name.to_string(), labels, ..Node::default() })
+        };
+        let nodes = [("w1", "a"), ("w2", "b"), ("w3", "")].map(node).into_iter().collect();
+        build(&program, &Inventory { nodes, ..Inventory::default() }, &[]).expect("a plan")
+    }
+
+    #[test]
+    fn nodes_without_the_fact_of_their_group_are_noted() {
+        let plan = plan("each zone in zones(workers) { each node in zone.nodes { cordon } }");
+        let groups = plan.scopes.iter().filter_map(|scope| match &scope.kind {
+            ScopeKind::Lane { of, is_node: false } => Some(of.as_str()),
+            _ => None,
+        });
+        assert_eq!(groups.collect::<Vec<_>>(), ["a", "b", "none"]);
+        let notes: Vec<&Note> = plan.notes.iter().map(|(_, note)| note).collect();
+        assert_eq!(notes, [&Note::Ungrouped(vec!["w3".to_string()])]);
+    }
+
+    #[test]
+    fn an_order_by_a_task_becomes_a_question_for_each_lane() {
+        let plan = plan("each node in workers order by leads(node) last { cordon }");
+        let mut scopes = plan.scope_ids();
+        let lane = scopes.find(|id| plan.scope(*id).key == "s/w2").expect("the lane of w2");
+        let question = plan.question(lane).expect("a question");
+        assert_eq!((question.steps.len(), question.steps[0].node.as_deref()), (1, Some("w2")));
+        let answer = |role: &str| question.answer(&[Value::Text(role.to_string())]);
+        assert_eq!((answer("leader"), answer("replica")), (Ok(true), Ok(false)));
+    }
+
+    #[test]
+    fn a_condition_that_no_node_matches_is_noted_also_within_a_set_and_an_argument() {
+        for (steps, unmatched) in [
+            ("each node in workers where zone == \"c\" { cordon }", 1),
+            ("each zone in zones(workers where zone == \"c\") { run command \"${zone.name}\" on=local }", 1),
+            ("cordon all which=workers where zone == \"c\"", 1),
+            ("cordon all which=workers where zone == \"a\"", 0),
+            // The condition matches one node, which `rest` leaves out.
+            ("each node in rest(workers where zone == \"a\") { cordon }", 0),
+        ] {
+            assert_eq!(plan(steps).unmatched.len(), unmatched, "{steps}");
+        }
+    }
+}
