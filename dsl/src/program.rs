@@ -35,7 +35,14 @@ pub struct Program {
     pub policy: Policy,
     /// The attachments of all files, in their order.
     pub attachments: Vec<Attachment>,
+    /// The step that waits for the applications of a drained node, if the playbook drains. The planner adds it.
+    pub recovery: Option<Step>,
+    /// The IDs of those of [`RUN_SETTINGS`] that the module of this step declares.
+    pub run_settings: Vec<u32>,
 }
+
+/// The settings that no step reads, because they apply to the whole run of a playbook that drains.
+pub const RUN_SETTINGS: [&str; 6] = ["health", "recovery_timeout", "gates", "url", "harm", "api_harm"];
 
 /// The index of a task in [`Program::tasks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -213,6 +220,8 @@ pub enum Kind {
     Wait,
     /// Checks before the run whether drains can succeed.
     DrainCheck,
+    /// Waits for the applications of its node. The planner adds the one of the standard library after each drained node.
+    Recovery,
 }
 
 /// The things that a verb reads or changes.
@@ -596,11 +605,12 @@ impl Program {
     }
 
     /// Returns all tasks that a run can call.
-    pub(crate) fn called(&self) -> impl Iterator<Item = &Task> {
+    pub fn called(&self) -> impl Iterator<Item = &Task> {
         let bodies = self.bodies().chain(self.hooks.iter().map(|h| &h.body));
         let policies = self.stages.iter().map(|s| &s.policy).chain([&self.policy]);
         let undos = policies.filter_map(|policy| policy.undo.as_ref());
         let mut next: Vec<TaskId> = bodies.chain(undos).flat_map(called_by).collect();
+        next.extend(self.recovery.as_ref().map(|step| step.task));
         let mut seen = BTreeSet::new();
         while let Some(id) = next.pop() {
             if !seen.insert(id.0) {

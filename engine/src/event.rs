@@ -7,7 +7,9 @@
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
+use crate::applications::Noted;
 use crate::finding::{Accepted, Finding};
+use crate::harm::Measured;
 use crate::keys::{known_hook, omits};
 use crate::plan::{Gate, ScopeId, StepId};
 use crate::reason::Reason;
@@ -291,6 +293,18 @@ pub enum Event {
         /// The names of the nodes.
         nodes: Vec<String>,
     },
+    /// The run noted how healthy the applications of a node are before its drain. `counts` has the workloads whose pods it
+    /// takes for the first time, and those that a user has accepted. `objects` has the
+    /// problems that the objects of operators have already.
+    /// `{"type":"applications_noted","node":"w1","before":{"takes":{"shop/StatefulSet/db":1}},
+    /// "counts":{"shop/StatefulSet/db":{"ready":3,"wanted":3}}}`
+    ApplicationsNoted(Box<Noted>),
+    /// Something that the run measures has changed, `ago` milliseconds before the event. `of` is `API`, an address,
+    /// `workloads` or one workload. `state` is `ok`, `failed`, `not_measured`, or `low` while a workload has its lowest number of
+    /// ready pods so far: `ready` instead of `before`.
+    /// `{"type":"measured","of":"API","state":"failed","ago":2000}`
+    /// `{"type":"measured","of":"shop/StatefulSet/db","state":"low","ready":2,"before":3,"ago":400}`
+    Measured(Measured),
     /// Work is ready and waits for its maintenance window. This event is repeated if the opening time changes.
     /// `{"type":"window_awaited","gate":"workers/w1","window":"Sat 02:00-05:00 Europe/Berlin",
     /// "opens":"Sat 2026-11-21 02:00 CET"}`
@@ -482,6 +496,9 @@ pub struct Failure {
     /// Whether kup had no connection to the node, so that the command did not start.
     #[serde(default, skip_serializing_if = "omits")]
     pub unreachable: bool,
+    /// Whether applications have not recovered from a drain. The run then pauses, whatever its `on failure` says.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pauses: bool,
 }
 
 /// Whether a retry can help. A step with an unknown outcome is never retried blindly.
@@ -509,6 +526,7 @@ impl Failure {
             findings: Vec::new(),
             busy: false,
             unreachable: false,
+            pauses: false,
         }
     }
 

@@ -2,10 +2,12 @@
 //! program and an [`inventory::Inventory`]. The [`scheduler`] turns the plan into [`event::Event`]s and
 //! operations, which the crate `runtime` performs.
 
+pub mod applications;
 pub mod check;
 pub mod claim;
 pub mod event;
 pub mod finding;
+pub mod harm;
 pub mod hash;
 #[cfg(test)]
 #[path = "../../tests/support/hostile.rs"]

@@ -339,6 +339,8 @@ mod tests {
             role: None,
         };
         Program {
+            recovery: None,
+            run_settings: Vec::new(),
             title: String::new(),
             params: (0..).zip(params).map(param).collect(),
             fixed: Vec::new(),

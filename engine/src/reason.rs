@@ -36,6 +36,8 @@ pub enum Awaited {
     Host,
     /// The step, or its undo, drains its node again. So the node is out of service.
     AnotherDrain,
+    /// Applications must recover. This wait has its own time limit, so the timeout of the step does not run.
+    Applications,
 }
 
 impl Reason {

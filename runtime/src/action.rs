@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use dsl::value::Value;
 use indexmap::IndexMap;
 
+use crate::applications::{Applications, NewApplications};
 use crate::port::Ports;
 use crate::session::Session;
 pub use engine::check::Check;
@@ -120,6 +121,8 @@ pub struct Context {
     /// if the installed version runs already. For a step that waits, whether a step of the user may have changed a control
     /// plane node or an etcd host.
     pub has_new_settings: bool,
+    /// The watch of the run's applications. A plan has none, and neither has the run of an older version.
+    pub applications: Option<Arc<dyn Applications>>,
 }
 
 impl Deref for Context {
@@ -218,6 +221,8 @@ pub struct Actions {
     pub(crate) drain_check: Option<Arc<dyn DrainCheck>>,
     pub(crate) background_work: Option<Arc<dyn BackgroundWork>>,
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
+    pub(crate) new_applications: Option<NewApplications>,
+    pub(crate) measures_harm: bool,
 }
 
 impl Actions {
@@ -250,6 +255,16 @@ impl Actions {
     /// Adds an [`Announcer`].
     pub fn with_announcer(self, announcer: Arc<dyn Announcer>) -> Actions {
         Actions { announcer: Some(announcer), ..self }
+    }
+
+    /// Lets each run watch its [`Applications`].
+    pub fn with_applications(self, new: NewApplications) -> Actions {
+        Actions { new_applications: Some(new), ..self }
+    }
+
+    /// Lets this watch also measure the harm of the run.
+    pub fn measuring_harm(self) -> Actions {
+        Actions { measures_harm: true, ..self }
     }
 
     /// Returns the action of a verb.

@@ -2,6 +2,7 @@
 //! [`port::Ports`]. [`driver`] performs the operations of the scheduler, and the journal records them.
 
 pub mod action;
+pub mod applications;
 pub mod driver;
 pub mod file;
 pub mod hinted;

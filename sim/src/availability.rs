@@ -1,4 +1,5 @@
-//! Watches the applications of a simulated cluster, and finds the moment with the fewest ready replicas.
+//! Watches the applications of a simulated cluster, and finds the moment with the fewest ready replicas, and each application that
+//! loses its last one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +62,10 @@ struct Observed {
     /// The applications that have too few ready replicas now.
     open: BTreeMap<String, Moment>,
     worst: Option<Moment>,
+    /// The last number of ready replicas of each application.
+    ready: BTreeMap<String, u64>,
+    /// Those with several replicas that have lost the last one.
+    stopped: BTreeSet<String>,
 }
 
 impl Availability {
@@ -69,6 +74,8 @@ impl Availability {
         let world = lock(&cluster.world);
         let mut observed = Observed { revision: world.store.revision(), ..Observed::default() };
         world.store.list("nodes").for_each(|node| observed.node_changed(node, false));
+        let workloads = world.store.list("deployments").chain(world.store.list("statefulsets"));
+        observed.ready = workloads.map(|object| (name_of(object), ready_of(object))).collect();
         let availability = Availability(Arc::new(Mutex::new(observed)));
         let (shared, observed, mut changes) =
             (cluster.world.clone(), availability.0.clone(), world.store.watch());
@@ -81,6 +88,11 @@ impl Availability {
         availability
     }
 
+    /// Returns the applications with several replicas that have lost their last ready one at some time.
+    pub fn stopped(&self) -> Vec<String> {
+        lock(&self.0).stopped.iter().cloned().collect()
+    }
+
     /// Returns the worst shortage so far, or `None` if there was none.
     pub fn worst(&self) -> Option<Shortage> {
         let observed = lock(&self.0);
@@ -89,6 +101,14 @@ impl Availability {
         let (worst, cordoned) = open.chain(observed.worst.clone()).max_by_key(severity)?;
         Some(Shortage { cordoned: cordoned.iter().cloned().collect(), ..worst })
     }
+}
+
+fn name_of(workload: &Value) -> String {
+    format!("{}/{}", pod::namespace(workload), pod::name(workload))
+}
+
+fn ready_of(workload: &Value) -> u64 {
+    pod::field_in(workload, "status", "readyReplicas").as_u64().unwrap_or(0)
 }
 
 impl Observed {
@@ -120,10 +140,15 @@ impl Observed {
     }
 
     fn replicas_changed(&mut self, object: &Value, is_deleted: bool) {
-        let workload = format!("{}/{}", pod::namespace(object), pod::name(object));
-        let ready = pod::field_in(object, "status", "readyReplicas").as_u64().unwrap_or(0);
+        let (workload, ready) = (name_of(object), ready_of(object));
         let replicas = pod::field_in(object, "spec", "replicas").as_u64();
         let wanted = if is_deleted { 0 } else { replicas.unwrap_or(1) };
+        if self.ready.insert(workload.clone(), ready).is_some_and(|before| before > 0)
+            && ready == 0
+            && wanted > 1
+        {
+            self.stopped.insert(workload.clone());
+        }
         let open = self.open.get(&workload);
         if open.is_some_and(|(open, _)| (open.ready, open.wanted) == (ready, wanted)) {
             return;

@@ -87,9 +87,7 @@ fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&Run
     request.environment.block_on(async {
         let mut planned = request.plan(cli).await?;
         console.say(&planned.cluster_line());
-        if !yes || planned.has_batches() {
-            forecast_drains(&mut planned).await;
-        }
+        forecast_drains(&mut planned).await;
         // The run has not begun, so the proposed commands can use its key.
         let entered = Entered { name: "run", key: key.map_or(String::new(), RunKey::words), yes };
         if print_findings(cli, args, request, &planned, entered).await.is_blocked() {

@@ -13,8 +13,8 @@ use crate::plan::output::step_name;
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 use crate::report::{
-    Attempt, Snapshot, count, for_people, mode_word, node_lines, said_by, status_line, took, utc_time,
-    warning_lines,
+    Attempt, Snapshot, count, for_people, harm_lines, mode_word, node_lines, said_by, status_line, took,
+    utc_time, warning_lines,
 };
 
 /// Prints the status of a run.
@@ -30,6 +30,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     print_state(console, &run);
     print_nodes(console, &run);
     left.iter().for_each(|left| console.result(&format!("time left: {}", about(*left))));
+    harm_lines(saved.plan(), saved.summary()).iter().for_each(|line| console.result(line));
     print_decisions(console, &saved);
     print_waits(console, &run);
     print_active_steps(console, &run);

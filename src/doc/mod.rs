@@ -326,7 +326,9 @@ mod tests {
                 ("node", Some("here")),
                 ("grace", Some("none")),
                 ("emptydir", Some("refuse")),
-                ("unmanaged", Some("refuse"))
+                ("unmanaged", Some("refuse")),
+                ("surge", Some("false")),
+                ("balancer_wait", Some("15s"))
             ]
         );
         let header: Vec<&str> = drain.header.lines().collect();

@@ -1,6 +1,7 @@
 //! Makes the plan for a cluster, and shows it with its estimate.
 
 pub(crate) mod accept;
+mod applications;
 pub(crate) mod estimate;
 pub(crate) mod example_clusters;
 pub(crate) mod laws;

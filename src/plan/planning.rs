@@ -26,7 +26,7 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::cli::environment::secrets;
 use crate::library::access::needs_root;
-use crate::plan::accept;
+use crate::plan::{accept, applications};
 use crate::record::cluster_name::ClusterName;
 pub use crate::rehearsal::Rehearsed;
 
@@ -129,6 +129,8 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let origins = params::origins(program, given).into_iter();
     plan.origins = origins.map(|(name, origin)| (name, origin.to_string())).collect();
     plan.accepted = accepted;
+    applications::complete(&mut plan, program, &playbook_dir)
+        .map_err(|error| Refusal::Params(vec![error]))?;
     plan.files.tables = stdlib::tables::Tables::in_use().texts();
     if needs_sudo {
         let closed = stdlib::sudo::nodes_without_root(ports, &plan, &inventory, needs_root).await;

@@ -112,6 +112,8 @@ pub(crate) struct Rehearsal {
     pub(crate) broken: Vec<String>,
     /// The moment in which an application had the fewest ready replicas.
     pub(crate) worst: Option<Shortage>,
+    /// The applications with several replicas that have lost their last ready one.
+    pub(crate) outages: Vec<String>,
 }
 
 /// How a rehearsal ended.
@@ -192,6 +194,7 @@ impl Rehearsals<'_> {
             time: 0,
             broken: Vec::new(),
             worst: None,
+            outages: Vec::new(),
         })
     }
 
@@ -228,7 +231,7 @@ impl Rehearsals<'_> {
                 }
             };
             let worst = availability.worst();
-            Rehearsal { seed, faults, end, reason, time, broken, worst }
+            Rehearsal { seed, faults, end, reason, time, broken, worst, outages: availability.stopped() }
         })
     }
 }

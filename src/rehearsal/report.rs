@@ -39,6 +39,9 @@ pub(crate) struct Summary {
     broken: Vec<Broken>,
     #[serde(skip_serializing_if = "Option::is_none")]
     worst_moment: Option<WorstMoment>,
+    /// The applications with several replicas that have lost their last ready one, each with the first seed of such a rehearsal.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    lost_last_pod: BTreeMap<String, u64>,
     /// How long the run takes on real machines without faults, if it changes something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimate: Option<EstimateLine>,
@@ -151,6 +154,11 @@ impl Summary {
             stopped,
             broken: broken.filter(|one| !one.what.is_empty()).collect(),
             worst_moment: worst.map(|(seed, worst)| WorstMoment::new(seed, worst)),
+            lost_last_pod: all
+                .iter()
+                .rev()
+                .flat_map(|one| one.outages.iter().map(|name| (name.clone(), one.seed)))
+                .collect(),
             estimate,
         }
     }
@@ -194,6 +202,12 @@ impl Summary {
             let faults = if faults.is_empty() { "no faults".to_string() } else { faults.join(", ") };
             lines.push(format!("       seed {seed} ({faults}): {}", one_line(&what.join("; "))));
         }
+        let lost = self.lost_last_pod.iter();
+        lines.extend(
+            lost.map(|(workload, seed)| {
+                format!("{} lost its last ready pod (seed {seed})", one_line(workload))
+            }),
+        );
         lines.extend(self.worst_moment.as_ref().map(WorstMoment::text));
         lines.join("\n")
     }
@@ -292,6 +306,7 @@ mod tests {
             end,
             reason: Reason { node: node.to_string(), ..Reason::new(text) },
             time: seed * 60_000,
+            outages: Vec::new(),
             broken: Vec::new(),
             worst: None,
         }

@@ -72,6 +72,7 @@ impl Report for JsonEvents {
                 ("failure", _) => put("failure", failure(&read(value))),
                 ("value", _) => put("value", plain(&read::<Value>(value))),
                 ("warnings", _) if value == json!([]) => {}
+                ("before", _) if matches!(event, Event::Measured(_)) => put(&name, value),
                 // Only kup needs these, to continue the work or to undo it.
                 ("before" | "handle" | "awaited" | "causes", _) => {}
                 _ => put(&name, value),
@@ -173,7 +174,7 @@ mod tests {
     fn event(plan: &Plan, mut example: Json) -> Event {
         example["hook"] = 0.into();
         for field in ["before", "handle", "value"] {
-            example[field] = "none".into();
+            example.as_object_mut().unwrap().entry(field).or_insert("none".into());
         }
         if let Some(gate) = example.get_mut("gate") {
             *gate = json!({"scope": gate.as_str()});
@@ -231,7 +232,11 @@ mod tests {
                 );
                 let printed: Map<String, Json> = serde_json::from_str(&line).unwrap();
                 row = format!("| `{}` | {meaning}", printed["type"].as_str().unwrap());
-                for key in printed.keys().filter(|key| !described.contains(&key.as_str())) {
+                // An event whose fields are in another type describes them itself.
+                let is_explained = |key: &str| fields.is_empty() && meaning.contains(&format!("`{key}`"));
+                for key in
+                    printed.keys().filter(|key| !described.contains(&key.as_str()) && !is_explained(key))
+                {
                     let field = fields.iter().find(|(name, _)| name == key);
                     let (_, comment) =
                         field.unwrap_or_else(|| panic!("`{key}` of {name} has no description"));

@@ -3,6 +3,7 @@
 
 mod annotation;
 mod finding;
+mod harm;
 mod json;
 mod json_events;
 mod node_lines;
@@ -24,6 +25,7 @@ use crate::cli::console::Style;
 use crate::record::run_record::RunRecord;
 
 pub(crate) use annotation::annotations;
+pub(crate) use harm::harm_lines;
 pub(crate) use json::{
     EstimateLine, Miss, VERSION, diagnostics_line, formatted_line, line, plan_line, tested_line, typed_line,
 };

@@ -8,7 +8,7 @@ use dsl::value::Value;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::{AttachedBlock, Step};
-use engine::scheduler::{Mode, Scheduler, StepState};
+use engine::scheduler::{Mode, Scheduler, State, StepState};
 use indexmap::IndexMap;
 
 use super::{RunSummary, count, first_of};
@@ -37,6 +37,12 @@ pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
     scheduler.unfinished_pairs().into_iter().map(describe).collect()
 }
 
+/// Returns the nodes that a drain has marked for load balancers and autoscalers, with the keys of their marks.
+pub(super) fn marks(state: &State) -> IndexMap<String, Vec<String>> {
+    let marked = state.applications.nodes.iter().filter(|(_, note)| !note.is_back && !note.marks.is_empty());
+    marked.map(|(node, note)| (node.clone(), note.marks.iter().cloned().collect())).collect()
+}
+
 /// Returns the lines for people. `alive` is true if a process executes the run.
 pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let (scheduler, summary) = (saved.scheduler(), saved.summary());
@@ -49,6 +55,10 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("half undone", names(&left.half_undone)),
         ("not reached, so not rolled back", names(&left.unreachable)),
     ];
+    let marked = marks(scheduler.state()).into_iter();
+    lines.extend(
+        marked.map(|(node, marks)| ("marked by this run", format!("{node} has {}", marks.join(", ")))),
+    );
     lines.extend(unfinished_pairs(scheduler).into_iter().map(|text| ("unfinished", text)));
     // Until the rollback ends, these nodes and steps only wait for their turn.
     if scheduler.state().mode == Mode::Finished(Outcome::Failed) {

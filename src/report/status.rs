@@ -6,6 +6,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::finding::AcceptedLine;
+use super::harm::HarmLine;
 use super::{Snapshot, mode_word, stage, typed_line};
 use crate::record::cluster_name::ClusterName;
 use crate::report::why::Cause;
@@ -48,6 +49,12 @@ pub(super) struct StatusLine {
     /// The attachments whose `before` has run, but not their `after`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     unfinished: Vec<String>,
+    /// The labels and annotations that the run has added to these nodes.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    marked: IndexMap<String, Vec<String>>,
+    /// What the run has measured. Runs of older versions have measured nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    harm: Option<HarmLine>,
     /// The causes of waits and failures, as in `kup why --json`.
     causes: Vec<Cause>,
     /// The next commands.
@@ -129,6 +136,8 @@ pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<Strin
         joined: saved.summary().joined.clone(),
         unfinished: super::node_lines::unfinished_pairs(saved.scheduler()),
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
+        marked: super::node_lines::marks(saved.state()),
+        harm: HarmLine::of(saved.plan(), saved.summary(), usize::MAX),
         causes: run.explain().causes,
         next,
     };

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use engine::event::{Event, Failure};
 use engine::finding::Accepted;
+use engine::harm::Harm;
 use engine::law;
 use engine::plan::{Gate, Plan, StepId, Work};
 use engine::reason::{Awaited, Note};
@@ -37,6 +38,8 @@ pub(crate) struct RunSummary {
     pub(crate) gone: BTreeSet<String>,
     /// The nodes that the run has cordoned, and has not uncordoned or deleted since.
     pub(crate) cordoned: BTreeSet<String>,
+    /// What the run has measured.
+    pub(crate) harm: Harm,
     /// The time of the last event.
     pub(crate) end: u64,
     /// The number of failed attempts.
@@ -200,6 +203,7 @@ impl RunSummary {
         self.end = at;
         self.decisions.extend(Decision::of(plan, at, event));
         self.note_cordon(plan, event);
+        self.harm.add(at, event);
         match event {
             Event::NodesJoined { nodes } => self.joined.clone_from(nodes),
             Event::StepWaived { step, by, why } => self.skip(plan, *step, by, why),
@@ -279,6 +283,8 @@ impl RunSummary {
             | Event::NodeLeftOut { .. }
             | Event::FindingAccepted(_)
             | Event::RunAborted { .. }
+            | Event::ApplicationsNoted(_)
+            | Event::Measured(_)
             | Event::LockTaken { .. }
             | Event::ApprovalGiven { .. }
             | Event::ApprovalRefused { .. }

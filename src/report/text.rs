@@ -4,6 +4,7 @@
 use dsl::program::{Effect, Kind};
 use engine::event::{Event, Failure, Fired, HookEnd};
 use engine::finding::Accepted;
+use engine::harm::{Measured, Reading};
 use engine::plan::{Gate, Plan, StepId};
 use engine::scheduler::Mode;
 
@@ -248,6 +249,12 @@ impl Text {
                 HookEnd::Stopped(text) => of_hook(fired, (RED, "✗"), "says stop: ", "hook-stops", text),
                 HookEnd::Failed(text) => of_hook(fired, (YELLOW, "!"), "", "hook-failed", text),
             },
+            // The summary has the workloads, and the time that was not measured.
+            Event::Measured(Measured { of, state: Reading::Failed, .. }) => {
+                let text = format!("{of} does not answer");
+                entry("-", (YELLOW, "!"), &painted(YELLOW, &one_line(&text)), "outage", &one_line(&text))
+            }
+            Event::Measured(_) | Event::ApplicationsNoted(_) => String::new(),
             Event::RunPaused { reason } => new_part(YELLOW, &format!("paused: {reason}"), "paused", reason),
             Event::RollbackStarted { by, why } => {
                 let said = format!("asked by {}", said_by(by, why));

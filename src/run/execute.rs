@@ -275,7 +275,7 @@ impl Execution<'_> {
         let (plan, cluster) =
             (scheduler.plan().clone(), self.environment.simulation().and_then(Simulation::started));
         let mut witness = cluster.map(|cluster| Witness::start(cluster, &plan, &self.saved.recorded.events));
-        let (actions, session) = (followers.actions(), self.session.clone());
+        let (actions, session) = (followers.actions().measuring_harm(), self.session.clone());
         let (time_of, name) = (self.journal.times(), self.saved.cluster());
         let mut sink = |at: u64, event: &Event| {
             // The last hooks and clean-ups can still take some time. Answers for a paused run are for the process that

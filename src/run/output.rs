@@ -12,7 +12,7 @@ use crate::plan::accept;
 use crate::plan::estimate::Durations;
 use crate::plan::output::{Verdict, only_checks};
 use crate::record::run_record::RunRecord;
-use crate::report::{Report, count, reporter, took, warning_lines};
+use crate::report::{Report, count, harm_lines, reporter, took, warning_lines};
 
 /// Prints events as they happen, and collects the figures for the summary.
 pub(crate) struct RunOutput {
@@ -85,6 +85,7 @@ impl RunOutput {
         if only_checks(saved.plan()) {
             console.say(&Verdict::of_run(saved.plan(), summary).line());
         }
+        harm_lines(saved.plan(), summary).iter().for_each(|line| console.say(line));
         console.say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
         // A run can be done although a part of its work is missing, for example because a node was left out.
         for warning in warning_lines(saved).iter().filter(|_| outcome == Outcome::Done) {

@@ -16,10 +16,11 @@ pub mod kubeadm;
 pub mod node;
 mod os;
 pub mod preflight;
-mod validate;
+pub mod validate;
 
 // Shared code.
 pub mod api;
+pub mod applications;
 pub mod args;
 pub mod checks;
 pub mod document;
@@ -43,7 +44,8 @@ mod testing;
 /// The modules whose verbs are available without `use`.
 pub const PRELUDE: &[&str] = &["std/run", "std/node"];
 
-/// Returns all verbs that are implemented in Rust, with the lookups for removed nodes, drained nodes and work in the background.
+/// Returns all verbs that are implemented in Rust, with the lookups for removed nodes, drained nodes and work in the background,
+/// and with the watch of applications.
 pub fn actions() -> Actions {
     let verbs = [
         preflight::verbs(),
@@ -60,6 +62,7 @@ pub fn actions() -> Actions {
         .with_node_presence(Arc::new(inventory::presence::ApiPresence))
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
         .with_background_work(Arc::new(host::background::Units))
+        .with_applications(applications::new)
 }
 
 /// The modules written in kup, as pairs of the path for `use` and the source text.

@@ -12,11 +12,12 @@ use runtime::syntax::toml_mistake;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::{api, etcd, host, kubeadm, preflight, release};
+use crate::{api, applications, etcd, host, kubeadm, preflight, release};
 
 /// All tables. A test fails if one is missing.
 static ALL: &[&dyn AnyTable] = &[
     &api::errors::TABLE,
+    &applications::gates::TABLE,
     &etcd::releases::TABLE,
     &host::failure::TABLE,
     &kubeadm::emulation::TABLE,

@@ -77,6 +77,7 @@ impl Scenario {
             gives: false,
             again: false,
             has_new_settings: false,
+            applications: None,
         }
     }
 

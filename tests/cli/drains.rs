@@ -94,7 +94,7 @@ fn a_plan_proposes_the_workers_to_begin_with_if_a_large_pod_then_finds_room() {
         [[workload]]\nname = \"small\"\ncpu = \"1\"\nreplicas = 4\n";
     let kup = Kup::new().with("c.toml", shape);
     let line = "plan std/kubeadm-minor --set target=v1.34.2 --sim c.toml";
-    let lacks = "fewer pods until the node is back: default/large 0 of 1 (w1, after about ";
+    let lacks = "no ready pod: default/large for about ";
     let planned = kup.run(line).exits(0).prints(lacks);
     let (_, proposal) = planned.stdout.split_once("\n  order    better with `").expect("a better order");
     let (option, better) = proposal.split_once("`: ").expect("an option");
@@ -123,8 +123,7 @@ fn a_plan_considers_how_long_pods_need_until_they_are_ready() {
         .prints("budget default/kafka needs 2 of its 3 pods")
         .prints("it takes longer than its timeout, so the run pauses after 15m");
     with("name = \"api\"\nstartup = \"5m\"\n")
-        .prints("no pod is Ready until a new one has started: default/api 0 of 3 (w3, after ")
-        .prints(", for about 5m)");
+        .prints("it waits for new pods of default/api (2 rounds, about ");
 }
 
 #[test]
@@ -152,7 +151,8 @@ fn a_batch_counts_inside_each_pool_and_never_takes_a_whole_one() {
             states.push(open.join(" "));
         }
     }
-    assert_eq!(states[2], "a1 a2 b1", "b1 passes the full pool, but the nodes with GPUs come last");
+    // a4 has no workload in common with a1.
+    assert_eq!(states[2], "a1 a4 b1", "b1 passes the full pool, but the nodes with GPUs come last");
     let most = |pool: &str| states.iter().map(|state| state.matches(pool).count()).max().unwrap();
     assert_eq!(["a", "b", "gpu"].map(most), [2, 1, 1]);
 }

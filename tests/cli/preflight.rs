@@ -52,7 +52,8 @@ fn blocked_drains_and_cordoned_nodes_are_warnings_of_the_preflight() {
 fn a_batch_that_stops_an_application_blocks_the_preflight() {
     let db = "[[workload]]\nname = \"db\"\nkind = \"StatefulSet\"\nreplicas = 4\none_per_node = true\npools = [\"w\"]\n";
     let kup = Kup::new().with("c.toml", format!("{CLUSTER}{db}"));
-    let options = "--sim c.toml --set target=v1.34.4 --set batch=";
+    let options = "--sim c.toml --set target=v1.34.4 --set health=warn --set batch=";
+    kup.run("plan std/preflight --sim c.toml --set target=v1.34.4 --set batch=3").exits(0);
     both_find(&kup, &format!("{options}3"), "not ready", "[batch-too-large@default/db]");
     kup.run(&format!("plan std/preflight {options}1")).exits(0);
 }

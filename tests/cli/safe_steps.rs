@@ -34,25 +34,32 @@ fn data_nodes(has_budgets: bool) -> String {
 fn one_of_two_drains_that_wait_for_each_other_gives_way() {
     let kup = Kup::new().with("c.toml", data_nodes(true));
     let ran = kup
-        .run("run std/kubeadm-minor --set target=v1.34.2 --set batch=2 --sim c.toml --yes --json")
+        .run("run std/kubeadm-minor --set target=v1.34.2 --set batch=2 --set health=warn --sim c.toml --yes --json")
         .exits(0);
     assert_eq!(steps(&ran, "drain_gave_way"), ["workers/data3/drain"]);
     assert_eq!(steps(&ran, "step_failed"), [""; 0]);
 }
 
 #[test]
-fn a_batch_that_stops_an_application_must_be_accepted() {
+fn with_health_warn_a_batch_that_stops_an_application_must_be_accepted() {
     let kup = |batch: u32, has_budgets| {
         let playbook = each(&format!("workers batch={batch}"), "reboot drained always=true");
         Kup::new().with("c.toml", data_nodes(has_budgets)).with("p.kup", playbook)
     };
-    kup(3, false).run("plan p.kup --sim c.toml").exits(4).says("default/db would have 0 of 3 pods, because");
-    kup(2, false).run("run p.kup --sim c.toml --yes").exits(4).says("[batch-too-large@default/db]");
+    kup(3, false)
+        .run("plan p.kup --set health=warn --sim c.toml")
+        .exits(4)
+        .says("default/db would have 0 of 3 pods, because");
+    kup(2, false)
+        .run("run p.kup --set health=warn --sim c.toml --yes")
+        .exits(4)
+        .says("[batch-too-large@default/db]");
     let accept = "--accept batch-too-large@default/db,default/queue,default/search --why test";
-    let accepted = kup(2, false).run(&format!("plan p.kup --sim c.toml {accept}")).exits(0);
+    let accepted = kup(2, false).run(&format!("plan p.kup --set health=warn --sim c.toml {accept}")).exits(0);
     assert!(!accepted.stderr.contains("no check reports it"), "{}", accepted.stderr);
-    kup(1, false).run("plan p.kup --sim c.toml").exits(0);
-    kup(3, true).run("plan p.kup --sim c.toml").exits(0);
+    kup(3, false).run("plan p.kup --sim c.toml").exits(0);
+    kup(1, false).run("plan p.kup --set health=warn --sim c.toml").exits(0);
+    kup(3, true).run("plan p.kup --set health=warn --sim c.toml").exits(0);
 }
 
 #[test]

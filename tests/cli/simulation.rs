@@ -395,7 +395,7 @@ fn a_failed_rollback_names_the_nodes_to_look_at_and_the_next_one_continues() {
     kup.run("why cp1").exits(0).prints("cp1 is not rolled back yet\n  <- a1 cannot be undone\n");
     kup.run("why b1").exits(0).prints("b1 was undone\n");
     kup.run("rollback --yes").exits(0).says(" rolled back in ");
-    kup.run("status").exits(0).prints("\nleft the cluster: a2\n  ✗ read command false ");
+    kup.run("status").exits(0).prints("\nleft the cluster: a2\n").prints("\n  ✗ read command false ");
 }
 
 #[test]

@@ -49,8 +49,9 @@ const ELSEWHERE: [&str; 7] =
     ["std/aks", "std/binaries", "std/eks", "std/gke", "std/k3s", "std/rke2", "std/windows"];
 
 /// Verbs that the contract cannot cover: helm runs on the user's computer, and the only member of an etcd
-/// cluster cannot be removed.
-const ALONE: [&str; 4] = ["check release", "helm upgrade", "wait release", "etcd remove member"];
+/// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
+const ALONE: [&str; 5] =
+    ["check release", "helm upgrade", "wait release", "etcd remove member", "wait applications"];
 
 #[test]
 fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {

@@ -53,7 +53,8 @@ pub(super) async fn perform(
     let plan = engine::plan::build(&program, &inventory, &params).expect("a plan");
     let actions = kup::library::actions();
     let mut all = Vec::new();
-    for step in plan.ids().map(|id| plan.step(id)) {
+    // The wait for applications needs the notes of a run.
+    for step in plan.steps.iter().filter(|step| step.recovered_node().is_none()) {
         // Approvals have no action.
         let Some(action) = actions.get(&step.action) else { continue };
         let cx = context(step, ports, &inventory, folder);
@@ -94,6 +95,7 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         gives: step.kind != dsl::program::Kind::File,
         again: false,
         has_new_settings: false,
+        applications: None,
     }
 }
 

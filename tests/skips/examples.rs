@@ -59,7 +59,9 @@ impl Run {
 
     /// Returns the steps with work whose keys begin with a prefix, without this prefix.
     fn work(&self, prefix: &str) -> Vec<&str> {
-        self.steps("work_found").into_iter().filter_map(|step| step.strip_prefix(prefix)).collect()
+        let written =
+            self.steps("work_found").into_iter().filter(|step| !step.ends_with("/wait-applications"));
+        written.filter_map(|step| step.strip_prefix(prefix)).collect()
     }
 
     /// Returns the minute in which a step began its work. A simulation starts at midnight.

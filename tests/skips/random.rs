@@ -179,6 +179,15 @@ impl Story {
                 let has_ended = skipped_at.is_some() || has_run;
                 has_ended.then(|| format!("did not restart after `{}`", self.plan.step(change).key))
             }
+            "wait applications" if !has_run => {
+                let is_own_drain = |change: StepId| {
+                    let is_near = self.plan.lane_of(self.plan.step(change).scope)
+                        == self.plan.lane_of(self.plan.step(id).scope);
+                    self.action(change) == "drain" && is_near
+                };
+                let (.., drain) = self.changes().find(|(.., change)| is_own_drain(*change))?;
+                skipped_at.map(|_| format!("was skipped after `{}`", self.plan.step(drain).key))
+            }
             _ if has_run => None,
             _ => skipped_at.map(|_| "was skipped without a probe".to_string()),
         }

@@ -221,7 +221,12 @@ impl SimulatedRun {
             true => Shape::from_toml(job.shape).unwrap(),
             false => Shape::parse(job.shape).unwrap(),
         };
-        SimulatedRun::planned(Cluster::start(shape, 7, faults), job, program, &[], FIRST).await
+        SimulatedRun::on(Cluster::start(shape, 7, faults), job, program).await
+    }
+
+    /// Plans a job for a cluster that a test has prepared.
+    pub(crate) async fn on(cluster: Cluster, job: &Job, program: &Program) -> SimulatedRun {
+        SimulatedRun::planned(cluster, job, program, &[], FIRST).await
     }
 
     /// Plans a job again for the current state of the cluster.

@@ -153,5 +153,6 @@ fn context(ports: Ports, playbook_dir: &Path, key: &str, args: &[(&str, Value)])
         gives: false,
         again: false,
         has_new_settings: false,
+        applications: None,
     }
 }

@@ -11,6 +11,7 @@ mod hook;
 mod load;
 mod playbook_test;
 mod record;
+mod recovery;
 mod references;
 mod semantic_model;
 mod settings;
@@ -214,6 +215,7 @@ impl<'a> Checker<'a> {
         }
         self.unused();
         program.tasks = std::mem::take(&mut self.tasks);
+        self.add_recovery(&mut program);
         let conflicts = self.add_params(&mut program);
         self.found.extend(conflicts);
         self.check_points(&program, &assigned);

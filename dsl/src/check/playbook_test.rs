@@ -454,6 +454,7 @@ pub(super) fn complete(
             stages: vec![stage],
             ..Program::default()
         };
+        checker.add_recovery(&mut program);
         checker.add_params(&mut program);
         program
     };

@@ -195,6 +195,7 @@ impl<'a> Checker<'a> {
             let values = attachment.settings.iter().map(|(_, value)| value);
             add_reads(values.chain(&attachment.filter), &mut read);
         }
+        read.extend(&program.run_settings);
         let is_budget = |param: &&Param| param.role == Some(ParamRole::Failures);
         read.extend(self.params.iter().filter(is_budget).map(|param| param.id));
         let mut next: Vec<u32> = read.iter().copied().collect();

@@ -55,15 +55,17 @@ fn completion_proposes_arguments_by_name_and_type() {
     completes(
         "drain ¦",
         expect![
-            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged="
+            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait="
         ],
     );
     completes(
         "drain box gr¦",
-        expect!["node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`"],
+        expect![
+            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`"
+        ],
     );
     completes("drain emptydir=¦", expect!["refuse, delete, mode"]);
-    completes("drain emptydir=refuse ¦", expect!["node=, grace=, unmanaged="]);
+    completes("drain emptydir=refuse ¦", expect!["node=, grace=, unmanaged=, surge=, balancer_wait="]);
     completes("install ¦", expect!["kubeadm, kubelet, kubectl, version=, packages=, node=, down="]);
     completes("install kubeadm, ¦", expect!["kubeadm, kubelet, kubectl"]);
     completes("package repository minor=¦", expect!["target, minor, v1.34"]);
@@ -98,7 +100,7 @@ fn completion_continues_the_first_words_of_a_verb() {
     completes(
         "wait ¦",
         expect![
-            "wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"
+            "wait applications for `wait `, wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"
         ],
     );
     completes("package re¦", expect!["package repository for `package re`"]);
@@ -122,7 +124,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["expect", "on", "answer", "approve", "leave", "set", "playbook", "each", "drain"] {
         assert!(test("¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, mirror=, key=, target="]
+    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, url=, harm=, api_harm=, mirror=, key=, target="]
         .assert_eq(&test("set ¦"));
     expect!["sim(, hosts("].assert_eq(&test("on ¦"));
     expect!["on, with"].assert_eq(&test("answer \"cat /version\" ¦"));
@@ -131,7 +133,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["done", "refused", "plan", "drain", "wait healthy"] {
         assert!(test("expect ¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"]
+    expect!["wait applications for `wait `, wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"]
         .assert_eq(&test("expect wait ¦"));
     expect!["ran, skipped, failed, undone, before"].assert_eq(&test("expect drain on w1 ¦"));
     let text = "playbook \"p\"\nstage s { each n in workers { drain } }\ntest \"t\" {\n  expect dr|ain on w1 ran\n}\n";
@@ -417,9 +419,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:138:13 `install`
+            std/node:154:13 `install`
             - test.kup:4:46 `install`
-            - std/node:138:13 `install`"#]],
+            - std/node:154:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),

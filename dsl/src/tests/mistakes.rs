@@ -34,7 +34,7 @@ fn the_first_words_of_a_verb_suggest_the_whole_verb() {
             3:24 `kubeadm` K0201 unknown verb `kubeadm`
                 did you mean `kubeadm upgrade plan`?
             4:2 `wait` K0201 unknown verb `wait`
-                verbs that begin with `wait`: `wait gpus`, `wait healthy`, `wait pods` and `wait until`
+                verbs that begin with `wait`: `wait applications`, `wait gpus`, `wait healthy`, `wait pods` and `wait until`
             5:2 `check nodes` K0201 unknown verb `check nodes`
                 did you mean `check nodes ready`?
         "#]],
@@ -70,11 +70,11 @@ fn an_unknown_argument_suggests_a_similar_one_or_lists_all() {
     steps(
         "each node in workers {\n drain grce=2m\n drain speed=3\n}",
         expect![[r#"
-        4:8 `grce` K0203 `drain` has no argument `grce`
-            did you mean `grace`?
-        5:8 `speed` K0203 `drain` has no argument `speed`
-            `drain` takes `node`, `grace`, `emptydir` and `unmanaged`
-    "#]],
+            4:8 `grce` K0203 `drain` has no argument `grce`
+                did you mean `grace`?
+            5:8 `speed` K0203 `drain` has no argument `speed`
+                `drain` takes `node`, `grace`, `emptydir`, `unmanaged`, `surge` and `balancer_wait`
+        "#]],
     );
 }
 

@@ -15,12 +15,12 @@ use crate::plan::{Gate, Plan, ScopeId, Step, StepId};
 const FEWEST_WITH_SPARE: usize = 3;
 
 /// Returns the node that a step deletes.
-pub(super) fn deleted(step: &Step) -> Option<&str> {
+pub(crate) fn deleted(step: &Step) -> Option<&str> {
     Name::Deleted.subject_in(&step.ensures)
 }
 
 /// Returns the deleted node that a step brings back into the cluster.
-pub(super) fn rejoined(step: &Step) -> Option<&str> {
+pub(crate) fn rejoined(step: &Step) -> Option<&str> {
     Name::Deleted.subject_in(&step.follows).filter(|_| step.effect == Effect::DisruptsNode)
 }
 

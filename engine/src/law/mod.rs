@@ -25,6 +25,7 @@ use dsl::span::Span;
 
 pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
+pub(crate) use self::departures::{deleted, rejoined};
 use self::facts::Facts;
 pub(crate) use self::live::{
     Conflict, Guard, Places, conflict, cordoned, drains, full_batch, is_repeatable, own_undo_conflict,

@@ -92,6 +92,8 @@ impl OutOfService {
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::ApplicationsNoted(_)
+            | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }
             | Event::WindowAwaited { .. }

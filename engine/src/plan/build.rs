@@ -26,6 +26,7 @@ use super::policies::Policies;
 use super::{
     Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, expand, hooks, pools, stale_facts,
 };
+use crate::applications::Settings;
 use crate::claim::Name;
 use crate::inventory::Inventory;
 
@@ -47,6 +48,8 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
     stale_facts::pass(&mut draft); // rejects choices that depend on a fact which an earlier step changes
     hooks::pass(&mut draft); // the hooks
     let mut plan = draft.end()?;
+    let setting = |name: &str| program.run_settings.iter().find(|id| program.param(**id).name == name);
+    plan.applications = Some(Settings::new(|name| setting(name).map(|id| &values[*id as usize])));
     if !inventory.only.is_empty() {
         leave_out_snapshots_for_others(&mut plan, program, inventory, params);
     }

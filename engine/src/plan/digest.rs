@@ -76,6 +76,9 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
     for (name, table) in &plan.files.tables {
         writeln!(text, "table {name:?} {table:?}")?;
     }
+    if let Some(settings) = plan.applications.as_ref().filter(|settings| !settings.gates.is_empty()) {
+        writeln!(text, "gates {:?}", settings.gates)?;
+    }
     if !plan.hosts.is_empty() {
         writeln!(text, "hosts {:?}", plan.hosts)?;
     }

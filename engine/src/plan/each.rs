@@ -91,26 +91,37 @@ impl<'p> Draft<'p> {
                 questions.extend(self.question(call, &inner));
             }
             self.attach_gates(&of_lane, Gate::Scope(lane), &in_lane, place.scope);
+            let first = self.plan.steps.len();
             self.attach_before(&mut of_lane, &in_lane);
             self.block(&each.body, &in_lane, &mut inner);
             self.attach_after(of_lane, &in_lane, None);
+            // An `each` inside the lane of a node does not end the work on this node.
+            if !has_begun {
+                self.await_recoveries(Some(first), &in_lane, &inner, each.span);
+            }
         }
         self.attach_gates(matches, Gate::Scope(scope), &place, place.scope);
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
             (lanes.lanes, lanes.questions) = (ids, questions);
         }
         let takes_nodes_out = self.plan.steps[first..].iter().any(|step| law::taken_out(step).is_some());
-        // In a cluster with one pool, the law `budget` keeps a worker in service.
-        if takes_nodes_out && self.cluster.pool_sizes.len() > 1 && !place.policies.allow(Law::Budget.name()) {
-            self.limit_pools(scope, &batch, &barriers);
+        if takes_nodes_out {
+            self.limit_order(scope, &batch, &barriers, &place.policies);
         }
     }
 
     /// Lets the batch of an `each` count inside each pool. `barriers` are the places of the lanes that no later lane may pass.
-    fn limit_pools(&mut self, each: ScopeId, batch: &[BatchSize], barriers: &[usize]) {
-        if let Some(all) = self.pools(each, batch)
-            && let ScopeKind::Each(lanes) = &mut self.plan.scopes[each.0 as usize].kind
-        {
+    fn limit_order(
+        &mut self,
+        each: ScopeId,
+        batch: &[BatchSize],
+        barriers: &[usize],
+        policies: &Policies<'p>,
+    ) {
+        // In a cluster with one pool, the law `budget` keeps a worker in service.
+        let has_pools = self.cluster.pool_sizes.len() > 1 && !policies.allow(Law::Budget.name());
+        let all = has_pools.then(|| self.pools(each, batch)).flatten().unwrap_or_default();
+        if let ScopeKind::Each(lanes) = &mut self.plan.scopes[each.0 as usize].kind {
             lanes.pools = Pools { all, barriers: barriers.iter().map(|at| lanes.lanes[*at]).collect() };
         }
     }

@@ -65,7 +65,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     let root = draft.scope(ScopeKind::Playbook, String::new(), None);
     let playbook = Place::default().with(&program.policy);
     draft.ask(&program.policy, &Frame::default(), Gate::Scope(root));
-    for stage in &program.stages {
+    for (number, stage) in (1..).zip(&program.stages) {
         let key = draft.key_in(&playbook, &stage.name);
         let scope = draft.scope(ScopeKind::Stage(stage.name.clone()), key, Some(root));
         draft.stages.push(scope);
@@ -78,9 +78,11 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         draft.ask(&stage.policy, &frame, Gate::Scope(scope));
         draft.hold(Gate::Scope(scope), &place.policies);
         draft.attach_gates(&matches, Gate::Scope(scope), &place, root);
+        let first = draft.plan.steps.len();
         draft.attach_before(&mut matches, &place);
         draft.block(&stage.body, &place, &mut frame);
         draft.attach_after(matches, &place, None);
+        draft.await_recoveries((number < program.stages.len()).then_some(first), &place, &frame, stage.span);
     }
 }
 
@@ -215,7 +217,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Expands a call with its attachments.
-    fn call(&mut self, step: &'p program::Step, place: &Place<'p>, frame: &mut Frame) {
+    pub(super) fn call(&mut self, step: &'p program::Step, place: &Place<'p>, frame: &mut Frame) {
         let mut matches = self.matches_of_call(step, Some(place.stage), frame);
         let result = if matches.is_empty() {
             self.point(step, place, frame, &matches)

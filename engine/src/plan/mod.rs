@@ -21,6 +21,7 @@ mod old_plans;
 mod policies;
 mod pools;
 mod question;
+mod recovery;
 mod serialize;
 mod show;
 mod stale_facts;
@@ -41,6 +42,7 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::{NodeIndex, StableDiGraph};
 use serde::{Deserialize, Serialize};
 
+use crate::applications::Settings;
 use crate::claim::{Claim, Name};
 use crate::finding::Accepted;
 use crate::law::Law;
@@ -130,6 +132,9 @@ pub struct Plan {
     /// The blocks that they have added, in the order of their scopes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attached: Vec<AttachedBlock>,
+    /// The settings for the applications of the cluster. `None` in plans of kup 0.3.0 and older, whose runs do not watch them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applications: Option<Settings>,
     /// The steps whose result only an attachment uses. They are used while the plan is made, and a stored plan has none.
     #[serde(skip)]
     pub results_for_attachments: HashSet<StepId>,
@@ -346,7 +351,7 @@ impl Step {
     }
 
     /// Returns whether only the user knows the purpose of the step: it runs a command or a script, or writes a file.
-    pub(crate) fn is_custom(&self) -> bool {
+    pub fn is_custom(&self) -> bool {
         matches!(self.kind, Kind::Command | Kind::File)
     }
 

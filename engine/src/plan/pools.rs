@@ -10,12 +10,12 @@ use super::build::Draft;
 use super::{Lanes, ScopeId};
 use crate::inventory::Inventory;
 
-/// The limits of an `each` for its pools. Empty if the batch of the whole `each` is the only limit.
+/// The limits of an `each` for its pools, and for the order of its lanes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Pools {
-    /// The pools. Each lane is in exactly one.
+    /// The pools. Each lane is in exactly one. Empty if the batch of the whole `each` is the only limit.
     pub all: Vec<Pool>,
-    /// The lanes that `order by` puts after all earlier ones. Between two of them, a lane can pass others whose pool is full.
+    /// The lanes that `order by` puts after all earlier ones. Between two of them, a lane can pass others that have to wait.
     pub barriers: Vec<ScopeId>,
 }
 
@@ -32,7 +32,7 @@ pub struct Pool {
 
 impl Pools {
     pub(super) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.all.is_empty() && self.barriers.is_empty()
     }
 }
 

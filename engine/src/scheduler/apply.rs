@@ -81,6 +81,7 @@ impl State {
         self.stops.add(event);
         self.out_of_service.add(plan, now, event);
         self.changes.add(plan, event);
+        self.applications.add(plan, event);
         match event {
             Event::RunStarted => self.started = true,
             Event::RunResumed { .. } => self.resume(),
@@ -179,13 +180,13 @@ impl State {
                 }
                 return self.pass(plan, *step);
             }
-            Event::StepFailed { step, .. } => {
+            Event::StepFailed { step, failure, .. } => {
                 self.end(now, *step, StepState::Failed);
                 self.step_mut(*step).failed = true;
                 if let Some(lane) = plan.lane_of(plan.step(*step).scope) {
                     self.scope_mut(lane).failed = true;
                 }
-                if self.mode == Mode::Going && self.pauses_after(plan, *step) {
+                if self.mode == Mode::Going && (failure.pauses || self.pauses_after(plan, *step)) {
                     self.stops.add_failure(plan.step(*step));
                 }
             }
@@ -260,7 +261,11 @@ impl State {
             Event::HookEnded { fired, end } => self.hook_ended(plan, *fired, end),
 
             Event::UndoRetried { step, .. } => self.step_mut(*step).again = false,
-            Event::StepSlow { .. } | Event::LockTaken { .. } | Event::NodesJoined { .. } => {}
+            Event::StepSlow { .. }
+            | Event::LockTaken { .. }
+            | Event::NodesJoined { .. }
+            | Event::ApplicationsNoted(_)
+            | Event::Measured(_) => {}
         }
         Vec::new()
     }

@@ -20,6 +20,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
+use dsl::program::Kind;
 use dsl::value::Value;
 
 use crate::check::{Check, Returned};
@@ -67,6 +68,10 @@ pub struct Scheduler {
     windows: BTreeMap<Gate, String>,
     /// The steps that claim to drain each node, in order. These include the tasks of the user.
     drains: HashMap<String, Vec<StepId>>,
+    /// The `each` blocks whose next lane the driver chooses.
+    eaches_with_choice: HashSet<ScopeId>,
+    /// The steps that only let time pass.
+    soaks: Vec<StepId>,
     /// The state of each window, as last reported by the driver.
     window_states: BTreeMap<String, WindowState>,
 }
@@ -81,6 +86,7 @@ impl Scheduler {
             deferred_approvals: plan.deferred_approvals(),
             windows: plan.needed_windows(),
             drains: law::drains(&plan),
+            soaks: plan.ids().filter(|id| plan.step(*id).kind == Kind::Soak).collect(),
             plan,
             ..Scheduler::default()
         }
@@ -305,6 +311,12 @@ pub enum Input {
     ClusterRead(Option<LiveCluster>),
     /// Whether a lane comes last.
     LaneAnswered(ScopeId, Result<bool, Failure>),
+    /// The lane that opens next.
+    LaneChosen(ScopeId),
+    /// The driver has noted or measured something of the applications. The event goes into the journal.
+    Observed(Box<Event>),
+    /// An address has failed for longer than the user allows. The text is the reason for the pause.
+    HarmSpent(String),
     /// Whether a maintenance window is open. The driver sends this before the run starts and at each change.
     Window {
         /// The window, as written in the plan.
@@ -375,8 +387,10 @@ pub enum Operation {
         /// Whether a step of the run has drained the node, and the run has not uncordoned it since. A repeated drain does not
         /// count, because it may be incomplete.
         is_drained: bool,
-        /// The key and the last attempt of a `long` step that has not succeeded. Its work may still run on its node.
-        unfinished: Option<(String, u32)>,
+        /// The work of a `long` step that has not succeeded. It may still run on its node.
+        unfinished: Option<UnfinishedWork>,
+        /// Whether the undo is part of a rollback.
+        rolls_back: bool,
     },
     /// Stop waiting for the attempt. Its answer will be ignored.
     Cancel(StepId, u32),
@@ -397,6 +411,8 @@ pub enum Operation {
     AskServers,
     /// Ask the question of a lane. Answer: `LaneAnswered`, always.
     AskAboutLane(ScopeId),
+    /// Choose the lane whose node disturbs the applications least. Answer: `LaneChosen`, always.
+    ChooseLane(Vec<ScopeId>),
     /// Run a hook. Answers: `HookWaiting`, then `HookEnded`.
     Hook {
         /// Which hook, and for which scope or step.
@@ -406,6 +422,15 @@ pub enum Operation {
         /// The output of the step that triggered the hook, or an empty string.
         output: String,
     },
+}
+
+/// Work that a step has started on its node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UnfinishedWork {
+    /// The key of its call.
+    pub key: String,
+    /// The number of its last attempt.
+    pub attempt: u32,
 }
 
 impl Operation {
@@ -422,6 +447,7 @@ impl Operation {
             Operation::ReadCluster
             | Operation::AskServers
             | Operation::AskAboutLane(_)
+            | Operation::ChooseLane(_)
             | Operation::Hook { .. } => None,
         }
     }

@@ -8,6 +8,7 @@ use petgraph::stable_graph::NodeIndex;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 
 use super::changes::Changes;
+use crate::applications::Notes;
 use crate::event::{Fired, Outcome};
 use crate::finding::Accepted;
 use crate::law::OutOfService;
@@ -47,6 +48,8 @@ pub struct State {
     pub excluded_nodes: Vec<String>,
     /// The findings that were accepted after the run had started.
     pub accepted: Vec<Accepted>,
+    /// How healthy the applications were before the drains.
+    pub applications: Notes,
     /// The gates whose approval was given.
     pub(super) approved: BTreeSet<Gate>,
     /// The nodes that the run has taken out of service.

@@ -14,12 +14,13 @@ use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress, Sources};
+use crate::applications::Applications;
 use crate::session::Session;
 use engine::event::{Failure, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
 use engine::plan::{Plan, StepId, Undo, UndoStep};
-use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
+use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler, UnfinishedWork};
 
 use super::script_action::Script;
 use super::script_context::ScriptContext;
@@ -62,7 +63,9 @@ pub(super) struct Executor {
     /// How long the first poll of work that has just started can wait. Only a large run has entries.
     first_polls: Arc<Mutex<HashMap<StepId, Duration>>>,
     /// Receives the results for the scheduler.
-    results: UnboundedSender<Input>,
+    pub(super) results: UnboundedSender<Input>,
+    /// The watch of the run's applications.
+    pub(super) applications: Option<Arc<dyn Applications>>,
 }
 
 impl Executor {
@@ -77,7 +80,7 @@ impl Executor {
         let (nodes, servers) = (nodes.collect(), servers.map(|node| node.name.clone()).collect());
         let (session, first_polls) = (Arc::new(session), Arc::default());
         let removed = Arc::new(Mutex::new((Vec::new(), session.clone())));
-        Executor { plan, actions, nodes, session, servers, removed, first_polls, results }
+        Executor { plan, actions, nodes, session, servers, removed, first_polls, results, applications: None }
     }
 
     /// Returns an executor for the same run whose verbs ignore some nodes. The undo of a step can still use its node.
@@ -117,6 +120,9 @@ impl Executor {
             | Input::UndoNodeGone(..)
             | Input::ClusterRead(_)
             | Input::WaitsLong(..)
+            | Input::LaneChosen(_)
+            | Input::Observed(_)
+            | Input::HarmSpent(_)
             | Input::DrainBlocked { .. }
             | Input::StartRun { .. }
             | Input::Tick
@@ -195,11 +201,12 @@ impl Executor {
                     async { self.drain_again(step, attempt, drain, calls?.remove(0), false).await }.await;
                 self.answer(step, attempt, drained.map(|()| Input::DrainedAgain(step, attempt))).await;
             }),
-            Operation::Undo { step, attempt, before, drain, is_drained, unfinished } => {
+            Operation::Undo { step, attempt, before, drain, is_drained, unfinished, rolls_back } => {
                 Box::pin(async move {
                     let undone = async {
                         self.await_unfinished(step, attempt, unfinished).await?;
-                        self.undo(step, attempt, calls, &before, drain, is_drained).await
+                        self.undo(step, attempt, calls, &before, drain, is_drained).await?;
+                        if rolls_back { self.await_recovery(step, attempt).await } else { Ok(()) }
                     };
                     match undone.await {
                         Ok(()) => self.send(Input::Undone(step, attempt, Ok(()))),
@@ -211,6 +218,9 @@ impl Executor {
             Operation::AskServers => Box::pin(async move { self.read_cluster(Sources::Servers).await }),
             Operation::AskAboutLane(lane) => {
                 Box::pin(async move { self.send(Input::LaneAnswered(lane, self.ask_about(lane).await)) })
+            }
+            Operation::ChooseLane(lanes) => {
+                Box::pin(async move { self.send(self.choose_lane(&lanes).await) })
             }
             Operation::Hook { fired, reason, output } => Box::pin(async move {
                 self.send(Input::HookEnded(fired, self.hook(fired, &reason, &output).await));
@@ -239,7 +249,15 @@ impl Executor {
             return self.send(Input::NodeGone(step, attempt, failure));
         }
         let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
-        let check = self.check_with_pods(job, claimed).await;
+        let drained = self.applications.as_ref().and_then(|applications| applications.drained_by(step));
+        let check = match drained {
+            Some(node) => {
+                let waiting = |reason| self.send(Input::Waiting(step, attempt, reason));
+                Box::pin(async { self.await_turn(&job, job.check().await?, (step, node), &waiting).await })
+                    .await
+            }
+            None => self.check_with_pods(job, claimed).await,
+        };
         self.answer(step, attempt, check.map(|check| Input::Probed(step, attempt, check))).await;
     }
 
@@ -391,9 +409,10 @@ impl Executor {
         &self,
         step: StepId,
         undo: u32,
-        unfinished: Option<(String, u32)>,
+        unfinished: Option<UnfinishedWork>,
     ) -> Result<(), Failure> {
-        let (Some((key, attempt)), Some(work)) = (unfinished, &self.actions.background_work) else {
+        let (Some(UnfinishedWork { key, attempt }), Some(work)) = (unfinished, &self.actions.background_work)
+        else {
             return Ok(());
         };
         let cx = self.context(
@@ -446,7 +465,16 @@ impl Executor {
                     let node = undo.node.as_deref();
                     let context = ScriptContext { step: Some(step), node, ..ScriptContext::default() };
                     let waiting = |reason, _| self.send(Input::Waiting(step, attempt, reason));
-                    self.run_to_end(&self.single(undo, call, attempt, context)?, &waiting).await?;
+                    let job = self.single(undo, call, attempt, context)?;
+                    let mut check = job.check().await?;
+                    if let Some(node) = undo.drained_node() {
+                        check = self
+                            .await_turn(&job, check, (step, node), &|why| waiting(why, Duration::ZERO))
+                            .await?;
+                    }
+                    if let Check::Needs { undo_state, .. } = check {
+                        self.work_to_end(&job, &undo_state, &waiting).await?;
+                    }
                 }
                 Ok(())
             }
@@ -472,13 +500,21 @@ impl Executor {
             Ok(Check::Done(_)) => return Ok(()),
             // The undo may repair the API, so it cannot wait for it.
             Err(failure) if is_drained && failure.is_busy() => return Ok(()),
-            Ok(Check::Needs { undo_state, .. }) => {
+            Ok(check @ Check::Needs { .. }) => {
                 let why = format!("another drain, because {node} is not drained any more");
                 let why = Reason::from(why).awaiting(Awaited::AnotherDrain);
                 self.send(Input::Waiting(step, attempt, why.clone()));
-                self.announce(drain).await;
-                let waiting = |cause, _| self.send(Input::Waiting(step, attempt, why.clone().because(cause)));
-                self.work_to_end(&job, &undo_state, &waiting).await
+                let waiting = |cause: Reason| {
+                    let awaited = cause.awaited.unwrap_or(Awaited::AnotherDrain);
+                    self.send(Input::Waiting(step, attempt, why.clone().because(cause).awaiting(awaited)));
+                };
+                match self.await_turn(&job, check, (drain, node), &waiting).await {
+                    Ok(Check::Needs { undo_state, .. }) => {
+                        self.announce(drain).await;
+                        self.work_to_end(&job, &undo_state, &|cause, _| waiting(cause)).await
+                    }
+                    other => other.map(|_| Value::None),
+                }
             }
             Err(failure) => Err(failure),
         };
@@ -558,6 +594,7 @@ impl Executor {
             gives: false,
             again,
             has_new_settings,
+            applications: self.applications.clone(),
         }
     }
 

@@ -13,6 +13,7 @@
 //! A step needs one sync on its critical path, because its end and the start of its successors are written
 //! together. Probes run while the disk is busy.
 
+mod applications;
 mod executor;
 mod hook;
 mod probe;
@@ -109,7 +110,18 @@ pub async fn drive(
         scheduler.enforce_laws(&session.inventory);
     }
     scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
-    let executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
+    let is_large = session.is_large_run();
+    let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
+    let _watch = executor.watch_applications(&scheduler.state().applications);
+    let applications = executor.applications.clone();
+    // In a large cluster, few of the next nodes share a small workload.
+    if applications.is_some() && !is_large {
+        scheduler.let_driver_choose_nodes();
+    }
+    let sink = &mut |at, event: &Event| {
+        applications.iter().for_each(|applications| applications.note(event));
+        sink(at, event);
+    };
     let executor = Arc::new(match scheduler.state().excluded_nodes.as_slice() {
         [] => executor,
         excluded => executor.without(excluded),
@@ -158,6 +170,7 @@ pub async fn drive(
             }
         };
         outcome = record(journal, &mut events, sink)?.or(outcome);
+        applications.iter().for_each(|applications| applications.set_at_work(scheduler.is_at_work()));
         for operation in operations.drain(..) {
             let calls = checked_calls(&executor, scheduler, &operation);
             tasks.start(operation, calls, &executor);

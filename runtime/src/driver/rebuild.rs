@@ -35,7 +35,10 @@ pub async fn rebuild(
     // The states in the journal need them. A missing one is reported by the step that uses it.
     let _ = session.secrets.reveal_all(scheduler.plan()).await;
     let results = mpsc::unbounded_channel().0;
-    let mut executor = Arc::new(Executor::new(scheduler.plan().clone(), actions, session, results));
+    let mut executor = Executor::new(scheduler.plan().clone(), actions, session, results);
+    // A drain evicts its pods in the same rounds as before.
+    let _watch = executor.watch_applications(&scheduler.state().applications);
+    let mut executor = Arc::new(executor);
     let at_once = failed_at_once(events);
     let (start, mut under_way, mut failed) = (clock.now(), UnderWay::default(), Vec::new());
     for (at, event) in events {
@@ -80,6 +83,8 @@ pub async fn rebuild(
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::ApplicationsNoted(_)
+            | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }
             | Event::WindowAwaited { .. }
@@ -95,6 +100,10 @@ pub async fn rebuild(
             | Event::RunFinished { .. } => {}
         }
         scheduler.apply(*at, event);
+        if let Some(applications) = &executor.applications {
+            applications.note(event);
+            applications.set_at_work(scheduler.is_at_work() || scheduler.state().rollback_started);
+        }
         if let Event::NodeLeftOut { .. } = event {
             executor = Arc::new(executor.without(&scheduler.state().excluded_nodes));
         }
@@ -173,7 +182,7 @@ async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> 
                 Progress::Pending { handle, .. } => executor.follow(&job, handle, &|_, _| ()).await.map(drop),
             }
         }
-        Operation::Undo { step, attempt, before, drain, is_drained, unfinished } => {
+        Operation::Undo { step, attempt, before, drain, is_drained, unfinished, rolls_back: _ } => {
             executor.await_unfinished(step, attempt, unfinished).await?;
             executor.undo(step, attempt, calls, &before, drain, is_drained).await
         }
@@ -188,6 +197,7 @@ async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> 
         | Operation::ReadCluster
         | Operation::AskServers
         | Operation::AskAboutLane(_)
+        | Operation::ChooseLane(_)
         | Operation::Hook { .. } => Ok(()),
     }
 }

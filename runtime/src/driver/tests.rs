@@ -184,6 +184,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
     let scope = Scope { kind: ScopeKind::Playbook, key: String::new(), parent: None, open, close };
     let (params, origins) = (IndexMap::new(), IndexMap::new());
     Plan {
+        applications: None,
         attachments: Vec::new(),
         attached: Vec::new(),
         results_for_attachments: Default::default(),

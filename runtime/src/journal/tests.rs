@@ -88,6 +88,7 @@ pub(crate) fn plan() -> Plan {
         steps: vec![undo.clone()],
     };
     Plan {
+        applications: None,
         attachments: Vec::new(),
         attached: Vec::new(),
         results_for_attachments: Default::default(),

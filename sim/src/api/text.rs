@@ -59,13 +59,16 @@ pub(super) fn object(world: &World, kind: &Kind, version: &Version) -> String {
     answer
 }
 
-/// Returns a list of objects as an answer. The real server sets `kind` and `apiVersion` only on the list.
+/// Returns a list of objects as an answer. The real server repeats `kind` and `apiVersion` only in the items of a custom kind.
 pub(super) fn list(world: &World, kind: &Kind, metadata: &Value, items: &[Listed]) -> String {
     let mut answer = String::with_capacity(TYPICAL_LENGTH * (1 + items.len()));
     answer += &format!(r#"{{"kind":"{}List","apiVersion":"{}","#, kind.name, kind.api_version());
     answer += &format!(r#""metadata":{metadata},"items":["#);
     for (index, (.., version)) in items.iter().enumerate() {
         answer += if index == 0 { "{" } else { ",{" };
+        if kind.is_custom() {
+            answer += &format!(r#""kind":"{}","apiVersion":"{}","#, kind.name, kind.api_version());
+        }
         add(world, kind, version, &mut answer);
     }
     answer + "]}"

@@ -29,6 +29,8 @@ struct Watch {
     server: Server,
     target: Target,
     select: Selector,
+    /// Whether the watch has no selector and no namespace.
+    wants_all: bool,
     revision: u64,
     /// The lines that are not sent yet.
     ready: VecDeque<io::Result<String>>,
@@ -42,6 +44,9 @@ struct Watch {
 pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Params) -> Answer {
     let mut watch = Watch {
         server: server.clone(),
+        wants_all: [&target.namespace, &params.label_selector, &params.field_selector]
+            .iter()
+            .all(|part| part.is_empty()),
         target,
         select: Selector::parse(&params.label_selector, &params.field_selector)?,
         revision: params.resource_version.parse().unwrap_or(0),
@@ -111,8 +116,15 @@ impl Watch {
     /// is a deletion.
     fn event_of(&self, world: &World, change: &Change) -> Option<io::Result<String>> {
         let change = (change.resource == self.target.kind.resource).then(|| change.read())?;
-        let now = change.kind != ChangeKind::Deleted && self.wants(change.object());
-        let before = change.old().is_some_and(|object| self.wants(&object));
+        let exists = change.kind != ChangeKind::Deleted;
+        // kup watches all pods, and the old object of a change is expensive.
+        let (before, now) = match self.wants_all {
+            true => (change.kind != ChangeKind::Added, exists),
+            false => (
+                change.old().is_some_and(|object| self.wants(&object)),
+                exists && self.wants(change.object()),
+            ),
+        };
         let name = match (before, now) {
             (false, true) => "ADDED",
             (true, true) => "MODIFIED",

@@ -170,6 +170,7 @@ impl Cache {
         if old_owner != new_owner {
             if let Some(owner) = old_owner {
                 self.owned[owner].pods.remove(name);
+                self.changed.insert(owner);
             }
             if let Some(owner) = new_owner {
                 self.owned[owner].pods.insert(name.to_string());

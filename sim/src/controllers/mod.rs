@@ -7,6 +7,7 @@
 //!                -> queued budgets ---> status
 //! ```
 
+mod adoption;
 mod budget;
 mod cache;
 mod daemon_set;
@@ -93,6 +94,8 @@ pub(crate) struct Controllers {
     schedule: bool,
     /// Deleted nodes whose pods still exist.
     deleted_nodes: Vec<String>,
+    /// The pods whose labels have changed.
+    relabelled: Vec<Key>,
 }
 
 impl Controllers {
@@ -125,6 +128,7 @@ impl Controllers {
         };
         if world.first_up("kube-controller-manager").is_some() {
             self.deleted_nodes.drain(..).for_each(|node| delete_pods_of(world, &node));
+            self.relabelled.drain(..).for_each(|pod| adoption::reconcile(world, &pod));
             while let Some(key) = self.queue.workloads.pop_first() {
                 if workload::reconcile(world, &mut round, &key) {
                     self.late.workloads.insert(key);
@@ -202,6 +206,9 @@ impl Controllers {
             self.cache.replace(pod::namespace(&new.owner), &new.name, Some(new.pod));
             self.schedule = true;
             return;
+        }
+        if change.before.is_some_and(|before| !before.had_same_labels) {
+            self.relabelled.push(pod::key(change.object()));
         }
         let owner = self.cache.pod_changed(change);
         self.budget_index.pod_changed(change, owner.is_some(), &mut self.queue.budgets);

@@ -46,6 +46,8 @@ pub(crate) struct Durations {
     pub(crate) earlier_run: Option<String>,
     /// The steps that take longer than usual, by key, with their durations in milliseconds.
     pub(crate) slow: HashMap<String, u64>,
+    /// How long steps also wait for applications, by key, in milliseconds. Their timeout does not run meanwhile.
+    pub(crate) waits: HashMap<String, u64>,
 }
 
 impl Durations {
@@ -290,7 +292,10 @@ impl Estimator<'_> {
         };
         let started = self.summary.steps.get(&id).and_then(|step| step.active_since);
         let gone = started.map_or(0, |started| self.now.saturating_sub(started));
-        duration.saturating_sub(gone).min(step.timeout)
+        // The durations of an earlier run include its waits.
+        let waits = self.durations.waits.get(&step.key).filter(|_| self.durations.earlier_run.is_none());
+        let timeout = if step.recovered_node().is_some() { u64::MAX } else { step.timeout };
+        duration.saturating_sub(gone).min(timeout) + waits.copied().unwrap_or(0)
     }
 }
 
@@ -327,6 +332,7 @@ fn answer(plan: &Plan, operation: Operation) -> Option<Input> {
         // Without an answer of the API, no step waits because of a law.
         Operation::ReadCluster | Operation::AskServers => Input::ClusterRead(None),
         Operation::AskAboutLane(lane) => Input::LaneAnswered(lane, Ok(false)),
+        Operation::ChooseLane(lanes) => Input::LaneChosen(*lanes.first()?),
         Operation::Hook { fired, .. } => Input::HookEnded(fired, HookEnd::Passed(String::new())),
         Operation::Cancel(..) | Operation::Clean { .. } => return None,
     })

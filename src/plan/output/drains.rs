@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use engine::event::Failure;
-use engine::plan::{self, ScopeKind};
+use engine::plan::{self, Plan};
 use indexmap::{IndexMap, IndexSet};
 use runtime::port::Ports;
 use runtime::readonly::read_only;
@@ -13,7 +13,10 @@ use stdlib::drain_forecast::{self, BetterOrder, DrainForecast, DrainVerdict, Pla
 
 use crate::plan::estimate::{Durations, about};
 use crate::plan::planning::Planned;
-use crate::report::{count, first_of};
+use crate::report::{count, first_of, took};
+
+/// The maximum number of applications without a ready pod that a plan names.
+const MOST_OUTAGES: usize = 50;
 
 /// Several nodes whose drains are described in one line.
 #[derive(Default)]
@@ -41,19 +44,6 @@ pub(crate) async fn forecast_drains(planned: &mut Planned) {
     }
 }
 
-impl Planned {
-    /// Returns whether the plan can drain several nodes at the same time. Only then can the forecast block a run.
-    pub(crate) fn has_batches(&self) -> bool {
-        let plan = &self.plan;
-        let is_batch = |scope| match &plan.scope(scope).kind {
-            ScopeKind::Each(lanes) => lanes.lanes.len() > 1 && lanes.batches.iter().any(|size| *size > 1),
-            kind => *kind == ScopeKind::Parallel,
-        };
-        let mut drains = plan.steps.iter().filter(|step| step.changes() && step.drains());
-        drains.any(|step| plan.around(step.scope).any(is_batch))
-    }
-}
-
 /// Forecasts the drains for the estimate of a rehearsal, which then includes the time of slow drains. In a large cluster, the forecast
 /// would have to list all pods only for this, so the estimate treats all drains as usual ones.
 pub(crate) async fn drains_for_estimate(planned: &Planned, ports: &Ports) -> PlanForecast {
@@ -77,10 +67,23 @@ async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
     drain_forecast::of_plan(&read_only(ports.clone()), inventory, plan, &estimate.changes).await
 }
 
-/// Returns the durations of the slow drains, by the key of their step.
-pub(super) fn slow_steps(forecast: &PlanForecast) -> HashMap<String, u64> {
-    let slow = forecast.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Slow);
-    slow.map(|drain| (drain.step.clone(), drain.ms)).collect()
+impl Durations {
+    /// Adds the durations of the slow drains, and the waits for applications.
+    pub(super) fn add_drains(&mut self, plan: &Plan, forecast: &PlanForecast) {
+        let slow = forecast.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Slow);
+        self.slow = slow.map(|drain| (drain.step.clone(), drain.ms)).collect();
+        let by_step: HashMap<&str, &DrainForecast> =
+            forecast.drains.iter().map(|drain| (drain.step.as_str(), drain)).collect();
+        let mut recoveries: HashMap<&str, u64> = HashMap::new();
+        for step in &plan.steps {
+            if let Some(drain) = by_step.get(step.key.as_str()) {
+                self.waits.insert(step.key.clone(), drain.waits_ms);
+                recoveries.insert(&drain.node, drain.recovery_ms);
+            } else if let Some(time) = step.recovered_node().and_then(|node| recoveries.remove(node)) {
+                self.waits.insert(step.key.clone(), time);
+            }
+        }
+    }
 }
 
 /// Returns the nodes whose drains evict no pod.
@@ -103,12 +106,17 @@ pub(super) fn warnings(forecast: &PlanForecast) -> Vec<(String, String)> {
     let down = down(&forecast.drains).into_iter();
     let down = down.map(|(node, text, fix)| (format!("drain of {node}"), format!("{text}. To do {fix}")));
     let unknown = forecast.unknown.iter().map(|why| ("drain forecast".to_string(), why.clone()));
-    blocked.chain(down).chain(unknown).collect()
+    let stopped = outages(&forecast.drains, |short| short.wanted > 1 && short.cordoned.is_empty());
+    let stopped = (!stopped.is_empty())
+        .then(|| format!("these applications lose their last ready pod: {}", first_of(&stopped)));
+    let others =
+        stopped.into_iter().chain(forecast.warnings.iter().cloned()).map(|text| ("drains".to_string(), text));
+    blocked.chain(down).chain(others).chain(unknown).collect()
 }
 
 /// Returns how many nodes have no problem, and a line for each problem. Returns nothing if there is no forecast.
 pub(super) fn lines(forecast: &PlanForecast) -> Vec<String> {
-    let PlanForecast { drains, order, unknown, stopped: _ } = forecast;
+    let PlanForecast { drains, order, unknown, warnings, stopped: _ } = forecast;
     let mut lines = Vec::new();
     if !drains.is_empty() {
         let nodes: IndexSet<&str> = drains.iter().map(|drain| drain.node.as_str()).collect();
@@ -142,25 +150,51 @@ pub(super) fn lines(forecast: &PlanForecast) -> Vec<String> {
         lines.push(format!("  deleted  pods without a controller do not come back: {}", first_of(&deleted)));
     }
     lines.extend(order.as_ref().map(order_line));
+    lines.extend(warnings.iter().map(|text| format!("  warning  {text}")));
     lines.extend(unknown.iter().map(|why| format!("  unknown  {why}")));
     lines
 }
 
-/// Returns a line for each reason why applications are short of pods for a time.
+/// Returns a line for each application that has no ready pod for a time, and one for each reason why others are short of pods.
 pub(super) fn short_lines(drains: &[DrainForecast]) -> impl Iterator<Item = String> {
-    const STARTS: &str = "no pod is Ready until a new one has started";
-    const RETURNS: &str = "fewer pods until the node is back";
-    const LEAVES: &str = "fewer pods until you add a node";
-    let reason = |drain: &DrainForecast, short: &Shortage| match (short.why.is_empty(), drain.leaves) {
-        (true, _) => STARTS,
-        (false, false) => RETURNS,
-        (false, true) => LEAVES,
+    let mut lines: Vec<String> = outages(drains, |short| short.cordoned.is_empty());
+    let more = lines.split_off(lines.len().min(MOST_OUTAGES)).len();
+    lines.extend((more > 0).then(|| format!("{}; `--json` has them", count(more, "more application"))));
+    lines.iter_mut().for_each(|line| line.insert_str(0, "no ready pod: "));
+    for (leaves, what) in
+        [(false, "fewer pods until the node is back"), (true, "fewer pods until you add a node")]
+    {
+        let apps = worst_moments(drains, |drain, short| {
+            short.cordoned.is_empty() && short.ready > 0 && drain.leaves == leaves
+        });
+        lines.extend((!apps.is_empty()).then(|| format!("{what}: {}", first_of(&apps))));
+    }
+    lines.into_iter()
+}
+
+/// Describes the applications that have no ready pod for a time, those with several replicas first.
+fn outages(drains: &[DrainForecast], is_meant: impl Fn(&Shortage) -> bool) -> Vec<String> {
+    let mut by_app: IndexMap<&str, Vec<(&DrainForecast, &Shortage)>> = IndexMap::new();
+    for drain in drains {
+        for short in drain.short.iter().filter(|short| short.ready == 0 && is_meant(short)) {
+            by_app.entry(&short.application).or_default().push((drain, short));
+        }
+    }
+    by_app.sort_by_cached_key(|_, all| all[0].1.wanted < 2);
+    let describe = |all: &Vec<(&DrainForecast, &Shortage)>| {
+        let (drain, first) = all[0];
+        let time = match all.iter().map(|(_, short)| short.lasts_ms).sum() {
+            _ if drain.leaves && !first.why.is_empty() => "until you add a node".to_string(),
+            0 if first.why.is_empty() => "until a new pod has started".to_string(),
+            0 => "until the node is back".to_string(),
+            time @ ..60_000 => format!("for about {}", took(time)),
+            time => format!("for {}", about(time)),
+        };
+        let times =
+            if all.len() > 1 { format!(" in all, during {} drains", all.len()) } else { String::new() };
+        format!("{} {time}{times} ({}, after {})", first.application, drain.node, about(drain.at))
     };
-    [STARTS, RETURNS, LEAVES].into_iter().filter_map(move |what| {
-        let apps =
-            worst_moments(drains, |drain, short| short.cordoned.is_empty() && reason(drain, short) == what);
-        (!apps.is_empty()).then(|| format!("{what}: {}", first_of(&apps)))
-    })
+    by_app.values().map(describe).collect()
 }
 
 /// Returns the nodes that stay cordoned although some pods need them, each with these pods' applications and what to do.
@@ -193,11 +227,10 @@ fn worst_moments(
     worst.into_values().map(|(drain, short)| shortage(drain, short)).collect()
 }
 
-/// Describes an application that is short of pods: how many it has, during which drain, and how long if it is not only a moment.
+/// Describes an application that is short of pods: how many it has, and during which drain.
 fn shortage(drain: &DrainForecast, short: &Shortage) -> String {
-    let Shortage { application, ready, wanted, why, ms, cordoned: _ } = short;
-    let time = if why.is_empty() && *ms >= 60_000 { format!(", for {}", about(*ms)) } else { String::new() };
-    format!("{application} {ready} of {wanted} ({}, after {}{time})", drain.node, about(drain.at))
+    let Shortage { application, ready, wanted, .. } = short;
+    format!("{application} {ready} of {wanted} ({}, after {})", drain.node, about(drain.at))
 }
 
 /// Proposes another order, with what it improves.
@@ -228,7 +261,8 @@ fn groups(drains: &[DrainForecast]) -> IndexMap<(Reverse<DrainVerdict>, &str, &s
                     *worst = short;
                 }
             }
-            (group.rounds, group.ms) = (group.rounds.max(drain.rounds), group.ms.max(drain.ms));
+            (group.rounds, group.ms) =
+                (group.rounds.max(drain.rounds), group.ms.max(drain.ms + drain.waits_ms));
         }
     }
     groups.sort_by(|(one, ..), _, (other, ..), _| one.cmp(other));
@@ -238,7 +272,7 @@ fn groups(drains: &[DrainForecast]) -> IndexMap<(Reverse<DrainVerdict>, &str, &s
 /// Describes the applications that are short of pods after the proposed change, or returns `None` if there are none.
 fn cost(group: &Group<'_>) -> Option<String> {
     let describe = |short: &&Shortage| {
-        let Shortage { application, ready, wanted, why, ms: _, cordoned } = short;
+        let Shortage { application, ready, wanted, why, cordoned, .. } = short;
         let until = match (why.as_str(), cordoned.as_str()) {
             ("", _) => "a new one has started".to_string(),
             (_, "") => "the node is back".to_string(),
@@ -276,6 +310,8 @@ mod tests {
             short,
             deleted,
             leaves: false,
+            waits_ms: 0,
+            recovery_ms: 0,
         }
     }
 
@@ -291,6 +327,7 @@ mod tests {
             wanted: 4,
             why: why.to_string(),
             ms: 0,
+            lasts_ms: 0,
             cordoned: cordoned.to_string(),
         };
         let forecast = |shortages: Vec<Shortage>| {
@@ -327,6 +364,7 @@ mod tests {
             wanted: 4,
             why: "all other nodes are out of service".to_string(),
             ms: 0,
+            lasts_ms: 0,
             cordoned: "w1".to_string(),
         }];
         let forecast = PlanForecast { drains, ..PlanForecast::default() };
@@ -357,6 +395,7 @@ mod tests {
             wanted: 3,
             why: if ms == 0 { "all nodes are full".to_string() } else { String::new() },
             ms,
+            lasts_ms: ms,
             cordoned: String::new(),
         };
         drains[2].short =
@@ -369,14 +408,14 @@ mod tests {
             then: Disruption { blocked: 2, short: 0 },
         };
         let unknown = vec!["cannot list the persistent volumes".into()];
-        let forecast = PlanForecast { drains, order: Some(order), unknown, stopped: Vec::new() };
+        let forecast = PlanForecast { drains, order: Some(order), unknown, ..PlanForecast::default() };
         let expected = [
             "drains: 1 of 4 nodes ok",
             "  blocked  w2, w4: budget shop/web allows 0 pods: shop/web-1, shop/web-2",
             "           to do: kubectl patch pdb web",
             "  slow     w1: budget shop/db needs 2 of its 3 pods (2 rounds, less than 1m)",
-            "  short    no pod is Ready until a new one has started: shop/cache 0 of 3 (w3, after about 12m), \
-             shop/db 0 of 3 (w3, after about 12m, for about 14m)",
+            "  short    no ready pod: shop/cache for about 4s (w3, after about 12m)",
+            "  short    no ready pod: shop/db for about 14m (w3, after about 12m)",
             "  short    fewer pods until the node is back: shop/web 1 of 3 (w4, after about 12m)",
             "  deleted  pods without a controller do not come back: shop/debug (w3)",
             "  order    better with `--set early=w3,w1`: 0 times with too few pods instead of 3",
@@ -385,10 +424,14 @@ mod tests {
         assert_eq!(lines(&forecast), expected);
         let expected = [
             ("drain of w2, w4", "budget shop/web allows 0 pods. To do: kubectl patch pdb web"),
+            (
+                "drains",
+                "these applications lose their last ready pod: shop/cache for about 4s (w3, after about 12m), \
+                 shop/db for about 14m (w3, after about 12m)",
+            ),
             ("drain forecast", "cannot list the persistent volumes"),
         ];
         assert_eq!(warnings(&forecast), expected.map(|(about, why)| (about.to_string(), why.to_string())));
-        assert_eq!(slow_steps(&forecast), HashMap::from([("workers/w1/drain".to_string(), 35_000)]));
         assert_eq!(lines(&PlanForecast::default()), Vec::<String>::new());
     }
 }

@@ -9,7 +9,6 @@ use dsl::window::Window;
 use engine::plan::{self, Plan, ScopeId, Step, Work};
 use indexmap::{IndexMap, IndexSet};
 
-use super::drains;
 use crate::cli::{Cli, RunArgs};
 use crate::plan::estimate::{Durations, about, rounded};
 use crate::plan::planning::Planned;
@@ -73,7 +72,7 @@ impl Timetable {
             return None;
         }
         let mut durations = Durations::of_last_run(cli, args, "");
-        durations.slow = drains::slow_steps(&planned.drains);
+        durations.add_drains(&planned.plan, &planned.drains);
         let estimate_from = |time_of_day| durations.estimate(plan, &session.inventory, time_of_day);
         let estimate = estimate_from(None)?;
         let ends = plan.needed_windows().into_values().next().and_then(|text| {

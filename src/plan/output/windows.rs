@@ -10,7 +10,6 @@ use dsl::window::Window;
 use engine::plan::{self, Gate, Plan, StepId};
 use indexmap::IndexSet;
 
-use super::drains;
 use crate::cli::{Cli, RunArgs};
 use crate::plan::estimate::{Durations, about};
 use crate::plan::planning::Planned;
@@ -89,7 +88,7 @@ pub(super) fn overrun(cli: &Cli, args: &RunArgs, program: &Program, planned: &Pl
         return None;
     }
     let mut durations = Durations::of_last_run(cli, args, "");
-    durations.slow = drains::slow_steps(&planned.drains);
+    durations.add_drains(&planned.plan, &planned.drains);
     let (forecast, now) = (Forecast { planned, durations }, planned.session.ports.clock.wall());
     let (text, closes) = forecast.closes_early(plan, now)?;
     let window = Window::parse(&text).ok()?;

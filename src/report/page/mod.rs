@@ -3,6 +3,7 @@
 //! the present. `head.html` and `foot.html` are templates for `format!`.
 
 mod axis;
+mod harm;
 mod history;
 mod live;
 
@@ -41,6 +42,7 @@ pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>
     }
     facts(&mut out, saved, history);
     timeline(&mut out, plan, history);
+    harm::totals(&mut out, plan, history);
     pauses(&mut out, history);
     failures(&mut out, plan, history);
     decisions(&mut out, history);
@@ -203,6 +205,7 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
     let axis = Axis::of(run);
     out.push_str("<section>\n<h2>Timeline</h2>\n<p class=\"legend\">");
     out.extend(include_str!("legend.html").lines());
+    out.push_str(harm::legend(history));
     if axis.short().next().is_some() {
         out.push_str("<span><i class=\"quiet\"></i>a long time without a change, drawn short</span>");
     }
@@ -211,6 +214,7 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
         let _ = write!(out, "<span style=\"left:{:.2}%\">{}</span>", axis.position(at), history.clock(at));
     }
     out.push_str("</div></div>\n");
+    harm::rows(out, history, &axis);
     for (node, bars) in rows.iter_mut().take(MAX_ROWS) {
         let _ = write!(out, "<div class=\"row\"><b>{}</b><div>", line(node));
         for (from, to) in axis.short() {

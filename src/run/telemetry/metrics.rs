@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use std::time::Instant;
 
 use engine::event::{Event, Outcome};
+use engine::harm::Harm;
 use engine::law::OutOfService;
 use engine::plan::{Gate, Plan, StepId};
 use serde_json::{Value as Json, json};
@@ -43,6 +44,7 @@ pub(super) struct Metrics {
     /// The number of changes that are left on each node.
     nodes: BTreeMap<String, usize>,
     out_of_service: OutOfService,
+    harm: Harm,
     approvals: BTreeSet<Gate>,
     is_stopped: bool,
     is_aborted: bool,
@@ -71,6 +73,7 @@ impl Metrics {
     pub(super) fn add(&mut self, plan: &Plan, at: u64, event: &Event) {
         self.last = Some((at, Instant::now()));
         self.out_of_service.add(plan, at, event);
+        self.harm.add(at, event);
         match event {
             Event::AttemptStarted { step, .. } => drop(self.started.entry(*step).or_insert(at)),
             Event::AttemptFailed { .. } => self.retried += 1,
@@ -130,6 +133,8 @@ impl Metrics {
             | Event::FindingAccepted(_)
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::ApplicationsNoted(_)
+            | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }
             | Event::WindowAwaited { .. }
@@ -192,6 +197,18 @@ impl Metrics {
         });
         let out = self.out_of_service.times(at);
         let out = out.map(|(node, time)| seconds(time, &[attribute("k8s.node.name", node)])).collect();
+        let addresses =
+            || self.harm.outages().map(|(name, outages)| ([attribute("kup.address", name)], outages));
+        // An address that was not measured has no value, because 0 would say that it has not failed.
+        let failed = addresses()
+            .filter(|(_, outages)| outages.measured > 0)
+            .map(|(of, outages)| seconds(outages.failed, &of));
+        let not_measured = addresses().map(|(of, outages)| seconds(outages.not_measured, &of));
+        let lowest = self.harm.lowest().into_iter().map(|(name, lowest)| {
+            let mut point = point(&[attribute("kup.workload", name)]);
+            point["asInt"] = lowest.ready.to_string().into();
+            point
+        });
         let nodes_done = self.nodes.values().filter(|left| **left == 0).count() as u64;
         let waits = self.is_stopped || !self.approvals.is_empty();
         json!([
@@ -203,6 +220,9 @@ impl Metrics {
             gauge("kup.run.duration", vec![seconds(at, &[])]),
             gauge("kup.run.waits_for_person", vec![number(u64::from(waits))]),
             gauge("kup.node.out_of_service", out),
+            gauge("kup.address.failed", failed.collect()),
+            gauge("kup.address.not_measured", not_measured.collect()),
+            gauge("kup.workload.lowest_ready", lowest.collect()),
             histogram("kup.step.duration", durations.collect()),
         ])
     }

@@ -188,6 +188,8 @@ impl Spans {
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::ApplicationsNoted(_)
+            | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }
             | Event::WindowAwaited { .. }

@@ -10,16 +10,17 @@ use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
 use serde::Deserializer;
-use serde::de::{Error, SeqAccess, Visitor};
+use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
 
 use super::{Last, PAGE, call, find, list_again, part};
+use crate::applications::marks::{NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
 use crate::verb::*;
 
 thread_local! {
     static NODES: Last<LiveNode> = RefCell::default();
 }
 
-/// The state of a node, as the API shows it. It leaves out the longest parts of a Node object: the labels, the resources, the images,
+/// The state of a node, as the API shows it. It leaves out the longest parts of a Node object: most labels, the resources, the images,
 /// and which client manages which field.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "Object")]
@@ -31,6 +32,11 @@ pub struct LiveNode {
     pub(crate) cordoned_by: Option<String>,
     /// The socket of the container runtime that kubeadm uses.
     pub(crate) cri_socket: Option<String>,
+    /// The marks for load balancers and autoscalers that it has.
+    pub(crate) has_marks: Vec<&'static str>,
+    /// The list of those that kup has added.
+    pub(crate) own_marks: Option<String>,
+    pub(crate) is_of_karpenter: bool,
     pub(crate) is_unschedulable: bool,
     pub(crate) taints: Vec<Taint>,
     /// The condition `Ready`.
@@ -81,7 +87,16 @@ struct Object {
 struct Metadata {
     name: Option<String>,
     resource_version: Option<String>,
+    labels: Option<Labels>,
     annotations: Option<Annotations>,
+}
+
+#[derive(Default, Deserialize)]
+struct Labels {
+    #[serde(rename = "node.kubernetes.io/exclude-from-external-load-balancers")]
+    no_traffic: Option<IgnoredAny>,
+    #[serde(rename = "karpenter.sh/nodepool")]
+    karpenter_pool: Option<IgnoredAny>,
 }
 
 #[derive(Default, Deserialize)]
@@ -90,6 +105,12 @@ struct Annotations {
     cordoned_by: Option<String>,
     #[serde(rename = "kubeadm.alpha.kubernetes.io/cri-socket")]
     cri_socket: Option<String>,
+    #[serde(rename = "kup.dev/marks")]
+    own_marks: Option<String>,
+    #[serde(rename = "cluster-autoscaler.kubernetes.io/scale-down-disabled")]
+    no_scale_down: Option<IgnoredAny>,
+    #[serde(rename = "karpenter.sh/do-not-disrupt")]
+    no_disruption: Option<IgnoredAny>,
 }
 
 #[derive(Default, Deserialize)]
@@ -190,12 +211,19 @@ impl From<Object> for LiveNode {
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
         let info = status.node_info.unwrap_or_default();
         let Conditions { ready, problems } = status.conditions.unwrap_or_default();
-        let Annotations { cordoned_by, cri_socket } = metadata.annotations.unwrap_or_default();
+        let Annotations { cordoned_by, cri_socket, own_marks, no_scale_down, no_disruption } =
+            metadata.annotations.unwrap_or_default();
+        let Labels { no_traffic, karpenter_pool } = metadata.labels.unwrap_or_default();
+        let marks =
+            [(NO_TRAFFIC, no_traffic), (NO_SCALE_DOWN, no_scale_down), (NO_DISRUPTION, no_disruption)];
         LiveNode {
             name: metadata.name.unwrap_or_default(),
             resource_version: metadata.resource_version,
             cordoned_by,
             cri_socket,
+            has_marks: marks.into_iter().filter_map(|(mark, value)| value.map(|_| mark)).collect(),
+            own_marks,
+            is_of_karpenter: karpenter_pool.is_some(),
             is_unschedulable: spec.unschedulable.unwrap_or_default(),
             taints: spec.taints.unwrap_or_default(),
             ready,

@@ -174,17 +174,17 @@ pub(crate) async fn pages_unless<K: Resource + Clone, T: Listed>(
 }
 
 /// Requests one page of a list. It has no type parameter, so the compiler builds the call and its timeout only once.
-async fn page(kube: &kube::Client, path: &str, params: &ListParams) -> kube::Result<String> {
+pub(crate) async fn page(kube: &kube::Client, path: &str, params: &ListParams) -> kube::Result<String> {
     kube.request_text(Request::new(path).list(params).map_err(kube::Error::BuildRequest)?).await
 }
 
 /// Returns the token of the next page, if there is one.
-fn next_page(metadata: ListMeta) -> Option<String> {
+pub(crate) fn next_page(metadata: ListMeta) -> Option<String> {
     metadata.continue_.filter(|token| !token.is_empty())
 }
 
 /// Returns the failure for an answer that kup cannot parse.
-fn unreadable(what: &str, error: serde_json::Error) -> Failure {
+pub(crate) fn unreadable(what: &str, error: serde_json::Error) -> Failure {
     failure(what, &kube::Error::SerdeError(error))
 }
 
@@ -193,6 +193,36 @@ pub async fn list<K: Resource + Listed>(what: &str, api: &Api<K>, params: ListPa
     let mut items = Vec::new();
     pages(what, api, params, |item| items.push(item)).await?;
     Ok(items)
+}
+
+/// Lists the objects at a path, with all their fields. There are none if the API does not have their kind. Returns `None` if kup
+/// lacks the right.
+pub(crate) async fn objects(
+    what: &str,
+    kube: &kube::Client,
+    path: &str,
+    params: ListParams,
+) -> Result<Option<Vec<Json>>> {
+    let (mut params, mut objects) = (params.limit(PAGE), Vec::new());
+    loop {
+        let answer = match raw(page(kube, path, &params)).await.ok_or_else(|| silent(what))? {
+            Err(kube::Error::Api(status)) if status.code == 403 => return Ok(None),
+            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(Some(objects)),
+            answer => answer.map_err(|error| failure(what, &error))?,
+        };
+        let list: ObjectList<Json> =
+            serde_json::from_str(&answer).map_err(|error| unreadable(what, error))?;
+        objects.extend(list.items);
+        match next_page(list.metadata) {
+            Some(token) => params = params.continue_token(&token),
+            None => return Ok(Some(objects)),
+        }
+    }
+}
+
+/// Reads the JSON at a path.
+pub(crate) async fn get(kube: &kube::Client, path: &str) -> kube::Result<Json> {
+    kube.request(http::Request::get(path).body(Vec::new()).map_err(kube::Error::HttpError)?).await
 }
 
 /// An object that the client can read from a list.

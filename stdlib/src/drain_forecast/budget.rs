@@ -43,7 +43,9 @@ pub(super) struct BudgetState {
     is_uncounted: bool,
     /// The operator that manages it.
     manager: Option<&'static Operator>,
-    /// The same, if the operator lifts the budget during a drain.
+    /// The name of this operator, or of another one that owns it.
+    owner: Option<String>,
+    /// The operator that manages it, if it lifts the budget during a drain.
     pub(super) operator: Option<&'static Operator>,
     pub(super) apps: BTreeSet<usize>,
     pods: i32,
@@ -67,6 +69,7 @@ impl BudgetState {
         BudgetState {
             failure: sync_failure(&budget).map(str::to_string),
             manager: budget_operators::of(&budget),
+            owner: budget_operators::owner_of(&budget),
             expected: expected(&budget),
             counted: counted.unwrap_or_default(),
             namespace: budget.metadata.namespace.unwrap_or_default(),
@@ -91,9 +94,13 @@ impl BudgetState {
     }
 
     /// Calculates its numbers as the disruption controller does, after all pods have been added. `is_alone` means that none
-    /// of its applications has a second pod.
-    pub(super) fn conclude(&mut self, is_alone: bool) {
-        self.operator = self.manager.filter(|operator| operator.lifts(is_alone));
+    /// of its applications has a second pod. `webhooks` are the names of all webhooks, if kup may read them.
+    pub(super) fn conclude(&mut self, is_alone: bool, webhooks: Option<&[String]>) {
+        let has_webhook = |operator: &Operator| {
+            operator.webhook.is_empty()
+                || webhooks.is_none_or(|all| all.iter().any(|name| name.contains(&operator.webhook)))
+        };
+        self.operator = self.manager.filter(|operator| operator.lifts(is_alone) && has_webhook(operator));
         if self.expected == 0 {
             self.expected = self.pods;
         }
@@ -132,7 +139,7 @@ impl BudgetState {
 
     /// Returns whether an operator manages it.
     pub(super) fn is_managed(&self) -> bool {
-        self.manager.is_some()
+        self.owner.is_some()
     }
 
     /// Returns how many pods it selects, and how many of them must stay healthy.
@@ -153,9 +160,11 @@ impl BudgetState {
         let (needed, healthy) = (self.needed, self.healthy);
         let (has, why) = match (&self.never, waiting, &self.sick) {
             (Some(why), ..) => {
-                let alone =
-                    self.manager.map(|manager| format!(", and {} has no other instance", manager.name));
-                return format!("budget {self} {why}{}", alone.unwrap_or_default());
+                let lacks = self.manager.map(|manager| match manager.webhook.as_str() {
+                    "" => format!(", and {} has no other instance", manager.name),
+                    webhook => format!(", and the webhook `{webhook}` of {} is not installed", manager.name),
+                });
+                return format!("budget {self} {why}{}", lacks.unwrap_or_default());
             }
             (None, Some(why), _) => (format!("{needed} pods"), Reason::from(why)),
             (None, None, Some(why)) => (format!("{needed} healthy pods and has {healthy}"), why.clone()),
@@ -166,8 +175,8 @@ impl BudgetState {
 
     /// Changes it, so that only `needed` pods must stay healthy, and so that it also releases pods that are not Ready.
     pub(super) fn loosen(&mut self, needed: Option<i32>, frees_unready: bool) {
-        if self.manager.is_some_and(|manager| !manager.alone.is_empty()) {
-            // With another setting, the operator deletes it.
+        if self.is_managed() {
+            // Only its operator can free the pods, and the forecast continues as if it had.
             self.change.is_deleted = true;
             return;
         }
@@ -177,8 +186,15 @@ impl BudgetState {
 
     /// Returns why it cannot be changed as necessary.
     pub(super) fn obstacle(&self) -> Option<String> {
-        let manager = self.manager.filter(|manager| self.change.is_deleted && manager.alone.is_empty())?;
-        Some(format!("no change is known, because {} creates budget {self} again", manager.name))
+        let has_setting = self.manager.is_some_and(|manager| !manager.alone.is_empty());
+        let owner = self.owner.as_ref().filter(|_| self.change.is_deleted && !has_setting)?;
+        Some(match self.manager.filter(|manager| self.operator.is_none() && !manager.webhook.is_empty()) {
+            Some(manager) => format!(
+                "install `{}`; do not change budget {self}, because {owner} creates it again",
+                manager.webhook
+            ),
+            None => format!("no change is known, because {owner} creates budget {self} again"),
+        })
     }
 
     /// Returns how a person makes its change, or `None` if it stays as it is.
@@ -204,7 +220,7 @@ impl BudgetState {
         }
         let patch = if !spec.is_empty() {
             json!({ "spec": spec })
-        } else if change.is_kept {
+        } else if change.is_kept && !self.is_managed() {
             // The disruption controller counts the pods of a budget again after each change of the budget.
             json!({ "metadata": { "annotations": { COUNTED: (self.counted + 1).to_string() } } })
         } else {

@@ -15,6 +15,7 @@ use super::budget::BudgetState;
 use super::budget_index::BudgetIndex;
 use super::placement::{Demand, Placement};
 use crate::api;
+use crate::applications::IGNORED;
 use crate::node::drain::claims;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::DrainedPod;
@@ -33,6 +34,8 @@ pub(super) struct Objects {
     pub(super) volumes: Vec<api::Spec<VolumeSpec>>,
     /// The webhooks without which no pod can be created, each with the `namespace/name` of the pods that answer.
     pub(super) webhooks: Vec<(Webhook, Vec<String>)>,
+    /// The names of all webhooks, if kup may read them.
+    pub(super) webhook_names: Option<Vec<String>>,
 }
 
 /// The parts of a PersistentVolume that a forecast needs.
@@ -56,6 +59,7 @@ pub struct Cluster {
     daemon_sets: BTreeSet<String>,
     volumes: HashMap<(String, String), Volume>,
     webhooks: Vec<(Webhook, Vec<String>)>,
+    webhook_names: Option<Vec<String>>,
     /// The pods that answer webhooks, by the index of the webhook.
     servers: Vec<Vec<usize>>,
 }
@@ -106,6 +110,17 @@ pub(super) struct App {
     pub(super) is_stateful: bool,
     pub(super) pods: usize,
     pub(super) ready: usize,
+    /// How many pods were Ready when the cluster was read.
+    pub(super) need: usize,
+    /// Whether its controller starts its pods again on other nodes.
+    pub(super) moves: bool,
+    /// Whether its pods have the annotation with which a run does not wait for them.
+    pub(super) is_ignored: bool,
+    /// Whether a run waits for its pods.
+    pub(super) is_awaited: bool,
+    pub(super) has_budget: bool,
+    /// Whether a new pod starts before its only one is evicted.
+    pub(super) surges: bool,
     /// How many seconds a pod needs until it is Ready, as measured with the fastest one.
     pub(super) start: Option<u64>,
     /// The labels of its last pod, and the budgets that select them. Most pods of a controller have the same labels.
@@ -123,7 +138,7 @@ struct Volume {
 
 impl PodState {
     /// Returns whether it is Ready now.
-    fn is_healthy(&self) -> bool {
+    pub(super) fn is_healthy(&self) -> bool {
         self.is_ready && self.node.is_some() && !self.is_starting
     }
 
@@ -136,12 +151,13 @@ impl PodState {
 impl Cluster {
     /// Creates a cluster without pods.
     pub(super) fn new(objects: Objects) -> Cluster {
-        let Objects { nodes, budgets, daemon_sets, volumes, webhooks } = objects;
+        let Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names } = objects;
         Cluster {
             placement: Placement::new(nodes),
             daemon_sets,
             volumes: volumes.into_iter().filter_map(volume).collect(),
             webhooks,
+            webhook_names,
             budget_index: BudgetIndex::new(&budgets),
             budgets: budgets.into_iter().map(BudgetState::new).collect(),
             ..Cluster::default()
@@ -165,6 +181,12 @@ impl Cluster {
         for budget in &budgets {
             self.budgets[*budget].add(app, &pod);
         }
+        let ends = matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"));
+        let state = &mut self.apps[app];
+        state.has_budget |= !budgets.is_empty();
+        state.is_ignored |= api::annotation(&pod.metadata, IGNORED.0) == Some(IGNORED.1);
+        state.moves =
+            !ends && owner.is_some_and(|owner| !matches!(owner.kind.as_str(), "DaemonSet" | "Node" | "Job"));
         let drained = DrainedPod::from(&pod);
         let claims = claims(&drained);
         let volumes: Vec<&Volume> = claims.iter().filter_map(|claim| self.volumes.get(claim)).collect();
@@ -248,8 +270,12 @@ impl Cluster {
         for pod in self.pods.iter_mut().filter(|pod| pod.node.is_none()) {
             pod.is_ready = pod.is_replaced && self.apps[pod.app].ready > 0;
         }
+        self.apps.values_mut().for_each(|app| app.need = app.ready);
         for budget in &mut self.budgets {
-            budget.conclude(budget.apps.iter().all(|app| self.apps[*app].pods < 2));
+            budget.conclude(
+                budget.apps.iter().all(|app| self.apps[*app].pods < 2),
+                self.webhook_names.as_deref(),
+            );
         }
         if !self.webhooks.is_empty() {
             let known: HashMap<&str, usize> =
@@ -306,16 +332,17 @@ impl Cluster {
         }
     }
 
-    /// Evicts a pod if the API allows it now. `asks` is true if the operators of budgets have been asked to lift them.
+    /// Evicts a pod if the API allows it now. `asks` is true if no drain can continue otherwise. Operators then lift their budgets,
+    /// and a pod that waits for its round leaves, because its replacement cannot start.
     pub(super) fn evict(&mut self, id: usize, asks: bool) -> bool {
-        let is_allowed = self.allows(&self.pods[id], asks);
+        let is_allowed = self.allows(&self.pods[id], asks) && (asks || !self.awaits_round(id));
         if is_allowed {
             self.leave(id);
         }
         is_allowed
     }
 
-    fn allows(&self, pod: &PodState, asks: bool) -> bool {
+    pub(super) fn allows(&self, pod: &PodState, asks: bool) -> bool {
         match existing(&self.budgets, &pod.budgets)[..] {
             _ if pod.is_free => true,
             [] => true,

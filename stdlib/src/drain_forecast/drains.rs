@@ -1,12 +1,13 @@
 //! Goes through the drains of a plan in their order, and evicts the pods round by round. A new pod needs some time until it is
 //! Ready, so it can be missing when the next drain starts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use dsl::value;
 use engine::reason::Reason;
 
 use super::cluster::{Cluster, PodState, existing};
+use super::waits::SETTLE_MS;
 use super::{Cause, DrainForecast, DrainStep, DrainVerdict, Shortage, Turn, changes};
 use crate::node::drain::filters::{ALLOW_EMPTYDIR, ALLOW_UNMANAGED};
 
@@ -15,6 +16,9 @@ const RETRY: u64 = 5;
 
 /// From how many seconds on a grace period is worth a warning. Most pods end long before theirs.
 const LONG_GRACE: u64 = 600;
+
+/// From how many milliseconds on a wait for applications is worth a line in the plan.
+const LONG_WAIT: u64 = 60_000;
 
 /// The state of the forecast.
 #[derive(Default)]
@@ -25,7 +29,7 @@ pub(super) struct Progress {
     pub(super) blocked: Vec<BlockedPods>,
     /// Whether a budget that blocks a drain is changed, so that the drain continues. Otherwise the forecast gives up the drain.
     changes_budgets: bool,
-    active: Vec<ActiveDrain>,
+    pub(super) active: Vec<ActiveDrain>,
     /// The pods that the current drains have evicted.
     evicted: BTreeSet<usize>,
     /// The pods for which no node has room.
@@ -33,11 +37,15 @@ pub(super) struct Progress {
     /// The new pods that a webhook refuses, because it does not answer.
     refused: Vec<usize>,
     /// The time since the start of the run, in milliseconds.
-    now: u64,
+    pub(super) now: u64,
     /// How much later than planned the run is, in milliseconds, because drains had to wait.
     late: u64,
     /// The new pods that are not Ready yet, and the time at which each of them will be.
     starting: BTreeMap<usize, u64>,
+    /// When each new pod is Ready.
+    pub(super) ready_at: HashMap<usize, u64>,
+    /// For each node that is out of service, the index of its drain, and its evicted pods with the times.
+    pub(super) moved: HashMap<usize, (usize, Vec<(usize, u64)>)>,
 }
 
 /// Pods that the same budgets keep on a node.
@@ -57,19 +65,29 @@ pub(super) struct BlockedPods {
 
 /// A drain that has not finished.
 #[derive(Default)]
-struct ActiveDrain {
+pub(super) struct ActiveDrain {
     /// The index of its forecast.
     forecast: usize,
     options: DrainStep,
-    node: usize,
+    pub(super) node: usize,
+    /// Since when it waits for its turn. `None` after its cordon.
+    pub(super) waits_since: Option<u64>,
+    /// The last application for which it has waited.
+    pub(super) awaited: Option<usize>,
+    /// Whether pods have waited for their round.
+    has_rounds: bool,
+    /// Whether its turn never comes, so that the run pauses.
+    pauses: bool,
     /// The pods that are still on the node.
-    pods: Vec<usize>,
+    pub(super) pods: Vec<usize>,
     /// The budgets that have kept pods on the node.
     kept_by: BTreeSet<usize>,
     /// The longest grace period of the evicted pods, in seconds.
     grace: u64,
     /// Whether the plan has already returned the node to service.
     is_late: bool,
+    /// How long the plan keeps the node out of service after a wait for its turn, in milliseconds.
+    still_out: u64,
 }
 
 impl Cluster {
@@ -110,22 +128,18 @@ impl Progress {
         let Some(options) = &turn.drain else {
             self.cluster.placement.nodes[node].comes_back |= turn.is_new;
             return match self.active.iter_mut().find(|active| active.node == node) {
-                Some(active) => active.is_late = true,
+                Some(active) => {
+                    active.is_late = true;
+                    active.still_out =
+                        active.waits_since.map_or(0, |_| turn.at - self.drains[active.forecast].at);
+                }
                 None => self.reopen(node),
             };
         };
-        let state = &mut self.cluster.placement.nodes[node];
-        state.is_out = true;
-        let pods = state.pods.iter().copied().filter(|pod| !self.cluster.pods[*pod].stays);
-        let pods: Vec<usize> = pods.collect();
-        let causes = refusals(&self.cluster.pods, &pods, options);
         self.drains.push(DrainForecast {
             step: options.step.clone(),
             node: turn.node.clone(),
             at: turn.at,
-            verdict: if causes.is_empty() { DrainVerdict::Ok } else { DrainVerdict::Blocked },
-            pods: pods.len(),
-            causes,
             leaves: options.leaves,
             ..DrainForecast::default()
         });
@@ -133,7 +147,30 @@ impl Progress {
             self.evicted.clear();
         }
         let (forecast, options) = (self.drains.len() - 1, options.clone());
-        self.active.push(ActiveDrain { forecast, options, node, pods, ..ActiveDrain::default() });
+        self.active.push(ActiveDrain {
+            forecast,
+            options,
+            node,
+            waits_since: Some(self.now),
+            ..ActiveDrain::default()
+        });
+    }
+
+    /// Cordons the node of a drain whose turn has come.
+    pub(super) fn cordon(&mut self, at: usize) {
+        let active = &mut self.active[at];
+        let (state, forecast) =
+            (&mut self.cluster.placement.nodes[active.node], &mut self.drains[active.forecast]);
+        state.is_out = true;
+        active.pods = state.pods.iter().copied().filter(|pod| !self.cluster.pods[*pod].stays).collect();
+        forecast.waits_ms = self.now - active.waits_since.take().unwrap_or(self.now);
+        forecast.waits_ms += if active.awaited.is_some() { SETTLE_MS } else { 0 };
+        forecast.pods = active.pods.len();
+        forecast.causes = refusals(&self.cluster.pods, &active.pods, &active.options);
+        if !forecast.causes.is_empty() {
+            forecast.verdict = DrainVerdict::Blocked;
+        }
+        self.moved.insert(active.node, (active.forecast, Vec::new()));
     }
 
     /// Continues all drains until they have finished, or until they can only continue after a later turn.
@@ -168,9 +205,12 @@ impl Progress {
     }
 
     /// Lets the current drains wait.
-    fn wait_until(&mut self, time: u64) {
+    pub(super) fn wait_until(&mut self, time: u64) {
         let wait = time.saturating_sub(self.now);
-        self.active.iter().for_each(|active| self.drains[active.forecast].ms += wait);
+        self.active
+            .iter()
+            .filter(|active| active.waits_since.is_none())
+            .for_each(|active| self.drains[active.forecast].ms += wait);
         self.late += wait;
         self.pass_until(time);
     }
@@ -182,7 +222,9 @@ impl Progress {
         let budgets: BTreeSet<usize> = kept.flat_map(|pod| &pods[*pod].budgets).copied().collect();
         // It may answer the webhook that refuses new pods.
         let helps = |pod: usize| {
-            !self.refused.is_empty() || pods[pod].budgets.iter().any(|budget| budgets.contains(budget))
+            !self.refused.is_empty()
+                || self.awaits(pods[pod].app)
+                || pods[pod].budgets.iter().any(|budget| budgets.contains(budget))
         };
         self.starting.iter().filter(|(pod, _)| helps(**pod)).map(|(_, ready)| *ready).min()
     }
@@ -193,15 +235,23 @@ impl Progress {
         let mut asks_operators = false;
         while !self.active.is_empty() {
             self.create_refused();
+            asks_operators &= !self.give_turns();
             let answering = self.cluster.answering();
             let mut evicted = Vec::new();
-            for active in &mut self.active {
+            for active in self.active.iter_mut().filter(|active| active.waits_since.is_none()) {
                 let all = std::mem::take(&mut active.pods).into_iter();
                 let (gone, kept): (Vec<usize>, Vec<usize>) =
                     all.partition(|pod| self.cluster.evict(*pod, asks_operators));
                 let forecast = &mut self.drains[active.forecast];
                 forecast.rounds += usize::from(!gone.is_empty() || forecast.rounds == 0);
-                active.kept_by.extend(kept.iter().flat_map(|pod| &self.cluster.pods[*pod].budgets));
+                for pod in kept.iter().map(|pod| &self.cluster.pods[*pod]) {
+                    match self.cluster.allows(pod, false) {
+                        true => (active.awaited, active.has_rounds) = (Some(pod.app), true),
+                        false => active.kept_by.extend(&pod.budgets),
+                    }
+                }
+                let moved = &mut self.moved.entry(active.node).or_default().1;
+                moved.extend(gone.iter().map(|pod| (*pod, self.now)));
                 let graces = gone.iter().map(|pod| self.cluster.pods[*pod].grace);
                 active.grace =
                     graces.map(|own| active.options.grace.unwrap_or(own)).fold(active.grace, u64::max);
@@ -214,7 +264,7 @@ impl Progress {
             }
             let seconds = self.replace(&evicted, &answering);
             let has_finished = self.finish();
-            if !self.active.is_empty() && !evicted.is_empty() {
+            if self.active.iter().any(|active| active.waits_since.is_none()) && !evicted.is_empty() {
                 self.wait_until(self.now + seconds * 1000);
             } else if !has_finished && let Some(time) = self.next_start() {
                 self.wait_until(time);
@@ -240,6 +290,8 @@ impl Progress {
                 if drain.verdict != DrainVerdict::Blocked {
                     drain.deleted.push(state.name.clone());
                 }
+            } else if app.surges && !state.is_followed {
+                self.drains[*forecast].waits_ms += app.start.unwrap_or_default() * 1000 + SETTLE_MS;
             } else if state.is_ready && app.ready == 0 && !app.is_job {
                 self.note_shortage(*forecast, *pod, String::new());
             }
@@ -287,7 +339,9 @@ impl Progress {
 
     /// Starts a new pod on a node.
     fn start(&mut self, pod: usize, node: usize) {
-        match self.cluster.apps[self.cluster.pods[pod].app].start.unwrap_or_default() {
+        let seconds = self.cluster.apps[self.cluster.pods[pod].app].start.unwrap_or_default();
+        self.ready_at.insert(pod, self.now + seconds * 1000);
+        match seconds {
             0 => self.cluster.join(pod, node),
             seconds => {
                 self.cluster.start(pod, node);
@@ -318,7 +372,7 @@ impl Progress {
         let Some(known) = short.iter_mut().find(|shortage| shortage.application == app.name) else {
             let (application, ms) = (app.name.clone(), app.start.unwrap_or_default() * 1000);
             let (ready, wanted, cordoned) = (app.ready, app.pods, String::new());
-            return short.push(Shortage { application, ready, wanted, why, ms, cordoned });
+            return short.push(Shortage { application, ready, wanted, why, ms, lasts_ms: ms, cordoned });
         };
         known.ready = known.ready.min(app.ready);
         if !why.is_empty() {
@@ -329,11 +383,13 @@ impl Progress {
     /// Concludes the drains that have no pods left. Returns whether there were any.
     fn finish(&mut self) -> bool {
         let all = std::mem::take(&mut self.active).into_iter();
-        let (done, active): (Vec<ActiveDrain>, _) = all.partition(|active| active.pods.is_empty());
+        let (done, active): (Vec<ActiveDrain>, _) =
+            all.partition(|active| active.pods.is_empty() && active.waits_since.is_none());
         self.active = active;
         for drain in &done {
             self.conclude(drain);
             if drain.is_late {
+                self.wait_until(self.now + drain.still_out);
                 self.reopen(drain.node);
             }
         }
@@ -341,7 +397,8 @@ impl Progress {
     }
 
     /// Completes the forecast of a drain that has no pods left: its duration, and what slows it down.
-    fn conclude(&mut self, ActiveDrain { forecast, options, node, kept_by, grace, .. }: &ActiveDrain) {
+    fn conclude(&mut self, drain: &ActiveDrain) {
+        let ActiveDrain { forecast, options, node, kept_by, grace, .. } = drain;
         let forecast = &mut self.drains[*forecast];
         if forecast.verdict == DrainVerdict::Blocked {
             forecast.ms = 0;
@@ -349,6 +406,15 @@ impl Progress {
         }
         let mut texts: Vec<String> =
             kept_by.iter().map(|budget| self.cluster.budgets[*budget].delay()).collect();
+        if drain.has_rounds && kept_by.is_empty() {
+            forecast.waits_ms += std::mem::take(&mut forecast.ms) + SETTLE_MS;
+        }
+        if let Some(app) = drain.awaited.map(|app| &self.cluster.apps[app].name) {
+            let pauses = drain.pauses.then(|| format!("the run pauses, because pods of {app} find no node"));
+            texts.extend(pauses.or_else(|| {
+                (forecast.waits_ms >= LONG_WAIT).then(|| format!("it waits for new pods of {app}"))
+            }));
+        }
         let whys: BTreeSet<&str> = forecast.short.iter().map(|shortage| shortage.why.as_str()).collect();
         let whys = whys.into_iter().filter(|why| !why.is_empty());
         let waiting = match self.cluster.placement.nodes[*node].comes_back && !options.leaves {
@@ -380,6 +446,7 @@ impl Progress {
                 false => self.homeless.push(pod),
             }
         }
+        self.note_recovery(node);
     }
 
     /// Finds the applications that are still short of pods after the run, because a drained node stays cordoned.
@@ -409,12 +476,18 @@ impl Progress {
 
     /// Changes the budgets that block a drain, or gives it up.
     fn give_up(&mut self) {
+        let begun = || (0..self.active.len()).filter(|at| self.active[*at].waits_since.is_none());
+        let Some(first) = begun().next() else {
+            // The forecast continues as if a person had accepted the application.
+            self.active[0].pauses = true;
+            return self.cordon(0);
+        };
         // A drain that only lacks room may continue when another node is back.
         let lacks_room = |active: &ActiveDrain| {
             let mut budgets = active.pods.iter().map(|pod| &self.cluster.pods[*pod].budgets);
             budgets.all(|budgets| self.homeless.iter().any(|pod| self.cluster.pods[*pod].budgets == *budgets))
         };
-        let next = self.active.iter().position(|active| !lacks_room(active)).unwrap_or_default();
+        let next = begun().find(|at| !lacks_room(&self.active[*at])).unwrap_or(first);
         let blocked = self.blocked_pods(&self.active[next]);
         self.blocked.extend(blocked);
         if self.changes_budgets && self.loosen_budgets(next) {

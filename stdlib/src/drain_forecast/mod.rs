@@ -19,17 +19,22 @@ mod owners;
 mod placement;
 #[cfg(test)]
 mod tests;
+mod waits;
+mod warnings;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::{Api, ListParams};
 use runtime::port::Ports;
 use serde::Serialize;
 
 use self::cluster::Objects;
+use crate::applications::Controller;
 use crate::node::drain;
 use crate::preflight::budget_operators;
 use crate::preflight::check_webhooks::{self, Webhook};
@@ -85,6 +90,8 @@ pub struct PlanForecast {
     pub stopped: Vec<(String, Finding)>,
     /// Why the forecast does not consider some objects, or why there is none.
     pub unknown: Vec<String>,
+    /// What else can disturb the drains.
+    pub warnings: Vec<String>,
 }
 
 /// The forecast for one drain.
@@ -105,6 +112,12 @@ pub struct DrainForecast {
     pub rounds: usize,
     /// The duration in milliseconds if each pod needs its whole grace period; 0 if the drain is blocked.
     pub ms: u64,
+    /// How long it also waits for applications, before its cordon and between its rounds, in milliseconds.
+    #[serde(default)]
+    pub waits_ms: u64,
+    /// How long the applications need after the node is back, in milliseconds.
+    #[serde(default)]
+    pub recovery_ms: u64,
     /// The causes that slow the drain down or block it.
     pub causes: Vec<Cause>,
     /// The applications that are short of pods.
@@ -158,6 +171,9 @@ pub struct Shortage {
     /// How long a new pod needs until it is Ready, in milliseconds; 0 if this is unknown.
     #[serde(default)]
     pub ms: u64,
+    /// How long the pods are missing, in milliseconds; 0 if this is unknown.
+    #[serde(default)]
+    pub lasts_ms: u64,
     /// The node that must be uncordoned before all pods can start again. A person had cordoned it before the run, so it stays
     /// cordoned. Empty if the pods start again during the run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -173,7 +189,7 @@ pub async fn of_plan(
 ) -> PlanForecast {
     let turns = turns(plan, started);
     let replaced = replaced(plan, started, &turns);
-    let (cluster, mut unknown) = match read_with_new_nodes(ports, &replaced).await {
+    let (mut cluster, mut unknown) = match read_with_new_nodes(ports, &replaced).await {
         Ok(read) => read,
         Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
     };
@@ -185,10 +201,46 @@ pub async fn of_plan(
     }
     let is_set = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
     let has_choice = is_set && turns.len() <= 2 * order::MOST_DRAINS;
+    let Some(kube) = &ports.kube else { return PlanForecast::default() };
+    let waits = plan.applications.as_ref().is_some_and(|settings| !settings.only_warns);
+    let surge =
+        plan.steps.iter().any(|step| step.drains() && step.args.get("surge") == Some(&Value::Bool(true)));
+    expect_waits(kube, &mut cluster, waits, surge).await;
     let drains = cluster.clone().forecast(&turns);
     let stopped = stopped_by_batches(&cluster, &turns, &drains);
+    let warnings = warnings::all(kube, plan, &cluster, &drains).await;
     let order = has_choice.then(|| order::better(cluster, inventory, &turns, &drains)).flatten();
-    PlanForecast { drains, order, stopped, unknown }
+    PlanForecast { drains, order, stopped, unknown, warnings }
+}
+
+/// Lets the forecast of a cluster follow the settings `health` and `surge`, and the annotations of its controllers.
+pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool, surge: bool) {
+    let mut controllers = HashMap::new();
+    let mut add = |object: Json| {
+        let [namespace, name] =
+            ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
+        controllers.insert(format!("{namespace}/{name}"), Controller::new(&object));
+    };
+    // If kup may not read them, a run does not see their annotations either, and says so.
+    drop(
+        api::pages(
+            "list the Deployments",
+            &Api::<Deployment>::all(kube.clone()),
+            ListParams::default(),
+            &mut add,
+        )
+        .await,
+    );
+    drop(
+        api::pages(
+            "list the StatefulSets",
+            &Api::<StatefulSet>::all(kube.clone()),
+            ListParams::default(),
+            &mut add,
+        )
+        .await,
+    );
+    cluster.expect_waits(waits, &controllers, surge);
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
@@ -224,11 +276,13 @@ async fn read_with_new_nodes(ports: &Ports, replaced: &HashSet<&str>) -> Result<
     let new: Vec<Node> = old.map(successor).collect();
     nodes.extend(new);
     let volumes = api::parts::<PersistentVolume, _>("list the persistent volumes", &kube).await;
-    let webhooks = required_webhooks(&kube).await;
+    let all = check_webhooks::all(&kube).await;
+    let webhook_names = all.as_ref().ok().map(|all| all.iter().map(|webhook| webhook.name.clone()).collect());
+    let webhooks = async { required_webhooks(&kube, all?).await }.await;
     let unread = [volumes.as_ref().err(), webhooks.as_ref().err()].into_iter().flatten();
     let unread = unread.map(|failure| failure.message.clone()).collect();
     let (volumes, webhooks) = (volumes.unwrap_or_default(), webhooks.unwrap_or_default());
-    let mut cluster = Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks });
+    let mut cluster = Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names });
     api::each("list the pods", &kube, |pod: Pod| cluster.add(pod)).await?;
     Ok((cluster, unread))
 }
@@ -256,9 +310,9 @@ async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
 }
 
 /// Returns the webhooks without which no pod can be created, each with the pods that answer.
-async fn required_webhooks(kube: &kube::Client) -> Result<Vec<(Webhook, Vec<String>)>> {
+async fn required_webhooks(kube: &kube::Client, all: Vec<Webhook>) -> Result<Vec<(Webhook, Vec<String>)>> {
     let mut required = Vec::new();
-    for webhook in check_webhooks::all(kube).await? {
+    for webhook in all {
         let is_required = webhook.must_answer && webhook.is_for_pods;
         let Some(service) = webhook.service.as_ref().filter(|_| is_required) else { continue };
         let endpoints = check_webhooks::ready_endpoints(kube, service).await?;

@@ -232,7 +232,7 @@ fn a_budget_that_its_operator_creates_again_is_not_deleted() {
         json!([{ "apiVersion": "kubevirt.io/v1", "kind": "VirtualMachine", "name": "vm", "uid": "vm" }]);
     table.budgets.push(other_budget("more", "web", json!({ "minAvailable": 1 })));
     table.budgets[1]["metadata"]["ownerReferences"] = owner.clone();
-    assert_eq!(table.proposals(&[&["w1"]]), [delete("web"), count_again("more", 1)]);
+    assert_eq!(table.proposals(&[&["w1"]]), [delete("web")]);
     table.budgets[0]["metadata"]["ownerReferences"] = owner;
     let drain = table.drains(&[&["w1"]]).remove(0);
     let why = "no change is known, because KubeVirt creates budget shop/more again";
@@ -374,7 +374,7 @@ fn a_sick_pod_uses_up_the_budget() {
 /// Returns a shortage of the application with three pods.
 fn web(ready: usize, why: &str, cordoned: &str) -> Shortage {
     let (why, cordoned) = (why.to_string(), cordoned.to_string());
-    Shortage { application: "shop/web".to_string(), ready, wanted: 3, why, ms: 0, cordoned }
+    Shortage { application: "shop/web".to_string(), ready, wanted: 3, why, ms: 0, lasts_ms: 0, cordoned }
 }
 
 #[test]
@@ -429,7 +429,8 @@ fn nodes_that_are_drained_together_share_budgets_and_room() {
     table.nodes[2]["status"]["allocatable"]["pods"] = json!("1");
     assert_eq!(both(&table), [(DrainVerdict::Slow, 1), (DrainVerdict::Slow, 2)]);
     let short = table.drains(&[&["w1", "w2"]]).remove(0).short;
-    assert_eq!(short, [web(2, "every other node has its maximum number of pods", "")]);
+    let without_room = web(2, "every other node has its maximum number of pods", "");
+    assert_eq!(short, [Shortage { lasts_ms: 5000, ..without_room }]);
 }
 
 #[test]

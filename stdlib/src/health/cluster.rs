@@ -243,7 +243,7 @@ fn is_stuck(pod: &Pod) -> Option<&str> {
 
 /// Returns a name that stays the same when a drain replaces the pod: the name of its owner. A
 /// DaemonSet has one pod per node, so its name includes the node.
-fn owner(pod: &Pod) -> String {
+pub(super) fn owner(pod: &Pod) -> String {
     let Some(owner) = api::controller(&pod.metadata) else { return api::name(&pod.metadata).to_string() };
     match owner.kind.as_str() {
         "DaemonSet" => format!("DaemonSet {} on {}", owner.name, api::node_name(pod).unwrap_or_default()),

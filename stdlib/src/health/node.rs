@@ -34,7 +34,7 @@ pub(crate) async fn check(
     let pods: Vec<&Pod> = pods.iter().collect();
     let known = cx.inventory.nodes.get(name);
     let found = state
-        .or_else(|| own_pods(&pods))
+        .or_else(|| own_pods(cx, &pods))
         .or_else(|| known.and_then(|known| control_plane::of_node(known, &pods, starts, &not_ready)));
     Ok((found, node))
 }
@@ -63,9 +63,11 @@ pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Time
         .map(Reason::from)
 }
 
-/// Checks the system DaemonSet pods on the node. DaemonSets of applications are ignored: they may have been unhealthy for weeks.
-fn own_pods(pods: &[&Pod]) -> Problem {
+/// Checks the system DaemonSet pods on the node, except those that were stuck before the run. Other DaemonSets may have been
+/// unhealthy for weeks, so they only count if they worked before a drain.
+fn own_pods(cx: &Context, pods: &[&Pod]) -> Problem {
     let running = pods.iter().filter(|pod| api::is_owned_by(pod, "DaemonSet") && !api::is_finished(pod));
+    let running = running.filter(|pod| !cx.inventory.unhealthy.contains(&super::cluster::owner(pod)));
     running.filter(|pod| is_critical(&pod.metadata, pod.spec.as_ref())).find_map(|pod| not_ready(pod))
 }
 

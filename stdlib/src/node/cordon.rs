@@ -2,11 +2,15 @@
 //! kup only ever uncordons nodes that it has cordoned itself, also after a crash and from another host.
 
 use crate::api::LiveNode;
+use crate::applications::marks;
 use crate::node::old_workers;
 use crate::verb::*;
 
 /// The annotation with the ID of the run that cordoned the node.
 pub(crate) const CORDONED: &str = "kup.dev/cordoned";
+
+/// The taint of a cordoned node.
+pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
 /// The message for a node that someone else cordoned.
 pub(crate) const LEFT: &str = "cordoned by another client, so kup leaves it cordoned";
@@ -68,9 +72,13 @@ pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result
 /// Uncordons a node if kup cordoned it. Returns whether it changed the node. If a user has already uncordoned
 /// the node, this still removes the annotation. Otherwise a later cordon by someone else would look like kup's.
 pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool> {
-    let patch =
-        json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
-    change(kube, name, |node| node.cordoned_by.is_some().then(|| patch.clone())).await
+    change(kube, name, |node| {
+        let mut patch =
+            json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
+        marks::remove(node, &mut patch);
+        node.cordoned_by.is_some().then_some(patch)
+    })
+    .await
 }
 
 /// Uncordons the node of a step if kup cordoned it.

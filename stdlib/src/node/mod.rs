@@ -2,6 +2,7 @@
 
 use runtime::action::{Verb, verb};
 
+use crate::applications::recovery::WaitApplications;
 use crate::packages::files::{self, BySource};
 
 pub(crate) mod cordon;
@@ -31,6 +32,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("install", BySource { packages: install::Install, files: files::Install }),
         verb("restart kubelet", restart_kubelet::RestartKubelet),
         verb("wait healthy", wait_healthy::WaitHealthy),
+        verb("wait applications", WaitApplications),
         verb("wait gpus", wait_gpus::WaitGpus),
         verb("note pods", wait_pods::NotePods),
         verb("wait pods", wait_pods::WaitPods),

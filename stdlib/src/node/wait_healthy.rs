@@ -5,6 +5,7 @@
 //! the checks are stricter and last longer.
 
 use crate::api::Source;
+use crate::applications::Watch;
 use crate::etcd::cluster;
 use crate::health::cluster::Rollouts;
 use crate::health::{self, PodStarts, heartbeat, manifests, servers};
@@ -201,6 +202,11 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
     let (found, node) = health::node::check(cx, name, pods, &mut history.starts).await?;
     if found.is_some() {
         return Ok(found);
+    }
+    if let Some(watch) = Watch::of(cx)
+        && let Some(problem) = watch.problem_of_node(&node).await?
+    {
+        return Ok(Some(problem));
     }
     if let Some(known) = cx.inventory.nodes.get(name)
         && let Some(problem) = servers::check_one(cx, known).await

@@ -1,6 +1,7 @@
 //! The operators that create disruption budgets which allow no eviction, but still let a drain finish: they react to the drain.
 
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde::Deserialize;
 
 use crate::api;
@@ -25,6 +26,12 @@ pub(crate) struct Operator {
     /// The setting that the user must change if there is only one instance; empty if there is none.
     #[serde(default)]
     pub(crate) alone: String,
+    /// A part of the name of the webhook without which it does not react; empty if it needs none.
+    #[serde(default)]
+    pub(crate) webhook: String,
+    /// Whether its pods keep only temporary files in their emptyDirs.
+    #[serde(default)]
+    scratch: bool,
 }
 
 impl Operator {
@@ -32,6 +39,31 @@ impl Operator {
     pub(crate) fn lifts(&self, is_alone: bool) -> bool {
         !is_alone || self.alone.is_empty()
     }
+
+    /// Returns whether the key of a label, or an API version, is in one of its domains.
+    fn has_domain_of(&self, name: &str) -> bool {
+        let domain = name.split_once('/').map_or("", |(domain, _)| domain);
+        self.domains
+            .iter()
+            .any(|own| domain.strip_suffix(own).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+    }
+}
+
+/// Returns whether the pods of a controller keep only temporary files in their emptyDirs.
+pub(crate) fn has_only_scratch(controller: &OwnerReference) -> bool {
+    let is_built_in = !controller.api_version.contains('.');
+    !is_built_in
+        && TABLE
+            .operator
+            .iter()
+            .any(|operator| operator.scratch && operator.has_domain_of(&controller.api_version))
+}
+
+/// Names the operator that would write a budget again after a change: a known one, or the controller of the budget.
+pub(crate) fn owner_of(budget: &PodDisruptionBudget) -> Option<String> {
+    let controller = api::controller(&budget.metadata)
+        .map(|owner| format!("the operator of {} {}", owner.kind, owner.name));
+    of(budget).map(|operator| operator.name.clone()).or(controller)
 }
 
 pub(crate) static TABLE: DatedTable<Table> = table!("budget_operators.toml");
@@ -43,14 +75,9 @@ pub(crate) fn of(budget: &PodDisruptionBudget) -> Option<&'static Operator> {
     let labels: Vec<_> = budget.metadata.labels.iter().chain(selected).flatten().collect();
     let domains: Vec<&str> = owners.chain(labels.iter().map(|(key, _)| key.as_str())).collect();
     TABLE.operator.iter().find(|operator| {
-        let is_its = |name: &&str| {
-            let domain = name.split_once('/').map_or("", |(domain, _)| domain);
-            let within = |own: &String| domain == own || domain.ends_with(&format!(".{own}"));
-            operator.domains.iter().any(within)
-        };
         let is_label =
             |(key, value): &(&String, &String)| operator.labels.contains(&format!("{key}={value}"));
-        domains.iter().any(is_its) || labels.iter().any(is_label)
+        domains.iter().any(|name| operator.has_domain_of(name)) || labels.iter().any(is_label)
     })
 }
 

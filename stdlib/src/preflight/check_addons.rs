@@ -112,7 +112,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 /// Warns about kured, which reboots nodes: a second control plane node may be away during the upgrade of another one. kured waits while its lock is taken.
 /// <https://kured.dev/docs/operation/#disabling-reboots>
-fn reboots(set: &DaemonSet) -> Option<Finding> {
+pub(crate) fn reboots(set: &DaemonSet) -> Option<Finding> {
     const LOCK: &str = "weave.works/kured-node-lock";
     let program = |image: &String| without_tag(image).rsplit('/').next() == Some("kured");
     let is_held = || api::annotation(&set.metadata, LOCK).is_some_and(|lock| lock.contains("\"manual\""));

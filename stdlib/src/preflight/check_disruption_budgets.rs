@@ -53,7 +53,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 }
 
 /// The hint for pods that fit on no other node.
-const ADD_NODE: &str = "add a node that can run them, or lower the budget while the node is drained";
+const ADD_NODE: &str = "add a node that can run them";
 
 /// The pods that a budget selects.
 #[derive(Clone, Default)]
@@ -141,12 +141,26 @@ async fn check_namespace(
                 findings.note(format!("budget {name} {why}; {} {}", operator.name, operator.does));
             }
             (Some(why), None) => {
-                findings.refuse(DISRUPTION_BUDGET.at(&name, format!("budget {name} {why}")));
+                let owner = budget_operators::owner_of(budget);
+                let hint = owner.map(|owner| format!("{owner} owns this budget; find out what it waits for"));
+                findings.refuse(
+                    DISRUPTION_BUDGET
+                        .at(&name, format!("budget {name} {why}"))
+                        .with_hint(hint.unwrap_or_default()),
+                );
             }
-            (None, _) => {
+            (None, operator) => {
                 short.extend(exhausted(budget));
-                if let Some(text) = stuck(budget, pods) {
-                    findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ADD_NODE));
+                let Some(text) = stuck(budget, pods) else { continue };
+                match (operator, budget_operators::owner_of(budget)) {
+                    (Some(operator), _) => {
+                        findings.note(format!("budget {name}: {} {}", operator.name, operator.does))
+                    }
+                    (None, Some(_)) => findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ADD_NODE)),
+                    (None, None) => {
+                        let hint = format!("{ADD_NODE}, or lower the budget while the node is drained");
+                        findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(hint));
+                    }
                 }
             }
         }

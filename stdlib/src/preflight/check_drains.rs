@@ -44,7 +44,14 @@ pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
 
 /// Implements `check drains`.
 pub(crate) async fn drains(cx: &Context) -> Result<Note> {
-    let (cluster, unknown) = drain_forecast::read(&cx.ports).await?;
+    let (mut cluster, unknown) = drain_forecast::read(&cx.ports).await?;
+    drain_forecast::expect_waits(
+        &api::client(&cx.ports)?,
+        &mut cluster,
+        args::is(cx, "health", "wait"),
+        false,
+    )
+    .await;
     let turns = turns(cx);
     let drains = cluster.clone().forecast(&turns);
     let stopped = drain_forecast::stopped_by_batches(&cluster, &turns, &drains);

@@ -57,13 +57,24 @@ const EXCLUDE: &str = "exclude kube-system from it (namespaceSelector), or let i
 
 /// Implements `check webhooks`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
-    let kube = api::client(&cx.ports)?;
-    let webhooks = all(&kube).await?;
+    let (findings, webhooks) = findings(&api::client(&cx.ports)?).await?;
+    let summary = match webhooks {
+        0 => "there are no admission webhooks".to_string(),
+        _ => "all required admission webhooks have ready endpoints".to_string(),
+    };
+    let hint = "bring its pods back; or let it fail open during the upgrade (failurePolicy: Ignore)";
+    // Its pods may be on their way.
+    findings.conclude(summary, hint).map_err(|failure| Failure { class: Class::Transient, ..failure })
+}
+
+/// Returns the findings about all webhooks, and their number.
+pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize)> {
+    let webhooks = all(kube).await?;
     let mut findings = Findings::default();
     for webhook in webhooks.iter().filter(|webhook| webhook.must_answer) {
         let Some(service) = &webhook.service else { continue };
         let (name, at) = (&webhook.name, format!("{}/{}", service.namespace, service.name));
-        if ready_endpoints(&kube, service).await?.is_empty() {
+        if ready_endpoints(kube, service).await?.is_empty() {
             let text =
                 format!("webhook {name} is required (failurePolicy: Fail), and {at} has no ready endpoint");
             findings.refuse(WEBHOOK.at(name, text));
@@ -73,13 +84,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             findings.warn(WEBHOOK.at(name, text).with_hint(EXCLUDE));
         }
     }
-    let summary = match webhooks.len() {
-        0 => "there are no admission webhooks".to_string(),
-        _ => "all required admission webhooks have ready endpoints".to_string(),
-    };
-    let hint = "bring its pods back; or let it fail open during the upgrade (failurePolicy: Ignore)";
-    // Its pods may be on their way.
-    findings.conclude(summary, hint).map_err(|failure| Failure { class: Class::Transient, ..failure })
+    Ok((findings, webhooks.len()))
 }
 
 /// A configuration of validating or mutating webhooks. Both kinds have the same fields, as far as kup reads them.

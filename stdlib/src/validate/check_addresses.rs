@@ -6,22 +6,26 @@ use runtime::port::HttpClient;
 
 use crate::verb::*;
 
+/// The hint for a text that is not an address.
+pub const HOW_TO_WRITE: &str =
+    "write it like https://shop.example/healthz, and put commas between several addresses";
+
+/// Returns why kup cannot send requests to an address.
+pub fn mistake(url: &str) -> Option<String> {
+    let uri = url.parse::<Uri>().unwrap_or_default();
+    if uri.authority().is_some_and(|host| host.as_str().contains('@')) {
+        return Some("an address in `url` has a login; name one that needs no login".to_string());
+    }
+    (!matches!(uri.scheme_str(), Some("http" | "https"))).then(|| format!("`{url}` is not an address"))
+}
+
 pub(crate) struct CheckAddresses;
 
 #[async_trait]
 impl Action for CheckAddresses {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        for url in args::words(cx, "url")? {
-            let uri = url.parse::<Uri>().unwrap_or_default();
-            let message = if uri.authority().is_some_and(|host| host.as_str().contains('@')) {
-                "an address in `url` has a login; name one that needs no login".to_string()
-            } else if !matches!(uri.scheme_str(), Some("http" | "https")) {
-                format!("`{url}` is not an address")
-            } else {
-                continue;
-            };
-            let hint = "write it like https://shop.example/healthz, and put commas between several addresses";
-            return Err(Failure::last(message).with_hint(hint).for_certain());
+        if let Some(message) = args::words(cx, "url")?.iter().find_map(|url| mistake(url)) {
+            return Err(Failure::last(message).with_hint(HOW_TO_WRITE).for_certain());
         }
         Ok(needs("", ""))
     }
@@ -43,7 +47,7 @@ impl Action for CheckAddresses {
 }
 
 /// Describes the answer of an address. As for a probe of Kubernetes, a status from 200 to 399 is a success.
-async fn ask(http: &dyn HttpClient, url: &str) -> Result<String, String> {
+pub(crate) async fn ask(http: &dyn HttpClient, url: &str) -> Result<String, String> {
     let mut answer = http.send("GET", url, &[], "").await;
     // The client reads no large page, and only the status is needed.
     if answer.error.contains("length limit") {

@@ -4,7 +4,7 @@ use runtime::action::{Verb, verb};
 
 use crate::checks::check;
 
-mod check_addresses;
+pub mod check_addresses;
 mod check_dns;
 mod check_events;
 mod check_gpus;

@@ -137,6 +137,7 @@ impl Case {
             gives: false,
             again: false,
             has_new_settings: false,
+            applications: None,
         }
     }
 

@@ -7,6 +7,7 @@ import sys
 import time
 from pathlib import Path
 
+from applications import applications
 from cluster import HERE, Cluster
 from faults import Fault
 
@@ -25,6 +26,7 @@ class Trial:
         self.cluster, self.old, self.new, self.fault = cluster, old, new, fault
         self.passed: list[str] = []
         self.pauses: list[str] = []
+        self.figures: dict[str, dict] = {}
 
     def kup(self, *words: str) -> int:
         print("$ kup", *words, flush=True)
@@ -175,4 +177,4 @@ def rotate_key(trial: Trial) -> None:
     assert "k8s:enc:aescbc:v1:new:" in stored, "the Secret does not have the new key"
 
 
-ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, reboot, containerd, nodes]}
+ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications]}

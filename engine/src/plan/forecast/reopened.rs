@@ -92,6 +92,7 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
         | Kind::Drain
         | Kind::Soak
         | Kind::Wait
+        | Kind::Recovery
         | Kind::DrainCheck => Vec::new(),
     }
 }

@@ -305,10 +305,15 @@ fn planned(lane: &'static str, is_done: impl Fn(&Step) -> bool) -> Plan {
     plan
 }
 
+/// Returns the steps that the playbook names, without those that kup adds.
+fn written(plan: &Plan) -> impl Iterator<Item = &Step> {
+    plan.steps.iter().filter(|step| step.action != "wait applications")
+}
+
 /// Returns the steps with work for one worker, if the work of some verbs is done already.
 fn wanted(lane: &'static str, done: &[&str]) -> Vec<String> {
     let plan = planned(lane, |step| done.contains(&step.action.as_str()));
-    plan.steps.iter().filter(|step| step.work.is_wanted()).map(|step| step.action.clone()).collect()
+    written(&plan).filter(|step| step.work.is_wanted()).map(|step| step.action.clone()).collect()
 }
 
 #[test]
@@ -405,7 +410,7 @@ fn maybe(lane: &'static str) -> Vec<String> {
     let last = lane.lines().last().unwrap();
     let has_unless = |step: &Step| step.args.get("unless").is_some_and(|value| *value != Value::None);
     let plan = planned(lane, |step| has_unless(step) || last.starts_with(&step.action));
-    let maybe = plan.steps.iter().filter(|step| step.maybe);
+    let maybe = written(&plan).filter(|step| step.maybe);
     maybe.map(|step| step.action.clone()).collect()
 }
 
@@ -436,7 +441,7 @@ fn a_file_or_a_manifest_is_probed_again_after_a_change_that_can_replace_it() {
 fn a_change_may_need_a_reboot_but_certainly_needs_the_restart_of_a_new_kubelet() {
     let steps = |lane: &'static str, done: &[&str]| -> Vec<(String, bool)> {
         let plan = planned(lane, |step| done.contains(&step.action.as_str()));
-        let wanted = plan.steps.iter().filter(|step| step.work.is_wanted());
+        let wanted = written(&plan).filter(|step| step.work.is_wanted());
         wanted.map(|step| (step.action.clone(), step.maybe)).collect()
     };
     let reboot = "write file \"/etc/sysctl.d/90.conf\" text=\"a\"\ndrain\nreboot\nuncordon";

@@ -303,6 +303,8 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
         role: None,
     };
     Program {
+        recovery: None,
+        run_settings: Vec::new(),
         title: "Upgrade".into(),
         params: vec![param],
         fixed: Vec::new(),

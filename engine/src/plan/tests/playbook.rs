@@ -47,14 +47,14 @@ fn the_shipped_playbook_becomes_the_official_order() {
     let plan = crate::plan::build(&program, &inventory, &values(&program, &inventory)).expect("a plan");
     expect![[r#"
         Upgrade a kubeadm cluster by one minor version, control plane first
-          target=v1.34.2  emptydir=refuse  unmanaged=refuse  grace=none  drain_timeout=15m  gpu_drain_timeout=3h  mirror=none  key=keep  batch=10%  canary=1  soak=0s  canary_question=none  window=none  failures=0  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  candidates=refuse  unsaved=refuse  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  snapshots=./snapshots  way_back=0s  early=  move_once=false  addons=  conflicts=refuse  charts=  url=
+          target=v1.34.2  emptydir=refuse  unmanaged=refuse  grace=none  drain_timeout=15m  gpu_drain_timeout=3h  health=wait  recovery_timeout=10m  surge=false  balancer_wait=15s  gates=none  url=  harm=none  api_harm=none  mirror=none  key=keep  batch=10%  canary=1  soak=0s  canary_question=none  window=none  failures=0  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  candidates=refuse  unsaved=refuse  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  snapshots=./snapshots  way_back=0s  early=  move_once=false  addons=  conflicts=refuse  charts=
 
         node  role           now -> target       steps
-        cp1   control plane  v1.33.4 -> v1.34.2  10 of 14
-        cp2   control plane  v1.33.4 -> v1.34.2  9 of 12
-        w1    worker         v1.33.4 -> v1.34.2  9 of 10
-        w2    worker         v1.33.4 -> v1.34.2  9 of 13
-        w3    worker         v1.33.4 -> v1.34.2  9 of 10
+        cp1   control plane  v1.33.4 -> v1.34.2  10 of 15
+        cp2   control plane  v1.33.4 -> v1.34.2  9 of 13
+        w1    worker         v1.33.4 -> v1.34.2  9 of 11
+        w2    worker         v1.33.4 -> v1.34.2  9 of 14
+        w3    worker         v1.33.4 -> v1.34.2  9 of 11
 
         preflight
           check kubeadm upgrade
@@ -110,6 +110,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
             ? restart kubelet
             ? wait healthy
             ? uncordon
+            ? wait applications
           cp2
             ? check manifests
             ? package repository minor=v1.34
@@ -121,6 +122,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
             ? restart kubelet
             ? wait healthy
             ? uncordon
+            ? wait applications
           ? wait healthy control_plane
 
         addons
@@ -140,6 +142,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
                   ? restart kubelet
                   ? wait healthy
                   ? uncordon
+              ? wait applications
             w3: as w1
             w2
               upgrade worker
@@ -155,6 +158,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
                   ? wait gpus
                   ? uncordon
                   ? wait pods ‹was.owners›
+              ? wait applications
 
         validate
           validate cluster
@@ -163,6 +167,6 @@ fn the_shipped_playbook_becomes_the_official_order() {
           ? wait workloads noted=./snapshots
 
         no way back after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane; std/rollback-control-plane goes back by one minor
-        47 changes, 33 to look, 0 done already, 0 not needed
+        47 changes, 38 to look, 0 done already, 0 not needed
     "#]].assert_eq(&crate::plan::show(&plan, &inventory));
 }

@@ -12,6 +12,7 @@ use crate::reason::Reason;
 use crate::retry;
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Operation, Phase, Scheduler, StepState};
+use crate::stop::StopCause;
 
 /// The work that a probe has found.
 #[derive(Clone, Debug)]
@@ -126,9 +127,14 @@ impl Scheduler {
 
     pub(super) fn waiting(&mut self, step: StepId, attempt: u32, reason: Reason) {
         let is_awaited = self.phase(step, attempt).is_some() || self.is_undoing(step, attempt);
-        if is_awaited && self.state.step(step).reason != reason {
+        if !is_awaited {
+            return;
+        }
+        self.time_the_wait(step, &reason);
+        if self.state.step(step).reason != reason {
             self.emit(Event::StepWaiting { step, attempt, reason });
         }
+        self.end_needless_wait(step);
     }
 
     pub(super) fn done(&mut self, step: StepId, attempt: u32, returned: Returned) {
@@ -149,11 +155,15 @@ impl Scheduler {
 
     /// Handles a failed attempt. If a user has accepted all its findings, the step succeeds.
     pub(super) fn failed(&mut self, step: StepId, attempt: u32, failure: Failure) {
-        if self.phase(step, attempt).is_some() {
-            match failure.without(|finding| self.acceptance(finding)) {
-                Ok(note) => self.step_done(step, attempt, note.into()),
-                Err(failure) => self.attempt_failed(step, attempt, failure),
-            }
+        if self.phase(step, attempt).is_none() {
+            return;
+        }
+        if failure.pauses {
+            return self.not_recovered(step, attempt, failure);
+        }
+        match failure.without(|finding| self.acceptance(finding)) {
+            Ok(note) => self.step_done(step, attempt, note.into()),
+            Err(failure) => self.attempt_failed(step, attempt, failure),
         }
     }
 
@@ -197,6 +207,7 @@ impl Scheduler {
         self.run.reason.clone_from(&reason);
         // A missing image or a broken mirror would also break the node later.
         let may_be_lost = failure.class != Class::Final && !failure.is_busy();
+        let pauses = failure.pauses;
         self.emit(Event::StepFailed { step, attempt, failure });
         if self.state.mode != Mode::Going || self.run.finishing.is_some() {
             return;
@@ -206,6 +217,7 @@ impl Scheduler {
         // Only a repeated check fails in a lane that has ended. It guards all later changes, and not only this lane.
         let guards_all = lane.is_some_and(|lane| self.state.scope(lane).closed);
         let then = match &plan.on_failure {
+            _ if pauses => AfterStop::Pause(reason),
             OnFailure::Pause(text) if text.is_empty() => AfterStop::Pause(reason),
             OnFailure::Pause(text) => AfterStop::Pause(format!("{reason}; {text}")),
             OnFailure::Rollback => {
@@ -228,7 +240,7 @@ impl Scheduler {
         };
         match guards_all {
             true => self.stop(by, String::new(), then),
-            false => self.stop_after_failure(by, then),
+            false => self.stop_after_lanes(StopCause::Failure, by, then),
         }
     }
 

@@ -2,6 +2,7 @@
 //! for an approval, or because it is paused. The results of its checks are outdated after that, so they are
 //! repeated before the next change.
 
+use crate::applications::NOT_RECOVERED;
 use crate::event::Event;
 use crate::finding::Accepted;
 use crate::plan::{StepId, Vertex};
@@ -13,7 +14,10 @@ const MAX_AGE: u64 = 10 * 60 * 1000;
 impl Scheduler {
     /// Accepts a finding after the run has started. Findings that were accepted earlier are part of the plan.
     pub(super) fn accept(&mut self, accepted: Accepted) {
-        if self.state.started && self.acceptance(&accepted.finding).is_none() {
+        // A workload that a user has accepted can lose another pod.
+        let is_new =
+            self.acceptance(&accepted.finding).is_none() || accepted.finding.starts_with(NOT_RECOVERED);
+        if self.state.started && is_new {
             self.emit(Event::FindingAccepted(accepted));
         }
     }

@@ -87,7 +87,7 @@ impl Scheduler {
     }
 
     /// Returns the drain that a step performs or repeats.
-    fn drain_of(&self, step: StepId) -> StepId {
+    pub(super) fn drain_of(&self, step: StepId) -> StepId {
         self.run.drains.awaited.get(&step).copied().unwrap_or(step)
     }
 

@@ -13,24 +13,26 @@ use crate::stop::{Stop, StopCause};
 /// A run that only finishes some nodes, and then pauses.
 #[derive(Clone, Debug)]
 pub(super) struct Finishing {
-    /// The failure that stops the run.
-    by: String,
+    /// What stops the run.
+    stop: Stop,
     /// The lanes that drain their node, and were open at the time of the failure.
     lanes: BTreeSet<ScopeId>,
 }
 
 impl Scheduler {
-    /// Stops the run after a failure. A rollback and an abort do not wait for other nodes.
-    pub(super) fn stop_after_failure(&mut self, by: String, then: AfterStop) {
+    /// Stops the run when its open lanes have ended. A rollback and an abort do not wait for them.
+    pub(super) fn stop_after_lanes(&mut self, cause: StopCause, by: String, then: AfterStop) {
+        let stop = Stop { cause, by, why: String::new() };
         let drains = self.plan.steps.iter().filter(|step| step.changes() && law::kept_out(step).is_some());
         let lanes = drains
             .filter_map(|step| self.plan.around(step.scope).find(|id| self.plan.node_of(*id).is_some()));
         let lanes: BTreeSet<ScopeId> = lanes.filter(|lane| self.state.scope(*lane).opened).collect();
         if !matches!(then, AfterStop::Pause(_)) || !lanes.iter().any(|lane| self.is_under_way(*lane)) {
-            return self.stop_for(Stop { cause: StopCause::Failure, by, why: String::new() }, then);
+            return self.stop_for(stop, then);
         }
         let lanes = lanes.into_iter().filter(|lane| !self.state.scope(*lane).closed).collect();
-        (self.run.after_stop, self.run.finishing) = (then, Some(Finishing { by, lanes }));
+        (self.run.after_stop, self.run.finishing) = (then, Some(Finishing { stop, lanes }));
+        self.plan.ids().for_each(|step| self.end_needless_wait(step));
     }
 
     /// Returns whether an open lane has neither ended nor failed.
@@ -53,9 +55,9 @@ impl Scheduler {
 
     /// Stops a run that has finished its nodes as far as it can.
     pub(super) fn end_finishing(&mut self) {
-        if let Some(Finishing { by, .. }) = self.run.finishing.take() {
+        if let Some(Finishing { stop, .. }) = self.run.finishing.take() {
             let then = std::mem::take(&mut self.run.after_stop);
-            self.stop_for(Stop { cause: StopCause::Failure, by, why: String::new() }, then);
+            self.stop_for(stop, then);
         }
     }
 

@@ -253,6 +253,11 @@ impl Scheduler {
         }
     }
 
+    /// Returns whether a step waits because of a law.
+    pub(super) fn is_held_by_law(&self, step: StepId) -> bool {
+        self.run.cluster.held.get(&step).is_some_and(|held| held.conflict.is_some())
+    }
+
     /// Stops holding a step. Returns false if no law holds it.
     pub(super) fn release(&mut self, step: StepId) -> bool {
         let is_held = self.run.cluster.held.remove(&step).is_some();

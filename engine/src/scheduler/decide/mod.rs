@@ -1,5 +1,6 @@
 //! The policy of a run. Each decision is an event, and operations follow from events.
 
+mod applications;
 mod attached;
 mod attempt;
 mod checks;
@@ -21,6 +22,7 @@ mod unplanned;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
+use self::applications::Choices;
 pub use self::cleanup::CLEANUP_TIMEOUT;
 use self::deadlocks::Deadlocks;
 use self::drains::Drains;
@@ -56,6 +58,7 @@ pub(super) struct ActiveRun {
     deadlocks: Deadlocks,
     /// The questions about lanes that the run has asked since the last one of their `each` opened.
     turns: BTreeMap<ScopeId, Turn>,
+    choices: Choices,
     /// Steps that are probably still running, but whose results the scheduler no longer waits for.
     abandoned: HashSet<StepId>,
     /// The undos in progress: of failed steps, or the next one of the rollback.
@@ -111,6 +114,9 @@ impl Scheduler {
             }
             Input::ClusterRead(cluster) => self.cluster_read(cluster),
             Input::LaneAnswered(lane, answer) => self.lane_answered(lane, answer),
+            Input::LaneChosen(lane) => self.lane_chosen(lane),
+            Input::Observed(event) => self.observed(*event),
+            Input::HarmSpent(reason) => self.harm_spent(reason),
             Input::Window { window, open, until } => self.window_changed(window, open, until),
             // An answer that was not requested is ignored.
             Input::Approval { gate, .. } if !self.state.open_approvals.contains(&gate) => {}

@@ -140,7 +140,7 @@ impl Scheduler {
     }
 
     /// Stops waiting for a running step. A resumed run continues with it.
-    fn let_go(&mut self, id: StepId) {
+    pub(super) fn let_go(&mut self, id: StepId) {
         if self.run.abandoned.insert(id) {
             self.cancel(id);
         }
@@ -157,7 +157,8 @@ impl Scheduler {
     fn only_waits(&self, id: StepId) -> bool {
         let step = self.plan.step(id);
         let is_following = self.state.step(id).state == (StepState::Running { phase: Phase::Following });
-        is_following && step.effect == Effect::Reads && step.node.is_none() && !step.long
+        let reads = step.effect == Effect::Reads && step.node.is_none() && !step.long;
+        (is_following && reads) || self.only_awaits_applications(id)
     }
 
     /// Stops the run for an abort, or because of its playbook. When no step is running any more, `then` follows.

@@ -22,7 +22,8 @@ impl Scheduler {
     /// Returns the lane of an `each` that opens next, or `None` if the run has to wait for an answer or for room in a pool.
     pub(super) fn next_lane(&mut self, id: ScopeId, lanes: &Lanes) -> Option<ScopeId> {
         if lanes.questions.is_empty() {
-            return self.next_in_order(id, lanes);
+            let first = self.next_in_order(id, lanes)?;
+            return self.chosen_lane(id, lanes, first);
         }
         let is_waiting = |lane: &ScopeId| !self.state.scope(*lane).opened;
         let rest: Vec<ScopeId> = lanes.lanes.iter().copied().filter(is_waiting).collect();
@@ -80,6 +81,26 @@ impl Scheduler {
         best.filter(|(.., has_room)| *has_room).map(|(_, lane, _)| lane)
     }
 
+    /// Returns the first lanes that could open instead of `first`, and this one. No `order by` puts them after it.
+    pub(super) fn equal_lanes(
+        &self,
+        id: ScopeId,
+        lanes: &Lanes,
+        first: ScopeId,
+        most: usize,
+    ) -> Vec<ScopeId> {
+        let barrier = lanes.pools.barriers.iter().find(|barrier| **barrier > first);
+        let is_equal = |lane: &&ScopeId| barrier.is_none_or(|barrier| *lane < barrier);
+        let queues = self.pools(id, lanes).filter(|(_, has_room)| *has_room);
+        let waiting =
+            queues.flat_map(|(queue, _)| queue.waiting.range(first..).take_while(is_equal).take(most));
+        let mut equal: Vec<ScopeId> =
+            waiting.copied().filter(|lane| !self.state.is_postponed(&self.plan, *lane)).collect();
+        equal.sort_unstable();
+        equal.truncate(most);
+        equal
+    }
+
     /// Forgets the answers about the lanes of an `each`, because they are too old for the lane after the next one.
     fn forget_answers(&mut self, each: ScopeId) {
         let plan = &self.plan;
@@ -116,5 +137,6 @@ impl Scheduler {
     /// Returns whether the run waits for an answer about a lane.
     pub(super) fn awaits_an_answer(&self) -> bool {
         self.run.turns.values().any(|turn| *turn == Turn::Asked)
+            || self.run.choices.values().any(Option::is_none)
     }
 }

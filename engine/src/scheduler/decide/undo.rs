@@ -17,7 +17,7 @@ use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex};
 use crate::retry::{self, Tries};
 use crate::scheduler::calls::with_round;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Operation, Scheduler, StepState};
+use crate::scheduler::{Operation, Scheduler, StepState, UnfinishedWork};
 
 /// The steps of a rollback.
 #[derive(Clone, Debug, Default)]
@@ -198,8 +198,11 @@ impl Scheduler {
             before: record.undo_state.clone().unwrap_or(Value::None),
             drain: self.drain_before_undo(step),
             is_drained: node.is_some_and(|node| self.state.out_of_service.is_drained(node)),
-            unfinished: (self.plan.step(step).long && !record.passed)
-                .then(|| (with_round(self.plan.step(step).key.clone(), record.round), record.attempt)),
+            unfinished: (self.plan.step(step).long && !record.passed).then(|| UnfinishedWork {
+                key: with_round(self.plan.step(step).key.clone(), record.round),
+                attempt: record.attempt,
+            }),
+            rolls_back: self.state.rollback_started,
         }
     }
 
@@ -209,7 +212,7 @@ impl Scheduler {
     }
 
     /// Returns the timeout of an undo attempt. It may have to drain the node first.
-    fn undo_timeout(&self, id: StepId) -> u64 {
+    pub(super) fn undo_timeout(&self, id: StepId) -> u64 {
         let step = self.plan.step(id);
         let drain = self.drain_before_undo(id).map_or(0, |drain| self.plan.step(drain).timeout);
         let own = match &step.undo {

@@ -228,6 +228,7 @@ pub(super) fn undo_step() -> UndoStep {
 pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
+            applications: None,
             takes: Default::default(),
             attachments: Vec::new(),
             attached: Vec::new(),
@@ -331,6 +332,7 @@ impl TestDriver {
             | Operation::Clean { .. }
             | Operation::ReadCluster
             | Operation::AskServers
+            | Operation::ChooseLane(_)
             | Operation::AskAboutLane(_) => (StepId(u32::MAX), 0),
         };
         let at = self.operations.iter().position(|e| about(e).0 == id);
@@ -387,6 +389,11 @@ impl TestDriver {
             Operation::Clean { step, attempt, undo } => format!("clean {} {attempt} {undo}", key(step)),
             Operation::ReadCluster => "read cluster".to_string(),
             Operation::AskServers => "ask servers".to_string(),
+            Operation::ChooseLane(lanes) => {
+                let keys: Vec<&str> =
+                    lanes.iter().map(|lane| self.scheduler.plan().scope(*lane).key.as_str()).collect();
+                format!("choose from {}", keys.join(", "))
+            }
             Operation::AskAboutLane(lane) => format!("ask {}", self.scheduler.plan().scope(*lane).key),
             Operation::Hook { fired, .. } => {
                 format!("hook {} {}", fired.number, self.scheduler.plan().hooks[fired.hook as usize].text)

@@ -104,6 +104,9 @@ impl World {
             Operation::Cancel(..) => return,
             Operation::Clean { step, attempt, undo } => return self.check_clean(step, attempt, undo),
             Operation::ReadCluster | Operation::AskServers => Input::ClusterRead(self.cluster()),
+            Operation::ChooseLane(lanes) => {
+                Input::LaneChosen(lanes[self.dice.roll(lanes.len() as _) as usize])
+            }
             Operation::AskAboutLane(lane) => {
                 Input::LaneAnswered(lane, failure.map_or(Ok(self.dice.chance(40)), Err))
             }

@@ -68,7 +68,7 @@ async fn on_failed_node(kube: &kube::Client, pods: &[Pod]) -> Problem {
 }
 
 /// Returns the other nodes that kup drains and that may take a pod for which there is no node now. It starts when one of them is back.
-async fn cordoned_for(kube: &kube::Client, drained: &str, pods: &[Pod]) -> Option<Vec<String>> {
+pub(super) async fn cordoned_for(kube: &kube::Client, drained: &str, pods: &[Pod]) -> Option<Vec<String>> {
     let pending =
         || pods.iter().filter(|pod| health::pod::unschedulable(pod).is_some()).flat_map(|pod| &pod.spec);
     pending().next()?;

@@ -124,10 +124,14 @@ pub(crate) fn verdict(
     if pod.is_static {
         return PodAction::Stay;
     }
-    if !finished && !allow.emptydir && pod.volumes.iter().any(|volume| volume.empty_dir.is_some()) {
+    if !finished
+        && !allow.emptydir
+        && !pod.has_only_scratch
+        && pod.volumes.iter().any(|volume| volume.empty_dir.is_some())
+    {
         return PodAction::Refuse(LOCAL_STORAGE.to_string());
     }
-    if !finished && !allow.unmanaged && owner.is_none() {
+    if !finished && !allow.unmanaged && owner.is_none() && pod.replaced.is_none() {
         return PodAction::Refuse(UNMANAGED.to_string());
     }
     PodAction::Evict

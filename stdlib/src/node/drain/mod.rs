@@ -1,5 +1,5 @@
-//! `drain`: cordons a node and evicts the same pods as `kubectl drain --ignore-daemonsets`, all at the same time. Then it waits
-//! until the pods are gone and their volumes are detached. A pod that a disruption budget blocks does not delay the others.
+//! `drain`: cordons a node and evicts the same pods as `kubectl drain --ignore-daemonsets`. Then it waits until the pods are
+//! gone and their volumes are detached. A pod that waits for a disruption budget or for its round does not delay the others.
 //!
 //! If kup runs in a pod on the node, this pod is evicted last, and only if another node can run it. That pauses the run. The pod
 //! that replaces it continues the run, and finds the node empty.
@@ -14,12 +14,14 @@ use k8s_openapi::api::storage::v1::VolumeAttachment;
 use runtime::pod;
 
 use crate::api::{Source, Spec};
+use crate::applications::{Watch, marks};
 use crate::node::cordon::{self, CordonOwner};
 use crate::preflight::scheduling::may_take;
 use crate::verb::*;
 use eviction::EvictionResult;
 use filters::{AllowedEvictions, SortedPods};
 use pods::{DrainedPod, daemon_sets, pods_on};
+use rounds::Turn;
 use work::{DrainState, PodToEvict};
 
 mod budget;
@@ -28,6 +30,8 @@ pub(crate) mod filters;
 mod kubelet;
 pub(crate) mod pods;
 pub(crate) mod remaining;
+mod rounds;
+mod surge;
 mod work;
 
 /// How often the node is polled.
@@ -75,7 +79,7 @@ impl Action for Drain {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let work = begin_drain(cx, &api::client(&cx.ports)?, cordon::node_of(cx)?).await?;
-        if work.pods.is_empty() {
+        if work.pods.is_empty() && work.leaves_balancers.is_none() {
             return Ok(Progress::Done(Value::Text("nothing to evict".into())));
         }
         Ok(pending(&work.to_value(), evictions(work.total), Duration::ZERO))
@@ -100,7 +104,11 @@ impl Action for Drain {
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
-        cordon::uncordon_step(cx).await
+        cordon::uncordon_step(cx).await?;
+        match Watch::of(cx) {
+            Some(_) => surge::undo(&api::client(&cx.ports)?, cordon::node_of(cx)?).await,
+            None => Ok(()),
+        }
     }
 }
 
@@ -114,7 +122,13 @@ async fn begin_drain(cx: &Context, kube: &kube::Client, node: &str) -> Result<Dr
     }
     let sorted = sorted?;
     let volumes = volumes(kube, &sorted).await?;
-    Ok(DrainState::new(sorted.evict, volumes))
+    let mut work = DrainState::new(sorted.evict, volumes);
+    if let Some(watch) = Watch::of(cx)
+        && marks::add(kube, node, &watch.marks_of(node)).await?
+    {
+        work.leaves_balancers = Some(cx.ports.clock.wall() + args::duration(cx, "balancer_wait")?);
+    }
+    Ok(work)
 }
 
 /// Evicts the pods that are due. Returns what the drain waits for, or `None` when the node is empty. `own` is the UID of the
@@ -127,6 +141,9 @@ async fn step(
     own: Option<&str>,
 ) -> Result<Problem> {
     let now = cx.ports.clock.wall();
+    if work.leaves_balancers.is_some_and(|until| now < until) {
+        return Ok(Some(format!("the load balancers need time to stop sending traffic to {node}").into()));
+    }
     let listed = async {
         match cx.is_large_run() && work.is_new() {
             // `start` has listed them, and each eviction says if its pod is gone.
@@ -139,6 +156,9 @@ async fn step(
         // The cached list may be outdated, so kup confirms with a current list that all pods are gone.
         pods = pods_on(kube, node, Source::Etcd).await?;
         work.pods.retain(|victim| victim.find(&pods).is_some());
+        if work.pods.is_empty() {
+            return finish(cx, kube, node, work, &pods, now).await;
+        }
     }
     for victim in &mut work.pods {
         victim.evicted |= victim.find(&pods).is_some_and(|pod| pod.end.is_some());
@@ -153,22 +173,62 @@ async fn step(
     }
     let (grace, waits) = (grace(&cx.args), waits_for_others(work, &pods, own));
     let is_due = |victim: &PodToEvict| victim.is_kept(&pods) && victim.retry <= now && !waits(victim);
-    let due = work.pods.iter().enumerate().filter(|(_, victim)| is_due(victim));
-    let answers =
-        due.map(|(at, victim)| async move { (at, eviction::evict(kube, &victim.target, grace).await) });
-    let answers = futures::future::join_all(answers).await;
+    let due: Vec<usize> = (0..work.pods.len()).filter(|at| is_due(&work.pods[*at])).collect();
+    let (mut in_round, mut blocked_by) = (Vec::new(), Vec::new());
+    for at in due {
+        match rounds::turn(cx, kube, node, &work.pods[at], &pods).await? {
+            Turn::Now => in_round.push(at),
+            Turn::Later(why, nodes) => {
+                work.pods[at].why = why;
+                blocked_by.extend(nodes);
+            }
+        }
+    }
+    let evict = |at: usize| {
+        let target = &work.pods[at].target;
+        async move {
+            let answer = eviction::evict(kube, target, grace).await;
+            if !matches!(answer, EvictionResult::Accepted | EvictionResult::Gone) {
+                Watch::of(cx).into_iter().for_each(|watch| watch.keep(&target.uid));
+            }
+            (at, answer)
+        }
+    };
+    let answers = futures::future::join_all(in_round.into_iter().map(evict)).await;
     note_answers(kube, node, work, &pods, answers, now).await?;
-    if !work.pods.is_empty() {
-        return Ok(Some(reason(work, &pods, now, own)));
+    if !blocked_by.is_empty() {
+        work.blocked_by = blocked_by;
     }
-    if object.is_some_and(|object| !object.is_unschedulable) {
-        let mut again = begin_drain(cx, kube, node).await?;
-        again.total += work.total;
-        again.volumes.append(&mut work.volumes);
-        *work = again;
-        return Ok(Some(format!("someone has uncordoned {node}, so its drain begins again").into()));
+    if work.pods.is_empty() {
+        return finish(cx, kube, node, work, &pods_on(kube, node, Source::Etcd).await?, now).await;
     }
-    wait_for_volumes(kube, node, work, now).await
+    Ok(Some(reason(work, &pods, now, own)))
+}
+
+/// Ends a drain whose pods are gone, if its node is still cordoned and has no new pods. `pods` is a current list.
+async fn finish(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+    pods: &[DrainedPod],
+    now: Duration,
+) -> Result<Problem> {
+    let is_new = |pod: &DrainedPod| {
+        let stays = pod.is_static || pod.owner.as_ref().is_some_and(|owner| owner.kind == "DaemonSet");
+        !stays && !pod.is_finished && !pod.tolerates_cordon
+    };
+    // The node is read after its pods. If it is still cordoned, no pod can have come since.
+    let why = match api::find_live_node(kube, node).await? {
+        Some(object) if !object.is_unschedulable => format!("someone has uncordoned {node}"),
+        Some(_) if pods.iter().any(is_new) => format!("{node} has a new pod"),
+        Some(_) | None => return wait_for_volumes(kube, node, work, now).await,
+    };
+    let mut again = begin_drain(cx, kube, node).await?;
+    again.total += work.total;
+    again.volumes.append(&mut work.volumes);
+    *work = again;
+    Ok(Some(format!("{why}, so its drain begins again").into()))
 }
 
 /// Adds the answers to evictions to the state. Each answer has the index of its pod.
@@ -256,7 +316,10 @@ fn reason(work: &DrainState, pods: &[DrainedPod], now: Duration, own: Option<&st
     let held: Vec<&&PodToEvict> = there.iter().filter(|victim| !victim.evicted).collect();
     if let Some(first) = held.first() {
         let pod = format!("pod {}{}", first.target, and_more(held.len()));
-        return Reason::from(pod).because(first.why.clone());
+        let reason = Reason::from(pod).because(first.why.clone());
+        // The timeout of the drain continues as long as a pod waits for anything else.
+        let awaited = first.why.awaited.filter(|_| held.iter().all(|victim| victim.why.awaited.is_some()));
+        return awaited.into_iter().fold(reason, Reason::awaiting);
     }
     let is_victim = |pod: &DrainedPod| work.pods.iter().any(|victim| victim.target == pod.target);
     let stuck: Vec<&DrainedPod> = pods.iter().filter(|pod| overdue(pod, now) && is_victim(pod)).collect();

@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::{Pod, Volume};
+use k8s_openapi::api::core::v1::{Pod, Toleration, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use kube::api::ListParams;
 
 use super::eviction::Target;
+use crate::applications::REPLACED;
+use crate::node::cordon::UNSCHEDULABLE;
+use crate::preflight::budget_operators;
+use crate::preflight::scheduling::is_about;
 use crate::verb::*;
 
 thread_local! {
@@ -34,6 +38,12 @@ pub(crate) struct DrainedPod {
     pub(crate) volumes: Vec<Volume>,
     /// Its own grace period in seconds.
     pub(crate) grace: Option<i64>,
+    /// The ReplicaSet that kup has taken it out of, so that a new pod starts first.
+    pub(crate) replaced: Option<String>,
+    /// Whether its operator keeps only temporary files in its emptyDirs.
+    pub(crate) has_only_scratch: bool,
+    /// Whether it can run on a cordoned node. It can come back after each eviction.
+    pub(crate) tolerates_cordon: bool,
 }
 
 /// Lists the pods of a node.
@@ -80,8 +90,15 @@ impl From<&Pod> for DrainedPod {
             finalizers: meta.finalizers.clone().unwrap_or_default(),
             volumes: spec.and_then(|spec| spec.volumes.clone()).unwrap_or_default(),
             grace: spec.and_then(|spec| spec.termination_grace_period_seconds),
+            replaced: api::annotation(meta, REPLACED).map(str::to_string),
+            has_only_scratch: api::controller(meta).is_some_and(budget_operators::has_only_scratch),
+            tolerates_cordon: tolerates_cordon(spec.and_then(|spec| spec.tolerations.as_deref())),
         }
     }
+}
+
+fn tolerates_cordon(tolerations: Option<&[Toleration]>) -> bool {
+    tolerations.into_iter().flatten().any(|toleration| is_about(toleration, UNSCHEDULABLE, "NoSchedule"))
 }
 
 /// The parts of a Pod object that a drain needs.
@@ -109,6 +126,7 @@ struct Metadata {
 struct Spec {
     volumes: Option<Vec<Volume>>,
     termination_grace_period_seconds: Option<i64>,
+    tolerations: Option<Vec<Toleration>>,
 }
 
 #[derive(Deserialize)]
@@ -119,14 +137,19 @@ struct Status {
 impl From<Object> for DrainedPod {
     fn from(Object { metadata, spec, status }: Object) -> DrainedPod {
         let spec = spec.unwrap_or_default();
+        let mut annotations = metadata.annotations.unwrap_or_default();
+        let owner = metadata.owner_references.into_iter().flatten().find(api::is_controller);
         DrainedPod {
             target: Target {
                 namespace: metadata.namespace.unwrap_or_default(),
                 name: metadata.name.unwrap_or_default(),
                 uid: metadata.uid.unwrap_or_default(),
             },
-            owner: metadata.owner_references.into_iter().flatten().find(api::is_controller),
-            is_static: metadata.annotations.is_some_and(|all| all.contains_key(api::MIRROR)),
+            has_only_scratch: owner.as_ref().is_some_and(budget_operators::has_only_scratch),
+            owner,
+            is_static: annotations.contains_key(api::MIRROR),
+            replaced: annotations.remove(REPLACED),
+            tolerates_cordon: tolerates_cordon(spec.tolerations.as_deref()),
             is_finished: api::has_ended(status.and_then(|status| status.phase).as_deref()),
             end: metadata.deletion_timestamp,
             finalizers: metadata.finalizers.unwrap_or_default(),

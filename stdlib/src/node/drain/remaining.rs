@@ -1,18 +1,13 @@
 //! Counts the pods that a drain would evict. kup does this before a step that needs a drained node, if a task of the user claims
 //! to drain it.
 
-use k8s_openapi::api::core::v1::Pod;
 use runtime::action::DrainCheck;
 use runtime::port::Ports;
 
 use super::filters::{AllowedEvictions, SortedPods};
 use super::pods::{DrainedPod, daemon_sets};
 use crate::api::Source;
-use crate::preflight::scheduling::is_about;
 use crate::verb::*;
-
-/// The taint of a cordoned node.
-const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
 /// Looks the pods of a node up in the Kubernetes API.
 pub(crate) struct RemainingPods;
@@ -30,8 +25,8 @@ impl DrainCheck for RemainingPods {
                 return Ok(());
             }
         };
-        let pods = pods.iter().filter(|pod| !api::is_finished(pod) && !returns(pod));
-        let left = SortedPods::new(pods.map(DrainedPod::from).collect(), &sets, AllowedEvictions::ALL).evict;
+        let pods = pods.iter().map(DrainedPod::from).filter(|pod| !pod.is_finished && !pod.tolerates_cordon);
+        let left = SortedPods::new(pods.collect(), &sets, AllowedEvictions::ALL).evict;
         let names: Vec<String> = left.iter().map(|pod| pod.target.to_string()).collect();
         let (number, names) = (count(left.len(), "pod"), first_of(&names, 3));
         if left.is_empty() {
@@ -48,12 +43,6 @@ impl DrainCheck for RemainingPods {
             Err(Failure::last(text).with_hint(hint).for_certain())
         }
     }
-}
-
-/// Returns whether a pod can run on a cordoned node. It comes back after each eviction, so it proves nothing.
-fn returns(pod: &Pod) -> bool {
-    let mut tolerations = pod.spec.iter().flat_map(|spec| &spec.tolerations).flatten();
-    tolerations.any(|toleration| is_about(toleration, UNSCHEDULABLE, "NoSchedule"))
 }
 
 #[cfg(test)]

@@ -399,7 +399,8 @@ async fn a_pod_with_the_same_name_and_another_uid_is_a_different_pod() {
     cluster.pod("shop", "db-1", "w1", |pod| pod["metadata"]["uid"] = json!("uid-2"));
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     assert_eq!(cluster.sent(EVICT_DB), Vec::<Json>::new());
-    assert_eq!(poll(&cx, &handle).await, None);
+    let (_, note) = poll(&cx, &handle).await.unwrap();
+    assert_eq!(note, "w1 has a new pod, so its drain begins again");
 }
 
 #[tokio::test]

@@ -23,7 +23,9 @@ pub(crate) struct DrainState {
     pub(crate) gone: Option<Duration>,
     /// Since when the kubelet cannot stop pods, as the time since the Unix epoch.
     pub(crate) away: Option<Duration>,
-    /// The other cordoned nodes that may take the pod for which a disruption budget waits.
+    /// When the load balancers have stopped sending traffic to the node, as the time since the Unix epoch.
+    pub(crate) leaves_balancers: Option<Duration>,
+    /// The other cordoned nodes that may take the pod for which a disruption budget or a round waits.
     pub(crate) blocked_by: Vec<String>,
 }
 
@@ -101,6 +103,7 @@ impl DrainState {
             ("volumes", texts(&self.volumes)),
             ("gone", time(self.gone)),
             ("away", time(self.away)),
+            ("balancers", time(self.leaves_balancers)),
             (BLOCKED_BY, texts(&self.blocked_by)),
         ])
     }
@@ -131,6 +134,7 @@ fn read(value: &Value) -> Option<DrainState> {
         gone: read_time(value.get("gone")?),
         // Older journals do not have these fields.
         away: value.get("away").and_then(read_time),
+        leaves_balancers: value.get("balancers").and_then(read_time),
         blocked_by: read_texts(value.get(BLOCKED_BY)),
     })
 }

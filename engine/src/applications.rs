@@ -1,0 +1,161 @@
+//! What a run knows about the applications of its cluster: its settings for them, and how healthy they were before each
+//! drain. The notes follow from the journal, so a resumed run compares with the same numbers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dsl::value::Value;
+use serde::{Deserialize, Serialize};
+
+use crate::claim::Name;
+use crate::event::Event;
+use crate::plan::{Plan, StepId};
+
+/// The kind of finding for something that has not recovered from a drain.
+pub const NOT_RECOVERED: &str = "not-recovered";
+
+/// The settings of a run for its applications. `std/node` describes them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// Whether the run only reports what has not recovered, and does not wait for it.
+    pub only_warns: bool,
+    /// How long a workload may make no progress, in milliseconds.
+    pub recovery_timeout: u64,
+    /// The text of the user's file with gates for operators.
+    pub gates: String,
+    /// The addresses that the run measures.
+    pub urls: Vec<String>,
+    /// How long each of them may fail, in milliseconds.
+    pub harm: Option<u64>,
+    /// The same for the API.
+    pub api_harm: Option<u64>,
+}
+
+impl Settings {
+    /// Reads the settings by their names. The caller adds the text of the gates, because the engine reads no files.
+    pub(crate) fn new<'v>(value: impl Fn(&str) -> Option<&'v Value>) -> Settings {
+        let duration = |name| if let Some(Value::Duration(ms)) = value(name) { Some(*ms) } else { None };
+        let urls = if let Some(Value::List(urls)) = value("url") { urls.as_slice() } else { &[] };
+        Settings {
+            only_warns: matches!(value("health"), Some(Value::Word(word)) if word == "warn"),
+            recovery_timeout: duration("recovery_timeout").unwrap_or_default(),
+            gates: String::new(),
+            urls: urls.iter().map(Value::to_string).collect(),
+            harm: duration("harm"),
+            api_harm: duration("api_harm"),
+        }
+    }
+}
+
+/// The size of a workload before the run took its first pod.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Count {
+    /// The number of its ready pods.
+    pub ready: u32,
+    /// The number of pods that its controller wanted.
+    pub wanted: u32,
+}
+
+/// The problems of an operator's object, each with its size. A larger one is worse.
+pub type Problems = BTreeMap<String, u64>;
+
+/// A node before its drain.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeNote {
+    /// The number of ready pods that the drain takes from each workload.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub takes: BTreeMap<String, u32>,
+    /// The number of pods that these workloads lacked for other reasons than drains.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lacked: BTreeMap<String, u32>,
+    /// The DaemonSets and static pods that were ready on the node.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub stay: BTreeSet<String>,
+    /// The conditions that were `True`, other than `Ready`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub conditions: BTreeSet<String>,
+    /// The keys of its taints.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub taints: BTreeSet<String>,
+    /// The objects of operators that depend on the node.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub objects: BTreeSet<String>,
+    /// The labels and annotations that the drain adds for load balancers and autoscalers.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub marks: BTreeSet<String>,
+    /// The Jobs, and the pods without a controller, that the drain ends. The run does not wait for them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub ends: BTreeSet<String>,
+    /// Whether the node is in service again.
+    #[serde(skip)]
+    pub is_back: bool,
+}
+
+/// New notes, as the journal has them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Noted {
+    /// The node that is drained next, or whose applications the run waits for.
+    pub node: String,
+    /// That node before its drain.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<NodeNote>,
+    /// The workloads that are counted for the first time, or again.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub counts: BTreeMap<String, Count>,
+    /// The same for the objects of operators.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub objects: BTreeMap<String, Problems>,
+}
+
+/// All notes of a run. A workload or an object has the name `NAMESPACE/KIND/NAME`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Notes {
+    /// The workloads whose pods the run has taken.
+    pub counts: BTreeMap<String, Count>,
+    /// The objects of operators, with the problems that they had before the run took one of their nodes.
+    pub objects: BTreeMap<String, Problems>,
+    /// The nodes from the start of their drain until their applications have recovered.
+    pub nodes: BTreeMap<String, NodeNote>,
+    /// What a person has accepted as it is. A workload or an object leaves this set when it is counted again.
+    pub accepted: BTreeSet<String>,
+}
+
+impl Notes {
+    /// Adds an event of the run. Returns the node whose note has changed.
+    pub fn add<'e>(&mut self, plan: &'e Plan, event: &'e Event) -> Option<&'e str> {
+        match event {
+            Event::ApplicationsNoted(noted) => {
+                self.accepted
+                    .retain(|name| !noted.counts.contains_key(name) && !noted.objects.contains_key(name));
+                self.counts.extend(noted.counts.clone());
+                self.objects.extend(noted.objects.clone());
+                self.nodes.insert(noted.node.clone(), noted.before.clone()?);
+                Some(&noted.node)
+            }
+            Event::FindingAccepted(accepted) => {
+                let place = accepted.finding.strip_prefix(NOT_RECOVERED)?.strip_prefix('@')?;
+                self.accepted.insert(place.to_string());
+                None
+            }
+            Event::StepDone { step, .. } => match returned_node(plan, *step) {
+                Some(node) => self.nodes.get_mut(node).map(|note| note.is_back = true).and(Some(node)),
+                None => self.forget(plan.step(*step).recovered_node()?),
+            },
+            Event::StepSkipped { step, .. } => self.forget(plan.step(*step).recovered_node()?),
+            Event::UndoDone { step } => self.forget(Name::Drained.subject_in(&plan.step(*step).ensures)?),
+            Event::NodeLeftOut { node, .. } => self.forget(node),
+            _ => None,
+        }
+    }
+
+    fn forget<'n>(&mut self, node: &'n str) -> Option<&'n str> {
+        self.nodes.remove(node).map(|_| node)
+    }
+}
+
+/// Returns the drained node that a step returns to service, or deletes.
+pub fn returned_node(plan: &Plan, step: StepId) -> Option<&str> {
+    Name::Drained.subject_in(&plan.step(step).ends)
+}

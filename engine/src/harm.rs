@@ -1,0 +1,248 @@
+//! The harm of a run, as the run itself has measured it: when the API and the user's addresses did not answer, and how few ready
+//! pods each workload had. The journal has only the changes. All times are in milliseconds since the start of the run.
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+
+use crate::event::Event;
+
+/// The subject for the Kubernetes API.
+pub const API: &str = "API";
+
+/// The subject that says whether kup sees the pods of the cluster.
+pub const WORKLOADS: &str = "workloads";
+
+/// A change in what the run measures.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Measured {
+    /// `API`, an address, `workloads` for all of them, or one workload as `NAMESPACE/KIND/NAME`.
+    pub of: String,
+    /// The new state.
+    #[serde(flatten)]
+    pub state: Reading,
+    /// How long before the event the change happened, in milliseconds. A request needs time to fail.
+    #[serde(default, skip_serializing_if = "crate::keys::omits")]
+    pub ago: u64,
+}
+
+/// The state of something that the run measures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum Reading {
+    /// It works. A workload has more ready pods than its lowest number so far.
+    Ok,
+    /// A request has failed.
+    Failed,
+    /// A workload has its lowest number of ready pods so far.
+    Low {
+        /// The number of ready pods.
+        ready: u32,
+        /// The number that it had before.
+        before: u32,
+    },
+    /// kup cannot see it.
+    NotMeasured,
+}
+
+/// A time in which a subject had one state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Period {
+    /// The state.
+    pub state: Reading,
+    /// When it began.
+    pub from: u64,
+    /// When it ended. `None` while it lasts.
+    pub to: Option<u64>,
+}
+
+/// All that a run has measured.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Harm {
+    /// The periods of each subject, in order.
+    pub periods: IndexMap<String, Vec<Period>>,
+    /// How often kup has stopped and continued. It has measured nothing in between.
+    pub gaps: u32,
+    /// The time of the last event that a running kup has written.
+    last_seen: u64,
+    /// The time of the last event.
+    end: u64,
+}
+
+/// The totals of the API or of an address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Outages {
+    /// The time in which requests failed.
+    pub failed: u64,
+    /// The time in which kup sent requests, and could judge them.
+    pub measured: u64,
+    /// The rest of the run.
+    pub not_measured: u64,
+    /// The start and the length of the longest outage.
+    pub longest: Option<(u64, u64)>,
+}
+
+/// The worst moment of a workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lowest {
+    /// The lowest number of ready pods.
+    pub ready: u32,
+    /// The number before.
+    pub before: u32,
+    /// When it first had this number.
+    pub from: u64,
+    /// How long it had this number in total.
+    pub lasted: u64,
+}
+
+impl Harm {
+    /// Adds an event of the run.
+    pub fn add(&mut self, at: u64, event: &Event) {
+        self.end = at;
+        match event {
+            Event::Measured(Measured { of, state, ago }) => {
+                let periods = self.periods.entry(of.clone()).or_default();
+                let earliest = periods.last().map_or(0, |last| last.to.unwrap_or(last.from));
+                let from = at.saturating_sub(*ago).max(earliest);
+                end_last(periods, from);
+                periods.push(Period { state: *state, from, to: None });
+            }
+            Event::RunFinished { .. } => self.end_all(at),
+            // After a crash, nothing is known about the time after the last event.
+            Event::RunResumed { .. } => {
+                self.gaps += 1;
+                self.end_all(self.last_seen);
+            }
+            // A person can decide while no kup executes the run.
+            Event::StepWaived { .. }
+            | Event::NodeLeftOut { .. }
+            | Event::RetryAsked { .. }
+            | Event::FindingAccepted(_)
+            | Event::RunAborted { .. }
+            | Event::LockTaken { .. }
+            | Event::ApprovalGiven { .. }
+            | Event::ApprovalRefused { .. }
+            | Event::Stopping { .. } => return,
+            _ => {}
+        }
+        self.last_seen = at;
+    }
+
+    fn end_all(&mut self, at: u64) {
+        self.periods.values_mut().for_each(|periods| end_last(periods, at));
+    }
+
+    /// Returns how long a period has lasted up to the last event.
+    pub fn length(&self, period: &Period) -> u64 {
+        period.to.unwrap_or(self.end).saturating_sub(period.from)
+    }
+
+    /// Returns the totals of the API and of each address.
+    pub fn outages(&self) -> impl Iterator<Item = (&str, Outages)> {
+        let is_address = |name: &str| name == API || name.contains("://");
+        let addresses = self.periods.keys().filter(move |name| is_address(name));
+        addresses.map(|name| (name.as_str(), self.outages_of(name)))
+    }
+
+    /// Returns the totals of one subject.
+    pub fn outages_of(&self, name: &str) -> Outages {
+        let periods = self.periods.get(name).map_or(&[][..], Vec::as_slice);
+        let seen = periods.iter().filter(|period| period.state != Reading::NotMeasured);
+        let measured = seen.map(|period| self.length(period)).sum();
+        let failed = || periods.iter().filter(|period| period.state == Reading::Failed);
+        Outages {
+            failed: failed().map(|period| self.length(period)).sum(),
+            measured,
+            not_measured: self.end.saturating_sub(measured),
+            longest: failed()
+                .map(|period| (period.from, self.length(period)))
+                .max_by_key(|(_, length)| *length),
+        }
+    }
+
+    /// Returns the worst moment of each workload that has lacked pods. Those with the smallest part of their pods come first.
+    pub fn lowest(&self) -> Vec<(&str, Lowest)> {
+        let of = |periods: &[Period]| {
+            let mut lowest: Option<Lowest> = None;
+            for period in periods {
+                let Reading::Low { ready, before } = period.state else { continue };
+                let lasted = self.length(period);
+                match &mut lowest {
+                    Some(known) if known.ready == ready => known.lasted += lasted,
+                    Some(known) if known.ready < ready => {}
+                    _ => lowest = Some(Lowest { ready, before, from: period.from, lasted }),
+                }
+            }
+            lowest
+        };
+        let all = self.periods.iter().filter_map(|(name, periods)| Some((name.as_str(), of(periods)?)));
+        let mut all: Vec<(&str, Lowest)> = all.collect();
+        all.sort_by_key(|(_, low)| {
+            (u64::from(low.ready) * 1000 / u64::from(low.before.max(1)), low.before == 1)
+        });
+        all
+    }
+}
+
+fn end_last(periods: &mut [Period], at: u64) {
+    if let Some(last) = periods.last_mut() {
+        last.to.get_or_insert(at.max(last.from));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::event::Outcome;
+
+    fn harm(events: impl IntoIterator<Item = (u64, Event)>) -> Harm {
+        let mut harm = Harm::default();
+        events.into_iter().for_each(|(at, event)| harm.add(at, &event));
+        harm
+    }
+
+    fn measured(of: &str, state: Reading, ago: u64) -> Event {
+        Event::Measured(Measured { of: of.to_string(), state, ago })
+    }
+
+    #[test]
+    fn an_outage_begins_when_its_first_request_was_sent() {
+        let harm = harm([
+            (0, measured(API, Reading::Ok, 0)),
+            (12_000, measured(API, Reading::Failed, 2000)),
+            (15_000, measured(API, Reading::Ok, 0)),
+            (20_000, measured(API, Reading::Failed, 0)),
+            (21_000, measured(API, Reading::Ok, 0)),
+            (60_000, Event::RunFinished { outcome: Outcome::Done }),
+        ]);
+        let wanted =
+            Outages { failed: 6000, measured: 60_000, not_measured: 0, longest: Some((10_000, 5000)) };
+        assert_eq!(harm.outages().collect::<Vec<_>>(), [(API, wanted)]);
+    }
+
+    #[test]
+    fn time_that_kup_has_not_seen_is_neither_good_nor_failed() {
+        let harm = harm([
+            (0, measured(API, Reading::Ok, 0)),
+            (5000, measured(API, Reading::NotMeasured, 0)),
+            (8000, measured(API, Reading::Failed, 0)),
+            (9000, Event::ScopeOpened { scope: Default::default() }),
+            (50_000, Event::RunResumed { by: String::new(), why: String::new() }),
+            (50_000, measured(API, Reading::Ok, 0)),
+            (60_000, Event::RunFinished { outcome: Outcome::Done }),
+        ]);
+        let Outages { failed, measured, not_measured, .. } = harm.outages_of(API);
+        assert_eq!((failed, measured, not_measured, harm.gaps), (1000, 16_000, 44_000, 1));
+    }
+
+    #[test]
+    fn a_workload_has_its_lowest_count_and_the_whole_time_with_it() {
+        let db = |state| measured("shop/StatefulSet/db", state, 0);
+        let low = |ready| db(Reading::Low { ready, before: 3 });
+        let harm =
+            harm([(1, low(2)), (5, low(1)), (9, db(Reading::Ok)), (20, low(1)), (22, db(Reading::Ok))]);
+        assert_eq!(
+            harm.lowest(),
+            [("shop/StatefulSet/db", Lowest { ready: 1, before: 3, from: 5, lasted: 6 })]
+        );
+    }
+}

@@ -1,0 +1,83 @@
+//! Connects a run with the watch of its applications: starts it, and lets drains wait for their turn.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use engine::applications::Notes;
+use engine::event::Failure;
+use engine::plan::{ScopeId, StepId};
+use engine::reason::Reason;
+use engine::scheduler::Input;
+use tokio::task::JoinSet;
+
+use super::executor::{Executor, Job};
+use crate::action::Check;
+use crate::applications::{Observation, OnWait, WatchedRun};
+
+impl Executor {
+    /// Starts to watch the applications, if the run has any. The watch ends when the returned set is dropped.
+    pub(super) fn watch_applications(&mut self, notes: &Notes) -> JoinSet<()> {
+        let results = self.results.clone();
+        let run = || WatchedRun {
+            plan: self.plan.clone(),
+            session: (*self.session).clone(),
+            notes: notes.clone(),
+            measures: self.actions.measures_harm,
+            send: Box::new(move |observation| {
+                drop(results.send(match observation {
+                    Observation::Event(event) => Input::Observed(event),
+                    Observation::HarmSpent(reason) => Input::HarmSpent(reason),
+                }));
+            }),
+        };
+        self.applications = self.actions.new_applications.and_then(|new| new(run()));
+        let mut task = JoinSet::new();
+        if let Some(applications) = self.applications.clone() {
+            task.spawn(async move { applications.watch().await });
+        }
+        task
+    }
+
+    /// Returns the lane that opens next.
+    pub(super) async fn choose_lane(&self, lanes: &[ScopeId]) -> Input {
+        let nodes: Vec<&str> =
+            lanes.iter().map(|lane| self.plan.node_of(*lane).unwrap_or_default()).collect();
+        let place = match &self.applications {
+            Some(applications) => applications.choose(&nodes).await,
+            None => 0,
+        };
+        Input::LaneChosen(lanes[place])
+    }
+
+    /// Waits for the turn of a drain whose check has found work. Returns the result of the check, or of a new one after a wait.
+    pub(super) async fn await_turn(
+        &self,
+        job: &Job,
+        check: Check,
+        (step, node): (StepId, &str),
+        waiting: OnWait<'_>,
+    ) -> Result<Check, Failure> {
+        let (Check::Needs { .. }, Some(applications)) = (&check, &self.applications) else {
+            return Ok(check);
+        };
+        let has_waited = AtomicBool::new(false);
+        let on_wait = |reason| {
+            has_waited.store(true, Ordering::Relaxed);
+            waiting(reason);
+        };
+        applications.await_turn(node, step, &on_wait).await?;
+        if !has_waited.into_inner() {
+            return Ok(check);
+        }
+        waiting(Reason::default());
+        job.check().await
+    }
+
+    /// Waits for the applications of a node after a rollback has undone its drain.
+    pub(super) async fn await_recovery(&self, step: StepId, attempt: u32) -> Result<(), Failure> {
+        let Some(applications) = self.applications.as_ref().filter(|_| self.plan.step(step).drains()) else {
+            return Ok(());
+        };
+        let Some(node) = applications.drained_by(step) else { return Ok(()) };
+        applications.await_recovery(node, &|reason| self.send(Input::Waiting(step, attempt, reason))).await
+    }
+}

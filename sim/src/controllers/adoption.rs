@@ -1,0 +1,27 @@
+//! A ReplicaSet releases a pod whose labels no longer match its selector, and adopts a matching pod that has no controller.
+//! Source: kubernetes, pkg/controller/controller_ref_manager.go
+
+use serde_json::{Value, json};
+
+use crate::api::{Key, selects};
+use crate::pod;
+use crate::world::World;
+
+/// Gives a pod whose labels have changed the right owner.
+pub(super) fn reconcile(world: &mut World, (namespace, name): &Key) {
+    let Some(object) = world.store.get("pods", namespace, name).cloned() else { return };
+    let is_selected = |set: &Value| selects(pod::field_in(set, "spec", "selector"), pod::labels(&object));
+    let mut sets = world.store.list_in("replicasets", namespace);
+    let owners = match pod::controller(&object) {
+        Some(owner) if sets.any(|set| pod::uid(set) == pod::text(owner, "uid") && !is_selected(set)) => {
+            json!([])
+        }
+        None if !pod::terminating(&object) => match sets.find(|set| is_selected(set)) {
+            Some(set) => json!([pod::owner_reference(set)]),
+            None => return,
+        },
+        Some(_) | None => return,
+    };
+    drop(sets);
+    world.store.update("pods", namespace, name, |object| object["metadata"]["ownerReferences"] = owners);
+}

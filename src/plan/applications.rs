@@ -1,0 +1,39 @@
+//! Checks the settings for the applications of a cluster, and reads the user's gates into the plan. So its hash covers them, and a
+//! resumed run needs no file.
+
+use std::path::Path;
+
+use dsl::program::Program;
+use dsl::value::Value;
+use engine::params::ParamError;
+use engine::plan::Plan;
+use stdlib::validate::check_addresses::{HOW_TO_WRITE, mistake};
+
+const GATES: &str = "`kup doc applications` describes the file";
+
+/// Completes the settings of a plan. Relative paths start at `folder`.
+pub(super) fn complete(plan: &mut Plan, program: &Program, folder: &Path) -> Result<(), ParamError> {
+    let error = |message: String, hint: &str| ParamError { message, hint: hint.to_string(), missing: None };
+    let Some(settings) = &mut plan.applications else { return Ok(()) };
+    // A check of the playbook reports it with its step.
+    let is_checked = plan.steps.iter().any(|step| step.action == "check addresses");
+    if let Some(message) = settings.urls.iter().filter(|_| !is_checked).find_map(|url| mistake(url)) {
+        return Err(error(message, HOW_TO_WRITE));
+    }
+    if settings.harm.is_some() && settings.urls.is_empty() {
+        let hint = "add `--set url=https://shop.example/healthz`; `api_harm` is the budget of the API";
+        return Err(error(
+            "`harm` is the budget of each address in `url`, and `url` is empty".to_string(),
+            hint,
+        ));
+    }
+    // The playbook can have its own parameter with this name.
+    let is_setting = program.params.iter().any(|param| param.name == "gates" && param.is_setting);
+    let Some(Value::Path(written)) = plan.params.get("gates").filter(|_| is_setting) else { return Ok(()) };
+    let path = engine::local_path(folder, written).map_err(|why| error(why, GATES))?;
+    let text = runtime::file::read_text(&path);
+    let text = text.map_err(|why| error(format!("cannot read the gates in `{written}`: {why}"), GATES))?;
+    stdlib::applications::gates::rows(&text).map_err(|why| error(format!("`{written}`: {why}"), GATES))?;
+    settings.gates = text;
+    Ok(())
+}

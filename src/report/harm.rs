@@ -1,0 +1,173 @@
+//! The harm that a run has measured, as lines for people and as JSON.
+
+use engine::harm::{API, Harm, Lowest, Outages, WORKLOADS};
+use engine::plan::Plan;
+use serde::{Deserialize, Serialize};
+
+use super::{Activity, RunSummary, count, took};
+use crate::cli::one_line;
+
+/// The maximum number of workloads in the lines for people. The JSON and the report have all.
+const MOST_WORKLOADS: usize = 5;
+
+/// Time that is not measured is only named from this length on, in milliseconds. The first request needs a moment.
+const SHORTEST_GAP: u64 = 1000;
+
+/// The harm of a run. All times are in milliseconds, without pauses.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct HarmLine {
+    /// The API, and each address of the setting `url`.
+    pub(super) addresses: Vec<AddressLine>,
+    /// The workloads that have lacked ready pods, the worst one first.
+    pub(super) workloads: Vec<WorkloadLine>,
+    /// The time in which kup saw the pods. If it is 0, `workloads` says nothing.
+    workloads_measured: u64,
+    /// The rest of the run.
+    workloads_not_measured: u64,
+    /// How often kup was stopped or killed. It has measured nothing until it continued.
+    gaps: u32,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct AddressLine {
+    pub(super) address: String,
+    /// The time in which requests failed. `None` if nothing was measured.
+    failed: Option<u64>,
+    measured: u64,
+    not_measured: u64,
+    /// The longest outage.
+    longest: u64,
+    /// The steps that were running when it began.
+    during: Vec<String>,
+    /// How long the address may fail before the run pauses.
+    budget: Option<u64>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct WorkloadLine {
+    /// `NAMESPACE/KIND/NAME`.
+    pub(super) workload: String,
+    /// The lowest number of ready pods.
+    lowest: u32,
+    /// The number before.
+    before: u32,
+    /// How long it had the lowest number.
+    lasted: u64,
+    /// The steps that were running when it first had this number.
+    during: Vec<String>,
+}
+
+impl HarmLine {
+    /// Returns the harm of a run, with at most so many workloads. Returns `None` if the run has measured nothing.
+    pub(crate) fn of(plan: &Plan, run: &RunSummary, most_workloads: usize) -> Option<HarmLine> {
+        let harm: &Harm = Some(&run.harm).filter(|harm| !harm.periods.is_empty())?;
+        let settings = plan.applications.as_ref()?;
+        let address =
+            |(name, Outages { failed, measured, not_measured, longest }): (&str, Outages)| AddressLine {
+                address: name.to_string(),
+                failed: (measured > 0).then_some(failed),
+                measured,
+                not_measured,
+                longest: longest.map_or(0, |(_, length)| length),
+                during: longest.map(|(from, _)| running_at(plan, run, from)).unwrap_or_default(),
+                budget: if name == API { settings.api_harm } else { settings.harm },
+            };
+        let workload = |(name, Lowest { ready, before, from, lasted }): (&str, Lowest)| WorkloadLine {
+            workload: name.to_string(),
+            lowest: ready,
+            before,
+            lasted,
+            during: running_at(plan, run, from),
+        };
+        let sight = harm.outages_of(WORKLOADS);
+        Some(HarmLine {
+            addresses: harm.outages().map(address).collect(),
+            workloads: harm.lowest().into_iter().take(most_workloads).map(workload).collect(),
+            workloads_measured: sight.measured,
+            workloads_not_measured: sight.not_measured,
+            gaps: harm.gaps,
+        })
+    }
+
+    /// Returns a name and a sentence for each address and workload, and for what was not measured.
+    pub(super) fn rows(&self) -> Vec<(String, String)> {
+        let mut rows: Vec<(String, String)> =
+            self.addresses.iter().map(|line| (line.address.clone(), line.text())).collect();
+        rows.extend(self.workloads.iter().map(|line| (line.workload.clone(), line.text())));
+        let sight = match (self.workloads_measured, self.workloads_not_measured) {
+            (0, _) => Some("not measured".to_string()),
+            (_, unseen @ SHORTEST_GAP..) => Some(format!("not measured for {}", took(unseen))),
+            _ => self.workloads.is_empty().then(|| "none has lacked a ready pod".to_string()),
+        };
+        rows.extend(sight.map(|text| (WORKLOADS.to_string(), text)));
+        if self.gaps > 0 {
+            rows.push((
+                "not measured".to_string(),
+                format!("{} in which kup was not running", count(self.gaps as usize, "period")),
+            ));
+        }
+        rows
+    }
+}
+
+impl AddressLine {
+    fn text(&self) -> String {
+        let Some(failed) = self.failed else { return "not measured".to_string() };
+        let mut parts = vec![format!("{} of {} failed", took(failed), took(self.measured))];
+        parts.extend((failed > 0).then(|| format!("longest {}{}", took(self.longest), during(&self.during))));
+        parts.extend(
+            (self.not_measured >= SHORTEST_GAP)
+                .then(|| format!("not measured for {}", took(self.not_measured))),
+        );
+        parts.extend(self.budget.map(|budget| format!("budget {}", took(budget))));
+        parts.join(", ")
+    }
+}
+
+impl WorkloadLine {
+    fn text(&self) -> String {
+        format!(
+            "lowest {} of {} ready, for {}{}",
+            self.lowest,
+            self.before,
+            took(self.lasted),
+            during(&self.during)
+        )
+    }
+}
+
+fn during(steps: &[String]) -> String {
+    match steps {
+        [] => String::new(),
+        [step] => format!(", during {step}"),
+        [step, others @ ..] => format!(", during {step} and {} more", others.len()),
+    }
+}
+
+/// Returns the keys of the steps that were running or being undone at a time, the changes first.
+fn running_at(plan: &Plan, run: &RunSummary, at: u64) -> Vec<String> {
+    let steps = run.steps.iter().filter(|(_, step)| {
+        let mut periods = step
+            .periods
+            .iter()
+            .filter(|period| matches!(period.activity, Activity::Running | Activity::Undoing));
+        periods.any(|period| period.from <= at && period.to.is_none_or(|to| at <= to))
+    });
+    let mut steps: Vec<_> = steps.map(|(id, _)| plan.step(*id)).collect();
+    steps.sort_by_key(|step| !step.can_change());
+    steps.into_iter().take(MOST_WORKLOADS).map(|step| step.key.clone()).collect()
+}
+
+/// Returns the lines for people; none if the run has measured nothing.
+pub(crate) fn harm_lines(plan: &Plan, run: &RunSummary) -> Vec<String> {
+    let Some(harm) = HarmLine::of(plan, run, MOST_WORKLOADS) else { return Vec::new() };
+    let mut rows = harm.rows();
+    let more = run.harm.lowest().len() - harm.workloads.len();
+    if more > 0 {
+        let place = harm.addresses.len() + harm.workloads.len();
+        rows.insert(place, (count(more, "more workload"), "`kup report` has them".to_string()));
+    }
+    let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
+    let lines = rows.iter().map(|(name, text)| format!("  {:<width$}  {}", one_line(name), one_line(text)));
+    ["harm:".to_string()].into_iter().chain(lines).collect()
+}

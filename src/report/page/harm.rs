@@ -1,0 +1,67 @@
+//! The harm of a run on the page: its rows in the timeline, and its table.
+
+use std::fmt::Write;
+
+use engine::harm::{Reading, WORKLOADS};
+use engine::plan::Plan;
+
+use super::axis::Axis;
+use super::history::History;
+use super::{line, table};
+use crate::report::harm::HarmLine;
+use crate::report::took;
+
+/// The maximum number of workloads in the timeline. The table has all.
+const MOST_ROWS: usize = 20;
+
+/// Draws a row for the API, for each address, and for the workloads that have lacked the most pods.
+pub(super) fn rows(out: &mut String, history: &History, axis: &Axis) {
+    let harm = &history.summary.harm;
+    let addresses = harm.outages().map(|(name, _)| name);
+    let workloads = harm.lowest().into_iter().take(MOST_ROWS).map(|(name, _)| name);
+    let sight = harm.periods.contains_key(WORKLOADS).then_some(WORKLOADS);
+    for name in addresses.chain(sight).chain(workloads) {
+        // The end of a name tells more than its beginning.
+        let short =
+            name.split_once("://").map_or_else(|| name.rsplit('/').next().unwrap_or(name), |(_, rest)| rest);
+        let _ = write!(out, "<div class=\"row\"><b title=\"{}\">{}</b><div>", line(name), line(short));
+        for period in &harm.periods[name] {
+            let (class, what) = match period.state {
+                Reading::Ok if name.contains('/') && !name.contains("://") => continue,
+                Reading::Ok => ("measured", "measured".to_string()),
+                Reading::Failed => ("outage", "failed".to_string()),
+                Reading::Low { ready: 0, .. } => ("outage", "no ready pod".to_string()),
+                Reading::Low { ready, before } => ("few-pods", format!("{ready} of {before} pods ready")),
+                Reading::NotMeasured => continue,
+            };
+            let length = harm.length(period);
+            let title =
+                line(&format!("{name}: {what} ({} from {})", took(length), history.clock(period.from)));
+            let place = axis.style(period.from, period.from + length, 3);
+            let _ = write!(out, "<i class=\"{class}\" style=\"{place}\" title=\"{title}\"></i>");
+        }
+        out.push_str("</div></div>\n");
+    }
+}
+
+/// Returns the entries of the legend for these rows.
+pub(super) fn legend(history: &History) -> &'static str {
+    match history.summary.harm.periods.is_empty() {
+        true => "",
+        false => concat!(
+            "<span><i class=\"measured\"></i>measured</span><span><i class=\"outage\"></i>outage</span>",
+            "<span><i class=\"few-pods\"></i>fewest ready pods so far</span>",
+        ),
+    }
+}
+
+/// Lists the totals.
+pub(super) fn totals(out: &mut String, plan: &Plan, history: &History) {
+    let rows = HarmLine::of(plan, &history.summary, usize::MAX).map(|harm| harm.rows()).unwrap_or_default();
+    table(
+        out,
+        "Harm",
+        &["of", "measured"],
+        rows.iter().map(|(name, text)| vec![line(name), line(text)]).collect(),
+    );
+}

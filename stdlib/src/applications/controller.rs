@@ -1,0 +1,104 @@
+//! Reads what the controller of a workload wants. kup does this before it takes the first pod, and again while pods are missing.
+
+use kube::api::ListParams;
+
+use super::pods::IGNORED;
+use crate::verb::*;
+
+/// The annotation of a Deployment that says whether its only pod is replaced before it is evicted.
+pub(crate) const SURGE: &str = "kup.dev/surge";
+
+/// The controller of a workload.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Controller {
+    /// How many pods it wants. `None` if it does not say, or if kup may not read it.
+    pub(crate) wanted: Option<u32>,
+    pub(super) is_deleted: bool,
+    pub(crate) is_ignored: bool,
+    /// Its `minReadySeconds`.
+    pub(super) min_ready: Duration,
+    /// The value of its annotation [`SURGE`].
+    pub(super) surge: Option<bool>,
+    /// Whether a rolling restart would start a new pod first.
+    pub(super) may_surge: bool,
+}
+
+impl Controller {
+    /// Reads a controller from its object.
+    pub(crate) fn new(object: &Json) -> Controller {
+        let (metadata, spec) = (&object["metadata"], &object["spec"]);
+        let number = |field: &str| spec[field].as_u64().and_then(|number| u32::try_from(number).ok());
+        let most = &spec["strategy"]["rollingUpdate"]["maxSurge"];
+        Controller {
+            // CloudNativePG calls them instances.
+            wanted: number("replicas").or_else(|| number("instances")),
+            is_deleted: !metadata["deletionTimestamp"].is_null(),
+            is_ignored: metadata["annotations"][IGNORED.0] == IGNORED.1,
+            min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),
+            surge: metadata["annotations"][SURGE].as_str().and_then(|text| text.parse().ok()),
+            may_surge: spec["strategy"]["type"] != "Recreate" && *most != 0 && *most != "0%",
+        }
+    }
+
+    /// Returns whether the only pod of this Deployment is replaced before it is evicted. `setting` is that of the drain.
+    pub(crate) fn surges(&self, setting: bool) -> bool {
+        self.wanted == Some(1) && self.may_surge && self.surge.unwrap_or(setting)
+    }
+}
+
+/// The result of a request for a controller.
+pub(super) enum Found {
+    Object(Json),
+    Missing,
+    /// kup lacks this right, such as `list deployments.apps`.
+    Forbidden(String),
+    /// The API does not know its kind.
+    UnknownKind,
+}
+
+/// Reads the controller with the name `NAMESPACE/KIND/NAME`. The request is a list, because roles of older versions allow only that.
+pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str) -> Result<Found> {
+    let (namespace, kind, name) = parts(workload);
+    let root = if api_version.contains('/') {
+        format!("/apis/{api_version}")
+    } else {
+        format!("/api/{api_version}")
+    };
+    let what = format!("read {kind} {namespace}/{name}");
+    let plural = match api_version {
+        "apps/v1" | "v1" => Some(format!("{}s", kind.to_lowercase())),
+        _ => {
+            let kinds = api::unless(&[403, 404], &what, api::get(kube, &root)).await?.unwrap_or_default();
+            let resources = kinds["resources"].as_array().into_iter().flatten();
+            let own = resources.filter(|resource| resource["kind"] == kind && resource["namespaced"] == true);
+            own.filter_map(|resource| resource["name"].as_str())
+                .find(|name| !name.contains('/'))
+                .map(str::to_string)
+        }
+    };
+    let Some(plural) = plural else { return Ok(Found::UnknownKind) };
+    let (path, params) = (format!("{root}/namespaces/{namespace}/{plural}"), ListParams::default());
+    let list = api::objects(&what, kube, &path, params.fields(&format!("metadata.name={name}"))).await?;
+    Ok(match list {
+        Some(objects) => objects.into_iter().next().map_or(Found::Missing, Found::Object),
+        None => {
+            let group = api_version.split_once('/').map(|(group, _)| format!(".{group}"));
+            Found::Forbidden(format!("list {plural}{}", group.unwrap_or_default()))
+        }
+    })
+}
+
+/// Splits a name into its namespace, its kind and the name in the API.
+pub(super) fn parts(name: &str) -> (&str, &str, &str) {
+    let mut parts = name.splitn(3, '/');
+    let mut next = || parts.next().unwrap_or_default();
+    (next(), next(), next())
+}
+
+/// Returns a name for people: `StatefulSet shop/db`.
+pub(super) fn title(name: &str) -> String {
+    match parts(name) {
+        ("", kind, name) => format!("{kind} {name}"),
+        (namespace, kind, name) => format!("{kind} {namespace}/{name}"),
+    }
+}

@@ -1,0 +1,243 @@
+//! Follows all pods of the cluster with one list and one watch. Without a watch, kup lists them again and again.
+//! <https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes>
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use engine::harm::{Reading, WORKLOADS};
+use futures::AsyncBufReadExt;
+use kube::api::{ListParams, WatchParams};
+use kube::core::{ListMeta, Request};
+
+use super::Watch;
+use super::pods::PodObject;
+use crate::verb::*;
+
+const PATH: &str = "/api/v1/pods";
+
+/// After how many seconds the server ends a watch. A connection that has died without a sign is then replaced soon, too.
+const WATCH_SECONDS: u32 = 55;
+
+/// The pause after a failure.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// How long the choice of a lane waits for the first list of the pods, and how often it looks.
+const FIRST_LIST_WAIT: Duration = Duration::from_secs(5);
+const FIRST_LIST_POLL: Duration = Duration::from_millis(50);
+
+/// Without a watch, the pause between two lists is this long for each pod, so that a large cluster gets few lists.
+const PAUSE_PER_POD: Duration = Duration::from_millis(2);
+
+const NO_WATCH: &str = "kup may not watch pods, so it lists them again and again, and can miss short outages; `kup rbac` prints the rights that it needs";
+
+const NO_LIST: &str = "kup may not list the pods of the cluster, so it does not wait for applications; `kup rbac` prints the rights that it needs";
+
+/// How well kup sees the pods.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Sight {
+    /// It has not listed them yet.
+    #[default]
+    Unread,
+    /// A watch reports each change.
+    Watching,
+    /// It knows them as they were at this time, or later.
+    Listed(Duration),
+    /// The API does not answer.
+    Broken(Reason),
+    /// kup lacks the right to list them.
+    Forbidden,
+}
+
+#[derive(Deserialize)]
+struct Page<'a> {
+    metadata: ListMeta,
+    #[serde(borrow)]
+    items: Option<Vec<PodObject<'a>>>,
+}
+
+#[derive(Deserialize)]
+struct Change<'a> {
+    #[serde(borrow, rename = "type")]
+    kind: Cow<'a, str>,
+    #[serde(borrow)]
+    object: PodObject<'a>,
+}
+
+/// Why a watch has ended.
+enum End {
+    /// Another watch can continue with the last version.
+    Continue,
+    /// The server cannot continue with this version.
+    List,
+    Forbidden,
+    Failed(Failure),
+}
+
+impl Sight {
+    /// Returns why the pods are not known as they are at a time, or later.
+    pub(super) fn problem(&self, since: Duration) -> Problem {
+        match self {
+            Sight::Watching | Sight::Forbidden => None,
+            Sight::Listed(at) if *at >= since => None,
+            Sight::Unread | Sight::Listed(_) => Some(Reason::default()),
+            Sight::Broken(why) => Some(why.clone()),
+        }
+    }
+}
+
+impl Watch {
+    /// Returns when a step first asks about the pods.
+    pub(super) async fn await_first_look(&self) {
+        if self.drains.is_empty() {
+            return std::future::pending().await;
+        }
+        while self.state().waits.is_empty() {
+            self.session.ports.clock.sleep(RETRY).await;
+            self.await_work().await;
+        }
+    }
+
+    /// Gives the first list of the pods a moment, if it is under way.
+    pub(super) async fn await_first_list(&self) {
+        let limit = self.now() + FIRST_LIST_WAIT;
+        while self.state().sight == Sight::Unread && self.may_drain() && self.now() < limit {
+            self.session.ports.clock.sleep(FIRST_LIST_POLL).await;
+        }
+    }
+
+    /// Returns whether the plan expects work for a drain.
+    pub(super) fn may_drain(&self) -> bool {
+        self.drains.keys().any(|step| self.plan.step(*step).changes())
+    }
+
+    /// Keeps the pods up to date, unless kup may not list them.
+    pub(super) async fn follow_pods(&self) {
+        let (mut version, mut may_watch) = (None, true);
+        loop {
+            self.await_work().await;
+            let began = self.now();
+            let mut pause = RETRY;
+            if version.is_none() {
+                match self.list_pods().await {
+                    Ok(Some(listed)) => {
+                        version = Some(listed);
+                        self.see(Sight::Listed(began));
+                    }
+                    Ok(None) => return self.lose_right(NO_LIST, Sight::Forbidden),
+                    Err(failure) => self.see(Sight::Broken(failure.reason())),
+                }
+            }
+            if let Some(last) = &mut version {
+                let end = if may_watch { self.watch_pods(last).await } else { End::Forbidden };
+                match end {
+                    End::Continue => pause = RETRY.saturating_sub(self.now() - began),
+                    End::Failed(failure) => self.see(Sight::Broken(failure.reason())),
+                    End::List | End::Forbidden => {
+                        if matches!(end, End::Forbidden) && std::mem::take(&mut may_watch) {
+                            self.lose_right(NO_WATCH, Sight::Listed(began));
+                        }
+                        self.see(Sight::Listed(began));
+                        version = None;
+                        pause += PAUSE_PER_POD * self.state().pods.len() as u32;
+                    }
+                }
+            }
+            self.session.ports.clock.sleep(pause).await;
+        }
+    }
+
+    fn lose_right(&self, warning: &str, sight: Sight) {
+        self.state().warn(warning.to_string());
+        self.see(sight);
+    }
+
+    /// Records how well kup sees the pods.
+    fn see(&self, sight: Sight) {
+        let reading = |sight: &Sight| match sight {
+            Sight::Unread => None,
+            Sight::Watching | Sight::Listed(_) => Some(Reading::Ok),
+            Sight::Broken(_) | Sight::Forbidden => Some(Reading::NotMeasured),
+        };
+        let new = reading(&sight);
+        let old = reading(&std::mem::replace(&mut self.state().sight, sight));
+        if let Some(reading) = new.filter(|_| new != old) {
+            self.record_reading(WORKLOADS, reading, Duration::ZERO);
+        }
+    }
+
+    /// Lists all pods. Returns the version of the list, or `None` if kup may not read it.
+    async fn list_pods(&self) -> Result<Option<String>> {
+        const WHAT: &str = "list the pods";
+        let (mut params, mut listed) = (ListParams::default().limit(api::PAGE), HashSet::new());
+        loop {
+            let Some(answer) = api::unless(&[403], WHAT, api::page(&self.kube, PATH, &params)).await? else {
+                return Ok(None);
+            };
+            let page: Page<'_> =
+                serde_json::from_str(&answer).map_err(|error| api::unreadable(WHAT, error))?;
+            let mut state = self.state();
+            for pod in page.items.iter().flatten() {
+                state.pods.apply(pod, false, self.clocks());
+                listed.insert(pod.metadata.uid.to_string());
+            }
+            let version = page.metadata.resource_version.clone().unwrap_or_default();
+            if let Some(token) = api::next_page(page.metadata) {
+                params = params.continue_token(&token);
+                continue;
+            }
+            state.pods.keep_only(&listed);
+            if !std::mem::replace(&mut state.has_listed, true) {
+                state
+                    .pods
+                    .workloads
+                    .values_mut()
+                    .for_each(|workload| workload.ready_at_start = workload.ready);
+            }
+            self.pods_changed(&mut state);
+            return Ok(Some(version));
+        }
+    }
+
+    /// Applies the changes after a version, and updates it.
+    async fn watch_pods(&self, version: &mut String) -> End {
+        const WHAT: &str = "watch the pods";
+        let request = Request::new(PATH).watch(&WatchParams::default().timeout(WATCH_SECONDS), version);
+        let answer =
+            api::raw(async { self.kube.request_stream(request.map_err(kube::Error::BuildRequest)?).await });
+        let mut stream = match answer.await {
+            Some(Ok(stream)) => Box::pin(stream),
+            Some(Err(kube::Error::Api(status))) if status.code == 403 => return End::Forbidden,
+            // A proxy can refuse a watch, and still pass lists on.
+            Some(Err(kube::Error::Api(status))) if status.code != 429 => return End::List,
+            Some(Err(error)) => return End::Failed(api::failure(WHAT, &error)),
+            None => return End::Failed(api::silent(WHAT)),
+        };
+        self.see(Sight::Watching);
+        let follow = async {
+            let mut line = String::new();
+            // The next watch finds out whether the API still answers.
+            while stream.read_line(&mut line).await.is_ok() && line.ends_with('\n') {
+                // An error has a Status, which is not a pod.
+                let Ok(Change { kind, object }) = serde_json::from_str(&line) else { return End::List };
+                match &*kind {
+                    "ADDED" | "MODIFIED" | "DELETED" => {
+                        let mut state = self.state();
+                        state.pods.apply(&object, kind == "DELETED", self.clocks());
+                        self.pods_changed(&mut state);
+                    }
+                    "BOOKMARK" => {}
+                    _ => return End::List,
+                }
+                (*object.metadata.resource_version).clone_into(version);
+                line.clear();
+            }
+            End::Continue
+        };
+        let limit = Duration::from_secs(u64::from(WATCH_SECONDS) + 5);
+        tokio::time::timeout(limit, follow).await.unwrap_or(End::Continue)
+    }
+
+    fn clocks(&self) -> (Duration, Duration) {
+        (self.now(), self.session.ports.clock.wall())
+    }
+}

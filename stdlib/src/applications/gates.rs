@@ -1,0 +1,302 @@
+//! Gates for operators. Ready pods do not prove that a database has caught up, or that a storage system has all its copies. So
+//! kup also asks the objects of known operators, before a drain and after it. One that was unhealthy before must not get worse.
+
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use engine::applications::{NodeNote, Noted, Problems};
+use jiff::Timestamp;
+use kube::api::ListParams;
+
+pub(crate) use self::table::TABLE;
+use self::table::{Evidence, text};
+pub use self::table::{Gate, rows};
+use super::controller::title;
+use super::waiting::Obstacle;
+use super::{State, Watch};
+use crate::verb::*;
+
+/// How long the objects must be healthy after a node is back. An operator needs time to notice a problem.
+const HOLD: Duration = Duration::from_secs(30);
+
+/// How long all lanes use the same list of objects.
+const LIST_AGE: Duration = Duration::from_secs(5);
+
+/// The objects of one request, and the time at which kup read them.
+type Answer = (Arc<Vec<Json>>, Duration);
+
+/// Reads the objects of operators.
+#[derive(Default)]
+pub(crate) struct Operators {
+    /// The rows whose API group the cluster has.
+    rows: Option<Arc<Vec<Gate>>>,
+    /// The preferred version of each API group.
+    versions: BTreeMap<String, String>,
+    /// The last answer for each request.
+    lists: BTreeMap<(String, String), Answer>,
+    /// A sentence for each CRD that kup may not read.
+    pub(crate) forbidden: Vec<String>,
+}
+
+/// An object of an operator.
+pub(crate) struct Object {
+    /// `NAMESPACE/KIND/NAME`.
+    pub(super) name: String,
+    problems: Problems,
+    /// What its row says about it in a plan.
+    advice: Vec<String>,
+    is_about_nodes: bool,
+    limit: Duration,
+}
+
+/// The objects that a caller needs.
+#[derive(Clone, Copy)]
+enum Wanted<'w> {
+    All,
+    /// Those that depend on this node.
+    OfNode(&'w str),
+    /// Those in the note of a node, which came back at this time.
+    Noted(&'w str, &'w NodeNote, Timestamp),
+}
+
+impl Operators {
+    /// Returns what a plan says about the objects of operators: their problems, and the advice of their rows.
+    pub(crate) async fn warnings(kube: &kube::Client, own: &str) -> Result<Vec<String>> {
+        let mut operators = Operators::default();
+        let objects = operators.objects(kube, own, Wanted::All, Duration::ZERO).await?;
+        let mut by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for object in objects {
+            let problems =
+                object.problems.keys().map(|problem| format!("{problem}; kup waits only if this gets worse"));
+            problems
+                .chain(object.advice)
+                .for_each(|text| by_text.entry(text).or_default().push(title(&object.name)));
+        }
+        let lines = by_text.into_iter().map(|(text, objects)| format!("{}: {text}", first_of(&objects, 3)));
+        Ok(lines.chain(operators.forbidden).collect())
+    }
+
+    async fn objects(
+        &mut self,
+        kube: &kube::Client,
+        own: &str,
+        wanted: Wanted<'_>,
+        now: Duration,
+    ) -> Result<Vec<Object>> {
+        let mut found = Vec::new();
+        for gate in self.rows(kube, own).await?.iter() {
+            let objects = self.of_crd(kube, &gate.crd, now).await?;
+            let is_meant =
+                |object: &&Json| gate.object.as_ref().is_none_or(|name| object["metadata"]["name"] == **name);
+            for object in objects.iter().filter(is_meant) {
+                let [namespace, kind, name] =
+                    ["metadata.namespace", "kind", "metadata.name"].map(|field| text(object, field));
+                let name = format!("{namespace}/{kind}/{name}");
+                let (node, returned) = match wanted {
+                    Wanted::All => (None, None),
+                    Wanted::OfNode(node) if self.depends_on(kube, gate, object, node, now).await? => {
+                        (Some(node), None)
+                    }
+                    Wanted::Noted(node, note, returned) if note.objects.contains(&name) => {
+                        (Some(node), Some(returned))
+                    }
+                    Wanted::OfNode(_) | Wanted::Noted(..) => continue,
+                };
+                let mut pods = Arc::default();
+                if let Some((key, value)) = gate
+                    .label(object)
+                    .filter(|_| gate.healthy.iter().any(|rule| rule.pod_annotation.is_some()))
+                {
+                    let params = ListParams::default().labels(&format!("{key}={value}"));
+                    pods = self
+                        .list(kube, &format!("/api/v1/namespaces/{namespace}/pods"), params, now)
+                        .await?
+                        .unwrap_or_default();
+                }
+                let live = match node.filter(|_| gate.node.is_some()) {
+                    Some(node) => api::find_live_node(kube, node).await?,
+                    None => None,
+                };
+                let taints: Vec<String> =
+                    live.into_iter().flat_map(|node| node.taints).map(|taint| taint.key).collect();
+                let advice = gate.advice.iter().filter(|rule| rule.applies_to(object));
+                found.push(Object {
+                    name,
+                    problems: gate.problems(Evidence { object, pods: &pods, taints: &taints, returned }),
+                    advice: advice.map(|rule| rule.text.clone()).collect(),
+                    is_about_nodes: gate.is_about_nodes(),
+                    limit: gate.timeout.map_or(Duration::ZERO, |timeout| timeout.unsigned_abs()),
+                });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns whether an object depends on a node.
+    async fn depends_on(
+        &mut self,
+        kube: &kube::Client,
+        gate: &Gate,
+        object: &Json,
+        node: &str,
+        now: Duration,
+    ) -> Result<bool> {
+        let namespace = text(object, "metadata.namespace");
+        if let Some((key, value)) = gate.label(object) {
+            let params = ListParams::default().fields(&format!("spec.nodeName={node}"));
+            let pods = self.list(kube, "/api/v1/pods", params, now).await?.unwrap_or_default();
+            let is_near = |pod: &&Json| namespace.is_empty() || pod["metadata"]["namespace"] == *namespace;
+            return Ok(pods.iter().filter(is_near).any(|pod| pod["metadata"]["labels"][key] == *value));
+        }
+        if let Some(parts) = &gate.parts {
+            let name = text(object, "metadata.name");
+            let is_own = |part: &Json| text(part, &parts.node) == node && text(part, &parts.owner) == name;
+            return Ok(self.of_crd(kube, &parts.crd, now).await?.iter().any(is_own));
+        }
+        Ok(!gate.healthy.is_empty() && gate.node.as_ref().is_none_or(|field| text(object, field) == node))
+    }
+
+    async fn rows(&mut self, kube: &kube::Client, own: &str) -> Result<Arc<Vec<Gate>>> {
+        if let Some(rows) = &self.rows {
+            return Ok(rows.clone());
+        }
+        let discovery = api::unless(&[403, 404], "list the API groups", api::get(kube, "/apis"))
+            .await?
+            .unwrap_or_default();
+        let groups = discovery["groups"].as_array().into_iter().flatten();
+        self.versions =
+            groups.map(|group| (text(group, "name"), text(group, "preferredVersion.version"))).collect();
+        let mut rows = rows(own).map_err(Failure::last)?;
+        rows.retain(|gate| {
+            gate.crd.split_once('.').is_some_and(|(_, group)| self.versions.contains_key(group))
+        });
+        Ok(self.rows.insert(Arc::new(rows)).clone())
+    }
+
+    /// Lists the objects of a CRD. There are none if kup may not read them.
+    async fn of_crd(&mut self, kube: &kube::Client, crd: &str, now: Duration) -> Result<Arc<Vec<Json>>> {
+        let (plural, group) = crd.split_once('.').unwrap_or_default();
+        let Some(version) = self.versions.get(group) else { return Ok(Arc::default()) };
+        let objects =
+            self.list(kube, &format!("/apis/{group}/{version}/{plural}"), ListParams::default(), now).await?;
+        let warning =
+            format!("kup lacks the right `list {crd}`, so it does not wait until these objects are healthy");
+        if objects.is_none() && !self.forbidden.contains(&warning) {
+            self.forbidden.push(warning);
+        }
+        Ok(objects.unwrap_or_default())
+    }
+
+    /// Lists objects, unless a lane has just done so. Returns `None` if kup may not read them.
+    async fn list(
+        &mut self,
+        kube: &kube::Client,
+        path: &str,
+        params: ListParams,
+        now: Duration,
+    ) -> Result<Option<Arc<Vec<Json>>>> {
+        self.lists.retain(|_, (_, at)| now < *at + LIST_AGE);
+        let selector = params.field_selector.clone().or(params.label_selector.clone());
+        let key = (path.to_string(), selector.unwrap_or_default());
+        if let Some((objects, _)) = self.lists.get(&key) {
+            return Ok(Some(objects.clone()));
+        }
+        let objects = api::objects(&format!("list {path}"), kube, path, params).await?.map(Arc::new);
+        self.lists.extend(objects.clone().map(|objects| (key, (objects, now))));
+        Ok(objects)
+    }
+}
+
+impl State {
+    /// Returns the first object that is worse than before, unless a user has just accepted it.
+    fn worse_object(&self, objects: &[Object]) -> Option<Obstacle> {
+        objects.iter().filter(|object| !self.notes.accepted.contains(&object.name)).find_map(|object| {
+            let before = self.notes.objects.get(&object.name)?;
+            let (problem, _) = object
+                .problems
+                .iter()
+                .find(|(problem, size)| before.get(*problem).is_none_or(|known| *size > known))?;
+            let reason = Reason::from(format!("{} is not as healthy as before", title(&object.name)))
+                .because(problem.as_str());
+            Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) })
+        })
+    }
+
+    /// Returns the first object that cannot spare a node: it is worse than before, or another one of its nodes is away.
+    pub(super) fn obstacle_of_objects(
+        &self,
+        node: &str,
+        objects: &[Object],
+        now: Duration,
+    ) -> Option<Obstacle> {
+        let is_away = |other: &String| {
+            other != node && self.back_since.get(other).is_none_or(|since| now < *since + HOLD)
+        };
+        let mut shared = objects
+            .iter()
+            .filter(|object| object.is_about_nodes && !self.notes.accepted.contains(&object.name));
+        let taken = shared.find_map(|object| {
+            let (other, _) = self
+                .notes
+                .nodes
+                .iter()
+                .find(|(other, note)| note.objects.contains(&object.name) && is_away(other))?;
+            let reason = format!("{} also depends on {other}, which must be back first", title(&object.name));
+            Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) })
+        });
+        // The drain of this node may itself have made the objects worse.
+        taken.or_else(|| self.worse_object(objects).filter(|_| !self.pods.is_reserved(node)))
+    }
+
+    /// Returns the problems of the objects that kup sees for the first time, or that a user has accepted.
+    pub(super) fn objects_to_note(&self, objects: &[Object]) -> BTreeMap<String, Problems> {
+        let is_new = |object: &&Object| {
+            !self.notes.objects.contains_key(&object.name) || self.notes.accepted.contains(&object.name)
+        };
+        objects.iter().filter(is_new).map(|object| (object.name.clone(), object.problems.clone())).collect()
+    }
+}
+
+impl Watch {
+    /// Returns the objects that depend on a node.
+    pub(super) async fn objects_of(&self, node: &str) -> Result<Vec<Object>> {
+        self.read_objects(Wanted::OfNode(node)).await
+    }
+
+    async fn read_objects(&self, wanted: Wanted<'_>) -> Result<Vec<Object>> {
+        let operators = &mut self.shared.lock().await.operators;
+        let objects = operators.objects(&self.kube, &self.settings.gates, wanted, self.now()).await?;
+        operators.forbidden.iter().for_each(|warning| self.state().warn(warning.clone()));
+        Ok(objects)
+    }
+
+    /// Returns why the objects of a node have not recovered.
+    pub(super) async fn obstacle_of_operators(
+        &self,
+        node: &str,
+        note: &NodeNote,
+    ) -> Result<Option<Obstacle>> {
+        let Some(first) = note.objects.first() else { return Ok(None) };
+        let back_for = self.now() - self.state().back_since.get(node).copied().unwrap_or(self.now());
+        let returned = timestamp(self.session.ports.clock.wall().saturating_sub(back_for));
+        let objects = self.read_objects(Wanted::Noted(node, note, returned)).await?;
+        let (mut state, now) = (self.state(), self.now());
+        let worse = state.worse_object(&objects);
+        let accepted = state.objects_to_note(&objects);
+        if !accepted.is_empty() {
+            self.record(&mut state, Noted { node: node.to_string(), objects: accepted, ..Noted::default() });
+        }
+        let wait = state.waits.entry(node.to_string()).or_default();
+        wait.healthy_since = wait.healthy_since.or(Some(now)).filter(|_| worse.is_none());
+        let since = wait.healthy_since.filter(|since| now < *since + HOLD);
+        let holds = |since| {
+            let reason = format!("{} must stay healthy for {}", title(first), duration_value(HOLD));
+            Obstacle { since, limit: 2 * HOLD, ..Obstacle::other(first, reason) }
+        };
+        Ok(worse.or(since.map(holds)))
+    }
+}

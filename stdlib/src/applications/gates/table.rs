@@ -1,0 +1,240 @@
+//! The rows of `gates.toml` and of a user's file, and the problems that a row finds in an object.
+
+use engine::applications::Problems;
+use jiff::{SignedDuration, Timestamp};
+use runtime::syntax::toml_mistake;
+
+use crate::tables::DatedTable;
+use crate::verb::*;
+
+pub(crate) static TABLE: DatedTable<Table> = DatedTable::new("gates.toml", include_str!("../gates.toml"));
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Table {
+    #[serde(default, rename = "known_until")]
+    _known_until: Option<String>,
+    #[serde(default)]
+    gate: Vec<Gate>,
+}
+
+/// What the objects of one CRD must say.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Gate {
+    pub(super) name: String,
+    /// The name of the CRD: `PLURAL.GROUP`.
+    pub(super) crd: String,
+    /// The label of an object's pods, with `{name}` and `{namespace}` for those of the object. It depends on their nodes.
+    pub(super) pods: Option<String>,
+    /// The field that names the only node of an object.
+    pub(super) node: Option<String>,
+    /// Other objects that name the nodes of an object.
+    pub(super) parts: Option<Parts>,
+    /// The name of the only object that matters.
+    pub(super) object: Option<String>,
+    pub(super) healthy: Vec<Rule>,
+    /// The rules whose `text` the plan shows if they do not hold.
+    pub(super) advice: Vec<Rule>,
+    /// How long an object may be unhealthy.
+    pub(super) timeout: Option<SignedDuration>,
+    /// Whether this row only removes the one with its name.
+    off: bool,
+    #[serde(rename = "source")]
+    _source: String,
+}
+
+/// The objects of another CRD, each of which belongs to an object and is on a node.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Parts {
+    pub(super) crd: String,
+    pub(super) node: String,
+    pub(super) owner: String,
+}
+
+/// One thing that must hold.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Rule {
+    field: Option<String>,
+    /// The type of a condition in `status.conditions`. The rule is about its status.
+    condition: Option<String>,
+    /// The annotation of the object's pods that has the field, as JSON.
+    pub(super) pod_annotation: Option<String>,
+    /// The values of `role` in this annotation for which the rule does not apply.
+    except_roles: Vec<String>,
+    is: Vec<String>,
+    is_not: Vec<String>,
+    same_as: Option<String>,
+    no_new_keys: bool,
+    newer_than_node: bool,
+    no_taint: Option<String>,
+    pub(super) text: String,
+}
+
+/// An object with all else that a rule can read.
+#[derive(Clone, Copy)]
+pub(super) struct Evidence<'e> {
+    pub(super) object: &'e Json,
+    pub(super) pods: &'e [Json],
+    /// The keys of the node's taints.
+    pub(super) taints: &'e [String],
+    /// When the node came back, if it was drained.
+    pub(super) returned: Option<Timestamp>,
+}
+
+/// Returns the active rows: those of the table, with those of a user's file. Fails with the place of a mistake in the file.
+pub fn rows(own: &str) -> Result<Vec<Gate>, String> {
+    let own: Table = toml::from_str(own).map_err(|error| toml_mistake(own, error.span(), error.message()))?;
+    own.gate
+        .iter()
+        .try_for_each(|gate| gate.check().map_err(|mistake| format!("the gate `{}` {mistake}", gate.name)))?;
+    let built_in = TABLE.gate.iter().filter(|gate| own.gate.iter().all(|own| own.name != gate.name));
+    Ok(built_in.chain(&own.gate).filter(|gate| !gate.off).cloned().collect())
+}
+
+impl Gate {
+    /// Fails if the row could never find a problem, or cannot be understood.
+    fn check(&self) -> Result<(), &'static str> {
+        let needs_pods = self.healthy.iter().any(|rule| rule.pod_annotation.is_some());
+        let mistakes = [
+            (self.name.is_empty(), "needs a `name`"),
+            (
+                self.off && TABLE.gate.iter().all(|gate| gate.name != self.name),
+                "is `off`, but kup has no gate with this name",
+            ),
+            (!self.off && !self.crd.contains('.'), "needs a `crd` such as `clusters.postgresql.cnpg.io`"),
+            (!self.off && self.healthy.is_empty() && self.advice.is_empty(), "needs a rule in `healthy`"),
+            (
+                self.pods.as_ref().is_some_and(|label| label.matches('=').count() != 1),
+                "needs one label in `pods`, such as `app={name}`",
+            ),
+            (needs_pods && self.pods.is_none(), "needs `pods`, because a rule has `pod_annotation`"),
+            (
+                !self.healthy.iter().all(Rule::is_complete),
+                "has a rule without `field` or `condition`, or without `is`, `is_not`, `same_as`, `no_new_keys` or `newer_than_node`",
+            ),
+        ];
+        mistakes.into_iter().find(|(is_wrong, _)| *is_wrong).map_or(Ok(()), |(_, mistake)| Err(mistake))
+    }
+
+    /// Returns whether the objects depend on single nodes. Then only one of these nodes may be out of service.
+    pub(super) fn is_about_nodes(&self) -> bool {
+        self.pods.is_some() || self.node.is_some() || self.parts.is_some()
+    }
+
+    /// Returns the key and the value of the label of an object's pods.
+    pub(super) fn label(&self, object: &Json) -> Option<(&str, String)> {
+        let (key, value) = self.pods.as_ref()?.split_once('=')?;
+        let own = |field| text(object, field);
+        Some((
+            key,
+            value.replace("{name}", &own("metadata.name")).replace("{namespace}", &own("metadata.namespace")),
+        ))
+    }
+
+    /// Returns the problems of an object.
+    pub(super) fn problems(&self, evidence: Evidence<'_>) -> Problems {
+        let [generation, observed] = ["metadata.generation", "status.observedGeneration"]
+            .map(|field| value(evidence.object, field).as_i64());
+        let is_old = generation.zip(observed).is_some_and(|(generation, observed)| observed < generation);
+        let old = is_old.then(|| ("its operator has not seen its last change".to_string(), 1));
+        self.healthy.iter().flat_map(|rule| rule.problems(evidence)).chain(old).collect()
+    }
+}
+
+impl Rule {
+    fn is_complete(&self) -> bool {
+        let compares = !self.is.is_empty() || !self.is_not.is_empty() || self.same_as.is_some();
+        let has_subject = self.field.is_some() || self.condition.is_some();
+        self.no_taint.is_some() || (has_subject && (compares || self.no_new_keys || self.newer_than_node))
+    }
+
+    /// Returns whether the plan shows this advice for an object. Advice without a rule is always shown.
+    pub(super) fn applies_to(&self, object: &Json) -> bool {
+        !self.is_complete()
+            || !self.problems(Evidence { object, pods: &[], taints: &[], returned: None }).is_empty()
+    }
+
+    fn problems(&self, evidence: Evidence<'_>) -> Vec<(String, u64)> {
+        if let Some(key) = &self.no_taint {
+            return Vec::from_iter(
+                evidence.taints.contains(key).then(|| (format!("its node has the taint {key}"), 1)),
+            );
+        }
+        let Some(annotation) = &self.pod_annotation else {
+            return self.problems_in(evidence.object, evidence.returned);
+        };
+        let of_pod = |pod: &Json| {
+            let state = pod["metadata"]["annotations"][annotation]
+                .as_str()
+                .and_then(|text| serde_json::from_str(text).ok());
+            let state: Json = state.unwrap_or_default();
+            let problems = if self.except_roles.contains(&text(&state, "role")) {
+                Vec::new()
+            } else {
+                self.problems_in(&state, None)
+            };
+            let name = text(pod, "metadata.name");
+            problems.into_iter().map(move |(problem, size)| (format!("{problem} in pod {name}"), size))
+        };
+        evidence.pods.iter().flat_map(of_pod).collect()
+    }
+
+    fn problems_in(&self, object: &Json, returned: Option<Timestamp>) -> Vec<(String, u64)> {
+        let field = self.field.as_deref().unwrap_or_default();
+        let (name, found) = match &self.condition {
+            Some(kind) => {
+                let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+                let condition = conditions.find(|condition| condition["type"] == **kind);
+                (
+                    format!("the condition {kind}"),
+                    condition.map(|condition| text(condition, "status")).unwrap_or_default(),
+                )
+            }
+            None => (field.to_string(), text(object, field)),
+        };
+        let mut problems = Vec::new();
+        if (!self.is.is_empty() && !self.is.contains(&found)) || self.is_not.contains(&found) {
+            problems.push((
+                if found.is_empty() { format!("{name} is missing") } else { format!("{name} is `{found}`") },
+                1,
+            ));
+        }
+        if let Some(other) = &self.same_as {
+            // The API leaves out a number that is 0.
+            let [own, wanted] = [field, other].map(|field| value(object, field).as_i64().unwrap_or(0));
+            let differs =
+                if value(object, other).is_number() { own != wanted } else { found != text(object, other) };
+            problems.extend(
+                differs.then(|| (format!("{name} differs from {other}"), own.abs_diff(wanted).max(1))),
+            );
+        }
+        if self.no_new_keys {
+            let keys = value(object, field).as_object().into_iter().flat_map(|fields| fields.keys());
+            problems.extend(keys.map(|key| (format!("{name} has {key}"), 1)));
+        }
+        if self.newer_than_node
+            && returned.is_some_and(|returned| found.parse::<Timestamp>().is_ok_and(|time| time < returned))
+        {
+            problems.push((format!("{name} is older than the return of the node"), 1));
+        }
+        problems
+    }
+}
+
+fn value<'j>(object: &'j Json, field: &str) -> &'j Json {
+    field.split('.').fold(object, |part, name| &part[name])
+}
+
+/// Returns a field as a text; empty if it is missing or empty.
+pub(super) fn text(object: &Json, field: &str) -> String {
+    match value(object, field) {
+        Json::Null => String::new(),
+        Json::String(text) => text.clone(),
+        Json::Array(items) if items.is_empty() => String::new(),
+        Json::Object(fields) if fields.is_empty() => String::new(),
+        other => other.to_string(),
+    }
+}

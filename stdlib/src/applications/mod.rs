@@ -1,0 +1,232 @@
+//! Keeps the applications of a cluster as healthy as they were before each drain. One [`Watch`] serves all lanes of a run.
+//!
+//! ```text
+//!   before the cordon   turn.rs      the node waits until its workloads can spare its pods, and is noted
+//!   during the drain    rounds.rs    a pod leaves only if enough others are ready
+//!   after the uncordon  recovery.rs  `wait applications` compares the cluster with the note
+//!   all the time        follow.rs    one list and one watch of all pods;  harm.rs  measures the API and addresses
+//! ```
+
+mod controller;
+mod follow;
+pub mod gates;
+mod harm;
+pub(crate) mod marks;
+mod node;
+mod pods;
+pub(crate) mod recovery;
+pub(crate) mod rounds;
+mod turn;
+mod waiting;
+mod workloads;
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use engine::applications::{Noted, Notes, Settings};
+use engine::event::Event;
+use engine::plan::{Plan, StepId};
+use runtime::applications::{Applications, Observation, OnWait, WatchedRun};
+use runtime::session::Session;
+use tokio::sync::watch;
+
+pub(crate) use self::controller::Controller;
+use self::pods::Pods;
+pub(crate) use self::pods::{IGNORED, REPLACED, SETTLE};
+use self::waiting::Wait;
+pub(crate) use self::workloads::allowance;
+use crate::verb::*;
+
+/// Watches the applications for one process of a run.
+pub(crate) struct Watch {
+    plan: Arc<Plan>,
+    settings: Settings,
+    session: Session,
+    kube: kube::Client,
+    measures: bool,
+    send: Box<dyn Fn(Observation) + Send + Sync>,
+    /// The steps with which a drain begins, with their nodes.
+    drains: HashMap<StepId, String>,
+    is_at_work: watch::Sender<bool>,
+    state: Mutex<State>,
+    /// What kup reads once for all lanes. A lane keeps the lock while it reads, so that no other one sends the same requests.
+    shared: tokio::sync::Mutex<turn::Shared>,
+}
+
+/// What the watch knows now.
+#[derive(Default)]
+struct State {
+    pods: Pods,
+    notes: Notes,
+    sight: follow::Sight,
+    /// Whether this process has listed the pods.
+    has_listed: bool,
+    /// The nodes whose lane is open, and whose drain has not begun.
+    expected: BTreeSet<String>,
+    /// Since when each noted node is in service again.
+    back_since: HashMap<String, Duration>,
+    /// The wait of each node.
+    waits: HashMap<String, Wait>,
+    /// What kup cannot watch, and whether a step has said so.
+    warnings: BTreeMap<String, bool>,
+}
+
+/// Creates the watch of a run, unless an older version has made its plan, or it changes nothing in a cluster.
+pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
+    let WatchedRun { plan, session, notes, measures, send } = run;
+    let (settings, kube) = (plan.applications.clone()?, session.ports.kube.clone()?);
+    let drains = plan.drain_starts();
+    let measures = measures && plan.steps.iter().any(|step| step.changes() && step.touches_cluster());
+    if drains.is_empty() && !measures {
+        return None;
+    }
+    let noted: Vec<String> = notes.nodes.keys().cloned().collect();
+    let mut state = State { notes, ..State::default() };
+    noted.iter().for_each(|node| state.note_changed(node, session.ports.clock.now()));
+    Some(Arc::new(Watch {
+        plan,
+        settings,
+        session,
+        kube,
+        measures,
+        send,
+        drains,
+        is_at_work: watch::Sender::new(false),
+        state: Mutex::new(state),
+        shared: tokio::sync::Mutex::default(),
+    }))
+}
+
+impl Watch {
+    /// Returns the watch of a step's run.
+    pub(crate) fn of(cx: &Context) -> Option<&Watch> {
+        let applications: &dyn Any = cx.applications.as_deref()?;
+        applications.downcast_ref()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn now(&self) -> Duration {
+        self.session.ports.clock.now()
+    }
+
+    /// Returns whether the cluster is simulated.
+    fn is_simulated(&self) -> bool {
+        self.session.ports.http.is_none()
+    }
+
+    /// Returns when kup may send requests that no step waits for. Simulated time would rush ahead while the run is idle.
+    async fn await_work(&self) {
+        if self.is_simulated() {
+            // The sender lives as long as the watch.
+            drop(self.is_at_work.subscribe().wait_for(|is_at_work| *is_at_work).await);
+        }
+    }
+
+    /// Adds notes at once, so that no other lane can take the same pods, and sends them to the journal.
+    fn record(&self, state: &mut State, noted: Noted) {
+        let event = Event::ApplicationsNoted(Box::new(noted));
+        self.apply(state, &event);
+        (self.send)(Observation::Event(Box::new(event)));
+    }
+
+    fn apply(&self, state: &mut State, event: &Event) {
+        if let Some(node) = state.notes.add(&self.plan, event) {
+            state.note_changed(node, self.now());
+        }
+        let lane_of = |step: &StepId| self.plan.lane_node(self.plan.step(*step).scope);
+        if let Event::ScopeOpened { scope } = event {
+            state.expected.extend(self.plan.node_of(*scope).map(str::to_string));
+        } else if let Event::ScopeClosed { scope } = event {
+            self.plan.node_of(*scope).into_iter().for_each(|node| _ = state.expected.remove(node));
+        } else if let Event::StepFailed { step, .. } = event {
+            lane_of(step).into_iter().for_each(|node| _ = state.expected.remove(node));
+        }
+    }
+}
+
+impl State {
+    /// Updates what follows from the note of a node.
+    fn note_changed(&mut self, node: &str, now: Duration) {
+        let note = self.notes.nodes.get(node);
+        self.expected.remove(node);
+        self.pods.reserve(node, note.is_some_and(|note| !note.is_back));
+        match note {
+            Some(note) if note.is_back => drop(self.back_since.entry(node.to_string()).or_insert(now)),
+            Some(note) => {
+                self.back_since.remove(node);
+                self.pods.set_taken(node, &note.takes, now);
+            }
+            None => {
+                self.back_since.remove(node);
+                self.waits.remove(node);
+                self.pods.set_taken(node, &BTreeMap::new(), now);
+            }
+        }
+    }
+
+    /// Remembers that kup cannot watch something.
+    fn warn(&mut self, warning: String) {
+        self.warnings.entry(warning).or_default();
+    }
+
+    /// Returns the warnings that no step has shown yet.
+    fn new_warnings(&mut self) -> Vec<String> {
+        let new = self
+            .warnings
+            .iter_mut()
+            .filter_map(|(text, is_shown)| (!std::mem::replace(is_shown, true)).then_some(text));
+        new.cloned().collect()
+    }
+}
+
+#[async_trait]
+impl Applications for Watch {
+    async fn watch(&self) {
+        let pods = async {
+            if !self.may_drain() {
+                // The run can still find unplanned work.
+                self.await_first_look().await;
+            }
+            self.follow_pods().await;
+        };
+        futures::join!(pods, self.measure());
+    }
+
+    fn note(&self, event: &Event) {
+        self.apply(&mut self.state(), event);
+    }
+
+    fn set_at_work(&self, is_at_work: bool) {
+        self.is_at_work.send_if_modified(|known| std::mem::replace(known, is_at_work) != is_at_work);
+    }
+
+    async fn choose(&self, nodes: &[&str]) -> usize {
+        if self.settings.only_warns {
+            return 0;
+        }
+        self.await_first_list().await;
+        self.state().least_blocked(nodes, self.now())
+    }
+
+    fn drained_by(&self, step: StepId) -> Option<&str> {
+        self.drains.get(&step).map(String::as_str)
+    }
+
+    async fn await_turn(&self, node: &str, step: StepId, waiting: OnWait<'_>) -> Result<()> {
+        self.wait(node, waiting, || self.take_turn(node, step)).await
+    }
+
+    async fn await_recovery(&self, node: &str, waiting: OnWait<'_>) -> Result<()> {
+        {
+            let mut state = self.state();
+            let Some(note) = state.notes.nodes.get_mut(node) else { return Ok(()) };
+            note.is_back = true;
+            state.note_changed(node, self.now());
+        }
+        self.wait(node, waiting, || self.look_at_recovery(node)).await
+    }
+}

@@ -1,0 +1,150 @@
+//! Compares a node with its note: the pods that stayed on it must be Ready again, and it must have no new bad condition or taint.
+
+use engine::applications::NodeNote;
+use k8s_openapi::api::core::v1::Taint;
+
+use super::Watch;
+use super::controller::{self, Controller, Found, parts, title};
+use super::pods::{Pod, SETTLE};
+use super::waiting::Obstacle;
+use crate::api::LiveNode;
+use crate::health;
+use crate::node::cordon::UNSCHEDULABLE;
+use crate::verb::*;
+
+/// Returns whether a condition is good if it is `True`. Those of the kubelet and of the node problem detector name problems,
+/// but others are like `NetworkingReady` of EKS, or `EtcdIsVoter` of k3s.
+fn is_good(condition: &str) -> bool {
+    let has_good_end =
+        ["Ready", "Healthy", "Available", "IsVoter"].iter().any(|end| condition.ends_with(end));
+    has_good_end && !condition.contains("Not")
+}
+
+impl Watch {
+    /// Returns why a node is not as healthy as before its drain, for `wait healthy`.
+    pub(crate) async fn problem_of_node(&self, node: &LiveNode) -> Result<Problem> {
+        let Some(mut note) = self.state().notes.nodes.get(&node.name).cloned() else { return Ok(None) };
+        if self.settings.only_warns {
+            return Ok(None);
+        }
+        let has_homeless = {
+            let state = self.state();
+            if let Some(unknown) = state.sight.problem(Duration::ZERO) {
+                return Ok(Some(Reason::from("kup reads the pods of the cluster").because(unknown)));
+            }
+            let mut workloads = note.takes.keys().filter_map(|name| state.pods.workloads.get_index_of(name));
+            workloads.any(|index| state.pods.unready(index).any(|pod| pod.is_homeless))
+        };
+        let obstacle = self.changed_node(node, &note);
+        let Some(obstacle) = (match obstacle {
+            Some(obstacle) => Some(obstacle),
+            None => {
+                // An agent can need a pod that only this node can take, such as that of the DNS. Then it is judged after the uncordon.
+                note.stay.retain(|_| !has_homeless || !node.is_unschedulable);
+                self.unready_agent(&node.name, &note, Duration::ZERO).await?
+            }
+        }) else {
+            return Ok(None);
+        };
+        let Some((name, _)) = &obstacle.pod else { return Ok(Some(obstacle.reason)) };
+        let pod = self.read_pod(parts(&obstacle.place).0, name).await;
+        Ok(Some(obstacle.reason.because(pod.as_ref().and_then(health::pod::not_ready).unwrap_or_default())))
+    }
+
+    /// Returns why a node is not as healthy as before its drain, after it has returned.
+    pub(super) async fn obstacle_on_node(
+        &self,
+        node: &LiveNode,
+        note: &NodeNote,
+    ) -> Result<Option<Obstacle>> {
+        match self.changed_node(node, note) {
+            Some(obstacle) => Ok(Some(obstacle)),
+            None => self.unready_agent(&node.name, note, SETTLE).await,
+        }
+    }
+
+    /// Returns a condition or a taint that has become worse.
+    fn changed_node(&self, node: &LiveNode, note: &NodeNote) -> Option<Obstacle> {
+        let name = &node.name;
+        let is_new = |condition: &&String| !is_good(condition) && !note.conditions.contains(*condition);
+        let is_lost = |condition: &&String| is_good(condition) && !node.problems.contains(condition);
+        let repels = |taint: &&Taint| {
+            let is_new = taint.key != UNSCHEDULABLE && !note.taints.contains(&taint.key);
+            is_new && taint.effect != "PreferNoSchedule" && !self.is_in_playbook(&taint.key)
+        };
+        let new =
+            node.problems.iter().find(is_new).map(|condition| format!("has the new condition {condition}"));
+        let lost = || {
+            note.conditions
+                .iter()
+                .find(is_lost)
+                .map(|condition| format!("has lost the condition {condition}"))
+        };
+        let taint = || {
+            node.taints
+                .iter()
+                .find(repels)
+                .map(|taint| format!("has the new taint {}:{}", taint.key, taint.effect))
+        };
+        let problem =
+            new.or_else(lost).or_else(taint).filter(|_| !self.state().notes.accepted.contains(name))?;
+        Some(Obstacle::other(name, format!("node {name} {problem}")))
+    }
+
+    /// Returns whether a command of the playbook names a taint. It then sets the taint on purpose.
+    fn is_in_playbook(&self, key: &str) -> bool {
+        let arguments = self.plan.steps.iter().flat_map(|step| step.args.values());
+        arguments.filter_map(Value::as_text).any(|text| text.contains(key))
+    }
+
+    /// Returns the first pod that was Ready on a node before its drain, and has not been Ready for a time now.
+    async fn unready_agent(&self, node: &str, note: &NodeNote, settle: Duration) -> Result<Option<Obstacle>> {
+        for name in &note.stay {
+            let pod: Option<Pod> = {
+                let state = self.state();
+                if state.notes.accepted.contains(name) {
+                    continue;
+                }
+                let own = state.pods.on(node).filter(|pod| state.pods.name(pod.workload) == name);
+                own.max_by_key(|pod| pod.ready_since.is_some()).cloned()
+            };
+            // `wait healthy` has already seen that the static pods are stable.
+            let settle = if parts(name).1 == "DaemonSet" { settle } else { Duration::ZERO };
+            let reason = match &pod {
+                Some(Pod { ready_since: Some(since), .. })
+                    if since.is_zero() || self.now() >= *since + settle =>
+                {
+                    continue;
+                }
+                Some(Pod { ready_since: Some(_), .. }) => {
+                    let reason =
+                        format!("{} on {node} must stay Ready for {}", title(name), duration_value(settle));
+                    return Ok(Some(Obstacle::other(name, reason)));
+                }
+                Some(_) => format!("{} worked on {node} before its drain", title(name)),
+                None => format!("{} has no pod on {node}, and had one before its drain", title(name)),
+            };
+            if self.is_wanted(name, pod.is_some()).await? {
+                let pod = pod.map(|pod| (pod.name.to_string(), node.to_string()));
+                return Ok(Some(Obstacle { pod, ..Obstacle::other(name, reason) }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether kup waits for a pod of a DaemonSet, or for a static pod. A playbook can remove either from the node.
+    async fn is_wanted(&self, name: &str, exists: bool) -> Result<bool> {
+        if parts(name).1 != "DaemonSet" {
+            return Ok(exists);
+        }
+        Ok(match controller::find(&self.kube, "apps/v1", name).await? {
+            Found::Object(set) => {
+                let number = |field: &str| set["status"][field].as_u64().unwrap_or(0);
+                let lacks_pods = number("numberReady") < number("desiredNumberScheduled");
+                !Controller::new(&set).is_ignored && (exists || lacks_pods)
+            }
+            Found::Missing => false,
+            Found::Forbidden(_) | Found::UnknownKind => exists,
+        })
+    }
+}

@@ -1,0 +1,444 @@
+//! All pods of a cluster, by workload and by node. kup keeps only what the decisions about drains need, and counts as the pods
+//! change, so that no decision has to read all pods of a large workload.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use indexmap::IndexMap;
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
+
+use super::controller::Controller;
+use crate::verb::*;
+
+/// How long a pod must be Ready before it counts. One that crashes at its start is often Ready for a moment.
+pub(crate) const SETTLE: Duration = Duration::from_secs(5);
+
+/// The annotation of a controller or its pods, and its value, with which kup does not wait for a workload.
+pub(crate) const IGNORED: (&str, &str) = ("kup.dev/health", "ignore");
+
+/// The annotation of a pod that kup has taken out of its ReplicaSet, with the name of the ReplicaSet.
+pub(crate) const REPLACED: &str = "kup.dev/replaced";
+
+/// The labels with the hash in the name of a ReplicaSet, each with the API version and the kind of the owner of such sets.
+const OWNERS_OF_SETS: [(&str, &str, &str); 2] = [
+    ("pod-template-hash", "apps/v1", "Deployment"),
+    ("rollouts-pod-template-hash", "argoproj.io/v1alpha1", "Rollout"),
+];
+
+/// The pods of a cluster.
+#[derive(Default)]
+pub(super) struct Pods {
+    by_uid: HashMap<Arc<str>, Pod>,
+    /// The workloads by their names, `NAMESPACE/KIND/NAME`. Each keeps its index.
+    pub(super) workloads: IndexMap<String, Workload>,
+    /// The index of the workload of each controller, by its UID.
+    owners: HashMap<String, usize>,
+    /// The nodes by name. The pods without a node have the empty name.
+    nodes: IndexMap<String, NodePods>,
+    /// The pods that each noted node takes from its workloads.
+    taken: HashMap<String, BTreeMap<String, u32>>,
+    /// The workloads whose pods have changed since this set was emptied.
+    pub(super) changed: BTreeSet<usize>,
+}
+
+#[derive(Default)]
+struct NodePods {
+    uids: BTreeSet<Arc<str>>,
+    /// Whether a drain is about to take them.
+    is_reserved: bool,
+}
+
+/// A pod that has not finished.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Pod {
+    pub(super) name: Arc<str>,
+    pub(super) workload: usize,
+    node: usize,
+    /// Since when it is Ready. `None` if it is not, or is ending.
+    pub(super) ready_since: Option<Duration>,
+    pub(super) is_ending: bool,
+    /// Whether the scheduler finds no node for it.
+    pub(super) is_homeless: bool,
+    /// Whether kup has decided to evict it. It is missing from then on, whatever the watch says.
+    pub(super) is_leaving: bool,
+    /// Whether kup has taken it out of its ReplicaSet.
+    pub(super) is_replaced: bool,
+}
+
+/// What happens to the pods of a workload in a drain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Role {
+    /// Their controller creates new ones.
+    #[default]
+    Moves,
+    /// They belong to a DaemonSet, or are static.
+    Stays,
+    /// They run to their end, as those of a Job do, or have no controller.
+    Ends,
+}
+
+/// The pods of one controller.
+#[derive(Default)]
+pub(super) struct Workload {
+    pub(super) role: Role,
+    pub(super) api_version: String,
+    /// The labels of its first pod.
+    pub(super) labels: BTreeMap<String, String>,
+    /// Whether its pods have the annotation [`IGNORED`].
+    pub(super) has_ignored_pods: bool,
+    /// Whether a disruption budget selects its pods.
+    pub(super) has_budget: bool,
+    /// Its controller, and when kup read it.
+    pub(super) controller: Option<(Controller, Duration)>,
+    /// The number of pods that are not ending.
+    pub(super) living: u32,
+    pub(super) ending: u32,
+    pub(super) ready: u32,
+    /// The number of ready pods when this process first saw the cluster.
+    pub(super) ready_at_start: u32,
+    /// The number of ready pods that are leaving.
+    leaving: u32,
+    /// The number of the other ready pods on reserved nodes.
+    pub(super) reserved: u32,
+    /// The living pods that are not Ready.
+    unready: BTreeSet<Arc<str>>,
+    /// The pods that may not have been Ready for long enough, with the time since which they are.
+    fresh: Vec<(Duration, Arc<str>)>,
+    /// How many pods each noted node takes. This is empty again when the workload is complete.
+    pub(super) taken: BTreeMap<String, u32>,
+    /// The highest number of steady pods since the last eviction, and when it was reached.
+    pub(super) progress: (u32, Duration),
+    /// When one of its pods last changed.
+    pub(super) changed_at: Duration,
+    /// The lowest number of ready pods that the run has recorded, and whether the workload still has it.
+    pub(super) lowest: Option<(u32, bool)>,
+}
+
+impl Workload {
+    /// Returns whether kup waits for its pods.
+    pub(super) fn is_awaited(&self) -> bool {
+        !self.has_ignored_pods
+            && self.controller.as_ref().is_none_or(|(controller, _)| !controller.is_ignored)
+    }
+
+    /// Returns how long its pods must be Ready before they count.
+    pub(super) fn settle(&self) -> Duration {
+        self.controller.as_ref().map_or(SETTLE, |(controller, _)| controller.min_ready.max(SETTLE))
+    }
+
+    /// Returns the number of ready pods that are not leaving.
+    pub(super) fn available(&self) -> u32 {
+        self.ready - self.leaving
+    }
+
+    /// Returns the number of those that have been Ready for long enough.
+    pub(super) fn steady(&self, now: Duration) -> u32 {
+        let settle = self.settle();
+        let fresh = self.fresh.iter().filter(|(since, _)| now < *since + settle).count();
+        self.available() - fresh as u32
+    }
+}
+
+impl Pods {
+    pub(super) fn len(&self) -> usize {
+        self.by_uid.len()
+    }
+
+    pub(super) fn get(&self, uid: &str) -> Option<&Pod> {
+        self.by_uid.get(uid)
+    }
+
+    /// Returns the pods of a node that are not ending.
+    pub(super) fn on(&self, node: &str) -> impl Iterator<Item = &Pod> {
+        let uids = self.nodes.get(node).into_iter().flat_map(|node| &node.uids);
+        uids.map(|uid| &self.by_uid[uid]).filter(|pod| !pod.is_ending)
+    }
+
+    /// Returns the living pods of a workload that are not Ready.
+    pub(super) fn unready(&self, workload: usize) -> impl Iterator<Item = &Pod> {
+        self.workloads[workload].unready.iter().map(|uid| &self.by_uid[uid])
+    }
+
+    /// Returns the node of a pod; empty if it has none.
+    pub(super) fn node_of(&self, pod: &Pod) -> &str {
+        self.nodes.get_index(pod.node).map_or("", |(name, _)| name)
+    }
+
+    /// Returns the name of a workload.
+    pub(super) fn name(&self, workload: usize) -> &str {
+        self.workloads.get_index(workload).map_or("", |(name, _)| name)
+    }
+
+    /// Returns whether a drain is about to take the pods of a node.
+    pub(super) fn is_reserved(&self, node: &str) -> bool {
+        self.nodes.get(node).is_some_and(|node| node.is_reserved)
+    }
+
+    /// Reserves the pods of a node for its drain, or releases them.
+    pub(super) fn reserve(&mut self, node: &str, is_reserved: bool) {
+        let index = self.index_of_node(node);
+        if self.nodes[index].is_reserved == is_reserved {
+            return;
+        }
+        let uids: Vec<Arc<str>> = self.nodes[index].uids.iter().cloned().collect();
+        let pods: Vec<_> = uids.into_iter().filter_map(|uid| Some((self.remove(&uid)?, uid))).collect();
+        self.nodes[index].is_reserved = is_reserved;
+        pods.into_iter().for_each(|(pod, uid)| self.insert(uid, Pod { is_leaving: false, ..pod }));
+    }
+
+    /// Sets the pods that a node takes from its workloads.
+    pub(super) fn set_taken(&mut self, node: &str, takes: &BTreeMap<String, u32>, now: Duration) {
+        for name in self.taken.remove(node).unwrap_or_default().keys() {
+            self.workloads[name].taken.remove(node);
+        }
+        for (name, pods) in takes {
+            // After a resume, a workload can have no pod at all.
+            let workload = self.workloads.entry(name.clone()).or_default();
+            workload.taken.insert(node.to_string(), *pods);
+            workload.progress = (0, now);
+        }
+        if !takes.is_empty() {
+            self.taken.insert(node.to_string(), takes.clone());
+        }
+    }
+
+    /// Records whether kup evicts a pod.
+    pub(super) fn set_leaving(&mut self, uid: &str, is_leaving: bool) {
+        let known = self.by_uid.get_key_value(uid).filter(|(_, pod)| pod.is_leaving != is_leaving);
+        let Some(uid) = known.map(|(uid, _)| uid.clone()) else { return };
+        if let Some(pod) = self.remove(&uid) {
+            self.insert(uid, Pod { is_leaving, ..pod });
+        }
+    }
+
+    /// Applies a pod of a list or of the watch. `clock` has the time of the run's clock and of the wall.
+    pub(super) fn apply(
+        &mut self,
+        object: &PodObject<'_>,
+        is_deleted: bool,
+        (now, wall): (Duration, Duration),
+    ) {
+        let PodObject { metadata, spec, status } = object;
+        let old = self.by_uid.get(&*metadata.uid).cloned();
+        let is_gone = is_deleted || api::has_ended(status.phase.as_deref());
+        let new = (!is_gone).then(|| {
+            let condition =
+                |kind: &str| status.conditions.iter().flatten().find(|condition| condition.kind == kind);
+            let is_ending = metadata.deletion_timestamp.is_some();
+            let ready = condition("Ready").filter(|ready| ready.status == "True" && !is_ending);
+            let since = |ready: &Condition<'_>| match &old {
+                Some(old) => old.ready_since.unwrap_or(now),
+                // The clock of the run may have begun less than a moment ago.
+                None if ready.age(wall) < SETTLE => now.checked_sub(ready.age(wall)).unwrap_or(now),
+                None => now.checked_sub(ready.age(wall)).unwrap_or(LONG_AGO),
+            };
+            Pod {
+                name: old.as_ref().map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
+                workload: self.index_of_workload(object),
+                node: self.index_of_node(&spec.node_name),
+                ready_since: ready.map(since),
+                is_ending,
+                is_homeless: condition("PodScheduled").is_some_and(|scheduled| scheduled.status == "False"),
+                is_leaving: old.as_ref().is_some_and(|old| old.is_leaving),
+                is_replaced: metadata.annotations.replaced.is_some(),
+            }
+        });
+        if new == old {
+            return;
+        }
+        self.remove(&metadata.uid);
+        for workload in old.iter().chain(&new).map(|pod| pod.workload) {
+            self.changed.insert(workload);
+            let workload = &mut self.workloads[workload];
+            let settle = workload.settle();
+            workload.fresh.retain(|(since, _)| now < *since + settle);
+            workload.changed_at = now;
+        }
+        if let Some(pod) = new {
+            self.insert(Arc::from(&*metadata.uid), pod);
+        }
+    }
+
+    /// Removes the pods that a complete list does not have.
+    pub(super) fn keep_only(&mut self, listed: &HashSet<String>) {
+        let gone: Vec<Arc<str>> =
+            self.by_uid.keys().filter(|uid| !listed.contains(&***uid)).cloned().collect();
+        for uid in gone {
+            let workload = self.remove(&uid).map(|pod| pod.workload);
+            self.changed.extend(workload);
+        }
+    }
+
+    fn insert(&mut self, uid: Arc<str>, pod: Pod) {
+        let (node, workload) = (&mut self.nodes[pod.node], &mut self.workloads[pod.workload]);
+        node.uids.insert(uid.clone());
+        *if pod.is_ending { &mut workload.ending } else { &mut workload.living } += 1;
+        match pod.ready_since {
+            Some(_) if pod.is_leaving => workload.leaving += 1,
+            Some(since) => {
+                workload.reserved += u32::from(node.is_reserved);
+                workload.fresh.extend((since != LONG_AGO).then(|| (since, uid.clone())));
+            }
+            None if pod.is_ending => {}
+            None => drop(workload.unready.insert(uid.clone())),
+        }
+        workload.ready += u32::from(pod.ready_since.is_some());
+        self.by_uid.insert(uid, pod);
+    }
+
+    fn remove(&mut self, uid: &str) -> Option<Pod> {
+        let pod = self.by_uid.remove(uid)?;
+        let (node, workload) = (&mut self.nodes[pod.node], &mut self.workloads[pod.workload]);
+        node.uids.remove(uid);
+        *if pod.is_ending { &mut workload.ending } else { &mut workload.living } -= 1;
+        match pod.ready_since {
+            Some(_) if pod.is_leaving => workload.leaving -= 1,
+            Some(_) => {
+                workload.reserved -= u32::from(node.is_reserved);
+                workload.fresh.retain(|(_, other)| **other != *uid);
+            }
+            None => drop(workload.unready.remove(uid)),
+        }
+        workload.ready -= u32::from(pod.ready_since.is_some());
+        Some(pod)
+    }
+
+    fn index_of_node(&mut self, node: &str) -> usize {
+        let known = self.nodes.get_index_of(node);
+        known.unwrap_or_else(|| self.nodes.insert_full(node.to_string(), NodePods::default()).0)
+    }
+
+    /// Returns the workload of a pod, and adds it if it is new.
+    fn index_of_workload(&mut self, PodObject { metadata, spec, .. }: &PodObject<'_>) -> usize {
+        let owner = metadata.owner_references.iter().flatten().find(|owner| api::is_controller(owner));
+        // The owner of a static pod is its node.
+        let owner = owner.filter(|_| metadata.annotations.mirror.is_none());
+        let index = owner.and_then(|owner| self.owners.get(&owner.uid).copied()).unwrap_or_else(|| {
+            let labels = metadata.labels.and_then(|labels| serde_json::from_str(labels.get()).ok());
+            let labels: BTreeMap<String, String> = labels.unwrap_or_default();
+            let (api_version, kind, name) = identity(metadata, owner, &labels);
+            let role = match kind {
+                "DaemonSet" if api_version.starts_with("apps/") => Role::Stays,
+                "Pod" if metadata.annotations.mirror.is_some() => Role::Stays,
+                "Pod" | "Job" => Role::Ends,
+                _ if matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure")) => Role::Ends,
+                _ => Role::Moves,
+            };
+            let entry = self.workloads.entry(format!("{}/{kind}/{name}", metadata.namespace));
+            let index = entry.index();
+            let workload = entry.or_default();
+            if workload.api_version.is_empty() {
+                (workload.role, workload.api_version, workload.labels) =
+                    (role, api_version.to_string(), labels);
+            }
+            self.owners.extend(owner.map(|owner| (owner.uid.clone(), index)));
+            index
+        });
+        self.workloads[index].has_ignored_pods |= metadata.annotations.health.as_deref() == Some(IGNORED.1);
+        index
+    }
+}
+
+/// The time since which a pod is Ready if this was before the start of the run's clock.
+const LONG_AGO: Duration = Duration::ZERO;
+
+/// Returns the API version, the kind and the name of a pod's workload. A ReplicaSet counts as its Deployment.
+fn identity<'p>(
+    metadata: &'p Metadata<'_>,
+    owner: Option<&'p OwnerReference>,
+    labels: &BTreeMap<String, String>,
+) -> (&'p str, &'p str, &'p str) {
+    if let Some((deployment, _)) =
+        metadata.annotations.replaced.as_deref().and_then(|set| set.rsplit_once('-'))
+    {
+        return ("apps/v1", "Deployment", deployment);
+    }
+    let Some(owner) = owner else { return ("v1", "Pod", &metadata.name) };
+    let of_set = OWNERS_OF_SETS.iter().filter(|_| owner.kind == "ReplicaSet").find_map(
+        |(label, api_version, kind)| {
+            let name = owner.name.strip_suffix(labels.get(*label)?)?.strip_suffix('-')?;
+            Some((*api_version, *kind, name))
+        },
+    );
+    of_set.unwrap_or((&owner.api_version, &owner.kind, &owner.name))
+}
+
+/// The parts of a Pod object that kup reads. A large cluster sends millions of them, so the texts stay in the answer.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct PodObject<'a> {
+    #[serde(borrow)]
+    pub(super) metadata: Metadata<'a>,
+    #[serde(borrow)]
+    spec: Spec<'a>,
+    #[serde(borrow)]
+    status: Status<'a>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Metadata<'a> {
+    #[serde(borrow)]
+    pub(super) uid: Cow<'a, str>,
+    #[serde(borrow)]
+    pub(super) resource_version: Cow<'a, str>,
+    #[serde(borrow)]
+    namespace: Cow<'a, str>,
+    #[serde(borrow)]
+    name: Cow<'a, str>,
+    #[serde(borrow)]
+    labels: Option<&'a RawValue>,
+    annotations: Annotations,
+    owner_references: Option<Vec<OwnerReference>>,
+    deletion_timestamp: Option<IgnoredAny>,
+}
+
+#[derive(Default, Deserialize)]
+struct Annotations {
+    #[serde(rename = "kup.dev/health")]
+    health: Option<String>,
+    #[serde(rename = "kup.dev/replaced")]
+    replaced: Option<String>,
+    #[serde(rename = "kubernetes.io/config.mirror")]
+    mirror: Option<IgnoredAny>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec<'a> {
+    #[serde(borrow)]
+    node_name: Cow<'a, str>,
+    restart_policy: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status<'a> {
+    phase: Option<String>,
+    #[serde(borrow)]
+    conditions: Option<Vec<Condition<'a>>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Condition<'a> {
+    #[serde(borrow, rename = "type")]
+    kind: Cow<'a, str>,
+    #[serde(borrow)]
+    status: Cow<'a, str>,
+    #[serde(borrow)]
+    last_transition_time: Option<&'a RawValue>,
+}
+
+impl Condition<'_> {
+    /// Returns how long the condition has had its status.
+    fn age(&self, wall: Duration) -> Duration {
+        let since =
+            self.last_transition_time.and_then(|time| time.get().trim_matches('"').parse::<Timestamp>().ok());
+        wall.saturating_sub(Duration::from_secs(since.map_or(0, |since| since.as_second().unsigned_abs())))
+    }
+}

@@ -1,0 +1,114 @@
+//! `wait applications`: waits until all that worked before the drain of a node works again. These are the workloads that had pods
+//! there, the pods that stayed, the node itself, and the objects of operators.
+
+use super::controller::title;
+use super::waiting::{Look, Obstacle};
+use super::{State, Watch};
+use crate::node::cordon;
+use crate::verb::*;
+
+/// The maximum number of Jobs and pods that the result names.
+const MOST_NAMED: usize = 5;
+
+pub(crate) struct WaitApplications;
+
+#[async_trait]
+impl Action for WaitApplications {
+    async fn check(&self, _: &Context) -> Result<Check> {
+        Ok(needs("", ""))
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        if let Some(watch) = Watch::of(cx) {
+            watch.begin_wait(cordon::node_of(cx)?);
+        }
+        self.poll(cx, &Value::None).await
+    }
+
+    async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let node = cordon::node_of(cx)?;
+        let Some(watch) = Watch::of(cx) else { return Ok(Progress::Noted("kup has taken no pods".into())) };
+        Ok(match watch.judge(node, watch.look_at_recovery(node).await).await? {
+            Some((reason, again)) => pending(&Value::None, reason, again),
+            None => Progress::Noted(watch.state().summary(node, watch.settings.only_warns)),
+        })
+    }
+}
+
+impl State {
+    /// Returns the workloads of a node that have fewer ready pods than they need, without those that other nodes have taken.
+    /// `pods` counts the pods of a workload.
+    fn short_workloads(&self, node: &str, pods: impl Fn(usize) -> u32) -> Vec<usize> {
+        let Some(note) = self.notes.nodes.get(node) else { return Vec::new() };
+        let is_short = |(name, index): &(&String, usize)| {
+            let excused =
+                note.lacked.get(*name).copied().unwrap_or(0) + self.taken_by_others(*index, node, 0);
+            pods(*index) + excused < self.need(*index)
+        };
+        let all = note.takes.keys().filter_map(|name| Some((name, self.pods.workloads.get_index_of(name)?)));
+        all.filter(is_short).map(|(_, index)| index).collect()
+    }
+
+    fn obstacle_to_recovery(&mut self, node: &str, now: Duration) -> Option<Obstacle> {
+        let short = self.short_workloads(node, |index| self.pods.workloads[index].steady(now));
+        // The one that has made no progress for longest reaches its time limit first.
+        let obstacles: Vec<Obstacle> = short.into_iter().map(|index| self.shortage(index, now)).collect();
+        obstacles.into_iter().min_by_key(|obstacle| (obstacle.pod.is_none(), obstacle.since))
+    }
+
+    /// Returns the result of the step.
+    fn summary(&mut self, node: &str, only_warns: bool) -> Note {
+        let mut warnings = self.new_warnings();
+        let Some(note) = self.notes.nodes.get(node) else {
+            return Note::from("kup has noted no pods").with_warnings(warnings);
+        };
+        let short = self.short_workloads(node, |index| self.pods.workloads[index].available());
+        let short: Vec<String> = short.into_iter().map(|index| title(self.pods.name(index))).collect();
+        if !short.is_empty() {
+            warnings.push(format!("kup does not wait for the pods of {}", first_of(&short, MOST_NAMED)));
+        }
+        let mut text = match only_warns {
+            true => "`health` is `warn`".to_string(),
+            false => {
+                format!("{} as healthy as before", count(note.takes.len() + note.stay.len(), "workload"))
+            }
+        };
+        let ended: Vec<String> = note.ends.iter().map(|name| title(name)).collect();
+        if !ended.is_empty() {
+            text += &format!("; evicted, and not waited for: {}", first_of(&ended, MOST_NAMED));
+        }
+        Note::from(text).with_warnings(warnings)
+    }
+}
+
+impl Watch {
+    /// Compares the applications of a node with its note.
+    pub(super) async fn look_at_recovery(&self, node: &str) -> Result<Look> {
+        let Some(note) = self.state().notes.nodes.get(node).cloned() else { return Ok(Look::Ready) };
+        if let Some(look) = self.look_without_pods(node) {
+            return Ok(look);
+        }
+        if self.settings.only_warns {
+            return Ok(Look::Ready);
+        }
+        let workloads: Vec<usize> = {
+            let state = self.state();
+            note.takes.keys().filter_map(|name| state.pods.workloads.get_index_of(name)).collect()
+        };
+        self.read_controllers(&workloads, false).await?;
+        let of_workloads = {
+            let mut state = self.state();
+            self.count_accepted(&mut state, node);
+            state.obstacle_to_recovery(node, self.now())
+        };
+        if let Some(obstacle) = of_workloads {
+            return Ok(Look::Blocked(obstacle));
+        }
+        if let Some(live) = api::find_live_node(&self.kube, node).await?
+            && let Some(obstacle) = self.obstacle_on_node(&live, &note).await?
+        {
+            return Ok(Look::Blocked(obstacle));
+        }
+        Ok(self.obstacle_of_operators(node, &note).await?.map_or(Look::Ready, Look::Blocked))
+    }
+}

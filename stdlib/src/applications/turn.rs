@@ -1,0 +1,206 @@
+//! The turn of a node. Before its cordon, it waits until each of its workloads lacks nothing, or can spare its pods as well. Then
+//! kup reserves all these pods at once, so two drains never wait for each other because of this rule.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use engine::applications::{Count, NodeNote, Noted};
+use engine::plan::{self, StepId};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+
+use super::controller::{parts, title};
+use super::gates::Operators;
+use super::pods::Role;
+use super::waiting::{Look, Obstacle};
+use super::workloads::OwnPods;
+use super::{State, Watch, marks};
+use crate::drain_forecast::BudgetIndex;
+use crate::preflight::scheduling::selects;
+use crate::verb::*;
+
+/// How long kup uses its list of the disruption budgets.
+const BUDGETS_AGE: Duration = Duration::from_secs(5 * 60);
+
+/// What kup reads once for all lanes.
+#[derive(Default)]
+pub(super) struct Shared {
+    /// When kup last listed the disruption budgets.
+    budgets_at: Option<Duration>,
+    pub(super) operators: Operators,
+    pub(super) marks: marks::Cluster,
+}
+
+impl State {
+    /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
+    fn can_spare(&self, index: usize, node: &str, own: OwnPods, soon: u32, now: Duration) -> bool {
+        let (workload, need) = (&self.pods.workloads[index], self.need(index));
+        if need == 0 || workload.has_budget {
+            return true;
+        }
+        if own.ready == 0 {
+            // A broken pod can leave, and this may repair it. But one that replaces the pod of another drain gets its time.
+            return workload.taken.keys().all(|other| other == node || !self.is_active(other));
+        }
+        let reserved = soon + workload.reserved - if self.pods.is_reserved(node) { own.ready } else { 0 };
+        let steady = workload.steady(now);
+        let is_own_shortage =
+            steady + workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready)) >= need;
+        (reserved == 0 && is_own_shortage) || steady >= self.floor(index) + reserved + own.steady
+    }
+
+    /// Returns whether the applications of a noted node can still recover without another step of the run.
+    fn is_active(&self, node: &str) -> bool {
+        self.notes.nodes.get(node).is_some_and(|note| note.is_back && self.waits.contains_key(node))
+    }
+
+    /// Returns the first workload that cannot spare the pods of a node.
+    fn obstacle_to_turn(&mut self, node: &str, now: Duration) -> Option<Obstacle> {
+        let mut all = self.workloads_on(node, now).into_iter();
+        let (index, _) = all.find(|(index, own)| !self.can_spare(*index, node, *own, 0, now))?;
+        let obstacle = self.shortage(index, now);
+        let others = self.pods.workloads[index]
+            .taken
+            .keys()
+            .filter(|other| *other != node && self.pods.is_reserved(other));
+        let others: Vec<&str> = others.map(String::as_str).collect();
+        if others.is_empty() {
+            return Some(obstacle);
+        }
+        let reason = format!(
+            "{} cannot spare more pods while {} is out of service",
+            title(&obstacle.place),
+            plan::names(&others)
+        );
+        Some(Obstacle { reason: reason.into(), ..obstacle })
+    }
+
+    /// Returns the place of the first node for which the fewest workloads would have to wait.
+    pub(super) fn least_blocked(&self, nodes: &[&str], now: Duration) -> usize {
+        let mut soon: BTreeMap<usize, u32> = BTreeMap::new();
+        for (index, own) in self.expected.iter().flat_map(|node| self.workloads_on(node, now)) {
+            *soon.entry(index).or_default() += own.ready;
+        }
+        let blocking = |node: &str| {
+            let all = self.workloads_on(node, now).into_iter();
+            all.filter(|(index, own)| {
+                !self.can_spare(*index, node, *own, soon.get(index).copied().unwrap_or(0), now)
+            })
+            .count()
+        };
+        let mut best = (usize::MAX, 0);
+        for (place, node) in nodes.iter().enumerate() {
+            best = best.min((blocking(node), place));
+            if best.0 == 0 {
+                break;
+            }
+        }
+        best.1
+    }
+
+    /// Adds the pods of a node to its note. Returns the workloads to count.
+    fn note_pods(&self, node: &str, note: &mut NodeNote, now: Duration) -> BTreeMap<String, Count> {
+        let mut counts = BTreeMap::new();
+        for (index, own) in self.workloads_on(node, now) {
+            let (name, workload, mut count) =
+                (self.pods.name(index), &self.pods.workloads[index], self.count(index));
+            // A workload that was broken or accepted may have healed since.
+            count.ready = count.ready.max(workload.available().min(count.wanted));
+            if self.notes.counts.get(name) != Some(&count) {
+                counts.insert(name.to_string(), count);
+            }
+            if note.takes.contains_key(name) {
+                continue;
+            }
+            let reserved = if self.pods.is_reserved(node) { own.ready } else { 0 };
+            let there = workload.available() + self.taken_by_others(index, node, reserved);
+            // A pod that is starting counts as taken, so that kup waits for the one that replaces it.
+            let starting = u32::from(own.ready == 0 && workload.has_budget);
+            let lacked = self.need(index).saturating_sub(there + starting);
+            note.lacked.extend((lacked > 0).then(|| (name.to_string(), lacked)));
+            note.takes.insert(name.to_string(), own.ready);
+        }
+        for pod in self.pods.on(node) {
+            let (name, workload) = (self.pods.name(pod.workload), &self.pods.workloads[pod.workload]);
+            match workload.role {
+                Role::Stays if pod.ready_since.is_some() && workload.is_awaited() => {
+                    _ = note.stay.insert(name.to_string())
+                }
+                Role::Ends => _ = note.ends.insert(name.to_string()),
+                Role::Stays | Role::Moves => {}
+            }
+        }
+        counts
+    }
+}
+
+impl Watch {
+    /// Notes a node and reserves its pods, if its applications can spare them now. `step` drains it.
+    pub(super) async fn take_turn(&self, node: &str, step: StepId) -> Result<Look> {
+        if let Some(look) = self.look_without_pods(node) {
+            return Ok(look);
+        }
+        let workloads: Vec<usize> = self.state().workloads_on(node, self.now()).into_keys().collect();
+        self.read_budgets().await?;
+        self.read_controllers(&workloads, false).await?;
+        let obstacle = |state: &mut State| {
+            self.count_accepted(state, node);
+            state.obstacle_to_turn(node, self.now()).filter(|_| !self.settings.only_warns)
+        };
+        if let Some(obstacle) = obstacle(&mut self.state()) {
+            return Ok(Look::Blocked(obstacle));
+        }
+        let Some(live) = api::find_live_node(&self.kube, node).await? else { return Ok(Look::Ready) };
+        let (marks, objects) = (self.marks_for(&live, step).await?, self.objects_of(node).await?);
+        // Other lanes may have reserved pods in the meantime.
+        let mut state = self.state();
+        let of_operators = || state.obstacle_of_objects(node, &objects, self.now());
+        if let Some(obstacle) =
+            of_operators().filter(|_| !self.settings.only_warns).or_else(|| obstacle(&mut state))
+        {
+            return Ok(Look::Blocked(obstacle));
+        }
+        let known = state.notes.nodes.get(node).cloned();
+        let mut note = known.clone().unwrap_or_else(|| NodeNote {
+            conditions: live.problems.iter().cloned().collect(),
+            taints: live.taints.iter().map(|taint| taint.key.clone()).collect(),
+            ..NodeNote::default()
+        });
+        note.is_back = false;
+        note.marks.extend(marks);
+        note.objects.extend(objects.iter().map(|object| object.name.clone()));
+        let counts = state.note_pods(node, &mut note, self.now());
+        let objects = state.objects_to_note(&objects);
+        if known.as_ref() != Some(&note) || !counts.is_empty() || !objects.is_empty() {
+            self.record(&mut state, Noted { node: node.to_string(), before: Some(note), counts, objects });
+        }
+        state.waits.remove(node);
+        Ok(Look::Ready)
+    }
+
+    /// Finds the workloads that have a disruption budget, unless kup has just done so.
+    pub(super) async fn read_budgets(&self) -> Result<()> {
+        let mut shared = self.shared.lock().await;
+        if shared.budgets_at.is_some_and(|at| self.now() < at + BUDGETS_AGE) {
+            return Ok(());
+        }
+        let budgets = match api::all::<PodDisruptionBudget>("list the disruption budgets", &self.kube).await {
+            // Without the right, all workloads get the stricter rule.
+            Err(failure) if failure.class == Class::Final => Vec::new(),
+            budgets => budgets?,
+        };
+        let index = BudgetIndex::new(&budgets);
+        for (name, workload) in &mut self.state().pods.workloads {
+            let labels = Some(&workload.labels);
+            let is_own = |budget: &usize| {
+                api::budget_selector(&budgets[*budget]).is_some_and(|own| selects(own, labels))
+            };
+            workload.has_budget = index.candidates(parts(name).0, labels).iter().any(is_own);
+        }
+        shared.budgets_at = Some(self.now());
+        Ok(())
+    }
+
+    /// Returns the labels and annotations that a drain of a node adds.
+    pub(crate) fn marks_of(&self, node: &str) -> BTreeSet<String> {
+        self.state().notes.nodes.get(node).map(|note| note.marks.clone()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,208 @@
+//! The wait of a node for its applications: what it shows, and when it gives up. The time limit begins again with each pod that
+//! becomes ready, so a large workload can take as long as it needs.
+
+use engine::reason::Awaited;
+use k8s_openapi::api::core::v1::{Container, Pod};
+use kube::api::{Api, ListParams};
+use runtime::applications::OnWait;
+
+use super::Watch;
+use super::controller::parts;
+use super::follow::Sight;
+use crate::finding::NOT_RECOVERED;
+use crate::health::pod::{not_ready_anywhere, start_causes};
+use crate::verb::*;
+
+/// The time between two looks. They send no requests while pods are missing.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between two looks while the first list of the pods is on its way.
+const MOMENT: Duration = Duration::from_millis(100);
+
+/// How long a reason stays as it is. The numbers of a large workload change all the time, and each new reason is a record.
+const SHOWN_FOR: Duration = Duration::from_secs(15);
+
+/// The time limit on a node with GPUs, where a pod can load a model for long. No startup probe gets more.
+const LONGEST: Duration = Duration::from_secs(2 * 3600);
+
+/// The result of one look at the applications of a node.
+pub(super) enum Look {
+    /// The node can continue.
+    Ready,
+    /// kup does not know enough now.
+    Unknown(Reason),
+    Blocked(Obstacle),
+}
+
+/// Something that a node waits for.
+pub(super) struct Obstacle {
+    pub(super) subject: Subject,
+    /// The name with which a user accepts it.
+    pub(super) place: String,
+    pub(super) reason: Reason,
+    /// The name and the node of a pod that can show the cause. It is in the namespace of the place.
+    pub(super) pod: Option<(String, String)>,
+    /// When it last made progress.
+    pub(super) since: Duration,
+    /// Its own time limit, if that is longer than the usual one.
+    pub(super) limit: Duration,
+}
+
+/// The kind of an obstacle.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// A workload, by its index.
+    Workload(usize),
+    /// A pod that stays on the node, the node itself, or the object of an operator.
+    Other,
+}
+
+impl Obstacle {
+    /// Creates an obstacle that is not a workload.
+    pub(super) fn other(place: &str, reason: impl Into<Reason>) -> Obstacle {
+        let (place, reason) = (place.to_string(), reason.into());
+        Obstacle {
+            subject: Subject::Other,
+            place,
+            reason,
+            pod: None,
+            since: Duration::ZERO,
+            limit: Duration::ZERO,
+        }
+    }
+}
+
+/// The state of a wait.
+#[derive(Clone, Default)]
+pub(super) struct Wait {
+    pub(super) began: Duration,
+    /// Since when the objects of operators have been healthy.
+    pub(super) healthy_since: Option<Duration>,
+    /// The last reason, and when kup made it.
+    shown: Option<(Reason, Duration)>,
+}
+
+impl Watch {
+    /// Begins a new wait for a node.
+    pub(super) fn begin_wait(&self, node: &str) {
+        self.state().waits.insert(node.to_string(), Wait { began: self.now(), ..Wait::default() });
+    }
+
+    /// Returns the wait of a node. A resumed step has none yet.
+    pub(super) fn wait_of(&self, node: &str) -> Wait {
+        let new = || Wait { began: self.now(), ..Wait::default() };
+        self.state().waits.entry(node.to_string()).or_insert_with(new).clone()
+    }
+
+    /// Returns the look at a node if kup does not see the pods as they are since its wait began.
+    pub(super) fn look_without_pods(&self, node: &str) -> Option<Look> {
+        let began = self.wait_of(node).began;
+        let state = self.state();
+        match state.sight {
+            Sight::Forbidden => Some(Look::Ready),
+            _ => state.sight.problem(began).map(Look::Unknown),
+        }
+    }
+
+    /// Looks at the applications of a node until it can continue.
+    pub(super) async fn wait<F>(&self, node: &str, waiting: OnWait<'_>, look: impl Fn() -> F) -> Result<()>
+    where
+        F: Future<Output = Result<Look>>,
+    {
+        self.begin_wait(node);
+        let mut last = Reason::default();
+        while let Some((reason, again)) = self.judge(node, look().await).await? {
+            if reason != last && !reason.is_empty() {
+                waiting(reason.clone());
+                last = reason;
+            }
+            self.session.ports.clock.sleep(again).await;
+        }
+        Ok(())
+    }
+
+    /// Returns why a node waits after a look, and the time until the next one. Fails if it has waited for too long.
+    pub(super) async fn judge(&self, node: &str, look: Result<Look>) -> Result<Option<(Reason, Duration)>> {
+        let usual = POLL_INTERVAL.max(Duration::from_millis(self.session.inventory.nodes.len() as u64));
+        match look {
+            Ok(Look::Ready) => Ok(None),
+            Ok(Look::Unknown(reason)) if reason.is_empty() => Ok(Some((reason, MOMENT))),
+            Ok(Look::Unknown(reason)) => Ok(Some((reason, usual))),
+            Ok(Look::Blocked(obstacle)) => {
+                let waited = self.now() - self.wait_of(node).began;
+                // After a minute, a few seconds more do not matter.
+                Ok(Some((self.explain(node, obstacle).await?, usual.max((waited / 60).min(SHOWN_FOR)))))
+            }
+            // An API server can be restarting.
+            Err(failure) if failure.class == Class::Transient => Ok(Some((failure.reason(), 2 * usual))),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Returns the reason for an obstacle, with its causes. Fails if its time limit is over.
+    pub(super) async fn explain(&self, node: &str, obstacle: Obstacle) -> Result<Reason> {
+        let (wait, now) = (self.wait_of(node), self.now());
+        let stalled = now.saturating_sub(obstacle.since.max(wait.began));
+        let has_gpus = self.session.inventory.nodes.get(node).is_some_and(|node| node.gpu > 0);
+        let usual = Duration::from_millis(self.settings.recovery_timeout);
+        let mut limit = usual.max(obstacle.limit).max(if has_gpus { LONGEST } else { Duration::ZERO });
+        if let Some((reason, _)) = wait.shown.filter(|(_, at)| now < *at + SHOWN_FOR) {
+            return Ok(reason);
+        }
+        let mut reason = obstacle.reason;
+        if let Subject::Workload(index) = obstacle.subject {
+            // The next look uses the answer. Without one, kup keeps the last.
+            drop(self.read_controllers(&[index], true).await);
+        }
+        if let Some((name, its_node)) = &obstacle.pod {
+            let (namespace, ..) = parts(&obstacle.place);
+            // Most pods start within seconds, and need no explanation.
+            let pod =
+                if stalled >= SHOWN_FOR.min(limit) { self.read_pod(namespace, name).await } else { None };
+            let on = if its_node.is_empty() { String::new() } else { format!(" on {its_node}") };
+            let unready = pod.as_ref().and_then(not_ready_anywhere);
+            reason = reason.because(
+                unready.unwrap_or_else(|| format!("pod {namespace}/{name}{on} is not Ready").into()),
+            );
+            if let Some(pod) = &pod {
+                reason = reason.because(start_causes(&self.kube, pod).await);
+                limit = limit.max(startup_allowance(pod).min(LONGEST));
+            }
+        }
+        if stalled >= limit {
+            return Err(not_recovered(&obstacle.place, &reason, limit));
+        }
+        let reason = reason.awaiting(Awaited::Applications);
+        if let Some(wait) = self.state().waits.get_mut(node) {
+            wait.shown = Some((reason.clone(), now));
+        }
+        Ok(reason)
+    }
+
+    /// Reads a pod, if this is possible. The request is a list, because a role need not allow `get`.
+    pub(super) async fn read_pod(&self, namespace: &str, name: &str) -> Option<Pod> {
+        let pods = Api::<Pod>::namespaced(self.kube.clone(), namespace);
+        let params = ListParams::default().fields(&format!("metadata.name={name}"));
+        api::list("read a pod", &pods, params).await.ok()?.pop()
+    }
+}
+
+/// Returns how long the startup probes of a pod let it start.
+fn startup_allowance(pod: &Pod) -> Duration {
+    let seconds = |container: &Container| {
+        let probe = container.startup_probe.as_ref()?;
+        let tries =
+            i64::from(probe.failure_threshold.unwrap_or(3)) * i64::from(probe.period_seconds.unwrap_or(10));
+        u64::try_from(i64::from(probe.initial_delay_seconds.unwrap_or(0)) + tries).ok()
+    };
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    Duration::from_secs(containers.filter_map(seconds).max().unwrap_or(0))
+}
+
+/// Returns the failure for something that has made no progress for too long.
+fn not_recovered(place: &str, reason: &Reason, limit: Duration) -> Failure {
+    let failure = Failure::last(format!("no progress for {}", duration_value(limit))).waiting_for(reason);
+    let finding = NOT_RECOVERED.at(place, &failure.message);
+    let hint = "kup takes no further pods of it; repair it or accept it as it is, then resume the run";
+    Failure { findings: vec![finding], pauses: true, ..failure.with_hint(hint) }
+}

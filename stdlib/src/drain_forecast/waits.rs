@@ -1,0 +1,114 @@
+//! The waits of a run for its applications, in the forecast: the turn of a node, the rounds of a drain, and the recovery after it.
+//! The rules are those of `applications`.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::cluster::{App, Cluster};
+use super::drains::Progress;
+use crate::applications::{Controller, SETTLE, allowance};
+
+/// How long a new pod must be Ready before it counts, in milliseconds.
+pub(super) const SETTLE_MS: u64 = SETTLE.as_millis() as u64;
+
+impl App {
+    /// Returns how many ready pods it keeps during drains, or `None` if only a disruption budget limits them.
+    fn floor(&self) -> Option<usize> {
+        let spare = allowance(!self.is_stateful, self.need as u32) as usize;
+        (self.is_awaited && self.need > 0)
+            .then(|| if self.has_budget { 1 } else { self.need.saturating_sub(spare).max(1) })
+    }
+}
+
+impl Cluster {
+    /// Lets the forecast wait for applications if `waits`, as a run with `health=wait` does. `controllers` has the Deployments and
+    /// StatefulSets by `namespace/name`.
+    pub(super) fn expect_waits(
+        &mut self,
+        waits: bool,
+        controllers: &HashMap<String, Controller>,
+        surge: bool,
+    ) {
+        for app in self.apps.values_mut().filter(|app| app.moves) {
+            let controller = controllers.get(&app.name);
+            app.is_awaited =
+                waits && !app.is_ignored && controller.is_none_or(|controller| !controller.is_ignored);
+            app.surges = !app.is_stateful && controller.is_some_and(|controller| controller.surges(surge));
+        }
+    }
+
+    /// Returns whether a pod must stay until more pods of its application are ready.
+    pub(super) fn awaits_round(&self, pod: usize) -> bool {
+        let (pod, app) = (&self.pods[pod], &self.apps[self.pods[pod].app]);
+        pod.is_healthy() && app.need > 1 && app.floor().is_some_and(|floor| app.ready <= floor)
+    }
+
+    /// Counts the ready pods of each application among some pods.
+    fn ready_by_app(&self, pods: impl Iterator<Item = usize>) -> BTreeMap<usize, usize> {
+        let mut counts = BTreeMap::new();
+        for pod in pods.map(|pod| &self.pods[pod]).filter(|pod| pod.is_healthy() && !pod.stays) {
+            *counts.entry(pod.app).or_default() += 1;
+        }
+        counts
+    }
+}
+
+impl Progress {
+    /// Begins the drains whose applications can spare their pods. Returns whether there were any.
+    pub(super) fn give_turns(&mut self) -> bool {
+        let mut is_any = false;
+        if self.active.iter().all(|active| active.waits_since.is_none()) {
+            return false;
+        }
+        let mut reserved =
+            self.cluster.ready_by_app(self.active.iter().flat_map(|active| active.pods.iter().copied()));
+        for at in 0..self.active.len() {
+            if self.active[at].waits_since.is_none() {
+                continue;
+            }
+            let own = self
+                .cluster
+                .ready_by_app(self.cluster.placement.nodes[self.active[at].node].pods.iter().copied());
+            let must_wait = |(app, own): &(&usize, &usize)| {
+                let (reserved, app) = (reserved.get(*app).copied().unwrap_or(0), &self.cluster.apps[**app]);
+                let can_spare =
+                    |floor| (reserved == 0 && app.ready >= app.need) || app.ready >= floor + reserved + **own;
+                !app.has_budget && !app.floor().is_none_or(can_spare)
+            };
+            match own.iter().find(must_wait) {
+                Some((app, _)) => self.active[at].awaited = Some(*app),
+                None => {
+                    own.into_iter().for_each(|(app, pods)| *reserved.entry(app).or_default() += pods);
+                    self.cordon(at);
+                    is_any = true;
+                }
+            }
+        }
+        is_any
+    }
+
+    /// Returns whether a drain waits for a pod of an application.
+    pub(super) fn awaits(&self, app: usize) -> bool {
+        self.active.iter().any(|active| active.awaited == Some(app))
+    }
+
+    /// Records how long the applications of a node need after its return, and how long they were down.
+    pub(super) fn note_recovery(&mut self, node: usize) {
+        let Some((forecast, pods)) = self.moved.remove(&node) else { return };
+        let (forecast, pods) = (&mut self.drains[forecast], pods.into_iter());
+        let mut steady = self.now;
+        for (pod, evicted) in pods {
+            let Some(ready) = self.ready_at.get(&pod).copied().filter(|ready| *ready >= evicted) else {
+                continue;
+            };
+            let app = &self.cluster.apps[self.cluster.pods[pod].app];
+            steady = steady.max(if app.is_awaited { ready + SETTLE_MS } else { 0 });
+            let own = forecast.short.iter_mut().filter(|short| short.application == app.name);
+            own.for_each(|short| short.lasts_ms = short.lasts_ms.max(ready - evicted));
+        }
+        forecast.recovery_ms = steady - self.now;
+        // Other lanes do not wait for this one.
+        if self.active.is_empty() && self.moved.is_empty() {
+            self.wait_until(steady);
+        }
+    }
+}

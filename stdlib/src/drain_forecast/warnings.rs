@@ -1,0 +1,105 @@
+//! The checks that concern drains. They belong to the forecast, so each playbook that drains gets them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use engine::plan::Plan;
+use kube::api::ListParams;
+
+use super::DrainForecast;
+use super::cluster::Cluster;
+use crate::applications::gates::Operators;
+use crate::preflight::{check_addons, check_webhooks};
+use crate::verb::*;
+
+/// The maximum number of names in a warning.
+const MOST_NAMED: usize = 5;
+
+/// The API of Longhorn since its release 1.3.
+const LONGHORN: &str = "/apis/longhorn.io/v1beta2";
+
+/// The values of `node-drain-policy` with which Longhorn keeps the last healthy replica of a volume on its node for ever. The first
+/// one is the default. <https://longhorn.io/docs/latest/references/settings/#node-drain-policy>
+const KEEPS_LAST_REPLICA: [&str; 2] = ["block-if-contains-last-replica", "allow-if-replica-is-stopped"];
+
+/// Returns the warnings for the drains of a plan, without those of a check that the plan has.
+pub(super) async fn all(
+    kube: &kube::Client,
+    plan: &Plan,
+    cluster: &Cluster,
+    drains: &[DrainForecast],
+) -> Vec<String> {
+    let has_check = |verb: &str| plan.steps.iter().any(|step| step.action == verb);
+    let mut findings = Vec::new();
+    if !has_check("check addons") {
+        findings.extend(
+            api::daemon_sets(kube).await.unwrap_or_default().iter().filter_map(check_addons::reboots),
+        );
+    }
+    if !has_check("check webhooks") {
+        // The forecast itself says if it cannot read them.
+        let found = check_webhooks::findings(kube).await.map(|(found, _)| found).unwrap_or_default();
+        findings.extend(found.named.into_iter().chain(found.warnings));
+    }
+    let with_hint =
+        |finding: Finding| [finding.text, finding.hint].join("; ").trim_end_matches("; ").to_string();
+    let mut warnings: Vec<String> = findings.into_iter().map(with_hint).collect();
+    warnings.extend(broken_before(cluster));
+    let gates = plan.applications.as_ref().map_or("", |settings| &settings.gates);
+    let nodes = drains.iter().map(|drain| drain.node.as_str()).collect();
+    for read in [Operators::warnings(kube, gates).await, last_replicas(kube, &nodes).await] {
+        warnings.extend(read.unwrap_or_else(|failure| vec![failure.message]));
+    }
+    warnings
+}
+
+/// Names the applications that have pods which are not Ready now.
+fn broken_before(cluster: &Cluster) -> Option<String> {
+    let mut ready: BTreeMap<usize, usize> = BTreeMap::new();
+    cluster.pods.iter().filter(|pod| pod.is_ready).for_each(|pod| *ready.entry(pod.app).or_default() += 1);
+    let apps =
+        cluster.apps.values().enumerate().map(|(index, app)| (app, ready.get(&index).copied().unwrap_or(0)));
+    let broken = apps.filter(|(app, ready)| app.is_awaited && *ready < app.pods);
+    let broken: Vec<String> =
+        broken.map(|(app, ready)| format!("{} has {ready} of {}", app.name, app.pods)).collect();
+    (!broken.is_empty()).then(|| {
+        format!("kup will not wait for pods that are not Ready now: {}", first_of(&broken, MOST_NAMED))
+    })
+}
+
+/// Names the volumes of Longhorn whose only healthy replica is on a node that is drained.
+async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<Vec<String>> {
+    let list = async |kind: &str| {
+        let objects = api::objects(
+            &format!("list the {kind} of Longhorn"),
+            kube,
+            &format!("{LONGHORN}/{kind}"),
+            ListParams::default(),
+        )
+        .await;
+        objects.map(Option::unwrap_or_default)
+    };
+    let replicas = list("replicas").await?;
+    if replicas.is_empty() {
+        return Ok(Vec::new());
+    }
+    let settings = list("settings").await?;
+    let policy = settings.iter().find(|setting| setting["metadata"]["name"] == "node-drain-policy");
+    let policy = policy.and_then(|setting| setting["value"].as_str()).unwrap_or(KEEPS_LAST_REPLICA[0]);
+    let mut nodes_of: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for spec in replicas.iter().map(|replica| &replica["spec"]) {
+        let [volume, node, healthy, failed] = ["volumeName", "nodeID", "healthyAt", "failedAt"]
+            .map(|field| spec[field].as_str().unwrap_or_default());
+        if !healthy.is_empty() && failed.is_empty() {
+            nodes_of.entry(volume).or_default().insert(node);
+        }
+    }
+    let last = nodes_of.iter().filter(|(_, nodes)| nodes.len() == 1 && nodes.is_subset(drained));
+    let last: Vec<String> = last
+        .flat_map(|(volume, nodes)| nodes.iter().map(move |node| format!("{volume} on {node}")))
+        .collect();
+    let warning = format!(
+        "Longhorn keeps the only healthy replica of a volume on its node, so the drain cannot end: {}; add a replica, or change its setting `node-drain-policy`, which is `{policy}`",
+        first_of(&last, MOST_NAMED)
+    );
+    Ok(Vec::from_iter((!last.is_empty() && KEEPS_LAST_REPLICA.contains(&policy)).then_some(warning)))
+}

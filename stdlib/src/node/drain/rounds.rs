@@ -1,0 +1,47 @@
+//! Asks the watch of the applications which pods a drain may evict now. The others wait for their round.
+
+use super::pods::DrainedPod;
+use super::work::PodToEvict;
+use super::{budget, surge};
+use crate::applications::Watch;
+use crate::applications::rounds::Round;
+use crate::verb::*;
+
+/// The answer for one pod.
+pub(super) enum Turn {
+    Now,
+    /// The reason, and the cordoned nodes that the pod waits for.
+    Later(Reason, Vec<String>),
+}
+
+/// Decides whether a drain evicts a pod now. A run of an older version evicts all pods at once.
+pub(super) async fn turn(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    victim: &PodToEvict,
+    pods: &[DrainedPod],
+) -> Result<Turn> {
+    let Some(watch) = Watch::of(cx) else { return Ok(Turn::Now) };
+    let uid = &victim.target.uid;
+    match watch.round(node, uid, args::is_true(cx, "surge")).await? {
+        Round::Evict => return Ok(Turn::Now),
+        Round::Wait(reason) => return Ok(Turn::Later(reason, Vec::new())),
+        Round::NoNode(reason, homeless) => {
+            let nodes = budget::cordoned_for(kube, node, &[*homeless]).await.unwrap_or_default();
+            if !nodes.is_empty() {
+                return Ok(Turn::Later(reason, nodes));
+            }
+        }
+        Round::Surge => {
+            let starts = || Turn::Later("its Deployment starts a new pod first".into(), Vec::new());
+            // The first look of a large run knows only the names of the pods.
+            let Some(pod) = victim.find(pods).filter(|pod| pod.owner.is_some()) else { return Ok(starts()) };
+            if pod.replaced.is_some() || surge::begin(kube, pod).await? {
+                return Ok(starts());
+            }
+        }
+    }
+    watch.evict(uid);
+    Ok(Turn::Now)
+}

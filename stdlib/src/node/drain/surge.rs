@@ -1,0 +1,53 @@
+//! Starts the new pod of a Deployment with one replica before the old one is evicted. kup takes the old pod out of its ReplicaSet,
+//! which then creates another one. The old pod still serves, and the Deployment itself never changes, so a crash leaves nothing to
+//! repair there. <https://kubernetes.io/docs/concepts/workloads/controllers/replicaset/#isolating-pods-from-a-replicaset>
+
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::api::{Api, Patch, PatchParams};
+
+use super::pods::{DrainedPod, pods_on};
+use crate::api::Source;
+use crate::applications::REPLACED;
+use crate::verb::*;
+
+/// The label by which a ReplicaSet selects the pods of one revision. Its value is the end of the set's name.
+const REVISION: &str = "pod-template-hash";
+
+/// Takes a pod out of its ReplicaSet. Returns false if a new pod could not start beside it, because only one node can mount
+/// one of its volumes.
+pub(super) async fn begin(kube: &kube::Client, pod: &DrainedPod) -> Result<bool> {
+    let Some(set) = &pod.owner else { return Ok(false) };
+    let namespace = &pod.target.namespace;
+    for claim in pod.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref()) {
+        let what = format!("read claim {namespace}/{}", claim.claim_name);
+        let claim = api::find_in::<PersistentVolumeClaim>(&what, kube, namespace, &claim.claim_name).await?;
+        let modes = claim.and_then(|claim| claim.spec?.access_modes).unwrap_or_default();
+        if !modes.iter().any(|mode| mode.ends_with("Many")) {
+            return Ok(false);
+        }
+    }
+    let hint = "give kup the right `patch pods`, or let the pod stop: remove the annotation kup.dev/surge, or the setting `surge`";
+    let patched = patch(kube, pod, Json::Null, json!(set.name)).await;
+    patched
+        .map(|()| true)
+        .map_err(|failure| if failure.class == Class::Final { failure.with_hint(hint) } else { failure })
+}
+
+/// Returns the pods of a node to their ReplicaSets. A set then deletes the pod that it does not need.
+pub(super) async fn undo(kube: &kube::Client, node: &str) -> Result<()> {
+    for pod in pods_on(kube, node, Source::Etcd).await?.iter().filter(|pod| pod.end.is_none()) {
+        if let Some((_, revision)) = pod.replaced.as_ref().and_then(|set| set.rsplit_once('-')) {
+            patch(kube, pod, json!(revision), Json::Null).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn patch(kube: &kube::Client, pod: &DrainedPod, revision: Json, set: Json) -> Result<()> {
+    let target = &pod.target;
+    let patch = json!({ "metadata": { "labels": { REVISION: revision }, "annotations": { REPLACED: set } } });
+    let (pods, params) = (Api::<Pod>::namespaced(kube.clone(), &target.namespace), PatchParams::default());
+    api::find(&format!("patch pod {target}"), pods.patch(&target.name, &params, &Patch::Merge(patch)))
+        .await
+        .map(drop)
+}

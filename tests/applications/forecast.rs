@@ -1,0 +1,62 @@
+//! The plan and the rehearsal know what a run does for applications.
+
+use super::*;
+
+const JOB: &str = "std/node-reboot --set always=true --sim c.toml";
+
+fn with(workers: usize, workloads: &[&str]) -> Kup {
+    Kup::new().with("c.toml", shape(workers, workloads))
+}
+
+#[test]
+fn a_plan_lists_each_application_that_will_be_down_and_for_how_long() {
+    let kup = with(2, &[r#"name = "wiki", startup = "5m""#, r#"name = "db", replicas = 2, startup = "90s""#]);
+    let plan = kup.run(&format!("plan {JOB}")).exits(0).prints("no ready pod: shop/wiki for about ");
+    assert!(
+        !plan.stdout.contains("no ready pod: shop/db") && !plan.stdout.contains("coredns"),
+        "{}",
+        plan.stdout
+    );
+    let plan = kup.run(&format!("plan {JOB} --set surge=true")).exits(0);
+    assert!(!plan.stdout.contains("no ready pod"), "{}", plan.stdout);
+}
+
+#[test]
+fn a_plan_warns_first_if_the_promise_cannot_be_kept_and_the_rehearsal_agrees() {
+    let kup = with(1, &[r#"name = "web", replicas = 2"#]);
+    kup.run(&format!("plan {JOB}")).exits(0).prints("no ready pod: shop/web ");
+    kup.run(&format!("run {JOB} --yes")).exits(0).says("lowest 0 of 2 ready");
+    kup.run(&format!("rehearse {JOB}")).prints("shop/web lost its last ready pod");
+}
+
+#[test]
+fn the_forecast_includes_the_waits() {
+    let waits = |startup: &str| {
+        let kup = with(
+            3,
+            &[&format!("name = \"db\", kind = \"StatefulSet\", replicas = 3, startup = \"{startup}\"")],
+        );
+        let plan = kup.run(&format!("plan {JOB} --json")).exits(0).json().remove(0);
+        let times = plan["drains"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .flat_map(|drain| [&drain["waits_ms"], &drain["recovery_ms"]]);
+        times.filter_map(Value::as_u64).sum::<u64>() / 60_000
+    };
+    assert!(waits("1s") <= 1);
+    assert!((20..=45).contains(&waits("10m")), "{}", waits("10m"));
+}
+
+#[test]
+fn no_application_loses_its_last_pod_in_a_default_upgrade() {
+    let workloads = [
+        r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#,
+        r#"name = "web", replicas = 3, startup = "20s""#,
+    ];
+    for workers in [2, 5] {
+        let rehearsal = with(workers, &workloads)
+            .run("rehearse std/kubeadm-minor --set target=v1.34.2 --sim c.toml --json");
+        assert_eq!(rehearsal.exits(0).json().pop().unwrap()["lost_last_pod"], Value::Null);
+    }
+}

@@ -1,0 +1,112 @@
+//! A run waits for the objects of operators. The tests beside the table judge each of its rows.
+
+use serde_json::json;
+
+use super::*;
+
+const CRD: &str = "clusters.postgresql.cnpg.io";
+const HEALTHY: &str = "Cluster in healthy state";
+
+/// Adds a cluster of CloudNativePG, whose pods are those of the workload `db`.
+fn add_database(world: &mut World, phase: &str) {
+    let names = json!({ "kind": "Cluster", "plural": "clusters" });
+    let spec = json!({ "group": "postgresql.cnpg.io", "names": names, "scope": "Namespaced", "versions": [{ "name": "v1", "served": true }] });
+    let status = json!({ "conditions": [{ "type": "Established", "status": "True" }] });
+    world.store.insert(
+        "customresourcedefinitions",
+        json!({ "metadata": { "name": CRD }, "spec": spec, "status": status }),
+    );
+    let mut object =
+        json!({ "apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "spec": { "instances": 3 } });
+    object["metadata"] = json!({ "namespace": "shop", "name": "pg" });
+    object["status"] = json!({ "phase": phase, "readyInstances": 3 });
+    world.store.insert(CRD, object);
+    let labels = json!({ "spec": { "template": { "metadata": { "labels": { "cnpg.io/cluster": "pg" } } } } });
+    patch(world, "statefulsets", "shop/db", labels);
+}
+
+fn set_phase(world: &mut World, phase: &str) {
+    patch(world, CRD, "shop/pg", json!({ "status": { "phase": phase } }));
+}
+
+async fn trial(phase: &str, given: Given) -> Trial {
+    let database = r#"name = "db", kind = "StatefulSet", replicas = 3, one_per_node = true"#;
+    Trial::prepared(&shape(3, &[database]), given, |world| add_database(world, phase)).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn ready_pods_are_not_enough_while_the_operator_reports_a_problem() {
+    let trial = trial(HEALTHY, &[("batch", "3")]).await;
+    let mut has_failed = false;
+    trial.follow(move |world| {
+        if !has_failed && ["w1", "w2", "w3"].iter().any(|node| is_cordoned(world, node)) {
+            has_failed = true;
+            set_phase(world, "Failing over");
+        }
+    });
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    assert_eq!((trial.drained().len(), trial.world(|world| ready(world, "db"))), (1, 3));
+    trial.status_has(&[
+        "Cluster shop/pg is not as healthy as before",
+        "status.phase is `Failing over`",
+        "no progress for 30m",
+    ]);
+    trial.world(|world| set_phase(world, HEALTHY));
+    assert_eq!(trial.resume().await, Outcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_can_accept_an_object_as_it_is() {
+    let trial = trial(HEALTHY, &[]).await;
+    trial.at_cordon("w1", |world| set_phase(world, "Failing over"));
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    assert_eq!(trial.accept("not-recovered@shop/Cluster/pg").await, Outcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_that_was_unhealthy_before_must_not_get_worse() {
+    assert_eq!(trial("Waiting for user action", &[]).await.begin().await, Outcome::Done);
+    let trial = trial("Waiting for user action", &[]).await;
+    trial.at_cordon("w1", |world| patch(world, CRD, "shop/pg", json!({ "status": { "readyInstances": 2 } })));
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["status.readyInstances differs from spec.instances"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_gates_of_a_user_are_in_the_plan() {
+    let mut trial = trial(HEALTHY, &[]).await;
+    let own = format!(
+        "[[gate]]\nname = \"lag\"\ncrd = \"{CRD}\"\nhealthy = [{{ field = \"status.lag\", is_not = [\"high\"] }}]\n"
+    );
+    trial.run.stored.plan.applications.as_mut().unwrap().gates = own;
+    trial.at_cordon("w1", |world| patch(world, CRD, "shop/pg", json!({ "status": { "lag": "high" } })));
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["status.lag is `high`"]);
+}
+
+#[test]
+fn the_hash_of_a_plan_covers_the_file_and_a_mistake_in_it_has_its_place() {
+    let kup = Kup::new();
+    let plan = |gates: &str| {
+        std::fs::write(kup.path("g.toml"), gates).unwrap();
+        kup.run("plan std/node-reboot --sim 1+1@v1.33.4 --set gates=./g.toml --json")
+    };
+    let hash = |gates: &str| plan(gates).exits(0).json()[0]["hash"].clone();
+    let off = |name: &str| format!("[[gate]]\nname = \"{name}\"\noff = true\n");
+    assert_eq!(hash(&off("Rook")), hash(&off("Rook")));
+    assert_ne!(hash(&off("Rook")), hash(&off("ECK")));
+    plan(&off("Rock")).exits(2).says("the gate `Rock` is `off`, but kup has no gate with this name");
+    plan("[[gate]]\nname = \"a\"\nhelthy = []\n").exits(2).says("line 3").says("helthy");
+}
+
+#[test]
+fn kup_never_advises_a_change_to_the_budget_of_an_operator() {
+    for operator in ["cnpg.io", "rook.io", "strimzi.io", "longhorn.io", "acid.zalan.do"] {
+        let budget = format!(
+            "budget = [{{ namespace = \"shop\", name = \"db\", max_unavailable = 0, operator = \"{operator}\" }}]\n"
+        );
+        let kup = Kup::new().with("c.toml", shape(3, &[r#"name = "db", replicas = 3"#]) + &budget);
+        let plan = kup.run("plan std/node-reboot --set always=true --sim c.toml").prints("shop/db");
+        assert!(!(plan.stdout.clone() + &plan.stderr).contains("patch pdb"), "{}", plan.stdout);
+    }
+}

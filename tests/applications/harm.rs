@@ -1,0 +1,98 @@
+//! A run measures its own harm.
+
+use super::*;
+use crate::support::web::Web;
+
+const DATABASE: &str = r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#;
+const REBOOT_ALL: &str = "run std/node-reboot --set always=true --sim c.toml --yes";
+
+fn harm(kup: &Kup) -> Value {
+    kup.run("status --json").json().remove(0)["harm"].take()
+}
+
+#[test]
+fn the_last_screen_the_status_and_the_report_have_the_figures() {
+    let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
+    kup.run(REBOOT_ALL).exits(0).says("lowest 1 of 2 ready, for ");
+    kup.run("status")
+        .prints("harm:\n  API ")
+        .prints(", during control_plane/cp1/reboot")
+        .prints("shop/StatefulSet/db ");
+    let harm = harm(&kup);
+    let database = harm["workloads"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|line| line["workload"] == "shop/StatefulSet/db")
+        .unwrap();
+    assert_eq!((&database["lowest"], &database["before"]), (&1.into(), &2.into()));
+    assert!(database["lasted"].as_u64().unwrap() >= 180_000, "{harm}");
+    // The only API server reboots.
+    assert!(harm["addresses"][0]["failed"].as_u64().unwrap() > 10_000, "{harm}");
+    let page = kup.run("report").exits(0).stdout;
+    assert!(
+        page.contains("title=\"API: failed (") && page.contains("shop/StatefulSet/db: 1 of 2 pods ready (")
+    );
+}
+
+#[test]
+fn a_spent_budget_pauses_the_run_after_its_node_and_the_totals_stay() {
+    let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
+    kup.run(&format!("{REBOOT_ALL} --set api_harm=5s"))
+        .exits(3)
+        .prints("the API has failed for 5s, which is all that `api_harm` allows");
+    let status = kup.run("status --json").json().remove(0);
+    assert_eq!(status["cordoned"].as_array().map_or(0, Vec::len), 0, "{status}");
+    let before = harm(&kup)["addresses"][0]["failed"].clone();
+    kup.run("resume --yes").exits(0);
+    assert_eq!((&harm(&kup)["addresses"][0]["failed"], &harm(&kup)["gaps"]), (&before, &1.into()));
+}
+
+#[test]
+fn an_address_that_kup_cannot_see_is_not_measured() {
+    let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
+    kup.run(&format!("{REBOOT_ALL} --set url=https://shop.example/")).exits(0);
+    let harm = harm(&kup);
+    let address = harm["addresses"].as_array().unwrap().iter().find(|line| line["address"] != "API").unwrap();
+    assert_eq!((&address["failed"], &address["measured"]), (&Value::Null, &0.into()));
+    assert!(
+        kup.run("status")
+            .stdout
+            .lines()
+            .any(|line| line.contains("https://shop.example/") && line.ends_with("  not measured"))
+    );
+}
+
+#[test]
+fn a_budget_needs_an_address() {
+    Kup::new().run("plan std/node-reboot --sim 1+1@v1.33.4 --set harm=30s").exits(2).says("`url` is empty");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_address_that_fails_spends_its_budget_and_is_in_the_metrics() {
+    let cluster = Cluster::start(Shape::parse("0+3@v1.33.4-eks").unwrap(), 7, Vec::new());
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = listener.local_addr().unwrap();
+    tokio::spawn(sim::api::serve(cluster.world.clone(), listener));
+    let config = format!(
+        "apiVersion: v1\nkind: Config\ncurrent-context: c\ncontexts: [{{ name: c, context: {{ cluster: c, user: u }} }}]\n\
+         clusters: [{{ name: c, cluster: {{ server: \"http://{server}\" }} }}]\nusers: [{{ name: u, user: {{}} }}]\n"
+    );
+    let (shop, collector) = (Web::start(|_| (503, "")), Web::start(|_| (200, "{}")));
+    let playbook = "playbook \"Look\"\nstage s { each node in workers { drain\nsoak 4s\nuncordon } }\n";
+    let kup = Kup::new().with("p.kup", playbook).with("kc", config).env("KUBECONFIG", "kc");
+    let kup = kup.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", collector.host()));
+    let url = format!("http://{}/", shop.host());
+    kup.run(&format!("run p.kup --yes --set url={url} --set harm=2s"))
+        .exits(3)
+        .prints(&format!("{url} has failed for 2s"));
+    assert!(lock(&cluster.world).store.list("nodes").all(|node| node["spec"]["unschedulable"] != true));
+    let harm = harm(&kup);
+    let failed = |name: &str| {
+        harm["addresses"].as_array().unwrap().iter().find(|line| line["address"] == name).unwrap()["failed"]
+            .as_u64()
+    };
+    assert!(failed(&url) >= Some(2000), "{harm}");
+    let metrics = collector.came().into_iter().rfind(|came| came.what == "POST /v1/metrics").unwrap().body;
+    assert!(metrics.contains("kup.address.failed") && metrics.contains(&url), "{metrics}");
+}

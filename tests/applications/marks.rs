@@ -1,0 +1,84 @@
+//! A drained node has marks for load balancers and autoscalers.
+
+use serde_json::json;
+
+use super::*;
+
+const NO_TRAFFIC: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+const NO_SCALE_DOWN: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
+const NO_DISRUPTION: &str = "karpenter.sh/do-not-disrupt";
+
+const WEB: &str = r#"name = "web", replicas = 2"#;
+
+/// Adds a Service with a load balancer and Cluster Autoscaler, and gives w1 to Karpenter.
+fn add_all(world: &mut World) {
+    let metadata = json!({ "namespace": "shop", "name": "web" });
+    world.store.create(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": { "type": "LoadBalancer" } }));
+    let metadata = json!({ "namespace": "kube-system", "name": "cluster-autoscaler-status" });
+    world.store.create(json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata }));
+    patch(world, "nodes", "w1", json!({ "metadata": { "labels": { "karpenter.sh/nodepool": "w" } } }));
+}
+
+fn marks(world: &mut World) -> Vec<&'static str> {
+    let metadata = &node(world, "w1")["metadata"];
+    let has = |key: &&str| !metadata["labels"][key].is_null() || !metadata["annotations"][key].is_null();
+    [NO_TRAFFIC, NO_SCALE_DOWN, NO_DISRUPTION, "kup.dev/marks"].into_iter().filter(has).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_leaves_the_load_balancers_before_its_pods_do() {
+    let trial = Trial::prepared(&shape(2, &[WEB]), &[], add_all).await;
+    let seen = trial.follow(marks);
+    let has_pod = |world: &World| pods(world, "web").iter().any(|pod| pod["spec"]["nodeName"] == "w1");
+    let mut first = true;
+    let waits = trial.follow(move |world| {
+        first &= has_pod(world);
+        (first && !marks(world).is_empty()).then(|| world.clock.now().as_secs())
+    });
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert_eq!(
+        *lock(&seen),
+        [vec![], vec![NO_TRAFFIC, NO_SCALE_DOWN, NO_DISRUPTION, "kup.dev/marks"], vec![]]
+    );
+    assert!(lock(&waits).iter().flatten().count() >= 15, "{waits:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_without_them_gets_no_marks() {
+    let trial = Trial::new(&shape(2, &[WEB])).await;
+    let seen = trial.follow(marks);
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert_eq!(*lock(&seen), [[""; 0]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_node_of_a_load_balancer_stays_in_it() {
+    let trial = Trial::prepared(&shape(1, &[WEB]), &[], add_all).await;
+    let seen = trial.follow(marks);
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert!(!lock(&seen).concat().contains(&NO_TRAFFIC), "{seen:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_run_names_its_marks_and_a_rollback_removes_only_these() {
+    let playbook = "playbook \"Drain\"\nstage s { each node in workers { drain\nread command \"false\" on=local { retry 0 }\nuncordon } }\n";
+    let prepare = |world: &mut World| {
+        add_all(world);
+        patch(world, "nodes", "w1", json!({ "metadata": { "annotations": { NO_SCALE_DOWN: "true" } } }));
+    };
+    let trial = Trial::of(playbook, &shape(2, &[WEB]), &[], prepare).await;
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    trial.status_has(&[&format!("marked by this run: w1 has {NO_DISRUPTION}, {NO_TRAFFIC}\n")]);
+    assert_eq!(trial.roll_back().await, Outcome::Compensated);
+    assert_eq!(trial.world(marks), [NO_SCALE_DOWN]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_mark_is_left_after_a_kill_at_any_change() {
+    for (changes, goes_back) in (1..=5).flat_map(|changes| [(changes, false), (changes, true)]) {
+        let trial = Trial::prepared(&shape(2, &[WEB]), &[], add_all).await;
+        assert!(trial.is_killed_after(changes).await);
+        let outcome = if goes_back { trial.roll_back().await } else { trial.resume().await };
+        assert_eq!(trial.world(marks), [""; 0], "{outcome:?} after {changes} changes");
+    }
+}

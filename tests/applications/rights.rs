@@ -1,0 +1,65 @@
+//! A run works with the rights that `kup rbac` of 0.3.0 printed, and warns of what it cannot watch.
+
+use http::{Request, Response, StatusCode};
+use kube::client::Body;
+use serde_json::json;
+
+use super::*;
+
+/// Refuses the requests whose address contains one of these texts. Returns the addresses of all requests.
+fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<Vec<String>>> {
+    let (client, all) = (trial.run.ports.kube.clone().unwrap(), Arc::new(Mutex::new(Vec::new())));
+    let sent = all.clone();
+    let service = tower::service_fn(move |request: Request<Body>| {
+        let (client, address) = (client.clone(), request.uri().to_string());
+        lock(&sent).push(address.clone());
+        async move {
+            if !refused.iter().any(|text| address.contains(text)) {
+                return client.send(request).await;
+            }
+            let status = json!({ "kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403, "message": "forbidden" });
+            Ok(Response::builder()
+                .status(StatusCode::FORBIDDEN)
+                .body(Body::from(status.to_string().into_bytes()))
+                .unwrap())
+        }
+    });
+    trial.run.ports.kube = Some(kube::Client::new(service, "default"));
+    all
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_the_new_rights_a_run_still_keeps_the_last_pod() {
+    let database = r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#;
+    let mut trial = Trial::prepared(&shape(2, &[database]), &[("batch", "2")], |_| ()).await;
+    refuse(
+        &mut trial,
+        &["watch=true", "/deployments", "/statefulsets", "/replicasets", "/services", "/configmaps"],
+    );
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert_eq!(trial.availability.stopped(), [""; 0]);
+    for warning in [
+        "kup may not watch pods",
+        "kup lacks the right `list statefulsets.apps`",
+        "kup lacks the right `list services`",
+    ] {
+        assert_eq!(trial.journal().lines().filter(|line| line.contains(warning)).count(), 1, "{warning}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_requests_grow_with_the_nodes_and_not_with_their_pods() {
+    let requests = async |workers: usize| {
+        let web = format!("name = \"web\", replicas = {}, startup = \"20s\"", 5 * workers);
+        let mut trial = Trial::prepared(&shape(workers, &[&web]), &[("batch", "10%")], |_| ()).await;
+        let sent = refuse(&mut trial, &[]);
+        assert_eq!(trial.begin().await, Outcome::Done);
+        let sent = lock(&sent).clone();
+        let is_of_all_pods = |address: &&String| {
+            address.contains("/api/v1/pods?") && !address.contains("Selector") && !address.contains("watch")
+        };
+        (sent.len(), sent.iter().filter(is_of_all_pods).count())
+    };
+    let ((few, _), (many, lists)) = (requests(10).await, requests(100).await);
+    assert!(many <= 12 * few && lists <= 2, "{few} and {many} requests, {lists} lists");
+}

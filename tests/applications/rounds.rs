@@ -1,0 +1,59 @@
+//! One drain never takes the last pod of a workload, and ends only if its node is still cordoned and empty.
+
+use serde_json::json;
+
+use super::*;
+
+/// Returns a cluster whose second worker joins after the pods of a workload have started on the first one.
+fn crowded(workload: &str) -> String {
+    format!("{}join = [{{ node = \"w2\", after = \"10s\" }}]\n", shape(1, &[workload]))
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pods_of_one_workload_leave_a_node_in_rounds() {
+    for (workload, fewest) in [
+        (r#"name = "web", replicas = 2, startup = "20s""#, 1),
+        (r#"name = "web", replicas = 8, startup = "20s""#, 6),
+        (r#"name = "web", replicas = 3, startup = "20s", kind = "StatefulSet""#, 2),
+    ] {
+        let trial = Trial::prepared(&crowded(workload), &[("batch", "1")], |_| ()).await;
+        assert!(trial.world(|world| pods(world, "web").iter().all(|pod| pod["spec"]["nodeName"] == "w1")));
+        let lowest = trial.lowest("web");
+        assert_eq!(trial.begin().await, Outcome::Done);
+        assert_eq!(lowest(), fewest, "{workload}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_pod_stays_if_its_replacement_never_works() {
+    let trial = Trial::new(&crowded(r#"name = "web", replicas = 2, startup = "720h""#)).await;
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    assert_eq!(trial.world(|world| ready(world, "web")), 1);
+    trial.status_has(&["Deployment shop/web has 1 ready pod, 2 before"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_can_run_nowhere_else_do_not_block_a_drain() {
+    let trial = Trial::new(&shape(1, &[r#"name = "web", replicas = 2"#])).await;
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert_eq!(trial.world(|world| ready(world, "web")), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_begins_again_if_a_pod_has_come_while_someone_had_uncordoned_the_node() {
+    let playbook = "playbook \"Drain\"\nstage s { each node in workers where name == \"w1\" { drain\nread command \"false\" on=local { retry 0 }\nuncordon } }\n";
+    let workloads = [r#"name = "web", replicas = 2"#, r#"name = "late", replicas = 0"#];
+    let trial = Trial::of(playbook, &shape(2, &workloads), &[], |_| ()).await;
+    // kup never sees the node without its cordon.
+    trial.at_cordon("w1", |world| {
+        let on_node = json!({ "spec": { "nodeName": "w1", "containers": [{ "name": "late", "image": "late:1" }] } });
+        let owner = json!({ "apiVersion": "example.com/v1", "kind": "Late", "name": "late", "uid": "u", "controller": true });
+        let mut pod = json!({ "apiVersion": "v1", "kind": "Pod", "status": { "phase": "Pending" } });
+        pod["metadata"] = json!({ "namespace": "shop", "name": "late-1", "labels": { "app": "late" }, "ownerReferences": [owner] });
+        json_patch::merge(&mut pod, &on_node);
+        world.store.create(pod);
+    });
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    assert!(trial.journal().contains("w1 has a new pod, so its drain begins again"));
+    assert!(trial.world(|world| pods(world, "late").is_empty()));
+}
