@@ -33,7 +33,7 @@ def upgrades(passed: list[dict]) -> list[str]:
             command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
             runs[key].append(result)
-            if key not in rows or "fault" not in result:
+            if key not in rows or not ("fault" in result or "figures" in result):
                 rows[key] = f"yes: `{command}`"
     for old in range(32, 37):
         rows.setdefault((0, old, old + 1), "no")
@@ -72,11 +72,36 @@ def numbers(results: list[dict]) -> str:
     return text + f" With 95% certainty, this means only that less than {upper_bound(failed, len(runs))}% of such upgrades fail."
 
 
+def applications(passed: list[dict]) -> list[str]:
+    """Returns what the clients of real applications saw in the last run of the row `applications`."""
+    runs = [result for result in passed if result.get("row") == "applications"]
+    if not runs:
+        return []
+    run = runs[-1]
+    upgrade, reboot = run["figures"]["upgrade"], run["figures"]["reboot"]
+    both = lambda text: f"| {text.format(**upgrade)} | {text.format(**reboot)} |"
+    seconds = lambda name: "| {kup} s and {clients} s | |".format(**upgrade["failed_seconds"][name])
+    return [
+        f"Clients of real applications saw this on {run['nodes']} nodes, with `{run['command']}`:",
+        "",
+        "| | `std/kubeadm-minor` | `std/node-reboot` |",
+        "| --- | --- | --- |",
+        "| fewest ready pods of a database with two pods, which starts in 90 s and has no budget " + both("{lowest_ready}"),
+        "| acknowledged writes that CloudNativePG lost, with three instances on local volumes " + both("{lost_writes} of {writes:,}"),
+        "| longest pause between two writes " + both("{longest_pause} s"),
+        "| failed DNS queries | {failed_dns_queries} of {dns_queries:,} | |".format(**upgrade),
+        "| outage of the only API server, as kup and as the clients measured it " + seconds("API"),
+        "| the same for a web service with one replica " + seconds("url"),
+        "",
+    ]
+
+
 def measured(results: list[dict]) -> str:
     passed = [result for result in results if result["passed"]]
     playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
     lines = [f"kup is proven on real clusters with {systems_of(passed, False)}, for these upgrades:", "", *upgrades(passed), ""]
     lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", "", numbers(results), ""]
+    lines += applications(passed)
     return "\n".join(lines)
 
 
