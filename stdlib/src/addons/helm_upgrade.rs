@@ -20,7 +20,11 @@ impl Action for HelmUpgrade {
         let values = values(cx).await?;
         let history = settled_history(cx).await?;
         let Some(last) = history.last() else {
-            return Ok(needs_with("not installed", wanted.0.to_string(), record([])));
+            return Ok(needs_with(
+                "not installed",
+                wanted.0.to_string(),
+                record([("absent", Value::Bool(true))]),
+            ));
         };
         let deployed = history.iter().rfind(|revision| revision.status == "deployed");
         let right = last.status == "deployed" && of_chart(&last.chart).is_some_and(|found| wanted.is(found));
@@ -31,8 +35,11 @@ impl Action for HelmUpgrade {
         if kept {
             return Ok(done(format!("{release} is at {}", last.chart)));
         }
-        let before =
-            deployed.map_or(record([]), |deployed| record([("revision", number(deployed.revision))]));
+        // A release without a deployed revision can still have pods that work, so an undo must not uninstall it.
+        let before = match last.status.as_str() {
+            "uninstalled" => record([("uninstalled", Value::Bool(true))]),
+            _ => record([("revision", number(deployed.unwrap_or(last).revision))]),
+        };
         let now = match (last.status.as_str(), right) {
             ("deployed", true) => format!("{} with other values", last.chart),
             ("deployed", false) => last.chart.clone(),
@@ -62,16 +69,32 @@ impl Action for HelmUpgrade {
         let history = settled_history(cx).await?;
         let Some(last) = history.last() else { return Ok(()) };
         let Some(Value::Number(revision)) = before.get("revision") else {
-            return helm::ask(cx, &["uninstall", release], true).await.map(drop);
+            return uninstall(cx, last, before).await;
         };
-        // Nothing was changed, or an earlier undo has already restored the revision.
-        let there = last.status == "deployed"
-            && (last.revision == *revision || last.description == format!("Rollback to {revision}"));
-        if there {
+        let is_restored = last.status == "deployed" && last.description == format!("Rollback to {revision}");
+        if last.revision == *revision || is_restored {
             return Ok(());
         }
         helm::ask(cx, &["rollback", release, &revision.to_string()], true).await.map(drop)
     }
+}
+
+/// Uninstalls a release, if it was not installed before the step. `last` is its newest revision.
+async fn uninstall(cx: &Context, last: &Revision, before: &Value) -> Result<()> {
+    let (release, namespace) = (args::text(cx, "release")?, args::text(cx, "namespace")?);
+    if last.status == "uninstalled" {
+        return Ok(());
+    }
+    if before.get("uninstalled").is_some() {
+        return helm::ask(cx, &["uninstall", release, "--keep-history"], true).await.map(drop);
+    }
+    // kup 0.3.0 did not record that a release was absent. Its first revision can only be from this step, if that has worked.
+    if before.get("absent").is_some() || (last.revision == 1 && last.status == "deployed") {
+        return helm::ask(cx, &["uninstall", release], true).await.map(drop);
+    }
+    Err(Failure::last(format!("the run has not recorded whether {release} existed before")).with_hint(format!(
+        "look at `helm history {release} --namespace {namespace}`, and use `helm rollback` or `helm uninstall` yourself"
+    )))
 }
 
 /// Returns the revisions of the release. Fails if the last one is pending: Helm may still be running, or was interrupted.
@@ -274,16 +297,51 @@ mod tests {
             .says("helm uninstall cilium --namespace kube-system", "");
         let Ok(Check::Needs { current: now, .. }) = HelmUpgrade.check(&step(&bench)).await else { panic!() };
         assert_eq!(now, "cilium-1.18.2 with other values");
-        HelmUpgrade.undo(&step(&bench), &record([])).await.unwrap();
-        assert!(bench.sent().ends_with("helm uninstall cilium --namespace kube-system\n"));
         let none = Bench::default().file("/playbooks/v.yaml", "a: 1").ends(
             HISTORY,
             1,
             "",
             "Error: release: not found",
         );
-        let Ok(Check::Needs { current: now, .. }) = HelmUpgrade.check(&step(&none)).await else { panic!() };
+        let Ok(Check::Needs { current: now, undo_state, .. }) = HelmUpgrade.check(&step(&none)).await else {
+            panic!()
+        };
         assert_eq!(now, "not installed");
+        HelmUpgrade.undo(&step(&bench), &undo_state).await.unwrap();
+        assert!(bench.sent().ends_with("helm uninstall cilium --namespace kube-system\n"));
+    }
+
+    #[tokio::test]
+    async fn an_undo_never_removes_a_release_that_existed() {
+        for (status, undo) in [
+            ("failed", "helm rollback cilium 1 --namespace kube-system"),
+            ("superseded", "helm rollback cilium 1 --namespace kube-system"),
+            ("uninstalled", "helm uninstall cilium --keep-history --namespace kube-system"),
+        ] {
+            let before = bench(&[(1, status, "cilium-1.17.4")]);
+            let Ok(Check::Needs { undo_state, .. }) = HelmUpgrade.check(&step(&before)).await else {
+                panic!()
+            };
+            let after =
+                bench(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-1.18.2")]).says(undo, "");
+            HelmUpgrade.undo(&step(&after), &undo_state).await.unwrap();
+            assert_eq!(after.sent(), format!("here: {HISTORY}\nhere: {undo}\n"));
+            // The step has failed before Helm changed anything.
+            before.sent();
+            HelmUpgrade.undo(&step(&before), &undo_state).await.unwrap();
+            assert_eq!(before.sent(), format!("here: {HISTORY}\n"));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_undo_of_an_older_run_uninstalls_only_a_first_revision() {
+        let new = bench(&[(1, "deployed", "cilium-1.18.2")])
+            .says("helm uninstall cilium --namespace kube-system", "");
+        HelmUpgrade.undo(&step(&new), &record([])).await.unwrap();
+        assert!(new.sent().contains("helm uninstall"));
+        let older = bench(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-1.18.2")]);
+        let failure = HelmUpgrade.undo(&step(&older), &record([])).await.unwrap_err();
+        assert_eq!(failure.message, "the run has not recorded whether cilium existed before");
     }
 
     #[tokio::test]
