@@ -275,7 +275,7 @@ fn hover_describes_a_word() {
             Changes the node's Kubernetes package repository to a minor release, and reads its index. `base` selects a mirror:
             it is the part of the address before `/v1.34/`. With `key=fetch`, kup also downloads the signing key for apt, if
             the old one expires within 30 days or the repository changes. Without TLS, it only accepts a key that the node
-            already has. Old keys stay, even after an undo.
+            already has. If the repository serves an old key, kup asks that of the newest release too. Old keys stay, even after an undo.
             If kubeadm and the kubelet of the node are plain files, `base` is a mirror of https://dl.k8s.io/release, or a folder on
             the node. The node keeps it in /var/lib/kup/releases for later installations.
 

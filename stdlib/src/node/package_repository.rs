@@ -113,22 +113,26 @@ impl Repository {
     pub(crate) async fn fetch_key(&self, cx: &Context, host: &Host) -> Result<()> {
         // dnf itself downloads the key that its repository file names.
         let Some((path, (base, minor))) = self.keyring().zip(self.address()) else { return Ok(()) };
-        let url = format!("{base}/{minor}/deb/Release.key");
-        let file = format!("/tmp/kup-key-{minor}");
-        let helper = ["/usr/lib/apt/apt-helper", "download-file", &url, &file];
-        let output = host.run(Command::read(helper)).await?;
-        let new = if output.ok() { keyring(host, &file).await } else { Ok(None) };
-        host.run(Command::read(["rm", "-f", &file])).await?;
-        failure::expect("apt-helper download-file", output)
-            .map_err(|said| Failure { message: format!("cannot read {url}"), ..said })?;
-        let hint = "look at that address, or copy the key to the node yourself";
-        let new = new?.ok_or_else(|| Failure::last(format!("there is no key at {url}")).with_hint(hint))?;
-        if new.ends().is_some_and(|ends| ends <= cx.ports.clock.wall()) {
+        let now = cx.ports.clock.wall();
+        let (mut url, mut new) = download_key(host, base, minor).await?;
+        // One key signs all repositories, but those of old minor releases can keep serving its expired copy.
+        let newest =
+            cx.inventory.releases.releases.last().map(Version::minor).filter(|newest| *newest > minor);
+        if let Some(newest) = newest.filter(|_| end_of(&new) < now + SOON)
+            && let Ok((other_url, other)) = download_key(host, base, newest).await
+            && end_of(&other) > end_of(&new)
+        {
+            (url, new) = (other_url, other);
+        }
+        let old = keyring(host, path).await?.unwrap_or_default();
+        if new.is_within(&old) && end_of(&old) >= end_of(&new) && end_of(&old) > now {
+            return Ok(());
+        }
+        if end_of(&new) <= now {
             let text = format!("the key at {url} has expired, too");
             return Err(Failure::last(text)
                 .with_hint("a newer minor release, or the origin of the mirror, may have a valid one"));
         }
-        let old = keyring(host, path).await?.unwrap_or_default();
         if !url.starts_with("https://") && !new.is_within(&old) {
             let text =
                 format!("the key at {url} differs from the one in {path}, and was downloaded without TLS");
@@ -138,6 +142,26 @@ impl Repository {
         let bytes = new.over(old).for_file(path);
         host.shell.write(path, &bytes, 0o644).await.map_err(|error| failure::shell(&error))
     }
+}
+
+/// Returns when the last key of a keyring expires.
+fn end_of(keyring: &Keyring) -> Duration {
+    keyring.ends().unwrap_or(Duration::MAX)
+}
+
+/// Downloads the key that the repository of a minor release serves. Returns its address too.
+async fn download_key(host: &Host, base: &str, minor: Minor) -> Result<(String, Keyring)> {
+    let url = format!("{base}/{minor}/deb/Release.key");
+    let file = format!("/tmp/kup-key-{minor}");
+    let helper = ["/usr/lib/apt/apt-helper", "download-file", &url, &file];
+    let output = host.run(Command::read(helper)).await?;
+    let new = if output.ok() { keyring(host, &file).await } else { Ok(None) };
+    host.run(Command::read(["rm", "-f", &file])).await?;
+    failure::expect("apt-helper download-file", output)
+        .map_err(|said| Failure { message: format!("cannot read {url}"), ..said })?;
+    let hint = "look at that address, or copy the key to the node yourself";
+    let new = new?.ok_or_else(|| Failure::last(format!("there is no key at {url}")).with_hint(hint))?;
+    Ok((url, new))
 }
 
 #[cfg(test)]
@@ -239,6 +263,25 @@ mod tests {
             assert!(failure.message.contains(said), "{failure:?}");
             assert_eq!(bench.content(KEYRING).unwrap(), OVER);
         }
+    }
+
+    #[tokio::test]
+    async fn keeps_a_valid_key_if_the_repository_serves_its_expired_copy() {
+        let bench = with_key(RENEWED, OVER);
+        perform(&PackageRepository, &bench.step(&[minor(), fetch()])).await.unwrap();
+        assert_eq!(bench.content(KEYRING).unwrap(), RENEWED);
+    }
+
+    #[tokio::test]
+    async fn takes_the_key_of_the_newest_release_if_an_old_one_serves_an_expired_copy() {
+        let bench = with_key(OVER, OVER)
+            .says(&FETCH.replace("v1.34", "v1.37"), "")
+            .file("/tmp/kup-key-v1.37", RENEWED);
+        let mut cx = bench.step(&[minor(), fetch()]);
+        std::sync::Arc::make_mut(&mut cx.inventory).releases.releases = vec!["v1.37.3".parse().unwrap()];
+        perform(&PackageRepository, &cx).await.unwrap();
+        let again = PackageRepository.check(&cx).await;
+        assert!(matches!(again, Ok(Check::Done(_))), "{again:?}");
     }
 
     #[tokio::test]
