@@ -11,6 +11,8 @@ pub struct ReleaseTable {
     pub releases: Vec<Version>,
     /// How many minor versions older than the control plane a kubelet may be.
     pub kubelet_skew: u32,
+    /// The minor versions that no kubelet may skip, because only their kubeadm removes a flag that later kubelets refuse.
+    pub kubelet_stops: Vec<Minor>,
 }
 
 /// One stop of an upgrade.
@@ -43,13 +45,15 @@ impl ReleaseTable {
         let mut stops: Vec<UpgradeStop> = Vec::new();
         for minor in from.minor + 1..=last.minor {
             let next = Minor { minor, ..from };
-            if next.minor - oldest.minor > self.kubelet_skew {
-                // The kubelets would be too old for this version, so they are upgraded one stop earlier.
+            let before = Minor { minor: minor - 1, ..from };
+            let would_skip = oldest < before && self.kubelet_stops.contains(&before);
+            if would_skip || next.minor - oldest.minor > self.kubelet_skew {
+                // The kubelets cannot wait for this version, so they are upgraded one stop earlier.
                 match stops.last_mut() {
                     Some(stop) => stop.kubelets = true,
                     None => stops.push(UpgradeStop { version: apiserver.release(), kubelets: true }),
                 }
-                oldest = Minor { minor: minor - 1, ..from };
+                oldest = before;
             }
             let version = if next == last { to.clone() } else { self.release_of(next)? };
             stops.push(UpgradeStop { version, kubelets: false });
@@ -76,9 +80,14 @@ mod tests {
     use super::*;
 
     fn path(from: &str, kubelet: &str, to: &str) -> String {
+        path_with(&[], from, kubelet, to)
+    }
+
+    fn path_with(stops: &[&str], from: &str, kubelet: &str, to: &str) -> String {
         let releases = ["v1.31.14", "v1.32.13", "v1.33.13", "v1.34.4", "v1.35.9", "v1.36.5"];
         let v = |text: &str| text.parse::<Version>().expect("a version");
-        let table = ReleaseTable { releases: releases.map(v).to_vec(), kubelet_skew: 3 };
+        let kubelet_stops = stops.iter().map(|minor| minor.parse().expect("a minor version")).collect();
+        let table = ReleaseTable { releases: releases.map(v).to_vec(), kubelet_skew: 3, kubelet_stops };
         match table.upgrade_path(&v(from), Some(&v(kubelet)), &v(to)) {
             Ok(stops) => {
                 let kubelets = |stop: &UpgradeStop| if stop.kubelets { " with kubelets" } else { "" };
@@ -102,6 +111,15 @@ mod tests {
             path("v1.30.1", "v1.30.1", "v1.36.5"),
             "v1.31.14, v1.32.13, v1.33.13 with kubelets, v1.34.4, v1.35.9, v1.36.5 with kubelets"
         );
+    }
+
+    #[test]
+    fn kubelets_do_not_skip_a_version_whose_kubeadm_they_need() {
+        let path = |from, kubelet, to| path_with(&["v1.35"], from, kubelet, to);
+        assert_eq!(path("v1.34.4", "v1.34.4", "v1.36.5"), "v1.35.9 with kubelets, v1.36.5 with kubelets");
+        assert_eq!(path("v1.35.2", "v1.34.4", "v1.36.5"), "v1.35.2 with kubelets, v1.36.5 with kubelets");
+        assert_eq!(path("v1.33.4", "v1.33.4", "v1.35.1"), "v1.34.4, v1.35.1 with kubelets");
+        assert_eq!(path("v1.35.2", "v1.35.2", "v1.37.1"), "v1.36.5, v1.37.1 with kubelets");
     }
 
     #[test]

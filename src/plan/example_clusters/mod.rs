@@ -406,7 +406,7 @@ impl Shape {
         Inventory {
             cluster: "example".to_string(),
             version: Some(versions.control_plane.clone()),
-            releases: ReleaseTable { releases: next.collect(), kubelet_skew: 3 },
+            releases: ReleaseTable { releases: next.collect(), kubelet_skew: 3, kubelet_stops: Vec::new() },
             nodes: nodes.map(|node| (node.name.clone(), node)).collect(),
             ..Inventory::default()
         }

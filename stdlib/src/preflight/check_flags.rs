@@ -199,6 +199,12 @@ pub fn of_component(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -
     found
 }
 
+/// Returns the minor releases whose kubeadm takes a flag away from the kubelet. Later ones do not do this.
+pub(crate) fn kubelet_stops() -> Vec<Minor> {
+    let taken_out = TABLE.flag.iter().filter(|flag| flag.component == "kubelet" && flag.kubeadm_takes_out);
+    taken_out.map(|flag| flag.removed).collect()
+}
+
 fn removed_flags(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> Vec<String> {
     let mut found = Vec::new();
     let known = TABLE.flag.iter().filter(|flag| flag.component == component && flag.removed <= to);

@@ -57,7 +57,11 @@ impl Table {
             let (pre, vendor) = (String::new(), String::new());
             Version { major, minor, patch: release.newest, pre, vendor }
         };
-        ReleaseTable { releases: self.release.iter().map(stop).collect(), kubelet_skew: self.kubelets_behind }
+        ReleaseTable {
+            releases: self.release.iter().map(stop).collect(),
+            kubelet_skew: self.kubelets_behind,
+            kubelet_stops: crate::preflight::check_flags::kubelet_stops(),
+        }
     }
 
     /// Returns the entry of a minor release.
