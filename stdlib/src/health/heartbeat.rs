@@ -21,9 +21,9 @@ pub(crate) const FEW_NODES: usize = 32;
 /// How long a node may take to show its kubelet. After that, its lease decides.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often kup reads the leases again, and the time before each read. A kubelet renews its lease every 10 seconds.
-const READS: u32 = 3;
-const READ_INTERVAL: Duration = Duration::from_secs(4);
+/// The seconds before each further read of the leases. A kubelet renews its lease every 10 seconds. The first read comes soon,
+/// because a kubelet that is only late renews at once.
+const READ_PAUSES: [u64; 4] = [1, 3, 4, 4];
 
 /// The default of `nodeLeaseDurationSeconds`. A kubelet renews its lease after a quarter of this time.
 const LEASE_SECONDS: i32 = 40;
@@ -74,11 +74,11 @@ pub(crate) async fn silent_nodes(
     suspects.extend(
         unasked.into_iter().filter(|name| first.get(*name).is_some_and(|lease| is_overdue(lease, now))),
     );
-    for _ in 0..READS {
+    for pause in READ_PAUSES {
         if suspects.is_empty() {
             break;
         }
-        ports.clock.sleep(READ_INTERVAL).await;
+        ports.clock.sleep(Duration::from_secs(pause)).await;
         let later = leases(&kube).await?.unwrap_or_default();
         suspects.retain(|name| later.get(*name).is_none_or(|lease| first.get(*name) == Some(lease)));
     }
@@ -122,8 +122,8 @@ pub(crate) async fn is_silent(ports: &Ports, name: &str) -> Result<bool> {
     if !first.as_ref().is_some_and(|lease| is_overdue(lease, now)) {
         return Ok(false);
     }
-    for _ in 0..READS {
-        ports.clock.sleep(READ_INTERVAL).await;
+    for pause in READ_PAUSES {
+        ports.clock.sleep(Duration::from_secs(pause)).await;
         if read().await? != first {
             return Ok(false);
         }
