@@ -52,6 +52,8 @@ pub enum Name {
     Snapshot,
     /// The static pods of the node are stopped.
     Stopped,
+    /// The API server of the node gets no new clients: it has left its load balancer and its virtual address.
+    OutOfRotation,
     /// The workloads are noted.
     Workloads,
     /// The node has left etcd, or was reset.
@@ -67,6 +69,17 @@ pub enum Name {
     /// Any other name.
     #[serde(other)]
     Other,
+}
+
+/// A way in which a node stays out of service after a step, until another step ends it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) enum Absence {
+    /// Until `uncordon`.
+    Cordoned,
+    /// Until `start static pods`.
+    Stopped,
+    /// Until `return to service`.
+    OutOfRotation,
 }
 
 impl Claim {
@@ -105,6 +118,15 @@ impl Name {
     /// Returns whether the node is out of service until it is uncordoned or deleted.
     pub(crate) fn is_cordoned(self) -> bool {
         matches!(self, Name::Cordoned | Name::Drained)
+    }
+
+    /// Returns how the node is out of service while the claim holds.
+    pub(crate) fn absence(self) -> Option<Absence> {
+        match self {
+            Name::Stopped => Some(Absence::Stopped),
+            Name::OutOfRotation => Some(Absence::OutOfRotation),
+            other => other.is_cordoned().then_some(Absence::Cordoned),
+        }
     }
 
     /// Returns whether the node leaves etcd or the cluster.

@@ -52,6 +52,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("left the cluster", names(&summary.gone)),
         ("cordoned by this run", names(&summary.cordoned)),
         ("stopped by this run", stopped_pods(scheduler)),
+        ("taken out of service by this run", out_of_rotation(scheduler)),
         ("half undone", names(&left.half_undone)),
         ("not reached, so not rolled back", names(&left.unreachable)),
     ];
@@ -182,6 +183,23 @@ fn stopped_pods(scheduler: &Scheduler) -> String {
         if pods.is_empty() { nodes } else { format!("{pods} on {nodes}") }
     };
     nodes_of.into_iter().map(describe).collect::<Vec<String>>().join("; ")
+}
+
+/// Names the API servers whose clients the run has sent away, and has not brought back.
+fn out_of_rotation(scheduler: &Scheduler) -> String {
+    let (plan, state) = (scheduler.plan(), scheduler.state());
+    let mut nodes: BTreeSet<&str> = BTreeSet::new();
+    for id in plan.ids() {
+        let (step, record) = (plan.step(id), state.step(id));
+        // A step that has failed may have done a part of its work.
+        let has_changed = record.undo_state.is_some() && record.state != StepState::Undone;
+        if let Some(node) = law::rotated_out(step).filter(|_| has_changed) {
+            nodes.insert(node);
+        } else if let Some(node) = law::rotated_in(step).filter(|_| record.state == StepState::Done) {
+            nodes.remove(node);
+        }
+    }
+    nodes.into_iter().collect::<Vec<&str>>().join(", ")
 }
 
 /// Returns the static pods that a step names.

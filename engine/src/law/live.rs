@@ -254,6 +254,16 @@ pub fn started(step: &Step) -> Option<&str> {
     Name::Stopped.subject_in(&step.ends)
 }
 
+/// Returns the node whose clients a step sends to the other API servers.
+pub fn rotated_out(step: &Step) -> Option<&str> {
+    Name::OutOfRotation.subject_in(&step.ensures)
+}
+
+/// Returns the node that gets its clients back from a step.
+pub fn rotated_in(step: &Step) -> Option<&str> {
+    Name::OutOfRotation.subject_in(&step.ends)
+}
+
 /// Returns the node whose API server gets another version from a step.
 pub fn upgraded_server(step: &Step) -> Option<&str> {
     Name::ApiServer.subject_in(&step.ensures)

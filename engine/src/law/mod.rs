@@ -32,8 +32,8 @@ pub(crate) use self::live::{
     undo_needs_drained,
 };
 pub use self::live::{
-    LiveCluster, LiveServer, held_without, kept_out, needs_drained, returned, started, stopped, taken_out,
-    upgraded_server,
+    LiveCluster, LiveServer, held_without, kept_out, needs_drained, returned, rotated_in, rotated_out,
+    started, stopped, taken_out, upgraded_server,
 };
 pub(crate) use self::needs::is_needless_drain;
 use self::order::Order;

@@ -1,7 +1,7 @@
 //! The nodes that are out of service at the same time: `one-control-plane-at-a-time` and `budget`. A node is out of
 //! service while a step disrupts it, and from its drain until it is uncordoned or deleted. A control plane node is also out of
-//! service from the stop of its static pods until their start. A node that is only cordoned still runs its pods, but it cannot
-//! take those of a drained node.
+//! service from the stop of its static pods until their start, and from `leave service` until `return to service`. A node that
+//! is only cordoned still runs its pods, but it cannot take those of a drained node.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -12,7 +12,7 @@ use super::departures::{may_be_replaced, room};
 use super::facts::Fact;
 use super::order::Order;
 use super::{Judge, Law, Violation};
-use crate::claim::Name;
+use crate::claim::{Absence, Name};
 use crate::inventory::Node;
 use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, StepId};
 
@@ -26,8 +26,8 @@ struct Outage<'p> {
     node: &'p str,
     /// Whether the node stays out of service after the step.
     stays: bool,
-    /// Whether the step stops static pods.
-    is_stop: bool,
+    /// Which kind of step returns a node that stays out of service.
+    absence: Absence,
 }
 
 /// The steps that take nodes out of service, and those that return them.
@@ -38,8 +38,8 @@ pub(super) struct Outages<'p> {
     /// The outages of all nodes and hosts with a member of etcd, which could lose its quorum.
     etcd: Vec<Outage<'p>>,
     workers: Vec<Outage<'p>>,
-    /// The steps that uncordon or delete each node, and with `true` those that start its static pods.
-    returns: HashMap<(&'p str, bool), Vec<StepId>>,
+    /// The steps that end each kind of absence of each node.
+    returns: HashMap<(&'p str, Absence), Vec<StepId>>,
 }
 
 /// The number of workers that each scope takes out of service.
@@ -61,9 +61,8 @@ impl<'p> Outages<'p> {
         let (mut control_plane, mut etcd, mut workers) = (Vec::new(), Vec::new(), Vec::new());
         let mut returns: HashMap<_, Vec<StepId>> = HashMap::with_capacity(facts.ended.len());
         for fact in &facts.ended {
-            let is_start = fact.name == Name::Stopped;
-            if is_start || fact.name.is_cordoned() {
-                returns.entry((fact.of, is_start)).or_default().push(fact.step);
+            if let Some(absence) = fact.name.absence() {
+                returns.entry((fact.of, absence)).or_default().push(fact.step);
             }
         }
         let is_restored = |node: &str| {
@@ -74,11 +73,11 @@ impl<'p> Outages<'p> {
         // A command can also drain another node than the one on which it runs.
         for fact in facts.ensured.iter().filter(|fact| !fact.is_done) {
             // The start of its static pods returns a node to service.
-            if returns.get(&(fact.of, true)).is_some_and(|starts| starts.contains(&fact.step)) {
+            if returns.get(&(fact.of, Absence::Stopped)).is_some_and(|starts| starts.contains(&fact.step)) {
                 continue;
             }
             let is_stop = fact.name == Name::Stopped && !is_restored(fact.of);
-            let stays = is_stop || fact.name == Name::Drained;
+            let stays = is_stop || matches!(fact.name, Name::Drained | Name::OutOfRotation);
             // The etcd member of a node does not answer while a step changes it.
             if !stays && !matches!(fact.name, Name::EtcdMember | Name::Interrupted) {
                 continue;
@@ -90,7 +89,8 @@ impl<'p> Outages<'p> {
             let node = same.map_or_else(|| inventory.nodes.get(fact.of), |(_, node)| node);
             last = Some((fact, node));
             let Some(node) = node else { continue };
-            let outage = Outage { step: fact.step, node: fact.of, stays, is_stop };
+            let absence = fact.name.absence().filter(|_| stays).unwrap_or(Absence::Cordoned);
+            let outage = Outage { step: fact.step, node: fact.of, stays, absence };
             let is_worker = node.is_worker();
             // A command can restart a part of the control plane.
             if is_worker && fact.is_command && !fact.disrupts && !stays {
@@ -139,13 +139,16 @@ impl<'p> Outages<'p> {
             let follows =
                 judge.order.is_before(other.step, *step) || self.own_turn(other.step, *step).is_some();
             let node = other.node;
-            let fix = match (follows, other.is_stop) {
+            let fix = match (follows, other.absence) {
                 (false, _) => fix,
-                (true, false) => {
+                (true, Absence::Cordoned) => {
                     &format!("uncordon {node} before this step, in the same `each` in which it is drained")
                 }
-                (true, true) => {
+                (true, Absence::Stopped) => {
                     &format!("start the static pods of {node} before this step, in the same `each`")
+                }
+                (true, Absence::OutOfRotation) => {
+                    &format!("write `return to service` for {node} before this step, in the same `each`")
                 }
             };
             let text = format!("{} while {node} is out of service", judge.can_run(*step));
@@ -200,7 +203,7 @@ impl<'p> Outages<'p> {
 
     /// Returns whether the node of an outage certainly returns by one of the steps for which `counts` returns true.
     fn has_returned(&self, outage: &Outage<'p>, made: &[Decision], counts: &dyn Fn(StepId) -> bool) -> bool {
-        let Some(returns) = self.returns.get(&(outage.node, outage.is_stop)) else { return false };
+        let Some(returns) = self.returns.get(&(outage.node, outage.absence)) else { return false };
         let counts = |id: &StepId| self.order.is_before(outage.step, *id) && counts(*id);
         let steps = || returns.iter().copied().filter(counts).collect();
         self.order.always(made, steps, &|made| {
@@ -215,7 +218,7 @@ impl<'p> Outages<'p> {
             |name: Name| facts.ensured.iter().filter(move |fact| fact.name == name && !fact.is_done);
         let mut cordons: HashMap<&str, Vec<Outage<'p>>> = HashMap::new();
         for fact in with_work(Name::Cordoned) {
-            let cordon = Outage { step: fact.step, node: fact.of, stays: true, is_stop: false };
+            let cordon = Outage { step: fact.step, node: fact.of, stays: true, absence: Absence::Cordoned };
             cordons.entry(fact.of).or_default().push(cordon);
         }
         if cordons.is_empty() {

@@ -14,7 +14,7 @@ use super::{
     Judge, Law, Violation, can_run, cordoned, drains, interrupted, is_command, is_repeatable, kept_out, line,
     needs_drained, stopped, taken_out,
 };
-use crate::claim::{Claim, Name};
+use crate::claim::{Absence, Claim, Name};
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Undo, UndoClaims, UndoStep, Vertex, Work};
 
@@ -273,12 +273,11 @@ impl Need<'_> {
     }
 }
 
-/// A node, and whether its static pods are stopped. Otherwise it is cordoned.
-type Outage<'p> = (&'p str, bool);
+/// A node, and how it is out of service.
+type Outage<'p> = (&'p str, Absence);
 
 fn outage(claim: &Claim) -> Option<Outage<'_>> {
-    let is_stop = claim.name == Name::Stopped;
-    (is_stop || claim.name.is_cordoned()).then(|| (claim.subject(), is_stop))
+    Some((claim.subject(), claim.name.absence()?))
 }
 
 /// Why a node is out of service in a rollback.
@@ -325,7 +324,8 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
             if !restores {
                 judge_outage(judge, id, undo, &out);
             } else if undo.kind == program::Kind::Restore && !block.iter().any(is_command) {
-                let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), true));
+                let runs =
+                    |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), Absence::Stopped));
                 if let Some(member) = inventory.nodes.values().find(runs) {
                     let text = format!("{} while etcd still runs on {}", can_run(undo), member.name);
                     let (schedule, fix) = (vec![undo_line(undo)], RESTORE_FIX.to_string());
@@ -366,7 +366,7 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
     let is_judged = interrupted(step).or_else(|| cordoned(&step.ends)) == Some(node.name.as_str());
     let others = || {
         let others = out.iter().filter(|((name, _), _)| *name != node.name);
-        others.filter_map(|((name, is_stop), cause)| Some((inventory.nodes.get(*name)?, *is_stop, cause)))
+        others.filter_map(|((name, absence), cause)| Some((inventory.nodes.get(*name)?, *absence, cause)))
     };
     let is_peer = |other: &Node| (node.control_plane && other.control_plane) || (node.etcd && other.etcd);
     let each = plan.around(step.scope).find_map(|scope| plan.lanes(scope)).map(Lanes::largest_batch);
@@ -378,13 +378,18 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
         }
         None => None,
     };
-    let Some((law, (other, is_stop, cause))) = found else { return };
+    let Some((law, (other, absence, cause))) = found else { return };
     let other = &other.name;
-    let fix = match (cause.is_extra, is_stop) {
-        (true, true) => {
+    let fix = match (cause.is_extra, absence) {
+        (true, Absence::OutOfRotation) => {
+            format!("write `return to service` into the `undo` block that lets {other} leave service")
+        }
+        (true, Absence::Stopped) => {
             format!("write `start static pods` into the `undo` block that stops those of {other}")
         }
-        (true, false) => format!("write `uncordon` into the `undo` block that leaves {other} drained"),
+        (true, Absence::Cordoned) => {
+            format!("write `uncordon` into the `undo` block that leaves {other} drained")
+        }
         (false, _) => {
             format!("let the `undo` block change only {other}, or give it to a step after its return")
         }

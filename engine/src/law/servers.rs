@@ -3,7 +3,7 @@
 
 use dsl::program::Effect;
 
-use super::live::{Conflict, LiveCluster, kept_out, started, stopped, taken_out};
+use super::live::{Conflict, LiveCluster, kept_out, rotated_out, started, stopped, taken_out};
 use super::{Law, interrupted, is_command};
 use crate::claim::Name;
 use crate::inventory::{Inventory, Node};
@@ -60,10 +60,10 @@ pub(super) fn commanded(step: &Step) -> Option<&str> {
     interrupted(step).or(of_lane).filter(|_| !is_verb && !step.allows(Law::OneControlPlaneAtATime))
 }
 
-/// Returns the node that a verb interrupts when it undoes its own step. The undo of a drain or of a stop only returns the node
-/// to service.
+/// Returns the node that a verb interrupts when it undoes its own step. The undo of a drain, of a stop or of `leave
+/// service` only returns the node to service.
 pub(super) fn interrupted_by_undo(step: &Step) -> Option<&str> {
-    let returns_node = kept_out(step).is_some() || stopped(step).is_some();
+    let returns_node = kept_out(step).or(stopped(step)).or(rotated_out(step)).is_some();
     let counts = step.undo == Undo::Itself && !returns_node && !step.allows(Law::OneControlPlaneAtATime);
     interrupted(step).filter(|_| counts)
 }

@@ -460,15 +460,19 @@ impl State {
         starting().map(Vertex::Step).collect()
     }
 
-    /// Records the end of a step in the preparations that can still be needed. A drain is not needed after its `uncordon`.
+    /// Records the end of a step in the preparations that can still be needed. A drain is not needed after its `uncordon`,
+    /// and `leave service` not after its `return to service`.
     fn update_deferred(&mut self, plan: &Plan, id: StepId) {
         let record = self.step(id);
         if plan.may_defer(id) && record.attempt == 0 && record.skipped_by.is_none() {
             self.deferred.insert(id);
         } else if !self.deferred.is_empty() {
             let returned = law::returned(plan.step(id));
-            let has_ended =
-                |other: &StepId| returned.is_some() && law::kept_out(plan.step(*other)) == returned;
+            let rotated_in = law::rotated_in(plan.step(id));
+            let has_ended = |other: &StepId| {
+                (returned.is_some() && law::kept_out(plan.step(*other)) == returned)
+                    || (rotated_in.is_some() && law::rotated_out(plan.step(*other)) == rotated_in)
+            };
             self.deferred.retain(|other| *other != id && !has_ended(other));
         }
     }

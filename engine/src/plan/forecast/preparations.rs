@@ -1,7 +1,7 @@
 //! Decides which preparations have work. A probe cannot decide this, because a node with pods always has work for a drain.
 //!
-//! The scope of a drain, a cordon or a snapshot is all that comes after it, up to a step that ends it, such as `uncordon`.
-//! It runs if anything in its scope changes. A download only runs for a change of its own node.
+//! The scope of a drain, a cordon, a snapshot or `leave service` is all that comes after it, up to a step that ends it, such as
+//! `uncordon`. It runs if anything in its scope changes. A download only runs for a change of its own node.
 //!
 //! A preparation can also be the purpose of the playbook. Then it runs although nothing after it changes:
 //!
@@ -42,7 +42,7 @@ impl Forecast<'_> {
         let mut all_others = self.blocks.without_attached(&all_others);
         self.sweep_uses(&mut all_others, |i, can_be_used| {
             let step = &steps[i];
-            let cordons = law::kept_out(step).is_some();
+            let cordons = law::kept_out(step).or(law::rotated_out(step)).is_some();
             let lane = self.plan.lane_of(step.scope);
             let is_for_left_out_steps = cordons && lane.is_some_and(|lane| shortened.contains(&lane));
             let is_result_used =
@@ -164,7 +164,8 @@ impl Step {
     /// Returns whether the step is a change for which the preparations before it run. `uncordon` needs no drain, but the pods
     /// of a deleted node stop.
     pub(crate) fn uses_preparations(&self) -> bool {
-        let only_returns = law::returned(self).is_some() && !Name::Deleted.is_in(&self.ensures);
+        let returns = law::returned(self).or(law::rotated_in(self)).is_some();
+        let only_returns = returns && !Name::Deleted.is_in(&self.ensures);
         self.touches_cluster() && !self.prepares && !only_returns
     }
 }

@@ -47,7 +47,8 @@ impl Scheduler {
     pub(super) fn deferred_for(&self, id: StepId) -> Vec<StepId> {
         let plan = &self.plan;
         let step = plan.step(id);
-        let is_needed = |preparation: &StepId| match law::kept_out(plan.step(*preparation)) {
+        let node_of = |preparation| law::kept_out(preparation).or(law::rotated_out(preparation));
+        let is_needed = |preparation: &StepId| match node_of(plan.step(*preparation)) {
             Some(node) => step.uses_preparations() && plan.subject(id).is_none_or(|subject| subject == node),
             None => step.uses_preparations() || law::kept_out(step).is_some(),
         };
