@@ -214,6 +214,9 @@ fn add_node<'w>(
             world.etcd.join(name, release.etcd().trim_end_matches("-0"), node.address.clone());
         }
         world.static_pods.extend(first_static_pods(&node, release));
+        if let Some(program) = world.shape.virtual_address {
+            program.set_up(&mut node);
+        }
     }
     world.nodes.insert(name.to_string(), node);
     world.nodes.at_mut(index)

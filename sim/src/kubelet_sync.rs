@@ -322,6 +322,8 @@ pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &S
             true => "https://127.0.0.1:2379".to_string(),
             false => world.etcd.members.values().map(Member::endpoint).collect::<Vec<_>>().join(","),
         };
+        let servers =
+            world.nodes.get(node).and_then(|node| node.server_flag("etcd-servers")).unwrap_or(servers);
         let address = world.nodes.get(node).map_or("", |node| node.address.as_str());
         command.extend([format!("--advertise-address={address}"), format!("--etcd-servers={servers}")]);
     }
@@ -491,7 +493,8 @@ async fn kubelet_and_api_up(shared: &Shared, node: &str) {
     wait_until(shared, |world| alive(world) && world.api_up() && world.reaches_etcd(node)).await;
 }
 
-async fn wait_until(shared: &Shared, reached: impl Fn(&World) -> bool) {
+/// Waits until a change of the nodes brings a state.
+pub(crate) async fn wait_until(shared: &Shared, reached: impl Fn(&World) -> bool) {
     while !reached(&lock(shared)) {
         let waiters = lock(shared).node_waiters.clone();
         waiters.notified().await;

@@ -19,6 +19,7 @@ mod kubelet_sync;
 mod pod;
 mod scenario;
 mod shape;
+mod virtual_address;
 mod workload;
 
 pub mod api;
@@ -42,4 +43,5 @@ pub use shape::{
     Components, Distribution, EtcdHosts, EtcdPlace, Member, PackageManager, Pool, Provider, Release, Shape,
     ShapeError, System,
 };
+pub use virtual_address::VirtualAddress;
 pub use workload::{Budget, PodCount, Workload, WorkloadKind};

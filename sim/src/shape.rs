@@ -9,6 +9,7 @@ use runtime::syntax::toml_mistake;
 use serde::{Deserialize, Serialize};
 
 use crate::scenario::{self, Answer, Join, LOCAL, Leave};
+use crate::virtual_address::VirtualAddress;
 use crate::workload::{self, Budget, Workload};
 
 /// The description of a cluster to simulate, or of hosts without a cluster.
@@ -43,6 +44,9 @@ pub struct Shape {
     /// Whether the nodes have `crictl`. Newer packages of kubeadm do not install it.
     #[serde(skip_serializing_if = "Clone::clone")]
     pub crictl: bool,
+    /// The program that moves the address of the API between the control plane nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub virtual_address: Option<VirtualAddress>,
     /// Where etcd runs.
     pub etcd: EtcdPlace,
     /// The way in which the control plane and the kubelets run. Not used for k3s and RKE2.
@@ -95,6 +99,7 @@ impl Default for Shape {
             control_plane_nodes: Vec::new(),
             unlabelled: Vec::new(),
             crictl: true,
+            virtual_address: None,
             etcd: EtcdPlace::default(),
             components: Components::default(),
             os: "Debian GNU/Linux 12 (bookworm)".to_string(),

@@ -176,14 +176,15 @@ impl World {
         self.control_plane().find(|node| self.component_up(node, component))
     }
 
-    /// Returns whether the API can respond: an apiserver is running and etcd has a quorum.
+    /// Returns whether the API can respond: a node has its address, an apiserver is running and etcd has a quorum.
     pub fn api_up(&self) -> bool {
-        self.first_up("kube-apiserver").is_some() && self.etcd.quorum()
+        let has_address = self.shape.virtual_address.is_none() || self.address_holder().is_some();
+        has_address && self.first_up("kube-apiserver").is_some() && self.etcd.quorum()
     }
 
     /// Returns whether the API server of a node gets answers from etcd.
     pub(crate) fn reaches_etcd(&self, node: &str) -> bool {
-        match self.nodes.get(node).is_some_and(Node::has_stacked_etcd) {
+        match self.nodes.get(node).is_some_and(Node::uses_only_own_member) {
             true => self.etcd.answers(node),
             false => self.etcd.quorum(),
         }

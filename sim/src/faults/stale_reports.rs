@@ -41,7 +41,7 @@ fn can_lose_server(world: &World, name: &str) -> bool {
 /// Returns whether the kubelet of a node has lost its API server because of F67.
 pub(crate) fn is_cut_off(node: &Node) -> bool {
     let fault = node.faults.iter().find(|fault| fault.kind == FaultKind::SilentMember);
-    node.has_stacked_etcd() && fault.is_some_and(|fault| fault.since.is_some())
+    fault.is_some_and(|fault| fault.since.is_some()) && node.uses_only_own_member()
 }
 
 /// Ends F67, because the member of the node starts again.

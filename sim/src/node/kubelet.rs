@@ -9,10 +9,10 @@ use super::release::Release;
 use super::{COMPONENTS, COPIED_KUBELET, ETCD_DATA_DIR, Node, image, manifest, manifest_path};
 use super::{rancher, self_built, windows};
 use crate::cli::{hex, text};
-use crate::emulation;
 use crate::etcd::Data;
 use crate::faults::{FaultKind, hidden_pod, stale_reports, swap};
 use crate::world::{StaticPod, StaticPodKey, World};
+use crate::{emulation, kubelet_sync};
 
 /// How long the initial certificates are valid. The cluster was created some weeks before the simulation starts.
 pub(crate) const INITIAL_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(300 * 24 * 3600);
@@ -47,6 +47,7 @@ pub(crate) fn start(world: &mut World, name: &str) -> bool {
     if node.kubelet_active && rancher::unit(node).is_some() {
         // k3s and RKE2 renew certificates that expire soon: https://docs.k3s.io/cli/certificate
         node.certificates = now + CERTIFICATE_LIFETIME;
+        node.etcd_certificates = node.certificates;
     }
     let active = node.kubelet_active;
     world.nodes_changed();
@@ -92,7 +93,10 @@ pub(crate) fn restart(process: &Process) {
             for (component, seconds) in
                 COMPONENTS.into_iter().zip([9, 19, 22, 22]).skip(usize::from(!node.etcd))
             {
-                restart_static_pod(&own, component, 3, seconds);
+                // A pod that was stopped before waits for the kubelet, and starts only once.
+                if world.component_up(name, component) {
+                    restart_static_pod(&own, component, 3, seconds);
+                }
             }
         }
     });
@@ -123,7 +127,9 @@ fn changes_minor(node: &Node) -> bool {
 /// Returns whether the manifest of an apiserver has a flag that kubeadm itself does not set.
 fn has_added_flag(manifest: &str) -> bool {
     let mut flags = manifest.lines().filter_map(|line| line.trim().strip_prefix("- --"));
-    flags.any(|flag| !flag.starts_with("advertise-address=") && !flag.starts_with("secure-port="))
+    flags.any(|flag| {
+        !["advertise-address=", "etcd-servers=", "secure-port="].iter().any(|own| flag.starts_with(own))
+    })
 }
 
 /// Starts every static pod of a node from its manifest, including those that are already running.
@@ -227,6 +233,19 @@ pub(crate) fn stop_static_pod(world: &mut World, name: &str, component: &str) {
 pub(crate) fn restart_static_pod(process: &Process, component: &'static str, stop: u64, start: u64) {
     process.later(stop, move |w, name| stop_static_pod(w, name, component));
     process.later(start, move |w, name| run_static_pod(w, name, component));
+}
+
+/// Starts a stopped container again after some seconds. Only a kubelet that runs does this.
+pub(crate) fn replace_container(process: &Process, component: &'static str, seconds: u64) {
+    let process = process.clone();
+    tokio::spawn(async move {
+        let runs = |world: &World| {
+            let node = &world.nodes[&process.node];
+            node.kubelet_active && node.kubelet_failure.is_none()
+        };
+        kubelet_sync::wait_until(&process.shared, runs).await;
+        process.later(seconds, move |w, name| run_static_pod(w, name, component));
+    });
 }
 
 /// Returns the initial static pods of a control plane node.

@@ -128,6 +128,8 @@ pub struct Node {
     pub needs_reboot: bool,
     /// When the certificates of the control plane expire, since the start of the cluster.
     pub certificates: Duration,
+    /// The same for the certificates of its etcd member.
+    pub etcd_certificates: Duration,
     /// Whether the node is running and reachable.
     pub up: bool,
     /// When the last command of the user that stops the node has its effect, since the start of the cluster.
@@ -199,6 +201,7 @@ impl Node {
             kubelet_running: version.to_string(),
             kubelet_active: !outside_cluster,
             certificates: kubelet::INITIAL_CERTIFICATE_LIFETIME,
+            etcd_certificates: kubelet::INITIAL_CERTIFICATE_LIFETIME,
             up: true,
             boots: 1,
             random: Random::named(seed, name),
@@ -333,8 +336,19 @@ impl Node {
     }
 
     /// Returns whether the API server of this node uses only the etcd member next to it.
-    pub(crate) fn has_stacked_etcd(&self) -> bool {
-        self.control_plane && self.etcd && !self.serves_etcd()
+    pub(crate) fn uses_only_own_member(&self) -> bool {
+        let has_list = || self.server_flag("etcd-servers").is_some_and(|servers| servers.contains(','));
+        self.control_plane && self.etcd && !self.serves_etcd() && !has_list()
+    }
+
+    /// Returns a flag in the manifest of the API server.
+    pub(crate) fn server_flag(&self, name: &str) -> Option<String> {
+        let manifest = self.files.text(&manifest_path("kube-apiserver"))?;
+        let mut words = manifest.lines().filter_map(|line| line.trim().strip_prefix("- "));
+        words.find_map(|word| {
+            let value = word.trim_matches(['"', '\'']).strip_prefix("--")?.strip_prefix(name)?;
+            value.strip_prefix('=').map(str::to_string)
+        })
     }
 
     /// Writes the backup files that `kubeadm upgrade` from an older release would have left.
@@ -419,7 +433,12 @@ pub(crate) fn manifest_path(component: &str) -> String {
 pub(crate) fn manifest(node: &Node, component: &str, image: &str, extra: &str) -> String {
     let Node { name, address, .. } = node;
     let flags = match component {
-        "kube-apiserver" => format!("    - --advertise-address={address}\n    - --secure-port=6443\n"),
+        "kube-apiserver" => {
+            // A flag in `extraArgs` replaces the one of kubeadm.
+            let uses_own_member = node.etcd && !extra.contains("--etcd-servers=");
+            let etcd = if uses_own_member { "    - --etcd-servers=https://127.0.0.1:2379\n" } else { "" };
+            format!("    - --advertise-address={address}\n{etcd}    - --secure-port=6443\n")
+        }
         "etcd" => text!("kubeadm.etcd_flags", name, address, folder = ETCD_DATA_DIR),
         _ => String::new(),
     };

@@ -37,6 +37,8 @@ pub(in crate::node) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Op
             Some(all) => success(lossy(&all[all.len().saturating_sub(count.parse().unwrap_or(0))..])),
             None => failure(1, format!("tail: cannot open '{path}' for reading: {MISSING}\n")),
         },
+        // A simulated process has ended when the command that stops it returns.
+        ["tail", pid, .., "/dev/null"] if pid.starts_with("--pid=") => success(""),
         ["stat", "-fc" | "-f", .., "/sys/fs/cgroup"] => success("cgroup2fs\n"),
         ["stat", "-c", format, paths @ ..] => stat(files, format, paths),
         ["test", flag, path] => failure(i32::from(!test(files, flag, path)?), ""),

@@ -8,6 +8,7 @@ use crate::cli::{ToolResult, exit, failure, lines, option, output, success, text
 use crate::faults::image_pull;
 use crate::node::process::Process;
 use crate::node::{COMPONENTS, kubelet};
+use crate::virtual_address::VirtualAddress;
 use crate::world::World;
 
 pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
@@ -19,6 +20,9 @@ pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
             if option(rest, "--label").is_some_and(|label| label != "io.kubernetes.pod.namespace=kube-system")
             {
                 return Ok(success(""));
+            }
+            if name == "kube-vip" && process.on(|n| VirtualAddress::KubeVip.runs_on(n)) {
+                return Ok(success(format!("{}\n", kubelet::hash(name))));
             }
             let running =
                 running(process).into_iter().filter(|(component, _)| name.is_empty() || *component == name);
@@ -88,6 +92,6 @@ pub(super) async fn stop(process: &Process, id: &str) -> ToolResult {
     process.busy(300, 900).await?;
     process.world(|w| kubelet::stop_static_pod(w, &process.node, component));
     let seconds = if component == "kube-apiserver" { 8 } else { 4 };
-    process.later(seconds, move |w, name| kubelet::run_static_pod(w, name, component));
+    kubelet::replace_container(process, component, seconds);
     Ok(success(format!("{id}\n")))
 }

@@ -44,7 +44,7 @@ pub(super) async fn ctr(process: &Process, args: &[&str]) -> ToolResult {
             let is_running = running(process).contains(&("etcd", id.to_string()));
             if is_running { etcd::tool(process, program, rest).await } else { Ok(no_container(id)) }
         }
-        ["tasks", "kill", "-s", "SIGTERM", id] => {
+        ["tasks", "kill", "-s", "SIGTERM" | "SIGKILL", id] => {
             stop(process, id).await.map(|_| success("")).map_err(|_| no_container(id))
         }
         _ => Ok(unsupported("ctr", args)),

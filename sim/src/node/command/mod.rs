@@ -34,6 +34,7 @@ use super::{COMPONENTS, COPIED_KUBELET, CRICTL, Node, kubelet, self_built};
 use crate::cli::{ToolResult, failure, for_each, lines, output, success};
 use crate::faults::{FaultKind, swap};
 use crate::shape::{Distribution, PackageManager};
+use crate::virtual_address;
 use crate::world::World;
 
 /// Runs a program until it exits. `command` has its environment, its input and its rights.
@@ -90,6 +91,9 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         ["kubeadm", ..] if is_hidden_by_sudo(process, command) => not_found(argv),
         ["uname", "-m"] => success("x86_64\n"),
         ["hostname", "-I"] => process.on(|n| success(format!("{} \n", n.address))),
+        ["ip", "-o", "address", "show", "scope", "global"] => {
+            process.world(|w| success(virtual_address::addresses(w, &process.node)))
+        }
         ["iptables", "--version"] => success("iptables v1.8.9 (nf_tables)\n"),
         ["env"] => process.on(|n| success(environment(n))),
         ["df", args @ ..] if process.on(|n| n.fault_occurs(FaultKind::DiskFull)) => {

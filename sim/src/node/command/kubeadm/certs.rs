@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::facts::{Certificate, FACTS};
 use super::{Run, fail};
-use crate::cli::{ToolResult, lines, object, output, pretty_json, text, unsupported};
+use crate::cli::{ToolResult, lines, object, output, pretty_json, success, text, unsupported};
 use crate::clock::{stamp, timestamp};
 
 const AUTHORITIES: [&str; 3] = ["ca", "etcd-ca", "front-proxy-ca"];
@@ -31,16 +31,25 @@ pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
     match args {
         ["renew", "all"] => {
             process.busy(900, 2500).await?;
-            run.renew_certificates();
+            run.renew_certificates("etcd");
+            run.renew_certificates("kube-apiserver");
             let renewed = lines(leaves.iter().map(|leaf| format!("{} renewed", leaf.description)));
             Ok(output!("kubeadm.renewed", renewed))
+        }
+        ["renew", name @ ("etcd-server" | "etcd-peer" | "etcd-healthcheck-client")] => {
+            process.busy(300, 900).await?;
+            run.renew_certificates("etcd");
+            let leaf = leaves.iter().filter(|leaf| leaf.name == *name);
+            Ok(success(lines(leaf.map(|leaf| format!("{} renewed", leaf.description)))))
         }
         // https://github.com/kubernetes/kubernetes/pull/123372
         ["check-expiration", "-o", _] if run.version.minor < 30 => Err(output!("kubeadm.no_output_flag")),
         ["check-expiration", format @ ..] if matches!(format, [] | ["-o", "json"]) => {
             process.busy(300, 800).await?;
+            let end =
+                process.on(|n| if n.etcd { n.certificates.min(n.etcd_certificates) } else { n.certificates });
             let print = if format.is_empty() { table } else { document };
-            Ok(print(&leaves, &authorities, process.now(), process.on(|n| n.certificates)))
+            Ok(print(&leaves, &authorities, process.now(), end))
         }
         _ => Err(unsupported("kubeadm", &[&["certs"], args].concat())),
     }

@@ -43,9 +43,9 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
     let process = run.process;
     let stamp = crate::clock::stamp(process.now()).replace(['T', ':'], "-").replace('Z', "");
     run.say(text!("kubeadm.writing_manifests", number = process.on(|n| n.random.below(1 << 31))));
-    let keeps_etcd = run.args.value(&["--etcd-upgrade"]) == Some("false");
     let configuration = process.world(|w| cluster_configuration(w));
     let mut phase = Phase { run, configuration, stamp, replaced: Vec::new() };
+    let keeps_etcd = phase.keeps_etcd();
     // kubeadm does not upgrade an external etcd.
     for component in process.on(|n| n.components()).filter(|component| !keeps_etcd || *component != "etcd") {
         if let Some(address) = phase.stopped_member().filter(|_| component == "etcd") {
@@ -64,6 +64,10 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
 }
 
 impl Phase<'_, '_> {
+    fn keeps_etcd(&self) -> bool {
+        self.run.args.value(&["--etcd-upgrade"]) == Some("false")
+    }
+
     fn backup_path(&self, component: &str) -> String {
         format!("/etc/kubernetes/tmp/kubeadm-backup-manifests-{}/{component}.yaml", self.stamp)
     }
@@ -89,7 +93,12 @@ impl Phase<'_, '_> {
         for certificate in &FACTS.components[component].certificates {
             self.run.say(format!("[upgrade/staticpods] Renewing {certificate} certificate"));
         }
-        self.run.renew_certificates();
+        self.run.renew_certificates(component);
+        // If the API server changes, kubeadm also renews the certificates of an etcd whose manifest stays the same.
+        // <https://github.com/kubernetes/kubernetes/pull/124688>
+        if component == "kube-apiserver" && !self.keeps_etcd() {
+            self.run.renew_certificates("etcd");
+        }
         process.on(|n| n.files.write(&backup, old, 0o600));
         process.on(|n| n.files.write(&path, new, 0o600));
         self.replaced.push(component);
@@ -105,6 +114,9 @@ impl Phase<'_, '_> {
             return self.give_up(component).await;
         }
         let Timing { exited, serving, reported } = FACTS.components[component].seconds;
+        // The kubelet reports a new etcd late only if its own API server waits for this member.
+        let is_quick = component == "etcd" && !process.on(|n| n.uses_only_own_member());
+        let reported = if is_quick { serving + 1 } else { reported };
         kubelet::restart_static_pod(process, component, exited, serving);
         process.sleep(Duration::from_secs(exited)).await?;
         process.world(|w| lose_control_plane(w, &process.node));

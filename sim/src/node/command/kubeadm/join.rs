@@ -139,6 +139,7 @@ fn write_node_files(world: &mut World, name: &str, to: Release, is_control_plane
     node.write_kubelet_files(to);
     if is_control_plane {
         node.certificates = now + kubelet::CERTIFICATE_LIFETIME;
+        node.etcd_certificates = node.certificates;
         node.write_control_plane_files(data, |node, c| new_manifest(&configuration, node, c, to));
     }
     if node.etcd {

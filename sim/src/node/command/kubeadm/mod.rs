@@ -47,6 +47,7 @@ pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
         ["upgrade", "plan", rest @ ..] => return plan::plan(&mut run, rest).await,
         ["upgrade", "apply", rest @ ..] => upgrade::apply(&mut run, rest).await,
         ["upgrade", "node", "phase", "kubelet-config", ..] => upgrade::kubelet_config(&mut run).await,
+        ["upgrade", "node", "phase", "control-plane", ..] => upgrade::static_pods(&mut run).await,
         ["upgrade", "node", ..] => upgrade::node(&mut run).await,
         _ => Err(unsupported("kubeadm", args)),
     };
@@ -77,10 +78,13 @@ impl Run<'_> {
         self.process.print(&mut self.stdout, line.as_ref());
     }
 
-    /// Renews the certificates of the node.
-    fn renew_certificates(&self) {
+    /// Renews the certificates of etcd, or those of the other components.
+    fn renew_certificates(&self, component: &str) {
         let end = self.process.now() + kubelet::CERTIFICATE_LIFETIME;
-        self.process.on(|node| node.certificates = end);
+        self.process.on(|node| match component {
+            "etcd" => node.etcd_certificates = end,
+            _ => node.certificates = end,
+        });
     }
 
     /// Returns the text of a manifest or configuration after applying the patches from `--patches`.

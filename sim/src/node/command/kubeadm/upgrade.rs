@@ -172,6 +172,13 @@ async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
     Ok(())
 }
 
+/// Runs `kubeadm upgrade node phase control-plane`.
+pub(super) async fn static_pods(run: &mut Run<'_>) -> Result<(), Output> {
+    let to = run.configured().await?;
+    run.say(text!("kubeadm.upgrading_node", to));
+    control_plane::upgrade(run, to).await
+}
+
 /// Runs `kubeadm upgrade node phase kubelet-config`.
 pub(super) async fn kubelet_config(run: &mut Run<'_>) -> Result<(), Output> {
     let to = run.configured().await?;
