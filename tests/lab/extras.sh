@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # extras.sh containerd     builds containerd 2 as a Debian package, in an apt repository of its own
 #           kernel         the same, and unpacks User-mode Linux
+#           keepalived     downloads the packages of keepalived that the nodes lack
 # Only some clusters need these parts. Each one is built once.
 set -euo pipefail
 . "$(dirname "$0")/env.sh"
@@ -25,7 +26,15 @@ kernel() {
   [ -e "$LAB/uml" ] || ( cd "$W" && apt-get -qq -o APT::Sandbox::User=root download user-mode-linux && dpkg -x ./*.deb uml && mv uml "$LAB/" )
 }
 
+keepalived() {
+  [ ! -e "$LAB/keepalived" ] || return 0
+  mkdir -p "$W/debs/partial"
+  apt-get -qq -o APT::Sandbox::User=root -o "Dir::State::status=$LAB/rootfs.base/var/lib/dpkg/status" -o "Dir::Cache::archives=$W/debs" \
+    install --download-only --no-install-recommends keepalived
+  mv "$W/debs" "$LAB/keepalived"
+}
+
 case ${1:-} in
-  containerd | kernel) "$@";;
-  *) die "usage: extras.sh containerd|kernel";;
+  containerd | kernel | keepalived) "$@";;
+  *) die "usage: extras.sh containerd|kernel|keepalived";;
 esac

@@ -24,7 +24,8 @@ shared() {
   done
   { echo "127.0.0.1 localhost"; echo "$NET.10 api.k8s.lab"; echo "$REPO pkgs.k8s.lab"; echo "$OP op"
     for n in cp{1..8} w{1..8} e{1..3}; do echo "$(node_ip "$n") $n"; done
-    for c in {2..5}; do echo "$NET.10$c api$c.k8s.lab"; done; } > "$LAB/op/hosts"
+    for c in {2..5}; do echo "$NET.10$c api$c.k8s.lab"; done
+    for c in {1..5}; do echo "$NET.20$c vip$c.k8s.lab"; done; } > "$LAB/op/hosts"
   "$HERE/net.sh" up
   setsid nohup nsenter --net="/run/netns/${P}lb" "$LAB/bin/labsrv" repo -addr "$REPO:80" -dir "$LAB/repo" -fail "$LAB/repo.fail" -rate "$REPO_RATE" > "$LAB/log/repo.log" 2>&1 < /dev/null &
   echo $! > "$LAB/run/repo.pid"

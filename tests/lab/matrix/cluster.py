@@ -70,12 +70,15 @@ class Cluster:
 
 
 class Probes:
-    """Sends 20 requests a second to the web service, and creates an object every two seconds."""
+    """Sends 20 requests a second to the web service, reads and writes through the API, and creates an object every two seconds."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, api_clients: int) -> None:
         self.cluster, self.created, self.stop = cluster, [], threading.Event()
         Path(cluster.vars["PROBE_STOP"]).unlink(missing_ok=True)
-        self.web = subprocess.Popen([HERE / "probe.sh", "web", "10000", cluster.folder / "web.json"], env=cluster.env, stdout=subprocess.PIPE)
+        web = [HERE / "probe.sh", "web", "10000", cluster.folder / "web.json"]
+        self.web = subprocess.Popen(web, env=cluster.env, stdout=subprocess.PIPE) if cluster.workers else None
+        clients = [HERE / "matrix/api_clients.py", str(api_clients), cluster.vars["ADMIN_CONF"], cluster.folder / "api.jsonl", cluster.vars["PROBE_STOP"]]
+        self.api = subprocess.Popen([HERE / "op", *clients], env=cluster.env, stdout=subprocess.PIPE)
         self.writer = threading.Thread(target=self.write, daemon=True)
         self.writer.start()
 
@@ -92,11 +95,12 @@ class Probes:
             self.created += re.findall(r'"name": ?"(written-\w+)"', answer)
 
     def end(self) -> dict[str, int]:
-        """Stops both. An object is lost if the API has confirmed it and does not have it."""
+        """Stops all of them. An object is lost if the API has confirmed it and does not have it."""
         self.stop.set()
         self.writer.join()
         Path(self.cluster.vars["PROBE_STOP"]).touch()
-        web = json.loads(self.web.communicate()[0])
+        web = json.loads(self.web.communicate()[0]) if self.web else {"requests": 0, "failed": 0}
         kept = self.cluster.kubectl("get", "configmaps", "-o", "jsonpath={.items[*].metadata.name}").split()
         lost = set(self.created) - set(kept)
-        return {"requests": web["requests"], "failed_requests": web["failed"], "objects": len(self.created), "lost_objects": len(lost)}
+        totals = {"requests": web["requests"], "failed_requests": web["failed"], "objects": len(self.created), "lost_objects": len(lost)}
+        return totals | json.loads(self.api.communicate()[0])

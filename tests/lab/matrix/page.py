@@ -5,6 +5,7 @@ import collections
 import json
 import math
 import re
+import statistics
 import sys
 from pathlib import Path
 
@@ -12,7 +13,7 @@ RESULTS = Path(__file__).resolve().parent / "results.jsonl"
 ROOT = RESULTS.parents[3]
 PAGE = ROOT / "docs/compatibility.md"
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.S)
-LAYOUTS = {"kubeadm": "kubeadm", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
+LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`", "keepalived": "kubeadm with keepalived", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
 
 
 def minor(version: str) -> int:
@@ -29,7 +30,7 @@ def upgrades(passed: list[dict]) -> list[str]:
     """Returns a table with each kind of upgrade that has passed, and each hop of kubeadm that has not."""
     rows, runs = {}, collections.defaultdict(list)
     for result in passed:
-        if result["from"] != result["to"]:
+        if result["from"] != result["to"] and result.get("row") not in ("by-hand", "then-by-hand", "way-back"):
             command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
             runs[key].append(result)
@@ -52,7 +53,7 @@ def upper_bound(failed: int, runs: int) -> int:
 
 def numbers(results: list[dict]) -> str:
     """Returns the sums of all upgrades that the matrix has counted, with their meaning."""
-    runs = [result for result in results if result.get("row") in ("hop", "hops", "etcd")]
+    runs = [result for result in results if result.get("row") in ("hop", "hops", "etcd", "kills")]
     if not runs:
         return "The matrix has counted no upgrade yet."
     total = lambda key: sum(run.get(key, 0) for run in runs)
@@ -65,7 +66,7 @@ def numbers(results: list[dict]) -> str:
     kind = lambda run: faulty if "fault" in run else slow if "OWN_KERNEL" in run["command"] else plain
     for words in [plain, faulty, slow]:
         # The drain of the only worker stops every service.
-        served = [run for run in runs if kind(run) == words and not run["nodes"].endswith("+1")]
+        served = [run for run in runs if kind(run) == words and not run["nodes"].endswith(("+0", "+1"))]
         requests, unanswered = (sum(run.get(key, 0) for run in served) for key in ("requests", "failed_requests"))
         text += f"{words}, {unanswered:,} of {requests:,} requests to a web service on several workers failed. " if served else ""
     text += f"Of {total('objects'):,} objects that were written during the upgrades, {total('lost_objects')} were lost."
@@ -96,12 +97,49 @@ def applications(passed: list[dict]) -> list[str]:
     ]
 
 
+def control_plane(passed: list[dict]) -> list[str]:
+    """Returns the time of the control plane and what API clients saw, for the newest hop that was also upgraded by hand."""
+    is_plain = lambda run: run.get("row") in ("hop", "by-hand") and "fault" not in run and run["nodes"].startswith("3+")
+    runs = [run for run in passed if is_plain(run) and "control_plane_seconds" in run and "api_requests" in run]
+    hops = [(run["from"], run["to"]) for run in runs if run["row"] == "by-hand"]
+    if not hops:
+        return []
+    old, new = max(hops, key=lambda hop: minor(hop[1]))
+    ways = collections.defaultdict(list)
+    for run in sorted(runs, key=lambda run: (run["row"] != "by-hand", list(LAYOUTS).index(run["layout"]))):
+        if (run["from"], run["to"]) == (old, new):
+            ways[way(run)].append(run)
+    median = lambda runs: statistics.median(run["control_plane_seconds"] for run in runs)
+    by_hand = median(next(iter(ways.values())))
+    lines = [
+        f"Three control plane nodes were upgraded from {old} to {new}, while eight clients read and wrote through the API without retries:",
+        "",
+        "| upgrade | seconds for the control plane, in each run | median, as a share of by hand | failed requests | longest request |",
+        "| --- | --- | --- | --- | --- |",
+    ]
+    for name, own in ways.items():
+        seconds = ", ".join(str(run["control_plane_seconds"]) for run in own)
+        failed = ", ".join(str(run["failed_api_requests"]) for run in own)
+        requests, longest = sum(run["api_requests"] for run in own), max(run["longest_api_request"] for run in own)
+        lines.append(f"| {name} | {seconds} | {median(own) / by_hand:.2f} | {failed}, of {requests:,} in all | {longest} s |")
+    return [*lines, ""]
+
+
+def way(run: dict) -> str:
+    """Describes how a run has upgraded the control plane."""
+    if run["row"] == "by-hand":
+        return "by hand, as in the Kubernetes documentation"
+    parts = ["a cluster that has the flags" if run["layout"] == "smooth" else "`smooth=true`" if "--smooth" in run["command"] else "without flags"]
+    parts += ["with `api_leave`"] * ("--balancer" in run["command"]) + ["with keepalived"] * (run["layout"] == "keepalived")
+    return "kup, " + ", ".join(parts)
+
+
 def measured(results: list[dict]) -> str:
     passed = [result for result in results if result["passed"]]
     playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
     lines = [f"kup is proven on real clusters with {systems_of(passed, False)}, for these upgrades:", "", *upgrades(passed), ""]
     lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", "", numbers(results), ""]
-    lines += applications(passed)
+    lines += control_plane(passed) + applications(passed)
     return "\n".join(lines)
 
 

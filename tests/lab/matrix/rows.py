@@ -9,9 +9,8 @@ from pathlib import Path
 
 from applications import applications
 from cluster import HERE, Cluster
+from control_plane import KILLED, PAUSED, by_hand, expect_in_service, kills, then_by_hand, way_back
 from faults import Fault
-
-PAUSED, KILLED = 3, -9
 
 
 def causes(status: dict) -> str:
@@ -22,8 +21,11 @@ def causes(status: dict) -> str:
 class Trial:
     """Runs playbooks as a person would: after a pause, this person waits for the end of the fault and resumes."""
 
-    def __init__(self, cluster: Cluster, old: str, new: str, fault: Fault | None) -> None:
+    def __init__(self, cluster: Cluster, old: str, new: str, fault: Fault | None, settings: dict[str, str]) -> None:
         self.cluster, self.old, self.new, self.fault = cluster, old, new, fault
+        # The further settings of each upgrade, and what sees the events of each run.
+        self.settings, self.watcher = settings, fault
+        self.control_plane_began, self.control_plane_seconds = 0.0, None
         self.passed: list[str] = []
         self.pauses: list[str] = []
         self.figures: dict[str, dict] = {}
@@ -33,10 +35,22 @@ class Trial:
         kup = self.cluster.kup(*words)
         with open(self.cluster.folder / "events.jsonl", "a") as log:
             for line in kup.stdout:
-                print(line, end="", file=log, flush=True)
-                if self.fault and line.endswith("\n"):
-                    self.fault.see(json.loads(line), kup)
+                if line.endswith("\n"):
+                    event = json.loads(line)
+                    print(json.dumps({"seen": round(time.time(), 2), **event}), file=log, flush=True)
+                    self.see(event, kup)
         return kup.wait()
+
+    def see(self, event: dict, kup: object) -> None:
+        if self.watcher:
+            self.watcher.see(event, kup)
+        if event.get("scope") == "control_plane" and event["type"] == "scope_opened":
+            self.control_plane_began = time.monotonic()
+        if event.get("scope") == "control_plane" and event["type"] == "scope_closed":
+            self.control_plane_seconds = round(time.monotonic() - self.control_plane_began)
+
+    def start(self, playbook: str, **parameters: str) -> int:
+        return self.kup("run", playbook, "--yes", *[f"--set={name}={value}" for name, value in parameters.items()])
 
     def status(self) -> dict:
         return json.loads(self.cluster.kup("status").communicate()[0])
@@ -46,7 +60,7 @@ class Trial:
 
     def run(self, playbook: str, approve: list | None = None, **parameters: str) -> None:
         """`approve` has a function for each question of the playbook, which does what the question asks for."""
-        code = self.kup("run", playbook, "--yes", *[f"--set={name}={value}" for name, value in parameters.items()])
+        code = self.start(playbook, **parameters)
         for work in approve or []:
             assert code == PAUSED, f"{playbook} ends with {code}, and does not ask"
             work()
@@ -59,11 +73,15 @@ class Trial:
         assert code == 0, f"{playbook} ends with {code}"
         self.passed.append(playbook)
 
-    def upgrade(self, playbook: str, **parameters: str) -> None:
+    def upgrade_parameters(self) -> dict[str, str]:
+        parameters = {"target": self.new, **self.settings}
         # From v1.35 on, kubeadm refuses cgroups v1.
-        if int(self.new.split(".")[1]) >= 35 and "kubeadm" in playbook and "cgroups v1" in self.cluster.systems():
+        if int(self.new.split(".")[1]) >= 35 and "cgroups v1" in self.cluster.systems():
             parameters["ignore_preflight_errors"] = "SystemVerification"
-        self.run(playbook, target=self.new, **parameters)
+        return parameters
+
+    def upgrade(self, playbook: str) -> None:
+        self.run(playbook, **self.upgrade_parameters())
         self.expect(self.new)
 
     def expect(self, version: str) -> None:
@@ -74,8 +92,9 @@ class Trial:
             assert node["status"]["nodeInfo"]["kubeletVersion"] == version, f"{name} does not have {version}"
             assert not node["spec"].get("unschedulable"), f"{name} is cordoned"
         for node in self.cluster.planes:
-            answer = self.cluster.on(node, "curl -sk --retry 30 --retry-connrefused --retry-delay 2 https://127.0.0.1:6443/version")
+            answer = self.cluster.on(node, "curl -skf --retry 30 --retry-all-errors --retry-delay 2 https://127.0.0.1:6443/version")
             assert json.loads(answer)["gitVersion"] == version, f"the API server of {node} does not have {version}"
+        expect_in_service(self)
 
 
 def hop(trial: Trial) -> None:
@@ -177,4 +196,7 @@ def rotate_key(trial: Trial) -> None:
     assert "k8s:enc:aescbc:v1:new:" in stored, "the Secret does not have the new key"
 
 
-ROWS = {row.__name__: row for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications]}
+ROWS = {
+    row.__name__.replace("_", "-"): row
+    for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back]
+}

@@ -1,0 +1,95 @@
+"""The rows of the matrix that are about the control plane."""
+
+import random
+import re
+import subprocess
+import threading
+
+from cluster import HERE
+
+PAUSED, KILLED = 3, -9
+KILLS = 10
+# The steps that take a node out of service or bring it back, with the most seconds until the kill.
+STEPS = {"leave-service": 1, "kubeadm-upgrade-apply": 60, "kubeadm-upgrade-node": 60, "restart-kubelet": 10, "return-to-service": 0.3}
+
+
+def expect_in_service(trial) -> None:
+    """Checks that nothing is left of the way out of service."""
+    cluster = trial.cluster
+    assert not cluster.call(HERE / "balancer.sh", "out").strip(), "an API server is out of the load balancer"
+    for node in cluster.planes:
+        left = cluster.on(node, "ls -d /var/lib/kup/out-of-service /var/lib/kup/etcd-is-last /etc/kubernetes/kup-stopped/* 2> /dev/null", check=False)
+        assert not left, f"{node} still has {left}"
+        units = ["kubelet"] + ["keepalived"] * (cluster.vars["LAYOUT"] == "keepalived")
+        assert cluster.on(node, "systemctl is-active " + " ".join(units), check=False).split() == ["active"] * len(units), f"{node}: {units}"
+
+
+def by_hand(trial) -> None:
+    """the commands of the Kubernetes documentation, without kup"""
+    output = trial.cluster.call("env", "PROBES=", HERE / "upgrade-by-hand.sh")
+    trial.control_plane_seconds = int(re.search(r"the control plane took (\d+) s", output)[1])
+    trial.expect(trial.new)
+
+
+def then_by_hand(trial) -> None:
+    """kup adds the flags of `smooth` at the old version, and plain kubeadm then upgrades the cluster"""
+    trial.run("std/kubeadm-minor", **trial.upgrade_parameters() | {"target": trial.old, "smooth": "true"})
+    by_hand(trial)
+    for node in trial.cluster.planes:
+        servers = trial.cluster.on(node, "grep -e --etcd-servers= /etc/kubernetes/manifests/kube-apiserver.yaml")
+        assert servers.count("https://") == len(trial.cluster.planes), f"{node} has {servers}"
+
+
+class Killer:
+    """Kills kup shortly after each of some events."""
+
+    def __init__(self, event_types: list[str], most: int) -> None:
+        self.event_types, self.most, self.dice = event_types, most, random.Random(1)
+        self.steps: list[str] = []
+        self.aimed_at: subprocess.Popen | None = None
+
+    def see(self, event: dict, kup: subprocess.Popen) -> None:
+        step = event.get("step", "")
+        delay = STEPS.get(step.split("/")[-1].split("#")[0])
+        is_due = event.get("type") in self.event_types and step.startswith("control_plane/") and step not in self.steps
+        if is_due and delay and len(self.steps) < self.most and self.aimed_at is not kup:
+            self.steps.append(step)
+            self.aimed_at = kup
+            threading.Timer(self.dice.uniform(0, delay), kup.kill).start()
+
+
+def until_not_killed(trial, code: int, command: str) -> int:
+    while code == KILLED:
+        trial.pauses.append("kup was killed")
+        code = trial.kup(command, trial.status()["run"], "--yes")
+    return code
+
+
+def kills(trial) -> None:
+    """std/kubeadm-minor, with ten kills of kup while control plane nodes leave service, restart and return"""
+    trial.watcher = Killer(["work_found", "step_waiting"], KILLS)
+    code = trial.start("std/kubeadm-minor", **trial.upgrade_parameters())
+    code = until_not_killed(trial, code, "resume")
+    assert (code, len(trial.pauses)) == (0, KILLS), f"the run ends with {code} after {len(trial.pauses)} kills"
+    trial.passed.append("std/kubeadm-minor")
+    trial.expect(trial.new)
+
+
+def way_back(trial) -> None:
+    """a new control plane that behaves like the old version, and its rollback, in which kup is killed twice"""
+    cluster = trial.cluster
+
+    def state() -> list[str]:
+        manifests = [cluster.on(node, "cat /etc/kubernetes/manifests/*") for node in cluster.planes]
+        return [*manifests, cluster.kubectl("-n", "kube-system", "get", "configmap", "kubeadm-config", "-o", "jsonpath={.data}")]
+
+    before = state()
+    code = trial.start("std/kubeadm-minor", **trial.upgrade_parameters(), way_back="7d")
+    assert code == PAUSED, f"the run ends with {code}, and does not keep the way back open"
+    assert state() != before, "the run has changed nothing"
+    expect_in_service(trial)
+    trial.watcher = Killer(["undo_started"], 2)
+    code = until_not_killed(trial, trial.kup("rollback", "--yes"), "rollback")
+    assert code == 0, f"the rollback ends with {code}"
+    assert state() == before, "the manifests or the ClusterConfiguration differ from those before the run"
+    trial.expect(trial.old)
