@@ -17,7 +17,7 @@ use engine::scheduler::Input;
 use runtime::journal::Store;
 use runtime::lock::LockOwner;
 
-use crate::support::simulation::{End, Job, Point, SimulatedRun, ann, planned, shipped};
+use crate::support::simulation::{End, JOIN, Job, LEAVE, Point, SimulatedRun, ann, planned, shipped};
 use crate::support::{playbooks, side_by_side, tier};
 
 /// If not all points are tested, this is the distance between them.
@@ -139,6 +139,32 @@ fn a_run_that_is_killed_at_any_point_ends_like_an_undisturbed_one() {
     survives(&job, &program, &whole, if tier::is_quick() { SPARSE } else { 1 });
 }
 
+/// Upgrades with all that takes a control plane node out of service.
+const SMOOTH: [Job; 2] = [
+    Job {
+        playbook: MAIN,
+        given: &[("target", "v1.34.2"), ("smooth", "true"), LEAVE, JOIN],
+        shape: KEEPALIVED,
+    },
+    Job { playbook: "node-reboot", given: &[("always", "true"), LEAVE, JOIN], shape: KUBE_VIP },
+];
+const KEEPALIVED: &str =
+    "version = \"v1.33.4\"\ncontrol_plane = 3\nvirtual_address = \"keepalived\"\nworkload = []\n";
+const KUBE_VIP: &str =
+    "version = \"v1.33.4\"\ncontrol_plane = 3\nvirtual_address = \"kube-vip\"\nworkload = []\n";
+
+#[test]
+fn no_kill_leaves_a_control_plane_node_out_of_service() {
+    for job in &SMOOTH {
+        let program = shipped(job.playbook, "");
+        let whole = undisturbed(job, &program);
+        let is_left =
+            |line: &&String| line.ends_with("balancer true") || line.contains("out-of-service Some");
+        assert_eq!(whole.state.iter().find(is_left), None);
+        survives(job, &program, &whole, if tier::is_quick() { SPARSE } else { 1 });
+    }
+}
+
 #[test]
 fn the_other_playbooks_can_be_resumed_and_have_nothing_to_do_afterwards() {
     let others = playbooks::jobs();
@@ -192,6 +218,13 @@ const WAY_BACK: Job = Job {
     playbook: "kubeadm-minor",
     given: &[("target", "v1.34.2"), ("way_back", "1h")],
     shape: "3+1@v1.33.4",
+};
+
+/// The same with new flags, a load balancer and a virtual address. It is rolled back from each record.
+const SMOOTH_WAY_BACK: Job = Job {
+    playbook: "kubeadm-minor",
+    given: &[("target", "v1.34.2"), ("way_back", "1h"), ("smooth", "true"), LEAVE, JOIN],
+    shape: KUBE_VIP,
 };
 
 /// The other upgrades with a way back.
@@ -249,7 +282,7 @@ fn an_upgrade_with_a_way_back_can_be_resumed_from_every_point() {
 
 #[test]
 fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
-    for job in [&WAY_BACK].into_iter().chain(&OTHER_WAYS_BACK) {
+    for job in [&WAY_BACK, &SMOOTH_WAY_BACK].into_iter().chain(&OTHER_WAYS_BACK) {
         let program = shipped(job.playbook, "");
         let (before, begins, ends) = sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
@@ -267,7 +300,14 @@ fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
             };
             (before, at(&is_first), at(&|event| matches!(event, Event::ApprovalAsked { .. })))
         });
-        let most = if tier::is_quick() { 4 } else { 25 };
+        let is_smooth = job.given.contains(&LEAVE);
+        let most = if tier::is_quick() {
+            4
+        } else if is_smooth {
+            ends
+        } else {
+            25
+        };
         let points: Vec<usize> =
             (begins..=ends).rev().step_by((ends - begins).div_ceil(most).max(1)).collect();
         assert!(points.len() > 2, "{}: {points:?}", job.playbook);

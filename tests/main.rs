@@ -5,6 +5,7 @@ mod applications;
 mod architecture;
 mod cli;
 mod contract;
+mod control_plane;
 mod crash;
 mod critical_path;
 mod docs;

@@ -72,8 +72,9 @@ version = "v1.32.4"
 
 /// Programs and API calls that are not used on this cluster. They are only needed for pods with volumes, pods
 /// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, a directory
-/// of patches, and a control plane node without curl.
-const RARE: [&str; 10] = [
+/// of patches, a virtual address, and a control plane node without curl.
+const RARE: [&str; 11] = [
+    "ip",
     "kubectl",
     "chown",
     "grep",
@@ -201,6 +202,8 @@ impl WatchedShell {
     fn units(&self, argv: &[String]) {
         let units = &mut self.1.asked.lock().unwrap().units;
         match argv.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            // systemd removes such a unit itself.
+            ["systemd-run", _, "--collect", ..] => {}
             ["systemd-run", unit, ..] => {
                 units.insert(format!("{}.service", unit.trim_start_matches("--unit=")));
             }

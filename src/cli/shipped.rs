@@ -20,6 +20,7 @@ const PLAYBOOKS: &[(&str, &str)] = &[
     ("etcd-defrag", include_str!("../../playbooks/etcd-defrag.kup")),
     ("etcd-move-leader", include_str!("../../playbooks/etcd-move-leader.kup")),
     ("etcd-restore", include_str!("../../playbooks/etcd-restore.kup")),
+    ("etcd-servers", include_str!("../../playbooks/etcd-servers.kup")),
     ("gke", include_str!("../../playbooks/gke.kup")),
     ("k3s", include_str!("../../playbooks/k3s.kup")),
     ("kubeadm-and-os", include_str!("../../playbooks/kubeadm-and-os.kup")),

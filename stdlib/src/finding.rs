@@ -61,6 +61,8 @@ kinds! {
     ETCD_UNKNOWN: "etcd-unknown", Cluster;
     /// kup does not know the hosts of all etcd members.
     ETCD_MEMBERS: "etcd-members", Cluster;
+    /// The API servers have a list of etcd members that is not true.
+    ETCD_SERVERS: "etcd-servers", Cluster;
     /// etcd has an alarm or an unhealthy member.
     ETCD_BROKEN: "etcd-broken", Cluster, never "if another member stops, etcd can lose its quorum";
     /// A release of etcd can lose data, or cannot be upgraded safely to the next one.

@@ -167,5 +167,5 @@ fn only_a_rollback_proposes_to_continue_without_a_deleted_control_plane_node() {
     kup.run(&format!("{RUN} --sim 3+1@v1.33.4 --fault F57@cp2")).exits(3);
     let status = kup.run("status").exits(0).prints("\nnext: kup resume ");
     assert!(!status.stdout.contains("next: kup skip"), "{}", status.stdout);
-    kup.run("rollback --yes").exits(6).says("\nnext: kup skip control_plane/cp2/write-static-pods ");
+    kup.run("rollback --yes").exits(6).says("\nnext: kup skip control_plane/cp2/leave-service ");
 }

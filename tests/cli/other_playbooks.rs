@@ -274,7 +274,8 @@ fn certs_renew_renews_only_certificates_that_expire_soon() {
         let kup = Kup::new();
         let ran =
             kup.run(&format!("run std/certs-renew --sim {shape} --yes --json --set left=320d")).exits(0);
-        let renewed = changes(&ran);
+        let mut renewed = changes(&ran);
+        renewed.retain(|change| change.starts_with("certs renew"));
         assert_eq!(renewed.len(), planes, "{shape}: {renewed:?}");
         assert!(
             ran.stdout.contains("apiserver restarts")

@@ -10,14 +10,17 @@ fn a_user_decides_about_a_control_plane_node_that_was_deleted() {
     let ran = kup.run(run).exits(3);
     assert!(!ran.stderr.contains("next: kup skip"), "{}", ran.stderr);
     let name = run_id(&kup);
-    let skip = format!("kup skip control_plane/cp2/drain {name} --why 'the node is gone'");
+    let skip = format!("kup skip control_plane/cp2/leave-service {name} --why 'the node is gone'");
     for _ in 0..2 {
         let ran =
             kup.run("rollback --yes").exits(6).prints("cp2 has left the cluster: if it does not return");
         ran.says(&format!("\nnext: {skip}\nnext: kup rollback {name}\n"));
     }
     kup.run("status").exits(0).prints(&format!("\nnext: {skip}\n"));
-    kup.run_args(&["skip", "control_plane/cp2/drain", &name, "--why", "the node is gone"]).exits(0);
+    let give_up = |step| kup.run_args(&["skip", step, &name, "--why", "the node is gone"]).exits(0);
+    give_up("control_plane/cp2/leave-service");
+    kup.run("rollback --yes").exits(6).says("\nnext: kup skip control_plane/cp2/drain ");
+    give_up("control_plane/cp2/drain");
     kup.run("rollback --yes").exits(0).says(" rolled back in ");
 }
 

@@ -37,6 +37,7 @@ const JOBS: &[&[Job]] = &[
         ("kubeadm-config", &[("from", "HERE/kubeadm.yaml"), ("snapshots", "HERE")]),
         ("node-reboot", &[("always", "true")]),
         ("etcd-move-leader", &[("off", "cp1")]),
+        ("etcd-servers", &[]),
         ("etcd-defrag", &[("waste", "1%")]),
         ("node-replace", &[("old", "w1")]),
     ],

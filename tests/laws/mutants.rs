@@ -117,6 +117,9 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("kubeadm-config", "control_plane | kubelets: swapped", "each stage has its own configuration"),
     ("kubeadm-config", "reconfigure kubelet | reconfigure kubelet", CONTROL_PLANE_AND_WORKER),
     ("reconfigure kubelet", "without write kubelet configuration", "the old configuration still works"),
+    ("", "without update api servers", STALE_LIST),
+    ("update api servers", "without update etcd servers", STALE_LIST),
+    ("node-replace", "leave | validate: swapped", STALE_LIST),
     // Self-built clusters.
     ("binaries", "without upgrade controllers", OLD_CONTROLLERS),
     ("upgrade controllers", "restart component | restart component", "both belong to the same node"),
@@ -189,6 +192,7 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("upgrade aks node pools", "aks upgrade node pool |", NODE_GROUPS),
 ];
 
+const STALE_LIST: &str = "an API server with a stale list of members uses those that answer";
 const OLD_KUBELET: &str = "a kubelet can be older than the API servers";
 const OLD_CONTROLLERS: &str = "controllers can be one minor version older than the API servers";
 const CONFIGURATION: &str = "on a worker, kubeadm only writes the configuration of the kubelet";
@@ -350,6 +354,10 @@ impl Mutator<'_> {
 
 /// Returns why a mutant is safe, or `None` if the laws must refuse it.
 fn reason(place: &str, change: &str) -> Option<&'static str> {
+    let moves_clients = ["leave service", "return to service"].iter().any(|step| change.contains(step));
+    if moves_clients && change != "without return to service" {
+        return Some("the other API servers keep the cluster available, and only some clients notice");
+    }
     let fits = |(at, begins, _): &&(&str, &str, &str)| place.starts_with(at) && change.starts_with(begins);
     SAFE.iter().find(fits).map(|(_, _, reason)| *reason)
 }

@@ -37,11 +37,11 @@ pub(super) enum FaultResult {
     Pauses(&'static str),
 }
 
-pub(super) const REHEARSALS: [Rehearsal; 30] = [
+pub(super) const REHEARSALS: [Rehearsal; 31] = [
     Rehearsal {
         playbook: "kubeadm-minor",
         own_given: None,
-        shapes: [(BEHIND_A_MINOR, 20), (LOCKED, 38), ("5+1@v1.33.4", 56)],
+        shapes: [(BEHIND_A_MINOR, 20), (LOCKED, 44), ("5+1@v1.33.4", 66)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
         faults: &[
@@ -54,7 +54,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-minor",
         own_given: None,
-        shapes: [(BEHIND_WITH_DNF, 20), (EXTERNAL_33, 38), (EXTERNAL_BOTH, 38)],
+        shapes: [(BEHIND_WITH_DNF, 20), (EXTERNAL_33, 44), (EXTERNAL_BOTH, 44)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
         faults: &[
@@ -67,7 +67,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-hops",
         own_given: None,
-        shapes: [(BEHIND, 20), (DNF, 67), (EXTERNAL, 42)],
+        shapes: [(BEHIND, 20), (DNF, 79), (EXTERNAL, 42)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("hops/v1.33.13/cp1#2/kubeadm-upgrade-apply")],
         faults: &[
@@ -80,7 +80,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-patch",
         own_given: Some(&[("target", "v1.34.2")]),
-        shapes: [(BEHIND_A_PATCH, 18), (DNF_34, 34), (EXTERNAL_34, 34)],
+        shapes: [(BEHIND_A_PATCH, 18), (DNF_34, 40), (EXTERNAL_34, 40)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
         faults: &[
@@ -116,11 +116,11 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "certs-renew",
         own_given: None,
-        shapes: [("1+1@v1.33.4", 1), ("5+0@v1.34.2", 5), (EXTERNAL_33, 3)],
+        shapes: [("1+1@v1.33.4", 1), ("5+0@v1.34.2", 15), (EXTERNAL_33, 9)],
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
         faults: &[
-            ("F40@cp1", 0, FaultResult::Succeeds),
+            ("F40@cp2", 1, FaultResult::Succeeds),
             ("F40@cp3", 1, FaultResult::Succeeds),
             ("F56@cp1", 2, FaultResult::Pauses("cannot reach cp1")),
         ],
@@ -144,7 +144,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
         faults: &[
-            ("F40@cp1", 1, FaultResult::Succeeds),
+            ("F18@cp2", 1, FaultResult::Pauses("still a learner")),
             ("F56@cp1", 1, FaultResult::Pauses("cannot reach cp1")),
         ],
     },
@@ -157,6 +157,17 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
         faults: &[
             ("F56@cp1", 0, FaultResult::Pauses("cannot reach cp1")),
             ("F56@cp1", 1, FaultResult::Pauses("cannot reach cp1")),
+        ],
+    },
+    Rehearsal {
+        playbook: "etcd-servers",
+        own_given: None,
+        shapes: [("1+1@v1.33.4", 0), ("5+0@v1.34.2", 0), (EXTERNAL_33, 0)],
+        again: [0; 3],
+        rollback: [Rollback::Nothing, Rollback::Nothing],
+        faults: &[
+            ("F18@cp1", 1, FaultResult::Pauses("still a learner")),
+            ("F18@cp2", 1, FaultResult::Pauses("still a learner")),
         ],
     },
     Rehearsal {
@@ -201,7 +212,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-config",
         own_given: None,
-        shapes: [("1+1@v1.33.4", 10), ("3+2@v1.33.4", 21), (DNF_EXTERNAL, 10)],
+        shapes: [("1+1@v1.33.4", 10), ("3+2@v1.33.4", 27), (DNF_EXTERNAL, 10)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
         faults: &[
@@ -276,7 +287,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "kubeadm-and-os",
         own_given: None,
-        shapes: [("1+2@v1.33.4", 33), (DNF_33, 43), (EXTERNAL_33, 43)],
+        shapes: [("1+2@v1.33.4", 33), (DNF_33, 49), (EXTERNAL_33, 49)],
         again: [0; 3],
         rollback: [
             Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply"),
@@ -392,7 +403,7 @@ pub(super) const REHEARSALS: [Rehearsal; 30] = [
     Rehearsal {
         playbook: "rollback-control-plane",
         own_given: None,
-        shapes: [(UPGRADED, 25), (UPGRADED_DNF, 34), (UPGRADED_EXTERNAL, 41)],
+        shapes: [(UPGRADED, 25), (UPGRADED_DNF, 46), (UPGRADED_EXTERNAL, 53)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
         faults: &[

@@ -24,6 +24,7 @@ const PLAYBOOKS: &[Job] = &[
     Job { playbook: "etcd-defrag", given: &[], shape: "3+1@v1.33.4" },
     Job { playbook: "etcd-move-leader", given: &[("off", "cp1")], shape: "3+1@v1.33.4" },
     Job { playbook: "etcd-restore", given: &[("from", "s.db")], shape: "3+1@v1.33.4" },
+    Job { playbook: "etcd-servers", given: &[], shape: "3+1@v1.33.4" },
     Job { playbook: "gke", given: GKE, shape: "0+2@v1.33.4-gke" },
     Job { playbook: "k3s", given: &[("target", "v1.34.2+k3s1")], shape: "1+1@v1.33.4+k3s1" },
     Job { playbook: "kubeadm-and-os", given: &[("target", "v1.34.2")], shape: "1+2@v1.33.4" },

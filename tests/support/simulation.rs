@@ -87,6 +87,10 @@ pub(crate) fn shipped(name: &str, more: &'static str) -> Program {
     checked.program.unwrap_or_else(|| panic!("{name}: {:?}", checked.diagnostics))
 }
 
+/// The commands of a load balancer. A node is out of it while this machine has a file with its name.
+pub(crate) const LEAVE: (&str, &str) = ("api_leave", "touch");
+pub(crate) const JOIN: (&str, &str) = ("api_join", "rm -f");
+
 /// The user who starts every run.
 pub(crate) fn ann() -> LockOwner {
     LockOwner { host: "laptop".into(), user: "ann".into() }
@@ -460,6 +464,8 @@ impl SimulatedRun {
                 "/usr/local/bin/kubelet.previous",
                 "/var/lib/kubelet/config.yaml",
                 "/var/lib/kup/reflects-kubelet-config",
+                "/var/lib/kup/out-of-service",
+                "/var/lib/kup/etcd-is-last",
                 "/etc/kubernetes/enc.yaml",
                 "/k/kubelet.exe",
                 "/k/kubelet.previous.exe",
@@ -467,6 +473,9 @@ impl SimulatedRun {
             state.extend(configured.map(|path| format!("{} {path} {:?}", node.name, node.files.text(path))));
             let paths = node.files.under("/etc/kubernetes/manifests");
             state.extend(paths.map(|path| format!("{} {path} {:?}", node.name, node.files.text(path))));
+            let keepalived = node.services.get("keepalived").map(|unit| unit.active);
+            let is_out = world.local_files.exists(&node.name);
+            state.push(format!("{} keepalived {keepalived:?} out of the load balancer {is_out}", node.name));
             let member = world.etcd.members.get(&node.name);
             state.push(format!("{} etcd {:?}", node.name, member.map(|m| (m.up, &m.version, m.data))));
             let pods = world.static_pods.iter().filter(|((on, _), _)| *on == node.name);

@@ -124,7 +124,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["expect", "on", "answer", "approve", "leave", "set", "playbook", "each", "drain"] {
         assert!(test("¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, url=, harm=, api_harm=, mirror=, key=, target="]
+    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, url=, harm=, api_harm=, api_leave=, api_join=, mirror=, key=, target="]
         .assert_eq(&test("set ¦"));
     expect!["sim(, hosts("].assert_eq(&test("on ¦"));
     expect!["on, with"].assert_eq(&test("answer \"cat /version\" ¦"));
@@ -419,9 +419,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:154:13 `install`
+            std/node:189:13 `install`
             - test.kup:4:46 `install`
-            - std/node:154:13 `install`"#]],
+            - std/node:189:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),

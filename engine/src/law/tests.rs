@@ -507,6 +507,16 @@ fn a_task_of_the_user_can_drain_a_node_and_bring_it_back() {
 }
 
 #[test]
+fn a_server_is_out_of_service_until_it_returns() {
+    let cluster = cluster(OLD, OLD);
+    let lane = |steps: &[&str]| broken(&cluster, &each("control_plane", steps));
+    assert_eq!(lane(&["leave service", "certs renew", "return to service"]), [""; 0]);
+    // An `uncordon` brings no client back.
+    let without_return = lane(&["leave service", "drain", "certs renew", "uncordon"]);
+    assert!(without_return[0].starts_with("one-control-plane-at-a-time"), "{without_return:?}");
+}
+
+#[test]
 fn a_pod_that_is_stopped_already_is_stopped_again_after_its_start() {
     let (stop, start) = ("stop static pods etcd", "start static pods etcd");
     let stages = each("control_plane", &[stop, start, stop, start]);

@@ -81,6 +81,9 @@ static BUILDS: [Broken; 22] = [
                 "",
             ),
             ("      wait healthy\n", ""),
+            ("      return to service { undo { leave service } }\n", ""),
+            // After a graceful stop, the static pods return too soon.
+            ("restart kubelet  #", "run command \"systemctl restart kubelet\"  #"),
         ],
         finding: "one-control-plane-at-a-time: cp1 and cp2 are down",
         ..NONE

@@ -6,7 +6,7 @@ pub(crate) mod cluster;
 mod defrag;
 mod encrypt;
 pub(crate) mod member;
-mod move_leader;
+pub(crate) mod move_leader;
 mod read_member;
 mod read_snapshot;
 pub mod releases;

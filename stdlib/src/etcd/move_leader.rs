@@ -52,6 +52,32 @@ impl Action for EtcdMoveLeader {
     }
 }
 
+/// Moves the leadership away from a host that is about to restart, and returns the new leader. Each move can delay writes. So
+/// the leader goes to a host whose turn is over, or else to the last one, and moves at most twice in a run over all hosts.
+pub(crate) async fn hand_over(cx: &Context, host: &Host) -> Result<Option<String>> {
+    let members: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
+    let Some(own) = members.iter().position(|node| node.name == host.name) else { return Ok(None) };
+    // A member that does not answer cannot lead. That of k3s or RKE2 has no etcdctl.
+    let Ok(etcd) = Etcd::on(host).await else { return Ok(None) };
+    if !etcd.status().await.is_ok_and(|status| status.leads()) {
+        return Ok(None);
+    }
+    for next in members[..own].iter().rev().chain(members[own + 1..].iter().rev()) {
+        if let Some(id) = healthy_id(&Host::named(cx, next)).await {
+            etcd.change("etcdctl", &["move-leader", &format!("{id:x}")]).await?;
+            return Ok(Some(next.name.clone()));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the member ID of a host, if its member is healthy.
+async fn healthy_id(host: &Host) -> Option<u64> {
+    let etcd = Etcd::on(host).await.ok()?;
+    let is_healthy = etcd.own_health().await.ok()?.error().is_none();
+    Some(etcd.status().await.ok().filter(|_| is_healthy)?.id())
+}
+
 fn waiting_for(name: &str) -> Progress {
     pending(&Value::Text(name.to_string()), format!("waiting for {name} to lead"), POLL_INTERVAL)
 }

@@ -18,7 +18,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod manifests;
 pub(crate) mod node;
 pub(crate) mod pod;
-mod probe;
+pub(crate) mod probe;
 pub(crate) mod rollout;
 pub(crate) mod servers;
 

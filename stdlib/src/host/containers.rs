@@ -22,6 +22,8 @@ enum Client {
 pub(crate) struct Container {
     pub(crate) id: String,
     client: Client,
+    /// The ID of its process, if `ctr` has found it.
+    pid: String,
 }
 
 /// The result of a search for a container.
@@ -43,7 +45,7 @@ pub(crate) async fn find(shell: &dyn Shell, component: &str) -> Result<Container
     let list = ["crictl", "ps", "--name", &format!("^{component}$"), "--label", &label, "-q"];
     let found = shell.run(&Command::read(list).as_root()).await?;
     if !is_missing(&found) {
-        return Ok(read(found, Client::Crictl, |_| true));
+        return Ok(read(found, Client::Crictl, |_| Some(String::new())));
     }
     // https://github.com/containerd/containerd/blob/main/filters/filter.go
     let filter = format!(
@@ -55,29 +57,32 @@ pub(crate) async fn find(shell: &dyn Shell, component: &str) -> Result<Container
         return Ok(ContainerSearch::NoClient);
     }
     if !found.ok() || found.stdout.trim().is_empty() {
-        return Ok(read(found, Client::Ctr, |_| true));
+        return Ok(read(found, Client::Ctr, |_| None));
     }
     // `ctr containers ls` also lists containers that have ended. A running container has a task.
     let tasks = shell.run(&Command::read(["ctr", "-n", "k8s.io", "tasks", "ls"]).as_root()).await?;
     if !tasks.ok() {
         return Ok(ContainerSearch::Failed(tasks));
     }
-    let runs = |id: &str| {
+    let pid_of = |id: &str| {
         let mut rows = tasks.stdout.lines().map(|row| row.split_whitespace().collect::<Vec<_>>());
-        rows.any(|row| matches!(row.as_slice(), [task, _, "RUNNING"] if *task == id))
+        rows.find_map(|row| match row.as_slice() {
+            [task, pid, "RUNNING"] if *task == id => Some((*pid).to_string()),
+            _ => None,
+        })
     };
-    Ok(read(found, Client::Ctr, runs))
+    Ok(read(found, Client::Ctr, pid_of))
 }
 
-fn read(output: Output, client: Client, runs: impl Fn(&str) -> bool) -> ContainerSearch {
+/// Reads a list of containers. `pid_of` returns `None` for one that does not run.
+fn read(output: Output, client: Client, pid_of: impl Fn(&str) -> Option<String>) -> ContainerSearch {
     if !output.ok() {
         return ContainerSearch::Failed(output);
     }
     let is_id = |line: &&str| !line.is_empty() && line.bytes().all(|b| b.is_ascii_alphanumeric());
-    match output.stdout.lines().map(str::trim).filter(is_id).find(|id| runs(id)) {
-        Some(id) => ContainerSearch::Running(Container { id: id.to_string(), client }),
-        None => ContainerSearch::Nothing,
-    }
+    let running = |id: &str| Some(Container { id: id.to_string(), client, pid: pid_of(id)? });
+    let found = output.stdout.lines().map(str::trim).filter(is_id).find_map(running);
+    found.map_or(ContainerSearch::Nothing, ContainerSearch::Running)
 }
 
 impl Container {
@@ -101,6 +106,27 @@ impl Container {
             Client::Ctr => &["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGTERM", &self.id],
         };
         stop.iter().map(|word| (*word).to_string()).collect()
+    }
+
+    /// Returns the command that ends the container at once.
+    pub(crate) fn kill(&self) -> Vec<String> {
+        match self.client {
+            Client::Crictl => self.stop("0"),
+            Client::Ctr => {
+                ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGKILL", &self.id].map(String::from).into()
+            }
+        }
+    }
+
+    /// Returns the commands that stop the container, wait until it has ended, and kill it after `grace` seconds. Only the first
+    /// one is expected to succeed.
+    pub(crate) fn stop_and_wait(&self, grace: &str) -> Vec<Vec<String>> {
+        let pid = format!("--pid={}", self.pid);
+        let wait = ["timeout", grace, "tail", &pid, "-s", "0.2", "-f", "/dev/null"].map(String::from);
+        match self.client {
+            Client::Crictl => vec![self.stop(grace)],
+            Client::Ctr => vec![self.stop(grace), wait.into(), self.kill()],
+        }
     }
 }
 

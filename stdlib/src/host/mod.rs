@@ -249,6 +249,14 @@ pub(crate) fn is_away(error: &ShellError) -> bool {
     }
 }
 
+/// Returns one command that runs several in a shell. `link` is `&&` or `;`.
+pub(crate) fn in_one_shell(commands: &[Vec<String>], link: &str) -> Result<Command> {
+    let quoted = |argv: &Vec<String>| shlex::try_join(argv.iter().map(String::as_str));
+    let lines: Result<Vec<String>, _> = commands.iter().map(quoted).collect();
+    let lines = lines.map_err(|_| Failure::last("a command contains a null byte"))?;
+    Ok(Command::change(["sh", "-c", &lines.join(&format!(" {link} "))]))
+}
+
 /// Returns a short name of a command for messages: the program and its subcommand.
 pub(crate) fn words(command: &Command) -> String {
     let plain = |word: &&String| !word.starts_with('-') && !word.contains(['/', '=', '\n']);

@@ -196,6 +196,20 @@ fn canonical(value: &Json) -> String {
     }
 }
 
+/// Sets or removes a flag in a part of a ClusterConfiguration, such as `apiServer`.
+pub(crate) fn set_flag(cluster: &mut Json, part: &str, name: &str, value: Option<&str>) {
+    // `extraArgs` is a list since v1beta4, and a map before.
+    let args = if cluster["apiVersion"] == "kubeadm.k8s.io/v1beta3" {
+        json!({ name: value })
+    } else {
+        let mut list = cluster[part]["extraArgs"].as_array().cloned().unwrap_or_default();
+        list.retain(|arg| arg["name"] != name);
+        list.extend(value.map(|value| json!({ "name": name, "value": value })));
+        if list.is_empty() { Json::Null } else { Json::Array(list) }
+    };
+    merge(cluster, &json!({ part: { "extraArgs": args } }));
+}
+
 /// Returns the paths at which two documents differ. Lists are compared as a whole.
 pub(crate) fn differences(one: &Json, other: &Json) -> Vec<String> {
     differences_below("", one, other)

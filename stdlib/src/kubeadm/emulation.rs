@@ -8,7 +8,7 @@
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::finding::VERSION_SKEW;
-use crate::kubeadm::configuration::{CLUSTER, merge, yaml};
+use crate::kubeadm::configuration::{CLUSTER, set_flag, yaml};
 use crate::kubeadm::upgrade::{self, Component};
 use crate::kubeadm::{expected_pod, flags};
 use crate::release::Dated;
@@ -119,19 +119,9 @@ pub(crate) async fn configure(kube: &kube::Client, wanted: Option<Minor>, run: &
 /// Returns a ClusterConfiguration with another emulated version.
 fn with(cluster: &Json, wanted: Option<Minor>) -> Json {
     let value = wanted.map(|Minor { major, minor }| format!("{KUBE}={major}.{minor}"));
-    // `extraArgs` is a list since v1beta4, and a map before.
-    let is_map = cluster["apiVersion"] == "kubeadm.k8s.io/v1beta3";
     let mut new = cluster.clone();
     for (_, part) in COMPONENTS {
-        let args = if is_map {
-            json!({ FLAG: value })
-        } else {
-            let mut list = cluster[part]["extraArgs"].as_array().cloned().unwrap_or_default();
-            list.retain(|arg| arg["name"] != FLAG);
-            list.extend(value.iter().map(|value| json!({ "name": FLAG, "value": value })));
-            if list.is_empty() { Json::Null } else { Json::Array(list) }
-        };
-        merge(&mut new, &json!({ part: { "extraArgs": args } }));
+        set_flag(&mut new, part, FLAG, value.as_deref());
     }
     new
 }

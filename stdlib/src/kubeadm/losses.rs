@@ -88,6 +88,12 @@ impl<'a> Change<'a> {
         Some(format!("{} would no longer find its {path}", self.component))
     }
 
+    /// Returns whether a setting keeps all that it has, and only gets more: the API server also uses the other members of etcd.
+    pub(crate) fn only_grows(&self, name: &str) -> bool {
+        let (Some(now), Some(then)) = (self.now.get(name), self.then.get(name)) else { return false };
+        name == "--etcd-servers" && flags::listed(now).all(|old| self.is_same_etcd(old, then))
+    }
+
     /// Returns whether two lists of servers have a member in common.
     fn is_same_etcd(&self, now: &str, then: &str) -> bool {
         let is_own = |url: &str| {

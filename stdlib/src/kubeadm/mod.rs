@@ -15,7 +15,9 @@ pub(crate) mod configuration;
 mod download_images;
 mod download_packages;
 pub(crate) mod emulation;
+mod etcd_last;
 mod etcd_remove_member;
+pub(crate) mod etcd_servers;
 pub(crate) mod expected_pod;
 pub mod flags;
 pub(crate) mod installer;
@@ -31,6 +33,7 @@ mod restore_kubelet_configuration;
 mod restore_static_pods;
 mod set_version;
 pub(crate) mod settings;
+pub(crate) mod smooth;
 pub(crate) mod upgrade;
 mod upgrade_apply;
 mod upgrade_node;
@@ -58,6 +61,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("write static pods", write_static_pods::WriteStaticPods),
         verb("write kubelet configuration", write_kubelet_configuration::WriteKubeletConfiguration),
         verb("etcd remove member", etcd_remove_member::EtcdRemoveMember),
+        verb("update etcd servers", etcd_servers::UpdateEtcdServers),
         verb("reset node", remove_node::ResetNode),
         verb("delete node", remove_node::DeleteNode),
         verb("join node", join_node::JoinNode),

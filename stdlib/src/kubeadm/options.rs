@@ -28,6 +28,9 @@ pub(crate) static TABLE: DatedTable<Table> = table!("phases.toml");
 /// The phases that an upgrade with `emulate=true` leaves out: they change what the old version still needs.
 const SKIPPED_BY_EMULATION: [&str; 4] = ["upload-config/kubelet", "kubelet-config", "addon", "post-upgrade"];
 
+/// The option with which kubeadm leaves etcd as it is.
+pub(crate) const KEEP_ETCD: &str = "--etcd-upgrade=false";
+
 /// The two kubeadm commands that upgrade a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Upgrade {
@@ -54,6 +57,8 @@ pub(crate) struct Options {
     pub(crate) patches: Option<String>,
     /// Whether the new control plane behaves like the minor version before it, so that it can go back.
     pub(crate) emulate: bool,
+    /// Whether the API servers get the flags for a restart without failed requests.
+    pub(crate) smooth: bool,
     skipped: Vec<String>,
     /// The phases that kup skips if kubeadm can, because they would overwrite the work of an installer.
     pub(crate) spared: Vec<String>,
@@ -70,6 +75,7 @@ impl Options {
         let mut options = Options {
             patches: patches(cx)?.map(str::to_string),
             emulate: args::is_true(cx, "emulate"),
+            smooth: args::is_true(cx, "smooth"),
             skipped: list("skip_phases")?,
             spared: Installer::of(&cx.inventory).map(|tool| tool.own_phases.clone()).unwrap_or_default(),
             ignored: list("ignore_preflight_errors")?,
@@ -103,8 +109,7 @@ impl Options {
     /// Returns the command-line options for a release of kubeadm. They only include phases that the
     /// command has. For example, only `upgrade apply` has `bootstrap-token`.
     pub(crate) fn words(&self, command: Upgrade, release: Minor) -> Result<Vec<String>> {
-        let mut words: Vec<String> =
-            self.patches.iter().map(|folder| format!("--patches={folder}")).collect();
+        let mut words = Vec::from_iter(self.patches_option());
         let mut phases = Vec::new();
         for name in self.skipped.iter().chain(self.spared.iter().filter(|_| can_skip_addons(release))) {
             if has_phase(command, release, name)? {
@@ -115,10 +120,15 @@ impl Options {
             words.push(format!("--skip-phases={}", phases.join(",")));
         }
         if self.emulate {
-            words.push("--etcd-upgrade=false".to_string());
+            words.push(KEEP_ETCD.to_string());
         }
         words.extend(self.ignored());
         Ok(words)
+    }
+
+    /// Returns the option for the folder of patches.
+    pub(crate) fn patches_option(&self) -> Option<String> {
+        self.patches.as_ref().map(|folder| format!("--patches={folder}"))
     }
 
     /// Returns whether a preflight check of kubeadm may fail.

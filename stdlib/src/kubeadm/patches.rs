@@ -104,6 +104,24 @@ impl Patches {
         Ok(all)
     }
 
+    /// Returns whether a patch for a target contains a flag.
+    pub(crate) fn sets_flag(&self, target: &str, name: &str) -> bool {
+        let flag = format!("\"--{name}=");
+        self.patches.iter().any(|patch| patch.target == target && patch.document.to_string().contains(&flag))
+    }
+
+    /// Returns a file that addresses a word of the target's command by its index. Further flags would move that word.
+    pub(crate) fn file_with_index(&self, target: &str) -> Option<&str> {
+        let has_index = |operation: &Json| {
+            let last = operation["path"].as_str().and_then(|path| path.split_once("/command/"));
+            // An `add` only inserts a word, and its place does not matter.
+            operation["op"] != "add" && last.is_some_and(|(_, index)| index.parse::<usize>().is_ok())
+        };
+        let mut own = self.patches.iter().filter(|patch| patch.target == target && patch.kind == Kind::Json);
+        let found = own.find(|patch| patch.document.as_array().is_some_and(|all| all.iter().any(has_index)));
+        found.map(|patch| patch.file.as_str())
+    }
+
     /// Applies the patches for a target. The error names the file of a patch that cannot be applied.
     pub(crate) fn apply(&self, target: &str, to: &mut Json) -> Result<(), String> {
         for patch in self.patches.iter().filter(|patch| patch.target == target) {

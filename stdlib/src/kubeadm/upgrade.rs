@@ -6,7 +6,8 @@ use crate::etcd::cluster::Etcd;
 use crate::host::background::Unit;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::options::{self, Options, Upgrade};
-use crate::kubeadm::{emulation, installer, set_version};
+use crate::kubeadm::{emulation, etcd_last, installer, set_version, smooth};
+use crate::node::service::old_server::{self, OldServer};
 use crate::verb::*;
 
 /// The components whose image tags are the version of Kubernetes. etcd has a different version.
@@ -59,6 +60,25 @@ pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<Co
 /// is. Add-ons that kubeadm skips are ignored. Only an upgrade with `emulate=true` may leave components that emulate
 /// an older minor version.
 pub(crate) async fn lacks(
+    cx: &Context,
+    host: &Host,
+    target: &Version,
+    options: &Options,
+) -> Result<Option<String>> {
+    let kube = api::client(&cx.ports)?;
+    if let Some(lacks) = pods_lack(&kube, &host.name, target, options).await? {
+        return Ok(Some(lacks));
+    }
+    let cluster = CLUSTER.read(&kube).await?.value;
+    if !options.emulate && etcd_last::is_unfinished(host, &cluster).await? {
+        return Ok(Some("etcd is not upgraded yet".to_string()));
+    }
+    let lacks_flags = options.smooth && smooth::is_missing(cx, host, options, &cluster).await?;
+    Ok(lacks_flags.then(|| "without the flags of `smooth`".to_string()))
+}
+
+/// Does the same for all that the API shows.
+async fn pods_lack(
     kube: &kube::Client,
     node: &str,
     target: &Version,
@@ -104,7 +124,8 @@ async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bo
 }
 
 /// Puts the minor version that the new components emulate into the ClusterConfiguration. Without `emulate=true`, it removes
-/// this version, so that no later upgrade keeps it. Also adds the phases that kubeadm must skip on this node.
+/// this version, so that no later upgrade keeps it. Also adds the flags of `smooth=true`, and the phases that kubeadm must
+/// skip on this node.
 pub(crate) async fn prepare(
     cx: &Context,
     host: &Host,
@@ -113,6 +134,9 @@ pub(crate) async fn prepare(
 ) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     emulation::configure(&kube, options.emulate.then(|| emulation::before(target)), &cx.run_id).await?;
+    if options.smooth {
+        smooth::configure(cx, host, options).await?;
+    }
     // kube-proxy must not be newer than the version that an apiserver emulates, but kubeadm only looks at the images.
     let is_older = |minor: Minor| minor < target.minor();
     let servers = emulation::servers(&kube).await?;
@@ -126,10 +150,14 @@ pub(crate) async fn prepare(
     Ok(())
 }
 
-/// Does what kubeadm has left out on a control plane node that an installer has set up.
+/// Ends the upgrade of a control plane node. If an installer has set it up, this includes what kubeadm has left out.
 async fn finish(cx: &Context, host: &Host) -> Result<()> {
     let options = Options::of(cx)?;
-    if !host.is_control_plane() || options.emulate || installer::Installer::of(&cx.inventory).is_none() {
+    if !host.is_control_plane() || options.emulate {
+        return Ok(());
+    }
+    etcd_last::finish(host).await?;
+    if installer::Installer::of(&cx.inventory).is_none() {
         return Ok(());
     }
     let kube = api::client(&cx.ports)?;
@@ -163,9 +191,24 @@ pub(crate) async fn fits(host: &Host, target: &Version) -> Result<()> {
 
 impl Upgrade {
     /// Starts kubeadm as a detached command.
-    pub(crate) async fn begin(self, cx: &Context, host: &Host, words: Vec<String>) -> Result<Progress> {
-        let command = Command::change(self.words().split(' ').map(str::to_string).chain(words));
-        background::start(cx, host, &command, &format!("`{}`", self.words())).await
+    pub(crate) async fn begin(
+        self,
+        cx: &Context,
+        host: &Host,
+        options: &Options,
+        words: Vec<String>,
+    ) -> Result<Progress> {
+        let what = format!("`{}`", self.words());
+        let argv: Vec<String> = self.words().split(' ').map(str::to_string).chain(words).collect();
+        if !host.is_control_plane() {
+            return background::start(cx, host, &Command::change(argv), &what).await;
+        }
+        let cluster = CLUSTER.read(&api::client(&cx.ports)?).await?.value;
+        let command = etcd_last::command(host, options, &cluster, argv).await?;
+        let old = OldServer::find(cx, host).await;
+        let handle = background::begin(cx, host, &command).await?;
+        let handle = old.map_or_else(|| handle.clone(), |old| old.add_to(&handle));
+        Ok(background::started(cx, &handle, host, &what))
     }
 
     /// Polls kubeadm. Only the exit code decides whether it failed; its output determines the kind of failure. `result` is the
@@ -184,7 +227,11 @@ impl Upgrade {
                 let again = is_preflight(&said) || is_repeatable(&said);
                 Err(if again { failure } else { at_most_one_rerun(cx, host, self, failure) })
             }
-            Ok(unit) => Ok(background::pending(cx, handle, host, what, &unit)),
+            Ok(Unit::Away) => Ok(background::pending(cx, handle, host, what, &Unit::Away)),
+            Ok(unit @ Unit::Runs(_)) => {
+                let handle = old_server::end_if_closed(cx, host, handle).await;
+                Ok(background::pending(cx, &handle, host, what, &unit))
+            }
             Err(failure) => Err(at_most_one_rerun(cx, host, self, failure)),
         }
     }

@@ -22,7 +22,7 @@ impl Action for KubeadmApply {
         options.words(Upgrade::Apply, target.minor())?;
         let configured = upgrade::configured(&kube).await?;
         let now = match configured == target {
-            true => upgrade::lacks(&kube, &host.name, &target, &options).await?,
+            true => upgrade::lacks(cx, &host, &target, &options).await?,
             false => Some(configured.to_string()),
         };
         let Some(now) = now else {
@@ -45,9 +45,9 @@ impl Action for KubeadmApply {
         upgrade::fits(&host, &target).await?;
         let mut options = Options::of(cx)?;
         upgrade::prepare(cx, &host, &target, &mut options).await?;
-        let options = options.words(Upgrade::Apply, target.minor())?;
-        let words = [vec![target.to_string(), "--yes".to_string()], options].concat();
-        Upgrade::Apply.begin(cx, &host, words).await
+        let mut words = vec![target.to_string(), "--yes".to_string()];
+        words.extend(options.words(Upgrade::Apply, target.minor())?);
+        Upgrade::Apply.begin(cx, &host, &options, words).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {

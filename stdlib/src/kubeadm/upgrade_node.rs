@@ -22,7 +22,7 @@ impl Action for KubeadmNode {
         let options = Options::of(cx)?;
         options.words(Upgrade::Node, target.minor())?;
         if host.is_control_plane() {
-            return Ok(match upgrade::lacks(&kube, &host.name, &target, &options).await? {
+            return Ok(match upgrade::lacks(cx, &host, &target, &options).await? {
                 None => done(format!("the control plane of {} is at {target}", host.name)),
                 Some(now) if options.emulate => {
                     needs_with(now, target.to_string(), restore_static_pods::saved(&host).await?)
@@ -51,12 +51,12 @@ impl Action for KubeadmNode {
             emulation::check_servers(&kube, &target, target.minor()).await?;
             options.patches = patches::present(&host, options.patches.as_deref()).await?.map(str::to_string);
         }
-        let options = options.words(Upgrade::Node, target.minor())?;
+        let words = options.words(Upgrade::Node, target.minor())?;
         if host.is_windows() {
-            return windows::kubeadm_upgrade_node(&host, &target, options).await;
+            return windows::kubeadm_upgrade_node(&host, &target, words).await;
         }
         upgrade::fits(&host, &target).await?;
-        Upgrade::Node.begin(cx, &host, options).await
+        Upgrade::Node.begin(cx, &host, &options, words).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {

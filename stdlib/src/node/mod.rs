@@ -12,6 +12,7 @@ pub(crate) mod old_workers;
 pub(crate) mod package_repository;
 pub(crate) mod reboot;
 pub mod restart_kubelet;
+pub(crate) mod service;
 mod uncordon;
 pub(crate) mod wait_gpus;
 mod wait_healthy;
@@ -36,6 +37,8 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("wait gpus", wait_gpus::WaitGpus),
         verb("note pods", wait_pods::NotePods),
         verb("wait pods", wait_pods::WaitPods),
+        verb("leave service", service::LeaveService),
+        verb("return to service", service::ReturnToService),
         verb("reboot", reboot::Reboot),
     ]
 }

@@ -12,6 +12,7 @@ use crate::api::LiveNode;
 use crate::health::node::LEASES;
 use crate::host::binary::{of_unit, version_of};
 use crate::host::{freshness, systemd};
+use crate::node::service::graceful_stop;
 use crate::verb::*;
 
 /// The systemd unit.
@@ -27,6 +28,8 @@ pub const SETTLE: Duration = Duration::from_secs(1);
 const SETTLE_STATIC_PODS: Duration = Duration::from_secs(3);
 /// How long a rollback waits for a kubelet.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The field of a handle that says that the static pods are stopping, and the new kubelet has not started yet.
+const STOPPING: &str = "stopping";
 /// The number of restarts by systemd after which the step fails.
 const MOST_RESTARTS: u64 = 5;
 /// How many seconds a kubelet must run after systemd has restarted it. With some errors, it first reports that its node is Ready.
@@ -53,15 +56,40 @@ impl Action for RestartKubelet {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let installed = installed(&host).await?;
+        let stops_pods = graceful_stop::is_needed(cx, &host, &installed).await?;
         let before = before_restart(cx, &host, installed).await?;
         host.change(&["systemctl", "daemon-reload"]).await?;
+        if stops_pods {
+            graceful_stop::begin(&host).await?;
+            return Ok(stopping(&with_fields(&before.handle(), [(STOPPING, Value::Bool(true))])));
+        }
         systemd::restart(&host, KUBELET, &[]).await?;
         before.after(cx, &host, KUBELET).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        follow(cx, &Host::of(cx)?, handle, KUBELET).await
+        let host = Host::of(cx)?;
+        if handle.get(STOPPING).is_some() {
+            return after_stop(cx, &host, handle).await;
+        }
+        match follow(cx, &host, handle, KUBELET).await {
+            Err(failure) => Err(graceful_stop::with_stopped_pods(cx, &host, failure).await),
+            progress => progress,
+        }
     }
+}
+
+fn stopping(handle: &Value) -> Progress {
+    pending(handle, "waiting for the static pods to stop", POLL_INTERVAL)
+}
+
+/// Waits until the static pods have stopped and the kubelet has started, and then follows the new process.
+async fn after_stop(cx: &Context, host: &Host, handle: &Value) -> Result<Progress> {
+    if graceful_stop::is_running(host).await? {
+        return Ok(stopping(handle));
+    }
+    let lease = read_text(handle.get("lease")).parse().ok();
+    KubeletState { installed: installed(host).await?, lease }.after(cx, host, KUBELET).await
 }
 
 /// Returns the answer of a check before a restart, if the installed version does not run.
@@ -72,7 +100,19 @@ pub fn other_version(running: Option<Version>, installed: &Version) -> Check {
 /// Restarts the kubelet after an undo has restored its old version. The next steps of the rollback expect the old kubelet.
 pub(crate) async fn go_back(cx: &Context, host: &Host, version: Option<Version>) -> Result<()> {
     host.change(&["systemctl", "daemon-reload"]).await?;
-    host.change(&["systemctl", "restart", KUBELET]).await?;
+    // A rollback must also work while the API does not answer.
+    let stops_pods = match &version {
+        Some(version) => graceful_stop::is_needed(cx, host, version).await.unwrap_or(false),
+        None => false,
+    };
+    if stops_pods {
+        graceful_stop::begin(host).await?;
+        while graceful_stop::is_running(host).await? {
+            cx.ports.clock.sleep(POLL_INTERVAL).await;
+        }
+    } else {
+        host.change(&["systemctl", "restart", KUBELET]).await?;
+    }
     wait_for_version(cx, host, version).await;
     Ok(())
 }
@@ -122,12 +162,17 @@ impl KubeletState {
     pub async fn follows(self, cx: &Context, host: &Host, restarts: u64) -> Progress {
         // The old process has ended by now, so any later renewal of the lease comes from the new one.
         let after = renewed(cx, &host.name).await.unwrap_or(None);
-        let mut handle =
-            record([("version", Value::Version(self.installed)), ("restarts", number(restarts))]);
-        if let Some(lease) = after.or(self.lease) {
-            handle = with_fields(&handle, [("lease", Value::Text(lease.to_string()))]);
-        }
+        let state = KubeletState { lease: after.or(self.lease), ..self };
+        let handle = with_fields(&state.handle(), [("restarts", number(restarts))]);
         pending(&handle, "waiting for the kubelet to start", next_poll(cx, POLL_INTERVAL))
+    }
+
+    fn handle(&self) -> Value {
+        let handle = record([("version", Value::Version(self.installed.clone()))]);
+        match self.lease {
+            Some(lease) => with_fields(&handle, [("lease", Value::Text(lease.to_string()))]),
+            None => handle,
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use crate::etcd::releases::{self, Upgrade};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
 use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::configuration::CLUSTER;
+use crate::kubeadm::etcd_servers;
 use crate::verb::*;
 
 /// Implements `check etcd`.
@@ -46,6 +47,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     // kubeadm does not upgrade an etcd that it did not set up.
     let moves = known.iter().any(|node| node.stacked() && node.apiserver.is_some());
     let to = args::version(cx, "to").ok().filter(|_| moves);
+    if moves && members > 1 {
+        etcd_servers::judge(cx, &status.members, to.is_some(), &mut findings).await?;
+    }
     let kept = match &to {
         Some(_) => CLUSTER.find(&api::client(&cx.ports)?).await?,
         None => None,

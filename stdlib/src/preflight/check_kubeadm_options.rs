@@ -8,10 +8,10 @@ use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use crate::api::LiveNode;
 use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::facts;
-use crate::kubeadm::addons;
 use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::patches::Patches;
+use crate::kubeadm::{addons, smooth};
 use crate::preflight::check_machines::has_old_cgroups;
 use crate::verb::*;
 
@@ -65,7 +65,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let addons = [addon("kube-proxy", "proxy", PROXY_PATCH, proxy), addon("coredns", "dns", DNS_PATCH, dns)];
     let mut against: Vec<Finding> = nodes.iter().filter_map(wrong_socket).collect();
     against.extend(old_cgroups(cx, &to).filter(|_| !options.ignores(SYSTEM)));
-    judge(&to, &options, &kept.value, if upgraded.is_some() { &addons } else { &[] }, against)
+    let mut findings = Findings { named: against, ..Findings::default() };
+    if upgraded.is_some() || options.smooth {
+        findings.notes.extend(smooth::note(cx, &options, &kept.value).await?);
+    }
+    judge(&to, &options, &kept.value, if upgraded.is_some() { &addons } else { &[] }, findings)
 }
 
 /// Reads the pod template of an add-on, or returns `None` if the cluster does not have the add-on. The template only
@@ -128,9 +132,8 @@ fn judge(
     options: &Options,
     cluster: &Json,
     addons: &[Addon],
-    against: Vec<Finding>,
+    mut findings: Findings,
 ) -> Result<Note> {
-    let mut findings = Findings { named: against, ..Findings::default() };
     // Up to v1.32.0 kubeadm did not read `disabled`: https://github.com/kubernetes/kubeadm/issues/3137
     let release = (to.major, to.minor, to.patch);
     let (can_skip, reads_disabled) = (release >= (1, 32, 0), release > (1, 32, 0));
@@ -188,7 +191,7 @@ mod tests {
             },
             Addon { name: "coredns", part: "dns", is_there: there[1], patch: DNS_PATCH, lost: Vec::new() },
         ];
-        judge(&to.parse().unwrap(), &options, &cluster, &addons, Vec::new())
+        judge(&to.parse().unwrap(), &options, &cluster, &addons, Findings::default())
             .map(|note| note.to_string())
             .map_err(|failure| failure.message)
     }
@@ -220,7 +223,7 @@ mod tests {
             &Options::default(),
             &json!({}),
             &[Addon { name: "coredns", part: "dns", is_there: false, patch: DNS_PATCH, lost: Vec::new() }],
-            vec![found.clone()],
+            Findings { named: vec![found.clone()], ..Findings::default() },
         );
         let failure = failure.unwrap_err();
         assert_eq!(failure.hint, found.hint, "a missing add-on has another hint");

@@ -185,7 +185,9 @@ impl Report<'_> {
                     let finding = DANGEROUS_LOSS.on(node, format!("{text}, and {effect}"));
                     self.found.refuse(finding.with_hint(self.advice(setting, &now)));
                 }
-                None if is_lost => self.found.put(self.refuse, LOST_FLAG.on(node, text)),
+                None if is_lost && !change.only_grows(setting) => {
+                    self.found.put(self.refuse, LOST_FLAG.on(node, text))
+                }
                 None => self.found.note(format!("{node}: {text}")),
             }
         }

@@ -47,11 +47,11 @@ fn the_shipped_playbook_becomes_the_official_order() {
     let plan = crate::plan::build(&program, &inventory, &values(&program, &inventory)).expect("a plan");
     expect![[r#"
         Upgrade a kubeadm cluster by one minor version, control plane first
-          target=v1.34.2  emptydir=refuse  unmanaged=refuse  grace=none  drain_timeout=15m  gpu_drain_timeout=3h  health=wait  recovery_timeout=10m  surge=false  balancer_wait=15s  gates=none  url=  harm=none  api_harm=none  mirror=none  key=keep  batch=10%  canary=1  soak=0s  canary_question=none  window=none  failures=0  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  candidates=refuse  unsaved=refuse  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  snapshots=./snapshots  way_back=0s  early=  move_once=false  addons=  conflicts=refuse  charts=
+          target=v1.34.2  emptydir=refuse  unmanaged=refuse  grace=none  drain_timeout=15m  gpu_drain_timeout=3h  health=wait  recovery_timeout=10m  surge=false  balancer_wait=15s  gates=none  url=  harm=none  api_harm=none  api_leave=none  api_join=none  mirror=none  key=keep  batch=10%  canary=1  soak=0s  canary_question=none  window=none  failures=0  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  candidates=refuse  unsaved=refuse  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  smooth=false  snapshots=./snapshots  way_back=0s  early=  move_once=false  addons=  conflicts=refuse  charts=
 
         node  role           now -> target       steps
-        cp1   control plane  v1.33.4 -> v1.34.2  10 of 15
-        cp2   control plane  v1.33.4 -> v1.34.2  9 of 13
+        cp1   control plane  v1.33.4 -> v1.34.2  12 of 17
+        cp2   control plane  v1.33.4 -> v1.34.2  11 of 15
         w1    worker         v1.33.4 -> v1.34.2  9 of 11
         w2    worker         v1.33.4 -> v1.34.2  9 of 14
         w3    worker         v1.33.4 -> v1.34.2  9 of 11
@@ -104,24 +104,28 @@ fn the_shipped_playbook_becomes_the_official_order() {
             ? install kubeadm version=v1.34.2
             ? wait healthy control_plane
             ? kubeadm upgrade plan to=v1.34.2
+            ? leave service
             ? kubeadm upgrade apply to=v1.34.2
             ? drain
             ? install kubelet, kubectl version=v1.34.2
             ? restart kubelet
             ? wait healthy
             ? uncordon
+            ? return to service
             ? wait applications
           cp2
             ? check manifests
             ? package repository minor=v1.34
             ? install kubeadm version=v1.34.2
             ? wait healthy control_plane
+            ? leave service
             ? kubeadm upgrade node
             ? drain
             ? install kubelet, kubectl version=v1.34.2
             ? restart kubelet
             ? wait healthy
             ? uncordon
+            ? return to service
             ? wait applications
           ? wait healthy control_plane
 
@@ -167,6 +171,6 @@ fn the_shipped_playbook_becomes_the_official_order() {
           ? wait workloads noted=./snapshots
 
         no way back after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane; std/rollback-control-plane goes back by one minor
-        47 changes, 38 to look, 0 done already, 0 not needed
+        51 changes, 38 to look, 0 done already, 0 not needed
     "#]].assert_eq(&crate::plan::show(&plan, &inventory));
 }

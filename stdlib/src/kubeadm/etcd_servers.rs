@@ -1,0 +1,173 @@
+//! `update etcd servers`: keeps `--etcd-servers` true, if it lists the members of a stacked etcd. kubeadm does not change this
+//! list when a member joins or leaves.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use k8s_openapi::api::core::v1::Pod;
+
+use crate::binaries::component::SERVER;
+use crate::etcd::cluster::{Etcd, ListedMember};
+use crate::finding::ETCD_SERVERS;
+use crate::kubeadm::configuration::{CLUSTER, set_flag, yaml};
+use crate::kubeadm::manifest::{self, POLL_INTERVAL};
+use crate::kubeadm::upgrade::{self, Component};
+use crate::kubeadm::{expected_pod, flags, settings};
+use crate::verb::*;
+
+/// The name of the flag.
+pub(crate) const FLAG: &str = "etcd-servers";
+
+/// Returns the addresses of the members that serve clients, as the member of a host lists them.
+pub(crate) async fn members(host: &Host) -> Result<Vec<String>> {
+    Ok(urls(&Etcd::on(host).await?.members().await?))
+}
+
+fn urls(members: &[ListedMember]) -> Vec<String> {
+    let voters = members.iter().filter(|member| !member.is_learner);
+    let urls = voters.filter_map(|member| member.urls.iter().find(|url| !is_loopback(url)));
+    urls.cloned().collect::<BTreeSet<String>>().into_iter().collect()
+}
+
+fn address(url: &str) -> Option<IpAddr> {
+    let (host, _port) = url.split_once("://")?.1.rsplit_once(':')?;
+    host.trim_matches(['[', ']']).parse().ok()
+}
+
+fn is_loopback(url: &str) -> bool {
+    address(url).is_some_and(|address| address.is_loopback()) || url.contains("://localhost:")
+}
+
+/// Returns whether a value of the flag is a list of these members that is not true any more. A list with host names or with the
+/// local address is the user's own choice.
+fn is_stale(value: &str, members: &[String]) -> bool {
+    let listed: BTreeSet<&str> = flags::listed(value).collect();
+    let members: BTreeSet<&str> = members.iter().map(String::as_str).collect();
+    let has_addresses = listed.iter().all(|url| address(url).is_some() && !is_loopback(url));
+    has_addresses && !listed.is_disjoint(&members) && listed != members
+}
+
+/// Returns the list in a ClusterConfiguration. That of an external etcd belongs to the user.
+fn configured(cluster: &Json) -> Option<String> {
+    expected_pod::given(SERVER, cluster).remove(FLAG).filter(|_| !cluster["etcd"]["external"].is_object())
+}
+
+/// Adds the stale lists of a cluster to the findings of a check. A member that does not exist prevents an upgrade.
+pub(crate) async fn judge(
+    cx: &Context,
+    members: &[ListedMember],
+    is_upgrade: bool,
+    findings: &mut Findings,
+) -> Result<()> {
+    let kube = api::client(&cx.ports)?;
+    let Some(kept) = CLUSTER.find(&kube).await?.and_then(|kept| configured(&kept.value)) else {
+        return Ok(());
+    };
+    let of_pod = |pod: &Pod| {
+        let (_, value) = flags::pairs(api::command_words(pod).cloned()).find(|(name, _)| name == FLAG)?;
+        Some((format!("the API server of {}", api::node_name(pod)?), value))
+    };
+    let pods = api::static_pods(&kube).await?;
+    let servers = pods.iter().filter(|pod| api::component(pod) == Some(SERVER)).filter_map(of_pod);
+    let members = urls(members);
+    let mut lists = std::iter::once(("the ClusterConfiguration".to_string(), kept)).chain(servers);
+    let Some((place, list)) = lists.find(|(_, list)| is_stale(list, &members)) else { return Ok(()) };
+    let gone = flags::listed(&list).find(|url| !members.iter().any(|member| member == url));
+    let text = match gone {
+        Some(url) => format!("--{FLAG} of {place} has {url}, which is not a member of etcd"),
+        None => format!("--{FLAG} of {place} does not have all members of etcd: {}", members.join(", ")),
+    };
+    let finding = ETCD_SERVERS.here(text).with_hint("update the list: `kup run std/etcd-servers`");
+    findings.put(is_upgrade && gone.is_some(), finding);
+    Ok(())
+}
+
+/// The lists that are stale for a node.
+struct StaleLists {
+    members: String,
+    /// Whether the list in the ClusterConfiguration is stale.
+    configuration: bool,
+    /// The stale list in the manifest of the node.
+    manifest: Option<String>,
+}
+
+impl StaleLists {
+    /// Returns `None` if the cluster has no list of members.
+    async fn of(cx: &Context, host: &Host) -> Result<Option<StaleLists>> {
+        let kept = CLUSTER.read(&api::client(&cx.ports)?).await?;
+        let Some(list) = configured(&kept.value) else { return Ok(None) };
+        let members = members(host).await?;
+        let pod = document::object(&manifest::read(host, SERVER).await?).unwrap_or_default();
+        let manifest = settings::flags_of(SERVER, &pod).remove(FLAG).filter(|own| is_stale(own, &members));
+        Ok(Some(StaleLists {
+            configuration: is_stale(&list, &members),
+            manifest,
+            members: members.join(","),
+        }))
+    }
+}
+
+pub(crate) struct UpdateEtcdServers;
+
+#[async_trait]
+impl Action for UpdateEtcdServers {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        Ok(match StaleLists::of(cx, &Host::of(cx)?).await? {
+            None => done("the API servers have no list of members"),
+            Some(StaleLists { configuration: false, manifest: None, .. }) => {
+                done("the list of members is true")
+            }
+            Some(StaleLists { members, manifest, .. }) => needs(manifest.unwrap_or_default(), members),
+        })
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let (host, kube) = (Host::of(cx)?, api::client(&cx.ports)?);
+        let Some(stale) = StaleLists::of(cx, &host).await? else { return Ok(Progress::Done(Value::None)) };
+        if stale.configuration {
+            let mut kept = CLUSTER.read(&kube).await?;
+            set_flag(&mut kept.value, "apiServer", FLAG, Some(&stale.members));
+            CLUSTER.write(&kube, &yaml(&kept.value), kept.annotation.as_deref()).await?;
+        }
+        let Some(old) = stale.manifest else { return Ok(Progress::Done(Value::None)) };
+        let pods = upgrade::components(&kube, &host.name).await?;
+        let hash = pods.into_iter().find(|pod| pod.name == SERVER).map(|pod| pod.hash).unwrap_or_default();
+        // Only this flag changes, so that the manifest keeps its patches and all changes by hand.
+        let text = manifest::read(&host, SERVER).await?;
+        if !manifest::replace(&host, SERVER, &text.replace(&old, &stale.members)).await? {
+            let text = format!("kup cannot find {old} in {} on {}", manifest::path(SERVER), host.name);
+            return Err(Failure::last(text).with_hint(format!("write --{FLAG}={} there", stale.members)));
+        }
+        Ok(pending(&Value::Text(hash), format!("waiting for {SERVER} of {}", host.name), POLL_INTERVAL))
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
+        let is_new = |pod: &Component| pod.hash != read_text(Some(handle));
+        let new = format!("{SERVER} with the new list");
+        Ok(match manifest::missing(cx, &Host::of(cx)?, SERVER, &new, is_new).await {
+            Some(reason) => pending(handle, reason, POLL_INTERVAL),
+            None => Progress::Done(Value::None),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_list_of_members_can_be_stale() {
+        let members = ["https://192.0.2.1:2379", "https://[2001:db8::2]:2379"].map(String::from);
+        for (list, stale) in [
+            ("https://[2001:db8::2]:2379,https://192.0.2.1:2379", false),
+            ("https://192.0.2.1:2379", true),
+            ("https://192.0.2.1:2379,https://192.0.2.9:2379", true),
+            ("https://127.0.0.1:2379", false),
+            ("https://127.0.0.1:2379,https://192.0.2.1:2379", false),
+            ("https://etcd.example:2379,https://192.0.2.1:2379", false),
+            ("https://192.0.2.100:2379", false),
+        ] {
+            assert_eq!(is_stale(list, &members), stale, "{list}");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The flags with which an API server restarts without failed requests. `smooth=true` adds them to the ClusterConfiguration,
+//! where they stay. A value that the user has set always wins.
+//!
+//! `--shutdown-send-retry-after` is not among them, because it answers 429 on open connections.
+//! kubernetes/apiserver: pkg/server/genericapiserver.go, `RunWithContext`.
+
+use crate::binaries::component::SERVER;
+use crate::host::facts;
+use crate::kubeadm::configuration::{CLUSTER, set_flag, yaml};
+use crate::kubeadm::etcd_servers::{self, FLAG as MEMBERS};
+use crate::kubeadm::expected_pod::{self, Settings};
+use crate::kubeadm::flags::{self, Flags};
+use crate::kubeadm::manifest;
+use crate::kubeadm::options::Options;
+use crate::kubeadm::patches::Patches;
+use crate::verb::*;
+
+/// The server fails its health check and still answers for this time. HAProxy needs six seconds with its defaults.
+const DELAY: (&str, &str) = ("shutdown-delay-duration", "7s");
+
+/// The server ends its watches within this time. Otherwise it waits for them until it is killed.
+const WATCHES: (&str, &str) = ("shutdown-watch-termination-grace-period", "2s");
+
+const NAMES: [&str; 3] = [MEMBERS, DELAY.0, WATCHES.0];
+
+/// With fewer members, etcd has no quorum while one of them restarts, so the list of members does not help.
+const FEWEST_MEMBERS: usize = 3;
+
+/// Returns the names of the flags that would help a cluster, and that its ClusterConfiguration does not have.
+fn unset(cx: &Context, cluster: &Json) -> Vec<&'static str> {
+    let servers = facts::control_planes(cx).count();
+    let members = facts::control_planes(cx).filter(|node| node.stacked()).count();
+    let is_local = !cluster["etcd"]["external"].is_object();
+    let helps = |name: &&str| servers > 1 && (*name != MEMBERS || (is_local && members >= FEWEST_MEMBERS));
+    let given = expected_pod::given(SERVER, cluster);
+    NAMES.into_iter().filter(helps).filter(|name| !given.contains_key(*name)).collect()
+}
+
+/// Returns the names of the flags that `smooth=true` adds: those that no patch of any node sets either.
+async fn to_add(cx: &Context, options: &Options, cluster: &Json) -> Result<Vec<&'static str>> {
+    let mut names = unset(cx, cluster);
+    for node in facts::control_planes(cx) {
+        if names.is_empty() {
+            break;
+        }
+        let patches = patches_of(&Host::named(cx, node), options).await?;
+        names.retain(|name| !patches.sets_flag(SERVER, name));
+        if let Some(file) = patches.file_with_index(SERVER).filter(|_| !names.is_empty()) {
+            let text =
+                format!("{file} on {} changes a flag by its index, and `smooth` would move it", node.name);
+            let hint = "let the patch add its flag at the end (`/command/-`), or leave out `smooth=true`";
+            return Err(Failure::last(text).with_hint(hint).for_certain());
+        }
+    }
+    Ok(names)
+}
+
+async fn patches_of(host: &Host, options: &Options) -> Result<Patches> {
+    let Some(folder) = &options.patches else { return Ok(Patches::default()) };
+    Ok(Patches::read(host, folder).await?.unwrap_or_default())
+}
+
+/// Returns the note of a plan: the offer of the setting, or what it adds.
+pub(crate) async fn note(cx: &Context, options: &Options, cluster: &Json) -> Result<Option<String>> {
+    if options.smooth {
+        let names = to_add(cx, options, cluster).await?;
+        let flags: Vec<String> = names.iter().map(|name| format!("--{name}")).collect();
+        let text = format!("`smooth` adds {} to the API servers, also for later upgrades", flags.join(", "));
+        return Ok((!names.is_empty()).then_some(text));
+    }
+    let names = unset(cx, cluster);
+    let offer = match names.contains(&MEMBERS) {
+        true => {
+            "`--set smooth=true` makes this upgrade faster, and no request hangs while etcd restarts. The price: its flags \
+             stay in the cluster, and a slow member of etcd then slows all API servers (`kup doc control-plane`)"
+        }
+        false => {
+            "with `--set smooth=true`, load balancers notice a restart of an API server in time. The price: its flags stay \
+             in the cluster, and each stop takes 7 seconds longer (`kup doc control-plane`)"
+        }
+    };
+    Ok((!names.is_empty()).then(|| offer.to_string()))
+}
+
+/// Adds the flags to the ClusterConfiguration. The next `kubeadm upgrade` of each node puts them into effect.
+pub(crate) async fn configure(cx: &Context, host: &Host, options: &Options) -> Result<()> {
+    let kube = api::client(&cx.ports)?;
+    let mut kept = CLUSTER.read(&kube).await?;
+    let names = to_add(cx, options, &kept.value).await?;
+    for name in &names {
+        let value = match [DELAY, WATCHES].into_iter().find(|(known, _)| known == name) {
+            Some((_, value)) => value.to_string(),
+            None => etcd_servers::members(host).await?.join(","),
+        };
+        set_flag(&mut kept.value, "apiServer", name, Some(&value));
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    CLUSTER.write(&kube, &yaml(&kept.value), kept.annotation.as_deref()).await
+}
+
+/// The API server of a node as it is, and as kubeadm will write it.
+pub(crate) struct ServerChange {
+    now: Settings,
+    then: Settings,
+}
+
+impl ServerChange {
+    pub(crate) async fn of(host: &Host, options: &Options, cluster: &Json) -> Result<ServerChange> {
+        let pod = document::object(&manifest::read(host, SERVER).await?).unwrap_or_default();
+        let patches = patches_of(host, options).await?;
+        let then = expected_pod::after_upgrade(SERVER, &pod, cluster, &patches).map_err(Failure::last)?;
+        Ok(ServerChange { now: expected_pod::settings(SERVER, &pod), then })
+    }
+
+    /// Returns whether the server uses only one member of etcd now, and will use several.
+    pub(crate) fn gains_members(&self) -> bool {
+        let members =
+            |all: &Settings| all.get(&format!("--{MEMBERS}")).map_or(0, |list| flags::listed(list).count());
+        members(&self.now) == 1 && members(&self.then) > 1
+    }
+
+    fn has_flags(&self) -> bool {
+        NAMES.iter().map(|name| format!("--{name}")).all(|flag| self.now.get(&flag) == self.then.get(&flag))
+    }
+}
+
+/// Returns whether the cluster or a node still lacks a flag that `smooth=true` adds.
+pub(crate) async fn is_missing(cx: &Context, host: &Host, options: &Options, cluster: &Json) -> Result<bool> {
+    Ok(!to_add(cx, options, cluster).await?.is_empty()
+        || !ServerChange::of(host, options, cluster).await?.has_flags())
+}
+
+/// Returns whether an API server with these flags ends its watches when it stops.
+pub(crate) fn ends_watches(flags: &Flags) -> bool {
+    !duration(flags, WATCHES.0).is_zero()
+}
+
+/// Returns how long an API server with these flags continues to work after the signal to stop.
+pub(crate) fn shutdown_time(flags: &Flags) -> Duration {
+    duration(flags, DELAY.0) + duration(flags, WATCHES.0)
+}
+
+fn duration(flags: &Flags, name: &str) -> Duration {
+    let value = flags.get(name).and_then(|value| value.parse::<jiff::SignedDuration>().ok());
+    value.map_or(Duration::ZERO, |value| value.unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_durations_of_go() {
+        let flags = |line: &str| flags::of_words(line.split(' ').map(String::from));
+        let own = flags("--shutdown-delay-duration=1m10s --shutdown-watch-termination-grace-period=1500ms");
+        assert_eq!((shutdown_time(&own), ends_watches(&own)), (Duration::from_millis(71_500), true));
+        let off = flags("--shutdown-watch-termination-grace-period=0");
+        assert_eq!((shutdown_time(&off), ends_watches(&off)), (Duration::ZERO, false));
+    }
+}

@@ -1,0 +1,77 @@
+//! Restarts the kubelet of a control plane node after a graceful stop of its static pods. A kubelet of another minor version
+//! computes new UIDs for them, and kills the old ones within two seconds, together with their open requests.
+//! kubernetes/kubernetes: pkg/kubelet/kubelet_pods.go, `HandlePodCleanups`.
+//!
+//! The commands run as one transient unit on the node, and the last one starts the kubelet. So the kubelet also starts if a
+//! stop fails, or if kup crashes.
+
+use super::has_other_server;
+use crate::etcd::static_pods;
+use crate::health::probe;
+use crate::host::in_one_shell;
+use crate::kubeadm::smooth;
+use crate::node::restart_kubelet::running_version;
+use crate::verb::*;
+
+const UNIT: &str = "kup-restart-kubelet.service";
+
+/// The static pods in the order in which they stop: each one before those that it needs.
+const ORDER: [&str; 4] = ["kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"];
+
+/// How many seconds a component has for its open requests. An API server also waits for its watches, which never end, and etcd
+/// waits seven seconds for them.
+const GRACE: u64 = 5;
+const ETCD_GRACE: u64 = 30;
+
+/// Returns whether a kubelet of this version would kill the static pods of a host, and other hosts can take their work.
+pub(crate) async fn is_needed(cx: &Context, host: &Host, next: &Version) -> Result<bool> {
+    let has_static_pods = host.node.as_ref().is_some_and(|node| node.apiserver.is_some());
+    if !has_static_pods || !has_other_server(cx, host) {
+        return Ok(false);
+    }
+    let running = running_version(&api::live_node(&api::client(&cx.ports)?, &host.name).await?);
+    Ok(running.is_some_and(|running| running.minor() != next.minor()))
+}
+
+/// Starts the unit, unless an earlier process has started it.
+pub(crate) async fn begin(host: &Host) -> Result<()> {
+    if is_running(host).await? {
+        return Ok(());
+    }
+    let flags = probe::manifest_flags(host).await.map_err(|error| failure::shell(&error))?;
+    let systemctl = |verb: &str| ["systemctl", verb, "kubelet"].map(String::from).to_vec();
+    let mut commands = vec![systemctl("stop")];
+    for pod in ORDER {
+        let grace = match pod {
+            "etcd" => ETCD_GRACE,
+            "kube-apiserver" => GRACE + smooth::shutdown_time(&flags).as_secs(),
+            _ => GRACE,
+        };
+        if let Some(container) = static_pods::container(host, pod).await? {
+            commands.extend(container.stop_and_wait(&grace.to_string()));
+        }
+    }
+    commands.push(systemctl("start"));
+    let run = ["systemd-run", &format!("--unit={UNIT}"), "--collect", "-q", "--"].map(String::from);
+    host.ask(Command::change(run.into_iter().chain(in_one_shell(&commands, ";")?.argv))).await.map(drop)
+}
+
+/// Returns whether the unit still stops the pods.
+pub(crate) async fn is_running(host: &Host) -> Result<bool> {
+    Ok(host.run(Command::read(["systemctl", "is-active", UNIT])).await?.ok())
+}
+
+/// Adds to the failure of a new kubelet that the control plane of its node is down too.
+pub(crate) async fn with_stopped_pods(cx: &Context, host: &Host, failure: Failure) -> Failure {
+    let has_static_pods = host.node.as_ref().is_some_and(|node| node.apiserver.is_some());
+    if !has_static_pods || !has_other_server(cx, host) {
+        return failure;
+    }
+    match static_pods::container(host, "kube-apiserver").await {
+        Ok(None) => {
+            let message = format!("{}; its static pods stay stopped until a kubelet runs", failure.message);
+            Failure { message, ..failure }
+        }
+        Ok(Some(_)) | Err(_) => failure,
+    }
+}

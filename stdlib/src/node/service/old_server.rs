@@ -1,0 +1,98 @@
+//! Ends an API server that kubeadm has replaced, but that does not exit. Without a grace period for watches, a server closes its
+//! port and then waits for its watches, until the kubelet kills it after 30 seconds. Only then the new server starts.
+//! kubernetes/apiserver: pkg/server/genericapiserver.go, `RunWithContext`.
+//!
+//! This only saves time, so no failure here stops a step.
+
+use super::has_other_server;
+use crate::binaries::component::{self, SERVER};
+use crate::etcd::static_pods;
+use crate::health::probe;
+use crate::kubeadm::smooth;
+use crate::verb::*;
+
+/// The fields of a handle: the container of the old server, and where it answers.
+const CONTAINER: &str = "old_server";
+const URL: &str = "old_server_url";
+
+/// The time for the requests that were open when the port closed.
+const LAST_REQUESTS: Duration = Duration::from_secs(3);
+
+/// The exit code of curl if nothing listens on the port.
+const REFUSED: i32 = 7;
+
+/// The API server that runs before kubeadm starts.
+pub(crate) struct OldServer {
+    container: String,
+    url: String,
+}
+
+impl OldServer {
+    /// Finds the server of a host, if it answers now and will not end by itself.
+    pub(crate) async fn find(cx: &Context, host: &Host) -> Option<OldServer> {
+        if !has_other_server(cx, host) {
+            return None;
+        }
+        let flags = probe::manifest_flags(host).await.ok().filter(|flags| !smooth::ends_watches(flags))?;
+        let url = format!("{}/readyz", component::server_address(&flags));
+        let container = static_pods::container(host, SERVER).await.ok()??.id;
+        component::http_status(host, &url).await.ok()?.ok().then_some(OldServer { container, url })
+    }
+
+    /// Adds the server to the handle of a step.
+    pub(crate) fn add_to(self, handle: &Value) -> Value {
+        with_fields(handle, [(CONTAINER, Value::Text(self.container)), (URL, Value::Text(self.url))])
+    }
+}
+
+/// Ends the server in a handle if it has closed its port. Returns the next handle.
+pub(crate) async fn end_if_closed(cx: &Context, host: &Host, handle: &Value) -> Value {
+    let Some(old) = handle.get(CONTAINER).and_then(Value::as_text) else { return handle.clone() };
+    let url = read_text(handle.get(URL));
+    if !component::http_status(host, url).await.is_ok_and(|output| output.code == REFUSED) {
+        return handle.clone();
+    }
+    cx.ports.clock.sleep(LAST_REQUESTS).await;
+    // A new server does not listen yet either, but it has another container.
+    if let Ok(Some(container)) = static_pods::container(host, SERVER).await
+        && container.id == old
+        && let Err(failure) = host.ask(Command::change(container.kill())).await
+    {
+        tracing::debug!(host = host.name, failure.message, "the old API server was not ended");
+    }
+    with_fields(handle, [(CONTAINER, Value::None)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::bench::Bench;
+
+    const PS: &str = "crictl ps --name ^kube-apiserver$ --label io.kubernetes.pod.namespace=kube-system -q";
+    const CURL: &str = "curl -sk -o /dev/null -w %{http_code} --max-time 5 https://127.0.0.1:6443/readyz";
+
+    /// Returns whether kup has killed a container, and whether it still watches the old one.
+    async fn after(curl_code: i32, running: &str) -> (bool, bool) {
+        let bench = Bench::default().ends(CURL, curl_code, "000", "").says(PS, running);
+        let bench = bench.says("crictl stop -t 0 old1", "old1\n");
+        let cx = bench.step(&[]);
+        let old = OldServer { container: "old1".into(), url: "https://127.0.0.1:6443/readyz".into() };
+        let handle = end_if_closed(&cx, &Host::of(&cx).unwrap(), &old.add_to(&Value::None)).await;
+        (bench.sent().contains("crictl stop"), handle.get(CONTAINER) != Some(&Value::None))
+    }
+
+    #[tokio::test]
+    async fn ends_the_old_server_after_it_has_closed_its_port() {
+        assert_eq!(after(REFUSED, "old1\n").await, (true, false));
+    }
+
+    #[tokio::test]
+    async fn leaves_a_server_that_is_only_slow() {
+        assert_eq!(after(28, "old1\n").await, (false, true));
+    }
+
+    #[tokio::test]
+    async fn leaves_a_new_server_that_is_starting() {
+        assert_eq!(after(REFUSED, "new1\n").await, (false, false));
+    }
+}
