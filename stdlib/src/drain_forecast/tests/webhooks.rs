@@ -14,6 +14,8 @@ fn forecast(table: &Table, servers: &[&str]) -> DrainForecast {
         service: None,
         must_answer: true,
         is_for_pods: true,
+        rules: Vec::new(),
+        timeout: 10,
         namespaces: None,
         objects: None,
     };
