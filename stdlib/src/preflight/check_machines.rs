@@ -85,6 +85,8 @@ struct Runtime {
     name: String,
     /// The rule only applies to older versions. Without it, the rule applies to all versions.
     below: Option<String>,
+    /// The rule only applies to nodes with an older kubelet.
+    kubelet_below: Option<Minor>,
     from: Minor,
     weight: Weight,
     what: String,
@@ -264,7 +266,11 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
     let node = &kubelet.facts.node;
     let (name, version) = node.runtime.split_once("://").unwrap_or((&node.runtime, ""));
     let old = |rule: &&Runtime| {
-        rule.name == name && to >= rule.from && rule.below.as_ref().is_none_or(|below| older(version, below))
+        let has_old_kubelet = |below| node.kubelet.as_ref().is_some_and(|kubelet| kubelet.minor() < below);
+        rule.name == name
+            && to >= rule.from
+            && rule.kubelet_below.is_none_or(has_old_kubelet)
+            && rule.below.as_ref().is_none_or(|below| older(version, below))
     };
     // The last matching rule is the most serious one.
     if let Some(rule) = TABLE.runtime.iter().rfind(old) {
@@ -454,13 +460,8 @@ mod tests {
         let warned = check(&WELL, "v1.36").await.unwrap();
         assert!(warned.contains("warning: n1: containerd 1.7.27: v1.35 is the last"), "{warned}");
         assert!(warned.ends_with("the upgrade can run"), "{warned}");
-        assert!(check(&WELL, "v1.38").await.unwrap_err().contains("does not report its cgroup driver"));
-        assert!(
-            check(&Machine { runtime: "docker://20.10", ..WELL }, "v1.24")
-                .await
-                .unwrap_err()
-                .contains("dockershim")
-        );
+        assert!(check(&WELL, "v1.38").await.unwrap().contains("does not report its cgroup driver"));
+        assert!(check(&Machine { runtime: "docker://28.5.1", ..WELL }, "v1.34").await.is_ok());
         let first = Machine { cgroup: "v1", ..WELL };
         assert!(check(&first, "v1.34").await.is_ok());
         assert!(check(&first, "v1.35").await.unwrap_err().contains("control groups v1"));
