@@ -4,6 +4,8 @@
 //!
 //! The rule of the firewall belongs to a transient unit, which ends by itself. So it also disappears if kup crashes.
 
+use std::net::IpAddr;
+
 use crate::binaries::component::{SERVER, State};
 use crate::verb::*;
 
@@ -50,7 +52,15 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &St
         return Ok(());
     }
     let port = state.flags.get("secure-port").and_then(|port| port.parse().ok()).unwrap_or(6443_u16);
-    let rule = format!("INPUT ! -i lo -p tcp --syn --dport {port} -j REJECT --reject-with tcp-reset");
+    // A server that listens on one address can share its port with a load balancer on this host, which must keep its clients.
+    let only_to = match state.flags.get("bind-address").and_then(|address| address.parse::<IpAddr>().ok()) {
+        Some(IpAddr::V4(address)) if !address.is_unspecified() => format!("-d {address} "),
+        // iptables sees no packet for this server.
+        Some(IpAddr::V6(address)) if !address.is_unspecified() => return Ok(()),
+        Some(_) | None => String::new(),
+    };
+    let rule =
+        format!("INPUT ! -i lo {only_to}-p tcp --syn --dport {port} -j REJECT --reject-with tcp-reset");
     let add = format!("ExecStartPre=/usr/bin/env iptables -w -I {rule}");
     let delete = format!("ExecStopPost=/usr/bin/env iptables -w -D {rule}");
     let unit = format!("--unit={UNIT}");
@@ -107,5 +117,13 @@ mod tests {
         assert!(warning.unwrap().contains("install iptables"));
         assert_eq!(restart(1, "").await, (String::new(), None));
         assert_eq!(restart(3, "--shutdown-delay-duration=20s").await, (String::new(), None));
+    }
+
+    #[tokio::test]
+    async fn leaves_the_same_port_open_on_other_addresses() {
+        let (sent, _) = restart(3, "--bind-address=192.0.2.11").await;
+        assert!(sent.contains("-I INPUT ! -i lo -d 192.0.2.11 -p tcp"), "{sent}");
+        assert!(!restart(3, "--bind-address=0.0.0.0").await.0.contains(" -d "));
+        assert_eq!(restart(3, "--bind-address=2001:db8::11").await.0, "");
     }
 }
