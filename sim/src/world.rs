@@ -48,6 +48,8 @@ pub struct World {
     pub(crate) tokens: Vec<String>,
     /// The key of the last upload of the control plane certificates.
     pub(crate) certificate_key: Option<String>,
+    /// Whether this upload lacks the certificates for an external etcd.
+    pub(crate) lacks_etcd_certificates: bool,
     /// The faults of this simulation.
     pub faults: Vec<Fault>,
     /// The source of random numbers.

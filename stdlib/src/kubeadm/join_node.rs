@@ -4,8 +4,8 @@
 
 use k8s_openapi::api::core::v1 as core;
 
-use crate::kubeadm::configuration::{CLUSTER, refuse_other_clusters, yaml};
-use crate::kubeadm::{options, patches};
+use crate::kubeadm::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters, yaml};
+use crate::kubeadm::{options, patches, write_static_pods};
 use crate::preflight::check_kubeadm_options::RUNTIMES;
 use crate::verb::*;
 
@@ -144,7 +144,7 @@ async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String> {
         document["patches"] = json!({ "directory": folder });
     }
     if node.control_plane {
-        document["controlPlane"] = json!({ "certificateKey": certificate_key(&other).await? });
+        document["controlPlane"] = json!({ "certificateKey": certificate_key(cx, &other, &kept).await? });
     }
     Ok(yaml(&document))
 }
@@ -163,10 +163,14 @@ async fn bootstrap_token(host: &Host) -> Result<Json> {
     Ok(json!({ "apiServerEndpoint": endpoint, "token": token, "caCertHashes": [hash] }))
 }
 
-/// Uploads the certificates of a control plane node, and returns the key that decrypts them.
-async fn certificate_key(host: &Host) -> Result<String> {
-    let upload = ["kubeadm", "init", "phase", "upload-certs", "--upload-certs"];
-    let said = host.ask(Command::change(upload)).await?;
+/// Uploads the certificates of a control plane node, and returns the key that decrypts them. Without the configuration, kubeadm
+/// assumes a stacked etcd and the default folder. <https://github.com/kubernetes/kubeadm/issues/1886>
+async fn certificate_key(cx: &Context, host: &Host, kept: &StoredConfiguration) -> Result<String> {
+    let config = write_static_pods::write_configuration(cx, host, kept).await?;
+    let upload = ["kubeadm", "init", "phase", "upload-certs", "--upload-certs", "--config", config];
+    let said = host.ask(Command::change(upload)).await;
+    host.change(&["rm", "-f", config]).await?;
+    let said = said?;
     let is_key = |line: &&str| line.len() == 64 && line.bytes().all(|b| b.is_ascii_hexdigit());
     let key = said.lines().map(str::trim).rfind(is_key).map(str::to_string);
     key.ok_or_else(|| Failure::last("`kubeadm init phase upload-certs` prints no certificate key"))

@@ -124,13 +124,22 @@ async fn next(cx: &Context, from: usize) -> Result<Progress> {
     };
     let hash = hash_of(&upgrade::components(&kube, &host.name).await?, name);
     let old = manifest::read(&host, name).await?;
-    host.write(CONFIG, &configuration(cx, &host, &kept).await?, 0o600).await?;
+    write_configuration(cx, &host, &kept).await?;
     host.change(&["kubeadm", "init", "phase", phase, part, "--config", CONFIG]).await?;
     // If the manifest has not changed, the pod does not restart and only has to be Ready. This also
     // applies to a second attempt after a crash.
     let was = if manifest::read(&host, name).await? == old { String::new() } else { hash };
     let handle = record([("at", number(at)), ("was", Value::Text(was)), ("since", number(now(cx)))]);
     Ok(pending(&handle, format!("waiting for {name} of {}", host.name), POLL_INTERVAL))
+}
+
+/// Writes the file that each `kubeadm init phase` needs on a control plane node, and returns its path.
+pub(super) async fn write_configuration(
+    cx: &Context,
+    host: &Host,
+    kept: &StoredConfiguration,
+) -> Result<&'static str> {
+    host.write(CONFIG, &configuration(cx, host, kept).await?, 0o600).await.map(|()| CONFIG)
 }
 
 /// Returns the configuration for kubeadm: the ClusterConfiguration, and the settings of this node. Otherwise

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::facts::FACTS;
 use super::init::{cluster_configuration, document, new_manifest};
 use super::{Run, configuration, fail, fail_in_phase, preflight, version_of};
-use crate::cli::{failure, text};
+use crate::cli::{failure, option, text};
 use crate::node::{COMPONENTS, KUBELET_CONFIG, Release, kubelet, manifest_path};
 use crate::world::World;
 
@@ -22,12 +22,18 @@ pub(super) async fn token(run: &mut Run<'_>) -> Result<(), Output> {
 }
 
 /// Runs `kubeadm init phase upload-certs --upload-certs`.
-pub(super) async fn upload_certs(run: &mut Run<'_>) -> Result<(), Output> {
+pub(super) async fn upload_certs(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+    let file = option(args, "--config").and_then(|path| run.process.on(|n| n.files.text(path)));
+    let given = document(&file.unwrap_or_default(), "ClusterConfiguration");
     run.process.busy(300, 900).await?;
     run.api("error execution phase upload-certs").await?;
     let key = run.process.world(|w| w.random.hex(64));
     run.say(text!("kubeadm.certificate_key", key));
-    run.process.world(|w| w.certificate_key = Some(key));
+    run.process.world(|w| {
+        w.certificate_key = Some(key);
+        // kubeadm knows about an external etcd only from its file, and not from the cluster.
+        w.lacks_etcd_certificates = !w.shape.has_stacked_etcd() && given["etcd"]["external"].is_null();
+    });
     Ok(())
 }
 
@@ -109,6 +115,10 @@ async fn check_cluster(run: &mut Run<'_>, given: &Value) -> Result<Release, Outp
 async fn prepare_control_plane(run: &mut Run<'_>, key: Option<&str>) -> Result<(), Output> {
     if key.is_none() || run.process.world(|w| w.certificate_key.as_deref() != key) {
         return Err(fail_in_phase("control-plane-prepare/download-certs", text!("kubeadm.bad_key")));
+    }
+    if run.process.world(|w| w.lacks_etcd_certificates) {
+        let why = "the Secret does not include the required certificate or key - name: external-etcd-ca.crt";
+        return Err(fail_in_phase("control-plane-prepare/download-certs", why));
     }
     run.say("[control-plane] Using manifest folder \"/etc/kubernetes/manifests\"");
     run.process.busy(4000, 9000).await?;

@@ -40,7 +40,9 @@ pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
         ["version", "-o", "short"] | ["version", "-o=short"] => return Ok(success(format!("v{version}\n"))),
         ["certs", rest @ ..] => return certs::certs(&run, rest).await,
         ["token", "create", "--ttl", _, "--print-join-command"] => join::token(&mut run).await,
-        ["init", "phase", "upload-certs", "--upload-certs"] => join::upload_certs(&mut run).await,
+        ["init", "phase", "upload-certs", "--upload-certs", rest @ ..] => {
+            join::upload_certs(&mut run, rest).await
+        }
         ["init", "phase", rest @ ..] => init::phase(&mut run, rest).await,
         ["reset", rest @ ..] => join::reset(&mut run, rest).await,
         ["join", rest @ ..] => join::join(&mut run, rest).await,
