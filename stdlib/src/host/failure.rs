@@ -130,9 +130,11 @@ pub(crate) fn unreadable(command: &str, why: impl std::fmt::Display, said: &str)
     Failure::last(format!("cannot read the output of `{command}`: {why}")).with_output(tail(said))
 }
 
-/// Returns whether the program is missing, judging by the error of the shell or of sudo.
+/// Returns whether the program is missing, judging by the exit code of the shell or the error of sudo. A login script can
+/// print the same words about another program.
 pub(crate) fn is_missing(output: &Output) -> bool {
-    output.code == 127 || output.stderr.contains("command not found")
+    let is_of_sudo = |line: &str| line.starts_with("sudo: ") && line.ends_with("command not found");
+    output.code == 127 || (output.code == 1 && output.stderr.lines().any(is_of_sudo))
 }
 
 /// Returns the standard output of a command, followed by its standard error.
@@ -310,5 +312,20 @@ mod tests {
         let long: String = (0..100).map(|n| format!("line {n}\n")).collect();
         assert!(tail(&long).starts_with("line 80\n") && tail(&long).ends_with("line 99"));
         assert!(tail(&"x".repeat(10_000)).len() <= 4001);
+    }
+
+    #[test]
+    fn a_login_script_does_not_make_a_program_missing() {
+        let missing =
+            |code, stderr: &str| is_missing(&Output { code, stderr: stderr.into(), ..Output::default() });
+        let script = "/etc/profile.d/motd.sh: line 3: figlet: command not found\n";
+        assert!(!missing(0, script) && !missing(1, script));
+        assert!(missing(127, "") && missing(1, &format!("{script}sudo: crictl: command not found\n")));
+    }
+
+    #[test]
+    fn the_api_can_be_away_on_any_port() {
+        let said = "Get \"https://api.example:443/api/v1/nodes\": dial tcp 192.0.2.1:443: connect: connection refused";
+        assert_eq!(known(said).map(|known| known.name.as_str()), Some("api-away"));
     }
 }
