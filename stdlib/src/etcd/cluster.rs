@@ -130,15 +130,6 @@ impl Etcd {
         parse(&what, &failure::expect(&what, self.run(tool, args).await?)?.stdout)
     }
 
-    /// Returns the tool that reads and restores snapshots. This is etcdutl since 3.5, but packages
-    /// of 3.5 may not include it. https://etcd.io/docs/v3.5/op-guide/recovery/
-    pub(crate) async fn snapshot_tool(&self, version: &str) -> Result<&'static str> {
-        let may_lack_it = version.starts_with("3.5.") && matches!(self.member, Member::Service(_));
-        let old =
-            version.starts_with("3.4.") || may_lack_it && !self.run("etcdutl", &["version"]).await?.ok();
-        Ok(if old { "etcdctl" } else { "etcdutl" })
-    }
-
     /// Returns all members, including those that do not answer.
     pub(crate) async fn members(&self) -> Result<Vec<ListedMember>> {
         let list: Members = self.json("etcdctl", &["member", "list", "-w", "json"]).await?;

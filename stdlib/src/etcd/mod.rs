@@ -12,6 +12,7 @@ mod read_snapshot;
 pub mod releases;
 mod restore;
 pub mod snapshot;
+pub(crate) mod snapshot_tool;
 pub(crate) mod static_pods;
 
 /// Returns the actions of the native verbs.

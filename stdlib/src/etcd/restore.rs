@@ -12,7 +12,7 @@
 //! ```
 
 use crate::etcd::member::{self, EtcdFlags};
-use crate::etcd::{read_snapshot, static_pods};
+use crate::etcd::{read_snapshot, snapshot_tool, static_pods};
 use crate::host::hash;
 use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::settings;
@@ -49,6 +49,8 @@ impl Action for EtcdRestore {
             return Ok(done(format!("restored from {}", path.display())));
         }
         let own = Peer::of(&host).await?;
+        // Without a tool, the run must stop before it stops the control plane.
+        own.tool(&host, cx).await?;
         let then = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         Ok(needs_with("", then, Value::Text(own.data)))
     }
@@ -218,7 +220,7 @@ impl Peer {
         let members: Vec<String> = peers.iter().map(|peer| format!("{}={}", peer.name, peer.url)).collect();
         let (mut argv, version) = self.tool(host, cx).await?;
         let (file, into) = (copy(&self.data), restored(&self.data));
-        argv.extend(["etcdutl", "snapshot", "restore", &file, "--data-dir", &into].map(str::to_string));
+        argv.extend(["snapshot", "restore", &file, "--data-dir", &into].map(str::to_string));
         argv.extend(["--name", &self.name, "--initial-advertise-peer-urls", &self.url].map(str::to_string));
         argv.extend(["--initial-cluster", &members.join(",")].map(str::to_string));
         argv.extend(["--initial-cluster-token", &format!("kup-{}", cx.run_id)].map(str::to_string));
@@ -229,8 +231,8 @@ impl Peer {
         Ok(argv)
     }
 
-    /// Returns the words before `etcdutl`, and its version. `ctr` runs the tool in the member's image with access to
-    /// the data folder. Without this image, the tool must be installed on the host, as it is for a systemd service.
+    /// Returns the command that starts the tool, and its version. `ctr` runs the tool in the member's image with access to
+    /// the data folder. If the image is missing or has no tool, the host must have one, as for a systemd service.
     async fn tool(&self, host: &Host, cx: &Context) -> Result<(Vec<String>, String)> {
         let mut said = String::new();
         if let Some(image) = &self.image {
@@ -241,19 +243,28 @@ impl Peer {
                 let id = format!("kup-restore-{}-{}", cx.run_id, cx.attempt);
                 let run = ["ctr", "-n", "k8s.io", "run", "--rm", "--mount", &mount, image, &id];
                 let version = image.rsplit(':').next().unwrap_or_default().to_string();
-                return Ok((run.map(str::to_string).into(), version));
+                let probe =
+                    host.run(Command::read([&run[..], &["etcdutl", "version"]].concat()).as_root()).await?;
+                if probe.ok() || snapshot_tool::is_in_etcdctl(&version) {
+                    let tool = if probe.ok() { "etcdutl" } else { "etcdctl" };
+                    return Ok((run.into_iter().chain([tool]).map(str::to_string).collect(), version));
+                }
             }
             said = failure::said(&images);
         }
-        let own = host.run(Command::read(["etcdutl", "version"])).await?;
-        if own.ok() {
-            let version = own.stdout.lines().next().and_then(|line| line.rsplit(' ').next());
-            return Ok((Vec::new(), version.unwrap_or_default().to_string()));
+        for tool in ["etcdutl", "etcdctl"] {
+            let own = host.run(Command::read([tool, "version"])).await?;
+            let version =
+                own.stdout.lines().next().and_then(|line| line.rsplit(' ').next()).unwrap_or_default();
+            if own.ok() && (tool == "etcdutl" || snapshot_tool::is_in_etcdctl(version)) {
+                return Ok((vec![tool.to_string()], version.to_string()));
+            }
         }
-        let pull = self.image.as_ref().map(|image| format!("pull {image} there, or ")).unwrap_or_default();
-        Err(Failure::last(format!("{} has no tool that restores a snapshot", host.name))
-            .with_output(failure::tail(&said))
-            .with_hint(format!("{pull}install etcdutl of its minor there")))
+        let image = self.image.as_ref().map(|image| format!(", because `ctr` finds none in {image}"));
+        let text = format!("{} has no tool that restores a snapshot{}", host.name, image.unwrap_or_default());
+        let hint =
+            "install etcdutl of the member's minor version there: https://etcd.io/docs/latest/install/";
+        Err(Failure::last(text).with_output(failure::tail(&said)).with_hint(hint).for_certain())
     }
 }
 
@@ -296,6 +307,7 @@ mod tests {
                 "ctr -n k8s.io images ls -q name==registry.k8s.io/etcd:3.5.24-0",
                 "registry.k8s.io/etcd:3.5.24-0\n",
             )
+            .says(&format!("{} version", RESTORE.split(" snapshot restore").next().unwrap()), "")
     }
 
     #[tokio::test]
@@ -334,6 +346,7 @@ mod tests {
     #[tokio::test]
     async fn a_plan_needs_the_snapshot_and_reads_it_only_for_the_first_member() {
         let bench = Bench::default().file("/etc/kubernetes/kup-stopped/etcd.yaml", MANIFEST);
+        let bench = bench.says("etcdutl version", "etcdutl version: 3.5.24\n");
         let mut cx = step(&bench);
         let failure = EtcdRestore.check(&cx).await.unwrap_err();
         assert_eq!(failure.message, "there is no snapshot /playbooks/s.db on this machine");

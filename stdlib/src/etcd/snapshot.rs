@@ -11,6 +11,7 @@ use runtime::port::Encryption;
 use crate::etcd::cluster::Etcd;
 use crate::etcd::encrypt::{ENDING, Recipients};
 use crate::etcd::member::Member;
+use crate::etcd::snapshot_tool::SnapshotTool;
 use crate::host::hash;
 use crate::host::pod_volume::must_outlive_pod;
 use crate::host::rancher::embedded_etcd;
@@ -41,16 +42,16 @@ impl Action for SaveEtcd {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let etcd = Etcd::of(cx).await?;
-        let (revision, version) = match self {
-            SaveEtcd::Snapshot => etcd.healthy().await.map(|cluster| (cluster.revision, cluster.version))?,
-            SaveEtcd::Backup => etcd.healthy_member().await.map(|own| (own.revision(), own.version))?,
+        let revision = match self {
+            SaveEtcd::Snapshot => etcd.healthy().await?.revision,
+            SaveEtcd::Backup => etcd.healthy_member().await?.revision(),
         };
-        save_and_clean_up(cx, &etcd, (revision, &version)).await.map(Progress::Done)
+        save_and_clean_up(cx, &etcd, revision).await.map(Progress::Done)
     }
 }
 
-/// Saves a snapshot of a member, and removes all files from its node. `before` is the revision and the version of etcd.
-async fn save_and_clean_up(cx: &Context, etcd: &Etcd, before: (u64, &str)) -> Result<Value> {
+/// Saves a snapshot of a member, and removes all files from its node. `before` is the revision of etcd.
+async fn save_and_clean_up(cx: &Context, etcd: &Etcd, before: u64) -> Result<Value> {
     let host = &etcd.host;
     // The file stays on the node until it is copied.
     let (inside, folder) = etcd.member.folder(&*host.shell).await.map_err(|error| failure::shell(&error))?;
@@ -72,22 +73,31 @@ struct Paths<'a> {
     folder: &'a str,
 }
 
-async fn save(cx: &Context, etcd: &Etcd, paths: &Paths<'_>, before: (u64, &str)) -> Result<Value> {
-    let (revision, version) = before;
+impl Paths<'_> {
+    fn seen_by(&self, tool: SnapshotTool) -> &str {
+        match tool {
+            SnapshotTool::OfMember(_) => self.inside,
+            SnapshotTool::OfHost => self.file,
+        }
+    }
+}
+
+async fn save(cx: &Context, etcd: &Etcd, paths: &Paths<'_>, revision: u64) -> Result<Value> {
     let host = &etcd.host;
     if let Member::Service(_) = etcd.member {
         host.make_folder(paths.folder).await?;
     }
     etcd.change("etcdctl", &["snapshot", "save", paths.inside]).await?;
-    let tool = etcd.snapshot_tool(version).await?;
-    let status = status(etcd, tool, paths.inside).await?;
-    if status.total_key == 0 || status.revision < revision {
-        let (keys, saved) = (status.total_key, status.revision);
-        let text = format!("the snapshot has {keys} keys at revision {saved}; etcd was at {revision} before");
-        return Err(Failure::last(text).with_hint(BAD_SNAPSHOT));
-    }
-    let tested = args::is_true(cx, "tested");
-    if tested {
+    let tool = SnapshotTool::find(etcd).await?;
+    let status = match tool {
+        Some(tool) => verify(etcd, tool, paths, revision).await?,
+        None => {
+            compare_hash(host, paths.file).await?;
+            Status { revision, ..Status::default() }
+        }
+    };
+    let tool = tool.filter(|_| args::is_true(cx, "tested"));
+    if let Some(tool) = tool {
         test(etcd, tool, paths, &status).await?;
     }
     let CopiedSnapshot { path, sha256, size } = copy(cx, host, paths.file, Recipients::of(cx)?).await?;
@@ -97,12 +107,35 @@ async fn save(cx: &Context, etcd: &Etcd, paths: &Paths<'_>, before: (u64, &str))
         ("revision", number(status.revision)),
         ("keys", number(status.total_key)),
         ("size", Value::Size(size)),
-        ("tested", Value::Bool(tested)),
+        ("tested", Value::Bool(tool.is_some())),
     ]))
 }
 
-async fn status(etcd: &Etcd, tool: &str, file: &str) -> Result<Status> {
-    etcd.json(tool, &["snapshot", "status", file, "-w", "json"]).await
+async fn status(etcd: &Etcd, tool: SnapshotTool, file: &str) -> Result<Status> {
+    tool.json(etcd, &["snapshot", "status", file, "-w", "json"]).await
+}
+
+/// Checks that a snapshot has keys, and is not older than a revision.
+async fn verify(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, revision: u64) -> Result<Status> {
+    let status = status(etcd, tool, paths.seen_by(tool)).await?;
+    if status.total_key == 0 || status.revision < revision {
+        let (keys, saved) = (status.total_key, status.revision);
+        let text = format!("the snapshot has {keys} keys at revision {saved}; etcd was at {revision} before");
+        return Err(Failure::last(text).with_hint(BAD_SNAPSHOT));
+    }
+    Ok(status)
+}
+
+/// Checks that a snapshot ends with the SHA-256 hash of its database. This needs no tool of etcd.
+async fn compare_hash(host: &Host, file: &str) -> Result<()> {
+    const SCRIPT: &str = r#"head -c -32 "$1" | sha256sum; tail -c 32 "$1" | od -An -v -tx1"#;
+    let said = host.ask(Command::read(["sh", "-c", SCRIPT, "sh", file]).as_root()).await?;
+    let (computed, stored) = said.split_once('\n').unwrap_or_default();
+    let stored: String = stored.split_whitespace().collect();
+    if !stored.is_empty() && hash::in_line(computed) == stored {
+        return Ok(());
+    }
+    Err(Failure::last("the snapshot does not end with the hash of its data").with_hint(BAD_SNAPSHOT))
 }
 
 /// The size of the write-ahead log of a member: one file of 64 MB that is allocated at the start, and
@@ -116,8 +149,8 @@ fn scratch(file: &str) -> String {
 
 /// Restores the snapshot to a separate folder on the node, and compares the result with the snapshot. This does
 /// not change the member. It requires enough free space, because a full disk could destroy the only good copy.
-async fn test(etcd: &Etcd, tool: &str, paths: &Paths<'_>, saved: &Status) -> Result<()> {
-    let (host, folder, inside) = (&etcd.host, scratch(paths.file), scratch(paths.inside));
+async fn test(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status) -> Result<()> {
+    let (host, folder, inside) = (&etcd.host, scratch(paths.file), scratch(paths.seen_by(tool)));
     let needs = saved.total_size + LOG_SIZE;
     let free = host.ask(Command::read(["df", "--output=avail", "-B1", paths.folder])).await?;
     let free: u64 = free.lines().last().and_then(|line| line.trim().parse().ok()).unwrap_or_default();
@@ -132,7 +165,7 @@ async fn test(etcd: &Etcd, tool: &str, paths: &Paths<'_>, saved: &Status) -> Res
     }
     // Remove the incomplete data of an earlier attempt, because the tool requires that the folder does not exist.
     host.change(&["rm", "-rf", &folder]).await?;
-    etcd.change(tool, &["snapshot", "restore", paths.inside, "--data-dir", &inside]).await?;
+    tool.change(etcd, &["snapshot", "restore", paths.seen_by(tool), "--data-dir", &inside]).await?;
     let restored = status(etcd, tool, &format!("{inside}/member/snap/db")).await?;
     host.change(&["rm", "-rf", &folder]).await?;
     if restored.revision == saved.revision && restored.total_key > 0 {
@@ -251,6 +284,7 @@ mod tests {
             .ends(&format!("{CTL} endpoint health --cluster -w json"), i32::from(!healthy), &health, "")
             .says(&format!("{CTL} endpoint status --cluster -w json"), r#"[{"Endpoint":"x","Status":{"header":{"revision":90}}},{"Endpoint":"y","Status":{"header":{"revision":91}}}]"#)
             .says(&format!("{CTL} snapshot save {FILE}"), "Snapshot saved\n")
+            .says("crictl exec abc123 etcdutl version", "etcdutl version: 3.5.24\n")
             .says(&format!("crictl exec abc123 etcdutl snapshot status {FILE} -w json"), r#"{"hash":1,"revision":92,"totalKey":7,"totalSize":4096,"version":"3.5.24"}"#)
             .says(&format!("sha256sum {FILE}"), &format!("{HASH}  {FILE}\n"))
             .file(FILE, "snapshot")
@@ -369,6 +403,7 @@ mod tests {
             CTL endpoint health --cluster -w json
             CTL endpoint status --cluster -w json
             CTL snapshot save /var/lib/etcd/kup-r1.db
+            crictl exec abc123 etcdutl version
             crictl exec abc123 etcdutl snapshot status /var/lib/etcd/kup-r1.db -w json
             sha256sum /var/lib/etcd/kup-r1.db
             here: mkdir -p /playbooks/snapshots

@@ -3,6 +3,7 @@
 
 use crate::etcd::cluster::Etcd;
 use crate::etcd::releases::{self, Upgrade};
+use crate::etcd::snapshot_tool::SnapshotTool;
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
 use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::configuration::CLUSTER;
@@ -28,7 +29,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             .with_hint(hint));
     };
     let host = Host::named(cx, first);
-    let status = Etcd::on(&host).await?.healthy().await.map_err(|failure| match failure.class {
+    let etcd = Etcd::on(&host).await?;
+    let status = etcd.healthy().await.map_err(|failure| match failure.class {
         Class::Final => Failure { findings: vec![ETCD_BROKEN.here(failure.message.clone())], ..failure },
         // A member that does not answer may be restarting.
         Class::Transient | Class::Unknown => failure,
@@ -49,6 +51,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::version(cx, "to").ok().filter(|_| moves);
     if moves && members > 1 {
         etcd_servers::judge(cx, &status.members, to.is_some(), &mut findings).await?;
+    }
+    if moves && SnapshotTool::find(&etcd).await?.is_none() {
+        let text = format!(
+            "neither the image of etcd nor {} has etcdutl, so kup cannot test or restore a snapshot",
+            host.name
+        );
+        findings.warn(nameless(text).with_hint("install etcdutl on each control plane node"));
     }
     let kept = match &to {
         Some(_) => CLUSTER.find(&api::client(&cx.ports)?).await?,

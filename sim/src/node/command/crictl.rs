@@ -39,7 +39,7 @@ pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
             if !running(process).iter().any(|(component, own)| *component == "etcd" && own.starts_with(id)) {
                 return Err(output!("crictl.no_container", id));
             }
-            match etcd::tool(process, program, rest).await.unwrap_or_else(|output| output) {
+            match etcd::tool_in_image(process, program, rest).await.unwrap_or_else(|output| output) {
                 output if output.ok() => Ok(output),
                 Output { code, stdout, stderr } => {
                     Err(exit(1, stdout, stderr + &text!("crictl.exec_failed", code)))

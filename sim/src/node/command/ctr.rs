@@ -20,12 +20,12 @@ pub(super) async fn ctr(process: &Process, args: &[&str]) -> ToolResult {
             let there = process.on(|n| etcd_image(n).as_deref() == Some(image));
             Ok(success(if there { format!("{image}\n") } else { String::new() }))
         }
-        ["run", "--rm", "--mount", _, image, _, "etcdutl", rest @ ..] => {
+        ["run", "--rm", "--mount", _, image, _, program @ ("etcdctl" | "etcdutl"), rest @ ..] => {
             if process.on(|n| etcd_image(n).as_deref() != Some(*image)) {
                 return Ok(failure(1, format!("ctr: image \"{image}\": not found\n")));
             }
             process.busy(400, 1500).await?;
-            etcd::tool(process, "etcdutl", rest).await
+            etcd::tool_in_image(process, program, rest).await
         }
         ["containers", "ls", "-q", filter] => {
             let component =
@@ -42,7 +42,7 @@ pub(super) async fn ctr(process: &Process, args: &[&str]) -> ToolResult {
         }
         ["tasks", "exec", "--exec-id", _, id, program @ ("etcdctl" | "etcdutl"), rest @ ..] => {
             let is_running = running(process).contains(&("etcd", id.to_string()));
-            if is_running { etcd::tool(process, program, rest).await } else { Ok(no_container(id)) }
+            if is_running { etcd::tool_in_image(process, program, rest).await } else { Ok(no_container(id)) }
         }
         ["tasks", "kill", "-s", "SIGTERM" | "SIGKILL", id] => {
             stop(process, id).await.map(|_| success("")).map_err(|_| no_container(id))

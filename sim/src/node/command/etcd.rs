@@ -4,7 +4,9 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::cli::{Args, ToolResult, error, json_line, option, output, success, text, unsupported};
+use crate::cli::{
+    Args, ToolResult, error, hex, json_line, option, output, sha256, success, text, unsupported,
+};
 use crate::etcd::{Data, no_quorum};
 use crate::node::Node;
 use crate::node::process::Process;
@@ -36,6 +38,24 @@ pub(super) async fn tool(process: &Process, program: &str, args: &[&str]) -> Too
         ("etcdctl", _) => etcdctl(process, Args::parse(args, &[])).await,
         _ => etcdutl(process, &words),
     }
+}
+
+/// Runs a tool in the image of the member. The images of registry.k8s.io have no etcdutl up to 3.5.21, and in 3.6.4.
+/// kubernetes/kubernetes: cluster/images/etcd/Makefile, and <https://github.com/kubernetes/kubernetes/pull/134251>.
+pub(super) async fn tool_in_image(process: &Process, program: &str, args: &[&str]) -> ToolResult {
+    let numbers: Vec<u32> = version(process).split('.').filter_map(|number| number.parse().ok()).collect();
+    if program == "etcdutl" && matches!(numbers.as_slice(), [3, 4, _] | [3, 5, ..=21] | [3, 6, ..=4]) {
+        return Err(error("OCI runtime exec failed: exec: \"etcdutl\": executable file not found in $PATH"));
+    }
+    tool(process, program, args).await
+}
+
+/// Prints the hash of a snapshot's database as `sha256sum` does, and then the hash at its end as `od` does.
+pub(super) fn hashes(node: &Node, path: &str) -> Output {
+    let content = node.files.read(path).unwrap_or_default();
+    let (database, stored) = content.split_at(content.len().saturating_sub(CHECKSUM));
+    let bytes: Vec<String> = stored.iter().map(|byte| hex(&[*byte])).collect();
+    success(format!("{}  -\n {}\n", sha256(database), bytes.join(" ")))
 }
 
 /// Returns the version of the member on the node.

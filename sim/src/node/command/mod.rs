@@ -166,6 +166,9 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
             ("sh", ["-c", script, _, images @ ..]) if script.contains("crictl pull") => {
                 crictl::pull_all(process, images).await
             }
+            ("sh", ["-c", script, _, path]) if script.starts_with("head -c -32 ") => {
+                Ok(process.on(|n| etcd::hashes(n, path)))
+            }
             ("sh", ["-c", script]) if script.contains("/var/log/pods/kube-system_etcd-") => {
                 Ok(process.on(etcd_log))
             }
