@@ -18,6 +18,7 @@ mod rehearsal;
 mod released;
 mod rights;
 mod run_secrets;
+mod runtime_socket;
 mod selection;
 mod skips;
 mod spelled_out;

@@ -23,6 +23,7 @@ pub mod flags;
 pub(crate) mod installer;
 mod join_node;
 pub(crate) mod kubelet_certificate;
+mod kubelet_files;
 pub(crate) mod losses;
 pub(crate) mod manifest;
 pub(crate) mod options;

@@ -1,7 +1,8 @@
 //! `restore kubelet configuration`: restores the file that `kubeadm upgrade node` has backed up. An
-//! older kubelet may not understand the configuration of the newer one.
+//! older kubelet may not understand the configuration of the newer one. It also gets the socket of its container runtime back.
 
 use crate::host::FOLDER;
+use crate::kubeadm::kubelet_files::KubeletFiles;
 use crate::kubeadm::write_kubelet_configuration::{CONFIG, current};
 use crate::node::restart_kubelet::running_version;
 use crate::verb::*;
@@ -26,14 +27,17 @@ impl Action for RestoreKubeletConfiguration {
         if running_version(&node).is_some_and(|version| version.release() <= to) {
             return Ok(done(format!("the kubelet is not newer than {to}")));
         }
-        Ok(match backup(&host, &now).await? {
-            None => done("kubeadm has saved no other configuration"),
-            Some(_) => needs_with("", "as before the upgrade", Value::Text(now)),
-        })
+        let files = KubeletFiles::read(cx, &host).await?;
+        if backup(&host, &now).await?.is_none() && files.for_version(&to) == files {
+            return Ok(done("kubeadm has saved no other configuration"));
+        }
+        Ok(needs_with("", "as before the upgrade", files.with_configuration(Some(now))))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
+        let files = KubeletFiles::read(cx, &host).await?;
+        files.for_version(&args::version(cx, "to")?).write(cx, &host).await?;
         let now = current(&host).await?;
         let Some(old) = backup(&host, &now).await? else { return Ok(Progress::Done(Value::None)) };
         // Save the current file first. After a crash, this shows whether the backup was already
@@ -44,8 +48,11 @@ impl Action for RestoreKubeletConfiguration {
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let Some(text) = before.as_text() else { return Ok(()) };
+        let (Some(text), files) = KubeletFiles::saved(before) else { return Ok(()) };
         let host = Host::of(cx)?;
+        if let Some(files) = files {
+            files.write(cx, &host).await?;
+        }
         if current(&host).await? != text {
             host.write(CONFIG, text, 0o644).await?;
         }

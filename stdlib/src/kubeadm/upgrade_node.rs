@@ -3,6 +3,7 @@
 //! restores the static pods.
 
 use crate::host::windows;
+use crate::kubeadm::kubelet_files::KubeletFiles;
 use crate::kubeadm::options::{Options, Upgrade};
 use crate::kubeadm::write_kubelet_configuration::CONFIG;
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
@@ -36,7 +37,11 @@ impl Action for KubeadmNode {
         if running.parse().is_ok_and(|version: Version| version == target) {
             return Ok(done(format!("the kubelet of {} is {target}", host.name)));
         }
-        let saved = host.read(config(&host)).await?.map_or(Value::None, Value::Text);
+        let configuration = host.read(config(&host)).await?;
+        let saved = match host.is_windows() {
+            true => configuration.map_or(Value::None, Value::Text),
+            false => KubeletFiles::read(cx, &host).await?.with_configuration(configuration),
+        };
         Ok(needs_with(running, target.to_string(), saved))
     }
 
@@ -76,12 +81,21 @@ impl Action for KubeadmNode {
             }
             return restore_static_pods::go_back(cx, &host, before).await;
         }
-        let Some(saved) = before.as_text() else { return Ok(()) };
+        let (configuration, files) = KubeletFiles::saved(before);
+        let mut has_changed = match files {
+            Some(files) => files.write(cx, &host).await?,
+            None => false,
+        };
         let path = config(&host);
-        if host.read(path).await?.as_deref() == Some(saved) {
+        if let Some(saved) = configuration
+            && host.read(path).await?.as_deref() != Some(saved)
+        {
+            host.write(path, saved, 0o644).await?;
+            has_changed = true;
+        }
+        if !has_changed {
             return Ok(());
         }
-        host.write(path, saved, 0o644).await?;
         if host.is_windows() {
             return windows::restart(&host).await;
         }
@@ -124,6 +138,9 @@ mod tests {
         assert!(bench.sent().ends_with("systemctl restart kubelet\n"));
         KubeadmNode.undo(&cx, &before).await.unwrap();
         assert_eq!(bench.sent(), "");
+        // Older versions of kup have saved only the text.
+        KubeadmNode.undo(&cx, &Value::Text("older: true\n".into())).await.unwrap();
+        assert_eq!(bench.content(CONFIG).as_deref(), Some("older: true\n"));
     }
 
     #[tokio::test]

@@ -204,8 +204,27 @@ async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Outp
         node.files.write(&format!("{backup}/config.yaml"), old, 0o600);
         node.files.write(KUBELET_CONFIG, new, 0o644);
     });
+    if run.version.minor >= 34 {
+        run.process.world(|w| move_socket(w, &run.process.node));
+    }
     run.say(text!("kubeadm.kubelet_config_written", backup));
     Ok(run.process.busy(200, 400).await?)
+}
+
+/// Moves the socket of the container runtime from the flags of a kubelet to a file, and deletes it from the Node.
+fn move_socket(world: &mut World, name: &str) {
+    const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+    const FLAG: &str = "--container-runtime-endpoint=";
+    let Some(node) = world.nodes.get_mut(name).filter(|node| !node.windows) else { return };
+    let flags = node.files.text(FLAGS).unwrap_or_default();
+    let Some(socket) = flags.split([' ', '"']).find_map(|word| word.strip_prefix(FLAG)) else { return };
+    node.files.write(FLAGS, flags.replace(&format!("{FLAG}{socket}"), ""), 0o644);
+    let instance = format!("containerRuntimeEndpoint: {socket}\n");
+    node.files.write("/var/lib/kubelet/instance-config.yaml", instance, 0o644);
+    world.store.update("nodes", "", name, |node| {
+        let annotations = node["metadata"]["annotations"].as_object_mut();
+        annotations.map(|all| all.shift_remove("kubeadm.alpha.kubernetes.io/cri-socket"));
+    });
 }
 
 /// Upgrades CoreDNS and kube-proxy, but only together with the last control plane.
