@@ -41,11 +41,11 @@ fn a_real_collector_accepts_the_traces_and_metrics_of_a_run() {
     let spans = lines.iter().filter_map(|line| line["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array());
     let spans: Vec<&Value> = spans.flatten().collect();
     let done = ran.json().iter().filter(|event| event["type"] == "step_done").count();
-    let task = |span: &&&Value| {
-        let mut attributes = span["attributes"].as_array().into_iter().flatten();
-        attributes.any(|one| one["key"] == "cicd.pipeline.task.run.result")
-    };
-    assert_eq!(spans.iter().filter(task).count(), done, "one span for each step");
+    let attributes = spans.iter().filter_map(|span| span["attributes"].as_array()).flatten();
+    let results = attributes.filter(|one| one["key"] == "cicd.pipeline.task.run.result");
+    // A step that is skipped after its probe has a span too.
+    let results = results.map(|one| &one["value"]["stringValue"]).filter(|result| *result != "skip");
+    assert_eq!(results.collect::<Vec<_>>(), vec!["success"; done], "one span for each step that is done");
     assert!(spans.iter().all(|span| span["traceId"] == spans[0]["traceId"]));
     let metrics =
         lines.iter().find_map(|line| line["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array());
