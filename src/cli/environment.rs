@@ -162,7 +162,9 @@ impl Environment {
         // This folder is in memory, private to the user, and removed at the end of the session.
         let sockets = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
         let passwords = sudo::passwords(cli, passwords).await?;
-        let ssh = SshOptions { config: cli.global.ssh_config.clone(), sockets, passwords };
+        let console = cli.console;
+        let warn = Arc::new(move |text: &str| console.warn(text));
+        let ssh = SshOptions { config: cli.global.ssh_config.clone(), sockets, passwords, warn: Some(warn) };
         if api == Api::Unused {
             return Ok((live::ports(None, ssh), None));
         }

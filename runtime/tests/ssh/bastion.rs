@@ -3,8 +3,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command as Process;
+use std::sync::Arc;
 
 use futures::future::join_all;
+use kup_runtime::live::{Ssh, SshOptions};
 use kup_runtime::port::{Command, Output, ShellError, Shells};
 
 use crate::sshd::{Sshd, at_in};
@@ -130,6 +132,23 @@ async fn what_a_proxy_command_complains_of_is_told_and_not_tried_again() {
         assert!(reason(&answers[0]).contains(why), "{answers:?}");
         assert_eq!(fs::read_to_string(&logins).unwrap().lines().count(), times, "{why}: {answers:?}");
     }
+}
+
+#[tokio::test]
+async fn retries_after_a_proxy_command_that_fails_silently_are_reported() {
+    let Some(sshd) = Sshd::start() else { return };
+    fs::write(sshd.path("by"), "Host *\n ProxyCommand false\n").unwrap();
+    let (sender, mut warnings) = tokio::sync::mpsc::unbounded_channel();
+    let warn = Arc::new(move |text: &str| sender.send(text.to_string()).unwrap());
+    let shells =
+        Ssh::new(SshOptions { config: Some(sshd.path("by")), warn: Some(warn), ..Default::default() });
+    let shell = shells.on("w1");
+    let command = Command::read(["true"]);
+    let warning = tokio::select! {
+        answer = shell.run(&command) => panic!("no warning before {answer:?}"),
+        warning = warnings.recv() => warning.unwrap(),
+    };
+    assert!(warning.contains("to w1 closes before the login, and kup retries for 30 s"), "{warning}");
 }
 
 /// Runs the command that an error message suggests between backticks, and answers its questions with yes.

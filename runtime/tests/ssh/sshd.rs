@@ -117,7 +117,12 @@ impl Sshd {
     }
 
     pub(crate) fn shells_with(&self, config: &str, passwords: Passwords) -> Ssh {
-        Ssh::new(SshOptions { config: Some(self.path(config)), sockets: Some(self.path("s")), passwords })
+        Ssh::new(SshOptions {
+            config: Some(self.path(config)),
+            sockets: Some(self.path("s")),
+            passwords,
+            warn: None,
+        })
     }
 
     pub(crate) fn shell(&self) -> (Ssh, Arc<dyn Shell>) {

@@ -16,7 +16,7 @@ mod sudo;
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, Once, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -35,6 +35,7 @@ use self::socket_folder::SocketFolder;
 pub use self::sudo::Passwords;
 use self::sudo::Sudo;
 use super::local::{Local, Part};
+use crate::address::Address;
 use crate::port::{Command, Encryption, Obstacle, OnceOutput, Output, Shell, ShellError, Shells};
 
 /// The maximum number of channels per connection. sshd allows 10 unless `MaxSessions` has another value, and
@@ -45,6 +46,8 @@ const MAX_CHANNELS: usize = 8;
 const MAX_CONNECTING: usize = 64;
 /// How long a login is retried that sshd rejects because there are too many at once.
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long these retries are silent. A crowded sshd usually accepts the login sooner.
+const SILENT_RETRIES: Duration = Duration::from_secs(2);
 /// The maximum delay before the first of these retries. It doubles with each retry, up to four seconds.
 const FIRST_DELAY: Duration = Duration::from_millis(250);
 /// How long no other login is tried after a host, or the bastion that leads to it, has refused one. Later it
@@ -53,8 +56,11 @@ const REFUSAL_MEMORY: Duration = Duration::from_secs(60);
 /// How long other logins at a bastion wait for the first one.
 const FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A function that shows a warning to the user.
+type Warn = Arc<dyn Fn(&str) + Send + Sync>;
+
 /// The options for connecting to nodes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct SshOptions {
     /// The file for `ssh -F`, instead of the user's own configuration.
     pub config: Option<PathBuf>,
@@ -63,6 +69,8 @@ pub struct SshOptions {
     pub sockets: Option<PathBuf>,
     /// The passwords for nodes whose sudo asks for one.
     pub passwords: Passwords,
+    /// Receives the reason why connecting takes long.
+    pub warn: Option<Warn>,
 }
 
 /// The shells of all nodes and of the local host.
@@ -78,6 +86,8 @@ struct Shared {
     sockets: OnceCell<SocketFolder>,
     connecting: Semaphore,
     bastions: Bastions,
+    /// One warning about retries is enough, because all nodes usually have the same proxy.
+    retry_warning: Once,
     /// Protects the nodes from earlier processes of the run, if there can be any.
     fence: Mutex<Option<Fence>>,
     /// The connections that are no longer used.
@@ -108,6 +118,7 @@ impl Ssh {
             sockets: OnceCell::new(),
             connecting: Semaphore::new(MAX_CONNECTING),
             bastions: Bastions::default(),
+            retry_warning: Once::new(),
             fence: Mutex::default(),
             unused: Mutex::default(),
         };
@@ -179,7 +190,13 @@ impl SshShell {
     }
 
     fn not_connected(&self, (obstacle, reason): Refusal) -> ShellError {
-        ShellError::Unreachable { host: self.name.clone(), reason, by_hand: self.by_hand(""), obstacle }
+        // ssh takes `ann:PASSWORD` for the name of a user, and repeats it when the login fails.
+        let address = Address(&self.name);
+        let reason = match self.name.rsplit_once('@').filter(|_| address.has_login()) {
+            Some((login, _)) => reason.replace(login, crate::secret::MASK),
+            None => reason,
+        };
+        ShellError::Unreachable { host: address.to_string(), reason, by_hand: self.by_hand(""), obstacle }
     }
 
     fn error(&self, error: SshError) -> ShellError {
@@ -195,7 +212,7 @@ impl SshShell {
         let quoted = |word: &str| shlex::try_quote(word).unwrap_or(word.into()).into_owned();
         let config = self.shared.options.config.as_deref();
         let config = config.map_or(String::new(), |file| format!("-F {} ", quoted(&file.to_string_lossy())));
-        format!("ssh {config}{options}{}", quoted(&self.name))
+        format!("ssh {config}{options}{}", quoted(&Address(&self.name).to_string()))
     }
 
     /// Returns a connection that works. If it is new, the command `first` is sent along with the greeting.
@@ -234,8 +251,9 @@ impl SshShell {
         };
         let _permit = self.shared.connecting.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
         let target = SshTarget { host: &self.name, config, folder, proxy };
+        let warn = |said: &str| self.warn_of_retries(said);
         // The connect timeout applies to each hop, and a proxy command has none. This limits the total time.
-        let connected = timeout(Duration::from_secs(60), connect(&target, first)).await;
+        let connected = timeout(Duration::from_secs(60), connect(&target, first, warn)).await;
         if let Some(attempt) = at_bastion {
             match &connected {
                 Ok(Err(said)) if bastion::is_refused_by_bastion(said) => {
@@ -259,6 +277,19 @@ impl SshShell {
                 self.by_hand("-o BatchMode=yes ")
             ))),
         }
+    }
+
+    /// Reports that a login is retried. To kup, a proxy command that fails looks like a crowded sshd.
+    fn warn_of_retries(&self, said: &str) {
+        let Some(warn) = &self.shared.options.warn else { return };
+        self.shared.retry_warning.call_once(|| {
+            warn(&format!(
+                "the connection to {} closes before the login, and kup retries for {} s: {said}; `{} true` shows why",
+                self.name,
+                CROWDED_TIMEOUT.as_secs(),
+                self.by_hand("-v ")
+            ));
+        });
     }
 
     /// Adds advice for the user to the error message of a failed connection.
@@ -352,13 +383,20 @@ impl SshShell {
 }
 
 /// Connects, and retries if the server has rejected the login because there were too many at once.
-async fn connect(target: &SshTarget<'_>, first: Option<&Invocation>) -> Result<Connected, String> {
+async fn connect(
+    target: &SshTarget<'_>,
+    first: Option<&Invocation>,
+    warn: impl Fn(&str),
+) -> Result<Connected, String> {
     let mut longest = FIRST_DELAY;
     let started = Instant::now();
     let connected = loop {
         match target.connect_with_shell(first).await {
             // The random delay prevents all rejected logins from being retried at the same moment.
             Err(e) if bastion::is_crowded(&e) && started.elapsed() < CROWDED_TIMEOUT => {
+                if started.elapsed() >= SILENT_RETRIES {
+                    warn(&e);
+                }
                 tokio::time::sleep(longest.mul_f64(random() as f64 / u64::MAX as f64)).await;
                 longest = (longest * 2).min(FIRST_DELAY * 16);
             }
