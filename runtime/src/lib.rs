@@ -2,6 +2,7 @@
 //! [`port::Ports`]. [`driver`] performs the operations of the scheduler, and the journal records them.
 
 pub mod action;
+pub mod address;
 pub mod applications;
 pub mod driver;
 pub mod file;
@@ -21,3 +22,4 @@ pub mod script;
 pub mod secret;
 pub mod session;
 pub mod syntax;
+pub mod yaml;

@@ -82,7 +82,8 @@ pub(crate) async fn helm(
                 let text =
                     read(file).ok_or_else(|| error(format!("open {file}: no such file or directory")))?;
                 let invalid = |_| error(format!("failed to parse {file}: error converting YAML to JSON"));
-                let documents = runtime::syntax::yaml(&text, Default::default()).map_err(invalid)?;
+                let documents =
+                    runtime::yaml::documents(&text, runtime::yaml::Dialect::Manifest).map_err(invalid)?;
                 documents.into_iter().for_each(|more| merge(&mut values, more));
             }
             let (chart, version) = (chart.rsplit('/').next().unwrap_or(chart), args.value(&["--version"]));

@@ -22,11 +22,8 @@ pub(crate) const STDIN: &str = "-";
 /// Reads a text file. `kind` describes the expected content in error messages, for example `playbook`.
 pub(crate) fn read(path: &Path, kind: &str) -> Result<String> {
     let name = path.display();
-    let failed = |e: std::io::Error| Error::of_file(Exit::Usage, "read", path, &e);
-    let file = File::open(path).map_err(|e| match e.kind() {
-        ErrorKind::NotFound => Error::usage(format!("there is no file `{name}`")).hint(near(path)),
-        _ => failed(e),
-    })?;
+    let failed = |e: std::io::Error| unreadable(path, &e);
+    let file = File::open(path).map_err(failed)?;
     let about = file.metadata().map_err(failed)?;
     if about.is_dir() {
         let hint = format!("name a {kind}, which is a file");
@@ -50,6 +47,16 @@ pub(crate) fn read(path: &Path, kind: &str) -> Result<String> {
         return Err(Error::usage(format!("`{name}` is empty")).hint(hint));
     }
     Ok(text)
+}
+
+/// Returns the error for a file that cannot be read. For a missing file, it suggests a similar name.
+pub(crate) fn unreadable(path: &Path, error: &std::io::Error) -> Error {
+    match error.kind() {
+        ErrorKind::NotFound => {
+            Error::usage(format!("there is no file `{}`", path.display())).hint(near(path))
+        }
+        _ => Error::of_file(Exit::Usage, "read", path, error),
+    }
 }
 
 /// Returns whether a path means stdin.
@@ -87,16 +94,19 @@ pub(crate) fn playbooks(folder: &Path) -> Result<Vec<PathBuf>> {
         return Ok(vec![folder.to_path_buf()]);
     }
     let fail = |e| Error::of_file(Exit::Usage, "read", folder, &e);
-    let mut entries: Vec<_> = std::fs::read_dir(folder).and_then(Iterator::collect).map_err(fail)?;
+    let mut entries: Vec<std::fs::DirEntry> =
+        std::fs::read_dir(folder).and_then(Iterator::collect).map_err(fail)?;
+    // Hidden files and folders belong to other tools.
+    entries.retain(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
     entries.sort_by_key(std::fs::DirEntry::file_name);
     let mut found = Vec::new();
     for entry in entries {
         let path = entry.path();
         let kind = entry.file_type().map_err(fail)?;
-        // Skip hidden folders, which belong to other tools, and links, which could form a cycle.
-        if kind.is_dir() && !entry.file_name().to_string_lossy().starts_with('.') {
+        // Links to folders are skipped, because they could form a cycle.
+        if kind.is_dir() {
             found.extend(playbooks(&path)?);
-        } else if !kind.is_dir() && path.extension().is_some_and(|e| e == "kup") {
+        } else if path.extension().is_some_and(|e| e == "kup") {
             found.push(path);
         }
     }

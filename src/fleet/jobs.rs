@@ -211,7 +211,7 @@ fn contains(indexes: Option<&str>, wanted: usize) -> bool {
 pub(crate) fn create(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     let existing = list(cli, fleet, jobs, Api::Required)?.unwrap_or_default();
     let exists = |name: &str| existing.iter().flatten().any(|job| job.metadata.name.as_deref() == Some(name));
-    let objects = runtime::syntax::yaml(&super::manifests(cli, fleet)?, Default::default());
+    let objects = runtime::yaml::documents(&super::manifests(cli, fleet)?, runtime::yaml::Dialect::Manifest);
     let objects = objects.map_err(|_| Error::new(Exit::Bug, "the manifests of the fleet are not valid"))?;
     let create = async |all: kube::Api<Job>| {
         let (client, params) = (all.into_client(), PatchParams::apply(MANAGER).force());

@@ -3,26 +3,13 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use runtime::{file, syntax};
-use serde_saphyr::budget::BudgetBreach;
-use serde_saphyr::{Error, Location};
+use runtime::file;
+use runtime::yaml::{self, Dialect};
 
 use crate::verb::*;
 
 /// The maximum size of a file in bytes. The largest manifest that a project publishes is a fifth of this.
 const SIZE: usize = 64 << 20;
-
-/// The maximum number of documents in a file.
-const DOCUMENTS: usize = 100_000;
-
-/// The maximum number of maps, lists and plain values in a file.
-const VALUES: usize = 5_000_000;
-
-/// The maximum number of values that aliases may repeat. Without a limit, a few lines could expand to billions of values.
-const REPEATED: usize = 1_000_000;
-
-/// The maximum nesting depth of maps and lists.
-const DEPTH: usize = 100;
 
 /// How many configurations each thread keeps, and the maximum size of each in bytes.
 const KEPT: usize = 16;
@@ -87,21 +74,8 @@ pub(crate) fn missing(path: &str, hint: &str) -> Failure {
 
 /// Parses all YAML documents in a text.
 pub fn documents(text: &str) -> Result<Vec<Json>> {
-    let options = serde_saphyr::options! {
-        // kubectl and kubeadm also read `0644` as an octal number, as chmod does.
-        legacy_octal_numbers: true,
-        budget: serde_saphyr::budget! {
-            max_documents: DOCUMENTS,
-            max_nodes: VALUES,
-            max_events: 2 * VALUES,
-            max_aliases: VALUES,
-            max_recorded_anchor_events: REPEATED,
-            max_depth: DEPTH,
-            enforce_alias_anchor_ratio: false,
-        },
-        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: REPEATED },
-    };
-    syntax::yaml(text, options).map_err(|error| unreadable(text, &error))
+    yaml::documents(text, Dialect::Manifest)
+        .map_err(|why| Failure::last(why.message).with_hint(why.hints.join("; ")))
 }
 
 /// Parses the configuration of a component of Kubernetes. The last results are kept, because most nodes have the same
@@ -125,47 +99,6 @@ pub(crate) fn configuration(text: &str) -> Result<Vec<Json>> {
 /// Returns the first object in a configuration, or `None` if there is none or the text is not valid.
 pub(crate) fn object(text: &str) -> Option<Json> {
     configuration(text).ok()?.into_iter().find(Json::is_object)
-}
-
-/// Returns the failure for a text that is not valid YAML or exceeds a limit. It has the position, but no part of the text,
-/// which can be a Secret.
-fn unreadable(text: &str, error: &Error) -> Failure {
-    let place = |at: Location| format!("line {}, column {}", at.line(), at.column());
-    let at = error.location().map(place).unwrap_or_default();
-    let cause = syntax::cause(error);
-    let limit = match cause {
-        Error::AliasReplayLimitExceeded { .. } => Some(format!("{REPEATED} values repeated by aliases")),
-        Error::Budget { breach, .. } => Some(match breach {
-            BudgetBreach::Documents { .. } => format!("{DOCUMENTS} documents"),
-            BudgetBreach::Nodes { .. } | BudgetBreach::Events { .. } | BudgetBreach::Aliases { .. } => {
-                format!("{VALUES} values")
-            }
-            BudgetBreach::RecordedAnchorEvents { .. } => format!("{REPEATED} values repeated by aliases"),
-            BudgetBreach::Depth { .. } => format!("{DEPTH} maps and lists within each other"),
-            other => format!("the YAML parser takes ({other:?})"),
-        }),
-        _ => None,
-    };
-    if let Some(limit) = limit {
-        return Failure::last(format!("it has more than {limit}, at {at}")).with_hint(SPLIT);
-    }
-    // The parser often notices a mistake only in the next line.
-    let number = error.location().map_or(0, |at| at.line() as usize);
-    let near = || text.lines().take(number).skip(number.saturating_sub(2));
-    let hint = match cause {
-        Error::DuplicateMappingKey { .. } => "this key appears twice; keep one of them",
-        Error::UnknownAnchor { .. } | Error::UnsupportedTag { .. } | Error::NonFiniteFloat { .. } => {
-            "if this value is a text, write it in quotes"
-        }
-        _ if near().any(|line| line.trim_start_matches(' ').starts_with('\t')) => {
-            "indent with spaces, not with tabs"
-        }
-        _ if near().any(|line| line.contains('\u{a0}')) => {
-            "this line or the one before it has a no-break space; write a plain space"
-        }
-        _ => "check the quotes, the brackets and the indentation in this line and before it",
-    };
-    Failure::last(format!("it is not YAML at {at}")).with_hint(hint)
 }
 
 /// Converts a quantity to thousandths: `500m` is 500, and `2Ki` is 2,048,000.
@@ -198,25 +131,6 @@ pub(crate) fn thousandths(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn reads_large_files_up_to_a_limit() {
-        assert_eq!(documents(&"---\na: 1\n".repeat(2000)).unwrap().len(), 2000);
-        let aliases = format!("a: &a [1]\nb: [{}]\n", "*a, ".repeat(1000));
-        assert_eq!(documents(&aliases).unwrap()[0]["b"].as_array().unwrap().len(), 1000);
-        let many = documents(&"---\na\n".repeat(DOCUMENTS + 1)).unwrap_err();
-        assert!(many.message.starts_with("it has more than 100000 documents, at line "), "{many:?}");
-        let deep = documents(&format!("{}{}", "[".repeat(200), "]".repeat(200))).unwrap_err();
-        assert!(
-            deep.message.starts_with("it has more than 100 maps and lists within each other"),
-            "{deep:?}"
-        );
-        // Each line repeats the previous one ten times.
-        let bomb: String =
-            (1..12).map(|n| format!("a{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(10))).collect();
-        let bomb = documents(&format!("a0: &a0 x\n{bomb}")).unwrap_err();
-        assert!(bomb.message.starts_with("it has more than 1000000 values repeated by aliases"), "{bomb:?}");
-    }
 
     #[test]
     fn keeps_the_last_configurations_but_no_files_of_users() {

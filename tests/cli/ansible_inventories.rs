@@ -174,7 +174,15 @@ fn an_unclear_inventory_is_refused_without_its_values() {
         ("w1 ansible_user='{{ token }}' token=hunter2\n", "cannot compute `ansible_user`"),
         ("w1 ansible_port=hunter2\n", "its port is not a number"),
         ("w1 ansible_host=a\nw2 ansible_host=a\n", "one machine"),
-        ("a:\n  hosts: [hunter2\n", "not valid YAML"),
+        ("a:\n  hosts: [hunter2\n", "it is not YAML at line 2"),
+        ("a:\n\thosts:\n\t\tw1:\n", "not with tabs"),
+        ("a:\n\u{a0}\u{a0}hosts:\n", "line 2 has a no-break space"),
+        ("[a]\nw1\u{a0}ansible_user=ops\n", "line 2 has a no-break space"),
+        ("w1 ansible_connection=local\n", "its connection is `local`"),
+        ("ops:hunter2@w1\n", "without a password"),
+        ("w1 ansible_host=ops:hunter2@w1\n", "without a password"),
+        ("w1 ansible_user='{{ ansible_user }}'\n", "more than 200 variables"),
+        ("w[0:10000]\n", "at most 10000 hosts"),
         ("a:\n  host:\n    w1:\n", "the group `a` has `host`"),
         ("a:\n  hosts:\n    w1: { ansible_private_key_file: \"a\\nb\" }\n", "several lines"),
         ("ansible_become_password: hunter2\n", "must have entries"),
@@ -186,5 +194,81 @@ fn an_unclear_inventory_is_refused_without_its_values() {
     ] {
         let ran = Kup::new().with("inventory", text).run("hosts inventory").exits(2).says(piece);
         assert!(ran.stdout.is_empty() && !ran.stderr.contains("hunter2"), "{text}: {ran:?}");
+    }
+}
+
+#[test]
+fn other_files_in_a_folder_are_named_without_their_content() {
+    let others = [
+        ("vault_pass", "hunter2\n"),
+        ("credentials/kubeadm_certificate_key.creds", "hunter2"),
+        ("tokens", "hunter2a\nhunter2b\n"),
+        ("a", "ansible_hunter2\n"),
+        ("b", "hunter2[x\n"),
+        ("c", "ann:hunter2\nbea:hunter2\n"),
+        ("d", "hunter2: x\n"),
+        ("artifacts/kubectl", "\0hunter2"),
+        ("aws_ec2.yml", "plugin: amazon.aws.aws_ec2\n"),
+        ("broken.ini", "[workers]\nw2 ansible_password='hunter2\n"),
+    ];
+    let kup = Kup::new().with("inv/inventory.ini", b"# Z\xfcrich\n[workers]\nw1\n");
+    let kup = others.iter().fold(kup, |kup, (name, text)| kup.with(&format!("inv/{name}"), text));
+    std::os::unix::fs::symlink(".", kup.path("inv/current")).unwrap();
+    let mut ran = kup.run("hosts inv --all --quiet").exits(0);
+    assert_eq!(hosts(&ran), ["w1 w1 [Worker]"]);
+    for (name, _) in others {
+        ran = ran.says(&format!("kup skips `inv/{name}`"));
+    }
+}
+
+#[test]
+fn variables_of_sops_are_not_used() {
+    let encrypted = "ansible_user: ENC[AES256_GCM,data:hunter2,type:str]\nsops:\n  version: 3.9.0\n";
+    let kup = Kup::new().with("i", "w1\n").with("host_vars/w1.sops.yml", encrypted);
+    assert_eq!(hosts(&kup.run("hosts i").says("w1.sops.yml` is encrypted")), ["w1 w1 []"]);
+    let kup = kup.with("group_vars/all/login.sops.yml", encrypted);
+    kup.run("hosts i").exits(2).says("cannot compute `ansible_user`: it is encrypted");
+    assert_eq!(hosts(&kup.run("hosts i --set ansible_user=ops")), ["w1 ops@w1 []"]);
+}
+
+#[test]
+fn a_group_of_all_nodes_makes_no_workers() {
+    let run = |text: &str| Kup::new().with("i", text).run("hosts i");
+    let ran = run("[control]\ncp1\n[compute]\nw1\n[nodes:children]\ncontrol\ncompute\n").says("get no role");
+    assert_eq!(hosts(&ran), ["cp1 cp1 []", "w1 w1 []"]);
+    let ran = run("[masters]\ncp1\n[etcd]\ne1\n[workers]\nw1\n[k8s_nodes]\ncp1\ne1\nw1\n");
+    assert_eq!(hosts(&ran), ["cp1 cp1 [ControlPlane]", "e1 e1 [Etcd]", "w1 w1 [Worker]"]);
+    assert_eq!(
+        hosts(&run("[masters]\ncp1\n[nodes]\ncp1\nw1\n")),
+        ["cp1 cp1 [ControlPlane]", "w1 w1 [Worker]"]
+    );
+}
+
+#[test]
+fn any_group_becomes_a_valid_label() {
+    let ran = Kup::new().with("i", "[gpu#ssd]\nw1\n").run("hosts i").exits(0);
+    ran.prints("\"group/gpu_ssd\"").says("`gpu#ssd` becomes");
+}
+
+#[test]
+fn large_inventories_are_read() {
+    let each = |line: &dyn Fn(usize) -> String| (0..5000).map(line).collect::<String>();
+    let variables: String = (0..130).map(|n| format!("\"a_variable_of_kubespray_{n}\": 1, ")).collect();
+    let listed = each(&|n| format!("\"w{n}\": {{{variables}\"ansible_user\": \"ops\"}},"));
+    let layers = each(&|n| format!("[a{n}:children]\na{0}\nb{0}\n[b{n}:children]\na{0}\nb{0}\n", n + 1));
+    for text in [
+        format!("{{\"_meta\": {{\"hostvars\": {{{}}}}}}}", listed.trim_end_matches(',')),
+        format!(
+            "x: &x {{ ansible_user: ops }}\na:\n  hosts:\n{}",
+            each(&|n| format!("    w{n}: {{ <<: *x }}\n"))
+        ),
+        each(&|n| format!("[g{n}]\nw{n}\n[g{n}:vars]\nansible_user=ops\n")),
+        // The number of ways to the host doubles with each layer of groups.
+        format!("{layers}[a5000]\n[b5000]\nw4999\n[a0:vars]\nansible_user=ops\n"),
+    ] {
+        let kup = Kup::new();
+        let mut child = kup.speak(Command::new(binary()).args(["hosts", "-"]));
+        child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
+        kup.ended(child).exits(0).prints("\"ops@w4999\"");
     }
 }

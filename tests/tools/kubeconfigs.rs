@@ -170,6 +170,12 @@ const ODD: &[(&str, &str, &str)] = &[
     ),
     ("a file that is not there", "nowhere:b", ""),
     (
+        "a comment directly after a quote",
+        "a:b",
+        "users:\n- name: \"u\"# mine\n  user: { token: first }# old\n",
+    ),
+    ("a quoted line that is not indented", "a:b", "users:\n- name: u\n  user:\n    token: \"one\ntwo\"\n"),
+    (
         "unused entries",
         "a:b",
         "contexts: [{ name: p, context: { user: q } }, { name: q }]\nusers: [{ name: p, user: { auth-provider: { name: oidc, config: null } } }]\n\

@@ -4,21 +4,25 @@
 
 mod alertmanager;
 mod apply;
+mod apt;
 mod collector;
-mod data;
 mod dnf;
+mod downloaded;
 mod editors;
 mod eks;
 mod emulation;
 mod etcd;
 mod fleet;
 mod helm;
+mod inventories;
 mod kubeconfigs;
 mod lint;
 mod lock;
 mod powershell;
 mod prometheus;
+mod recorded;
 mod server_certificates;
+mod signer;
 mod treesitter;
 
 use std::io::{Read, Write};

@@ -1,55 +1,246 @@
-//! Reads an Ansible inventory from its files: INI, YAML or JSON, and the folders `group_vars` and `host_vars`. These files
-//! can contain passwords, so a message never quotes a value.
+//! Finds and reads the files of an Ansible inventory, with the folders `group_vars` and `host_vars`. These files can contain
+//! passwords, so a message never quotes a value.
 
-use std::fs;
+use std::collections::HashSet;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use indexmap::IndexSet;
+use runtime::file;
 use runtime::hinted::Hinted;
-use serde_json::Value as Json;
+use runtime::syntax::{is_odd_space, toml_mistake};
 
-use super::inventory::{ALL, Inventory, Variables};
+use super::inventory::{Entry, Inventory};
+use super::variables::{VAULT, Variables, is_secret};
+use super::{ini, tree};
 use crate::cli::{Error, Exit, Result, loader};
 
-/// The endings of files with variables, in the order in which Ansible tries them.
+/// The maximum size of a file. With the sample variables of Kubespray, `ansible-inventory --list` prints 7 KB for each host.
+const MAX_BYTES: u64 = 256 << 20;
+
+/// The endings of YAML files, in the order in which Ansible tries them.
 const ENDINGS: [&str; 4] = ["", ".yml", ".yaml", ".json"];
 
-/// The start of a file that `ansible-vault` has encrypted.
-const VAULT: &str = "$ANSIBLE_VAULT";
+/// The endings that Ansible skips in a folder (`INVENTORY_IGNORE_EXTS`). Unlike Ansible 2.14, kup reads `.ini`.
+const IGNORED_ENDINGS: [&str; 11] =
+    [".bak", ".cfg", ".md", ".orig", ".pyc", ".pyo", ".retry", ".rpm", ".rst", ".swp", ".txt"];
+
+/// The folders in which Ansible does not look for hosts.
+const IGNORED_FOLDERS: [&str; 3] = ["group_vars", "host_vars", "vars_plugins"];
 
 /// The way forward for an inventory that only Ansible can read.
 const ASK_ANSIBLE: &str =
     "let Ansible read it: ansible-inventory -i INVENTORY --list | kup hosts - > hosts.toml";
 
+/// The format of a file.
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    Ini,
+    Yaml,
+    Toml,
+    /// A program, the settings of a plugin, or an encrypted file.
+    NeedsAnsible,
+}
+
 /// Reads a file, all files of a folder, or stdin.
 pub(super) fn read(path: &Path) -> Result<Inventory> {
-    let mut inventory = Inventory::default();
-    inventory.group(ALL);
-    if loader::is_stdin(path) {
-        inventory.parse(&loader::stdin()?).map_err(|why| Error::in_file(Path::new("stdin"), why))?;
-        return Ok(inventory);
-    }
-    let is_inventory = |file: &PathBuf| {
-        let mut parts = file.strip_prefix(path).unwrap_or(file).iter();
-        has_ending(file, &[".ini"]) && !parts.any(|part| part == "group_vars" || part == "host_vars")
+    let mut inventory = Inventory::new();
+    let is_stdin = loader::is_stdin(path);
+    let mistake = |why: Hinted| Error::in_file(if is_stdin { Path::new("stdin") } else { path }, why);
+    let folder = if path.is_dir() && !is_stdin {
+        add_folder(&mut inventory, path)?;
+        path
+    } else {
+        let bytes = match is_stdin {
+            true => file::read_all(io::stdin(), MAX_BYTES),
+            false => file::read_at_most(path, MAX_BYTES),
+        };
+        let text = decode(bytes.map_err(|e| loader::unreadable(path, &e))?).map_err(mistake)?;
+        inventory.add(parse(&text, Format::of(path, &text), &inventory).map_err(mistake)?);
+        path.parent().unwrap_or(path)
     };
-    let (files, folder) = match path.is_dir() {
-        true => (files_in(path)?.into_iter().filter(is_inventory).collect(), path),
-        false => (vec![path.to_path_buf()], path.parent().unwrap_or(path)),
+    if !is_stdin {
+        inventory.add_kubespray_group();
+        add_variables(&mut inventory, folder)?;
+        note_other_settings(&mut inventory, folder);
+    }
+    inventory.order_groups().map_err(|why| mistake(why.into()))?;
+    Ok(inventory)
+}
+
+/// Decodes a file. As in Ansible, a line with a comment can have any encoding.
+fn decode(mut bytes: Vec<u8>) -> Result<String, Hinted> {
+    let is_utf16 = bytes.contains(&0);
+    if !is_utf16 && str::from_utf8(&bytes).is_err() {
+        let lines = bytes.split_mut(|byte| b"\r\n".contains(byte));
+        lines
+            .filter(|line| matches!(line.trim_ascii_start(), [b'#' | b';', ..]))
+            .for_each(|line| line.fill(b'#'));
+    }
+    file::text(bytes).map_err(|why| Hinted::new(format!("it is not text: {why}"), "save the file as UTF-8"))
+}
+
+impl Format {
+    /// Recognizes a format, mostly by the first line.
+    fn of(path: &Path, text: &str) -> Format {
+        let mut words = ini::lines(text).take(1).flat_map(|(_, line)| line.split_whitespace());
+        let first = words.next().unwrap_or_default();
+        let is_key = first.ends_with(':') || words.next() == Some(":");
+        if text.starts_with("#!")
+            || text.starts_with(VAULT)
+            || text.starts_with("plugin:")
+            || text.contains("\nplugin:")
+        {
+            Format::NeedsAnsible
+        } else if is_key || ["---", "-"].contains(&first) || first.starts_with(['{', '%']) {
+            Format::Yaml
+        } else if has_ending(path, &[".toml"]) {
+            Format::Toml
+        } else {
+            Format::Ini
+        }
+    }
+}
+
+fn parse(text: &str, format: Format, earlier: &Inventory) -> Result<Vec<Entry>, Hinted> {
+    let entries = match format {
+        Format::Ini => ini::parse(text, earlier),
+        Format::Yaml => tree::parse(tree::document(text).map_err(|why| with_odd_space(why, text))?),
+        Format::Toml => {
+            tree::parse(toml::from_str(text).map_err(|e| toml_mistake(text, e.span(), e.message()))?)
+        }
+        Format::NeedsAnsible => {
+            return Err(Hinted::new("this inventory is dynamic or encrypted", ASK_ANSIBLE));
+        }
     };
-    for file in files {
-        inventory.parse(&loader::read(&file, "inventory")?).map_err(|why| Error::in_file(&file, why))?;
+    entries.map_err(|why| with_odd_space(why.into(), text))
+}
+
+/// Adds a likely cause that a reader cannot see, if a mistake has no hint yet.
+fn with_odd_space(why: Hinted, text: &str) -> Hinted {
+    let has_one = |line: &str| line.split('#').next().unwrap_or_default().contains(is_odd_space);
+    match text.lines().position(has_one).filter(|_| why.hints.is_empty()) {
+        Some(index) => why.hint(&format!(
+            "line {} has a no-break space or another invisible character; write a plain space",
+            index + 1
+        )),
+        None => why,
     }
-    // Kubespray creates this group during its run, and keeps most variables for it.
-    if !inventory.groups.contains_key("k8s_cluster") {
-        let children = ["kube_control_plane", "kube_node", "calico_rr"].map(String::from);
-        inventory.group("k8s_cluster").children.extend(children);
+}
+
+/// Adds the files of a folder. As in Ansible, a file that is not an inventory only causes a warning.
+fn add_folder(inventory: &mut Inventory, folder: &Path) -> Result<()> {
+    let is_wanted = |path: &Path| {
+        !has_ending(path, &IGNORED_ENDINGS) && !IGNORED_FOLDERS.iter().any(|name| path.ends_with(name))
+    };
+    for path in files_in(folder, is_wanted, &mut HashSet::new())? {
+        match parse_in_folder(folder, &path, inventory) {
+            Ok(entries) => inventory.add(entries),
+            Err(Hinted { message, hints }) => {
+                let why = [vec![message], hints].concat().join("; ");
+                inventory.skipped.push(format!("kup skips `{}`: {why}", path.display()));
+            }
+        }
     }
+    Ok(())
+}
+
+/// Parses a file that the user has not named, so it can have any content.
+fn parse_in_folder(folder: &Path, path: &Path, earlier: &Inventory) -> Result<Vec<Entry>, Hinted> {
+    if !path.is_file() {
+        return Err("it is not a plain file".to_string().into());
+    }
+    let text = decode(file::read_at_most(path, MAX_BYTES).map_err(|e| loader::reason(&e))?)?;
+    let format = Format::of(path, &text);
+    if format == Format::Yaml && !has_ending(path, &ENDINGS) && !has_ending(path, &[".ini"]) {
+        return Err("Ansible reads no YAML from a file with this ending".to_string().into());
+    }
+    let entries = parse(&text, format, earlier);
+    let is_sign = |line: &str| {
+        ini::section(line).is_some()
+            || line.split_whitespace().skip(1).any(|word| word.starts_with("ansible_"))
+    };
+    if format == Format::Ini && !ini::lines(&text).any(|(_, line)| is_sign(line)) {
+        let name = path.strip_prefix(folder).unwrap_or(path).to_string_lossy().to_lowercase();
+        return entries.ok().filter(|entries| is_list_of_hosts(&name, entries)).ok_or_else(|| {
+            Hinted::new(
+                "it has no group, and could contain a password",
+                "if it lists hosts, begin it with `[all]`",
+            )
+        });
+    }
+    let entries = entries?;
+    let is_empty = entries.iter().all(|entry| matches!(entry, Entry::Group(_) | Entry::Skipped(_)));
+    if is_empty && entries.iter().any(|entry| matches!(entry, Entry::Skipped(_))) {
+        return Err("it has no group with `hosts`, `children` or `vars`".to_string().into());
+    }
+    Ok(entries)
+}
+
+/// Returns whether the lines of a file without groups are hosts. Ansible also takes a password for a host, and prints it.
+fn is_list_of_hosts(file: &str, entries: &[Entry]) -> bool {
+    let mut names = Vec::new();
+    for entry in entries {
+        if let Entry::Hosts { hosts, .. } = entry {
+            names.extend(hosts.names.iter().map(String::as_str));
+        }
+    }
+    let is_address = |name: &str| name.parse::<IpAddr>().is_ok();
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.@".contains(c));
+    let suggests = |words: &[&str]| words.iter().any(|word| file.contains(word));
+    let suggests_secret = is_secret(file) || suggests(&["cred", "key", "pw", "vault"]);
+    let suggests_hosts = names.len() > 1 || suggests(&["host", "inventory", "node", ".ini"]);
+    names.iter().all(|name| is_address(name) || (is_name(name) && suggests_hosts && !suggests_secret))
+}
+
+/// Adds the variables in `group_vars` and `host_vars`.
+fn add_variables(inventory: &mut Inventory, folder: &Path) -> Result<()> {
     for (name, group) in &mut inventory.groups {
         group.from_files = variable_files(&folder.join("group_vars"), name, &mut inventory.notes)?;
     }
-    for (name, variables) in &mut inventory.hosts {
-        variables.extend(variable_files(&folder.join("host_vars"), name, &mut inventory.notes)?);
+    for (name, host) in &mut inventory.hosts {
+        host.variables.extend(variable_files(&folder.join("host_vars"), name, &mut inventory.notes)?);
     }
+    Ok(())
+}
+
+/// Reads the variables of a group or a host from its file, or from the files in its folder.
+fn variable_files(folder: &Path, name: &str, notes: &mut IndexSet<String>) -> Result<Variables> {
+    let mut variables = Variables::new();
+    if !folder.is_dir() {
+        return Ok(variables);
+    }
+    let find = |stem: &str| {
+        ENDINGS.iter().map(|ending| folder.join(format!("{stem}{ending}"))).find(|path| path.exists())
+    };
+    let encrypted =
+        |path: &Path| format!("`{}` is encrypted, so kup does not use its variables", path.display());
+    // Ansible reads such a file with a plugin for SOPS.
+    notes.extend(find(&format!("{name}.sops")).as_deref().map(encrypted));
+    let is_wanted = |path: &Path| match path.is_dir() {
+        true => path.extension().is_none(),
+        false => path.is_file() && has_ending(path, &ENDINGS),
+    };
+    let paths = match find(name) {
+        Some(path) if path.is_dir() => files_in(&path, is_wanted, &mut HashSet::new())?,
+        found => Vec::from_iter(found),
+    };
+    for path in paths {
+        let mistake = |why: Hinted| Error::in_file(&path, why);
+        let bytes = file::read_at_most(&path, MAX_BYTES).map_err(|e| loader::unreadable(&path, &e))?;
+        let text = decode(bytes).map_err(mistake)?;
+        if text.starts_with(VAULT) {
+            notes.insert(encrypted(&path));
+        } else {
+            variables.extend(tree::document(&text).map_err(|why| mistake(with_odd_space(why, &text)))?);
+        }
+    }
+    Ok(variables)
+}
+
+/// Warns of the settings that Ansible takes from other places than the inventory.
+fn note_other_settings(inventory: &mut Inventory, folder: &Path) {
     // Ansible also reads these folders beside the playbook.
     for name in ["group_vars", "host_vars"] {
         let is_other = |here| fs::canonicalize(folder.join(name)).ok() != Some(here);
@@ -58,7 +249,7 @@ pub(super) fn read(path: &Path) -> Result<Inventory> {
         inventory.notes.extend(fs::canonicalize(name).is_ok_and(is_other).then_some(note));
     }
     for file in [folder.join("ansible.cfg"), PathBuf::from("ansible.cfg")] {
-        let text = runtime::file::read_text(&file).unwrap_or_default();
+        let text = file::read_text(&file).unwrap_or_default();
         for setting in ["remote_user", "remote_port", "private_key_file", "ssh_args", "ssh_common_args"] {
             let has_it = text.lines().any(|line| line.starts_with(setting));
             let note = format!(
@@ -67,186 +258,34 @@ pub(super) fn read(path: &Path) -> Result<Inventory> {
             inventory.notes.extend(has_it.then_some(note));
         }
     }
-    Ok(inventory)
 }
 
-/// Returns whether a file has an ending of variable files, one of `more`, or none.
-fn has_ending(file: &Path, more: &[&str]) -> bool {
-    let ending = file.extension().map_or(String::new(), |ending| format!(".{}", ending.to_string_lossy()));
-    ENDINGS.iter().chain(more).any(|known| *known == ending)
+/// Returns whether a path has one of some endings. The empty text means no ending.
+fn has_ending(path: &Path, endings: &[&str]) -> bool {
+    let ending = path.extension().map_or(String::new(), |ending| format!(".{}", ending.to_string_lossy()));
+    endings.contains(&ending.as_str())
 }
 
-/// Returns the files in a folder and its subfolders, sorted by name, without hidden files and backups.
-fn files_in(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).and_then(|all| all.map(|one| Ok(one?.path())).collect());
-    let mut paths: Vec<PathBuf> = entries.map_err(|e| Error::of_file(Exit::Usage, "read", folder, &e))?;
-    paths.sort();
+/// Returns the wanted files in a folder and its wanted subfolders, sorted by name, without hidden files and backups. `seen`
+/// has the folders so far, because links can form a cycle.
+fn files_in(
+    folder: &Path,
+    is_wanted: fn(&Path) -> bool,
+    seen: &mut HashSet<PathBuf>,
+) -> Result<Vec<PathBuf>> {
+    let failed = |e: io::Error| Error::of_file(Exit::Usage, "read", folder, &e);
     let mut files = Vec::new();
+    if !seen.insert(folder.canonicalize().map_err(failed)?) {
+        return Ok(files);
+    }
+    let entries = fs::read_dir(folder).and_then(|all| all.map(|one| Ok(one?.path())).collect());
+    let mut paths: Vec<PathBuf> = entries.map_err(failed)?;
+    paths.sort();
     for path in paths {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if !name.starts_with('.') && !name.ends_with('~') {
-            files.extend(if path.is_dir() { files_in(&path)? } else { vec![path] });
+        if !name.starts_with('.') && !name.ends_with('~') && is_wanted(&path) {
+            files.extend(if path.is_dir() { files_in(&path, is_wanted, seen)? } else { vec![path] });
         }
     }
     Ok(files)
-}
-
-/// Reads the variables of a group or a host from its file, or from the files in its folder.
-fn variable_files(folder: &Path, name: &str, notes: &mut impl Extend<String>) -> Result<Variables> {
-    let found =
-        ENDINGS.iter().map(|ending| folder.join(format!("{name}{ending}"))).find(|path| path.exists());
-    let files = match found {
-        Some(path) if path.is_dir() => {
-            files_in(&path)?.into_iter().filter(|file| has_ending(file, &[])).collect()
-        }
-        found => Vec::from_iter(found),
-    };
-    let mut variables = Variables::new();
-    for file in files {
-        let text =
-            runtime::file::read_text(&file).map_err(|e| Error::of_file(Exit::Usage, "read", &file, &e))?;
-        match text.starts_with(VAULT) {
-            true => notes
-                .extend([format!("`{}` is encrypted, so kup does not use its variables", file.display())]),
-            false => variables.extend(yaml(&text).map_err(|why| Error::in_file(&file, why))?),
-        }
-    }
-    Ok(variables)
-}
-
-/// Parses a mapping in YAML or JSON.
-fn yaml(text: &str) -> Result<Variables, String> {
-    let options = serde_saphyr::options! {
-        duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
-        strict_booleans: true,
-    };
-    let documents = runtime::syntax::yaml(text, options).map_err(|error| {
-        let at = error.location().map(|at| format!("line {}, column {}: ", at.line(), at.column()));
-        format!("{}this is not valid YAML", at.unwrap_or_default())
-    })?;
-    match Vec::from_iter(documents.iter().filter(|document| !document.is_null()))[..] {
-        [] => Ok(Variables::new()),
-        [document] => mapping(document, "the file"),
-        _ => Err("it has several YAML documents; remove the `---` between them".to_string()),
-    }
-}
-
-/// Returns the entries of a mapping. Messages quote their names, so a name must not contain a value.
-fn mapping(value: &Json, what: &str) -> Result<Variables, String> {
-    let has_value =
-        |name: &String| name.contains('=') || (name.starts_with("ansible_") && name.contains(':'));
-    match value {
-        Json::Null => Ok(Variables::new()),
-        Json::Object(entries) if !entries.keys().any(has_value) => Ok(entries.clone()),
-        _ => Err(format!("{what} must have entries such as `name: value`")),
-    }
-}
-
-/// Returns the hosts or the inner groups of a group. They can also be a list of names, or one name.
-fn members(value: &Json, what: &str) -> Result<Variables, String> {
-    let names = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-    let entries = names.iter().map(|name| Some((name.as_str()?.to_string(), Json::Null)));
-    mapping(&entries.collect::<Option<Variables>>().map_or_else(|| value.clone(), Json::Object), what)
-}
-
-impl Inventory {
-    /// Adds the content of a file. Its first line shows the format.
-    fn parse(&mut self, text: &str) -> Result<(), Hinted> {
-        let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
-        let first = lines.find_map(|line| line.split_whitespace().next()).unwrap_or_default();
-        let has_plugin = text.lines().any(|line| line.starts_with("plugin:"));
-        if text.starts_with("#!") || text.starts_with(VAULT) || has_plugin {
-            return Err(Hinted::new("this inventory is dynamic or encrypted", ASK_ANSIBLE));
-        }
-        if !(first == "---" || first.starts_with(['{', '%']) || first.ends_with(':')) {
-            return Ok(self.parse_ini(text)?);
-        }
-        let mut groups = yaml(text)?;
-        let meta = groups.shift_remove("_meta").unwrap_or_default();
-        groups.iter().try_for_each(|(name, group)| self.add_group(name, group))?;
-        for (host, variables) in mapping(&meta["hostvars"], "`hostvars`")? {
-            self.add_hosts(ALL, &host, mapping(&variables, &format!("the host `{host}`"))?)?;
-        }
-        Ok(())
-    }
-
-    /// Adds a group in YAML or JSON, with its inner groups.
-    fn add_group(&mut self, name: &str, group: &Json) -> Result<(), String> {
-        self.group(name);
-        for (part, value) in mapping(group, &format!("the group `{name}`"))? {
-            if !["hosts", "children", "vars"].contains(&part.as_str()) {
-                return Err(format!(
-                    "the group `{name}` has `{part}`, but only `hosts`, `children` and `vars` are possible"
-                ));
-            }
-            let entries = if part == "vars" { mapping } else { members };
-            for (key, value) in entries(&value, &format!("`{part}` of the group `{name}`"))? {
-                match part.as_str() {
-                    "hosts" => self.add_hosts(name, &key, mapping(&value, &format!("the host `{key}`"))?)?,
-                    "children" => {
-                        self.add_group(&key, &value)?;
-                        self.group(name).children.insert(key);
-                    }
-                    _ => drop(self.group(name).variables.insert(key, value)),
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds sections such as `[group]`, `[group:children]` and `[group:vars]`.
-    fn parse_ini(&mut self, text: &str) -> Result<(), String> {
-        const SECTIONS: &str = "a section is `[NAME]`, `[NAME:children]` or `[NAME:vars]`";
-        let (mut group, mut kind) = ("ungrouped", "hosts");
-        let (mut defined, mut used) = (Vec::from_iter(self.groups.keys().cloned()), Vec::new());
-        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-            let code = line.split(" #").next().unwrap_or_default().trim_end();
-            if line.is_empty() || line.starts_with(['#', ';']) {
-                continue;
-            } else if let Some(name) = code.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-                (group, kind) = name.split_once(':').unwrap_or((name, "hosts"));
-                match kind {
-                    "hosts" | "children" => defined.push(group.to_string()),
-                    "vars" => used.push((number, group)),
-                    _ => return Err(format!("line {number}: {SECTIONS}")),
-                }
-                self.group(group);
-            } else if kind == "children" {
-                used.push((number, code));
-                self.group(group).children.insert(code.to_string());
-            } else {
-                let added =
-                    if kind == "vars" { self.add_variable(group, line) } else { self.add_line(group, line) };
-                added.map_err(|why| format!("line {number}: {why}"))?;
-            }
-        }
-        match used.iter().find(|(_, name)| *name != "ungrouped" && !defined.iter().any(|known| known == name))
-        {
-            Some((number, _)) => Err(format!("line {number} names a group that has no section of its own")),
-            None => Ok(()),
-        }
-    }
-
-    /// Adds a line such as `w1 ansible_host=10.0.0.1`.
-    fn add_line(&mut self, group: &str, line: &str) -> Result<(), String> {
-        const FORMAT: &str = "a host looks like `w1 ansible_host=10.0.0.1`, with closed quotes";
-        let words = shlex::split(line).unwrap_or_default();
-        let (pattern, pairs) =
-            words.split_first().filter(|(pattern, _)| !pattern.contains('=')).ok_or(FORMAT)?;
-        let variable =
-            |pair: &String| pair.split_once('=').map(|(name, value)| (name.to_string(), value.into()));
-        self.add_hosts(group, pattern, pairs.iter().map(variable).collect::<Option<_>>().ok_or(FORMAT)?)
-    }
-
-    /// Adds a line such as `ansible_user = ops`. Only quotes around the whole value are removed.
-    fn add_variable(&mut self, group: &str, line: &str) -> Result<(), String> {
-        let (name, value) = line.split_once('=').ok_or("a variable looks like `ansible_user=ops`")?;
-        let value = value.trim();
-        let value = match shlex::split(value).as_deref() {
-            Some([word]) if value.starts_with(['"', '\'']) => word.clone(),
-            _ => value.split(" #").next().unwrap_or_default().to_string(),
-        };
-        self.group(group).variables.insert(name.trim().to_string(), value.into());
-        Ok(())
-    }
 }

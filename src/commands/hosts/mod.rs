@@ -1,8 +1,12 @@
 //! `kup hosts INVENTORY`: prints an Ansible inventory as a hosts file. It copies no passwords, and names what it leaves out.
 
 mod files;
+mod ini;
 mod inventory;
+mod pattern;
 mod ssh;
+mod tree;
+mod variables;
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -11,8 +15,9 @@ use indexmap::IndexSet;
 use runtime::hinted::Hinted;
 use stdlib::hosts::Role;
 
-use self::inventory::{ALL, Inventory, Variables, is_secret, lookup};
+use self::inventory::{ALL, Inventory, UNGROUPED};
 use self::ssh::Login;
+use self::variables::{Variables, is_secret, lookup};
 use super::new::{self, hosts_file};
 use crate::cli::args::HostsArgs;
 use crate::cli::{Cli, Error, Exit, Result, atomic_write, shell_word};
@@ -27,7 +32,7 @@ struct Host {
     name: String,
     login: Login,
     roles: Vec<Role>,
-    groups: Vec<String>,
+    groups: IndexSet<String>,
     /// The names and addresses that its node can have.
     addresses: Vec<String>,
 }
@@ -36,6 +41,8 @@ struct Host {
 #[derive(PartialEq)]
 enum Meaning {
     Role(Role),
+    /// A group such as `nodes`. Some inventories have the workers in it, and others all machines.
+    Nodes,
     /// They are nodes, with any role.
     Cluster,
     Bastion,
@@ -43,7 +50,9 @@ enum Meaning {
 
 /// Converts an inventory.
 pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
-    let (console, inventory) = (cli.console, files::read(&args.inventory)?);
+    let console = cli.console;
+    let inventory = files::read(&args.inventory)?;
+    inventory.skipped.iter().for_each(|why| console.warn_always(why));
     let set = pairs("--set", "VALUE", &args.set)?.into_iter().map(|(name, value)| (name, value.into()));
     let mistake = |why: Hinted| Error::in_file(&args.inventory, why);
     let mut notes = inventory.notes.clone();
@@ -88,15 +97,34 @@ fn select(
     notes: &mut IndexSet<String>,
 ) -> Result<(Vec<Host>, Vec<Login>), Hinted> {
     let mut found = Vec::new();
-    for name in inventory.hosts.keys() {
-        let groups = inventory.groups_of(name)?;
+    for (name, host) in &inventory.hosts {
+        let groups = inventory.groups_of(host);
         let meanings: Vec<Meaning> = groups.iter().filter_map(|group| meaning(group, inventory)).collect();
         found.push((name, groups, meanings));
     }
     let is_member = |meanings: &[Meaning]| meanings.iter().any(|meaning| *meaning != Meaning::Bastion);
     let takes_all = all || !found.iter().any(|(.., meanings)| is_member(meanings));
-    let (mut hosts, mut bastions, mut outside) = (Vec::new(), Vec::new(), Vec::new());
-    for (name, groups, meanings) in found {
+    let has_host_with = |wanted: &[Meaning]| {
+        found.iter().any(|(.., meanings)| wanted.iter().all(|meaning| meanings.contains(meaning)))
+    };
+    let nodes_are_all = has_host_with(&[Meaning::Nodes, Meaning::Role(Role::ControlPlane)])
+        && has_host_with(&[Meaning::Role(Role::Worker)]);
+    let nodes_are_workers = has_host_with(&[Meaning::Role(Role::ControlPlane)]) && !nodes_are_all;
+    let mut hosts = Vec::new();
+    let mut bastions = Vec::new();
+    let mut outside = Vec::new();
+    let mut without_ssh = Vec::new();
+    for (name, groups, mut meanings) in found {
+        if meanings.contains(&Meaning::Nodes) {
+            if nodes_are_workers {
+                meanings.push(Meaning::Role(Role::Worker));
+            } else if !meanings.iter().any(|meaning| matches!(meaning, Meaning::Role(_))) {
+                let advice = "add `roles` to the hosts file, or use the groups `control_plane` and `workers`";
+                notes.insert(format!(
+                    "a group such as `nodes` can have any machine, so some hosts get no role; {advice}"
+                ));
+            }
+        }
         let mut variables = inventory.variables(name, &groups);
         variables.extend(set.clone());
         let of_host = |why: Hinted| why.about(&format!("host `{name}`"));
@@ -105,7 +133,11 @@ fn select(
             bastions.push(Login::of(&variables, notes).map_err(of_host)?);
         }
         if is_member(&meanings) || (takes_all && !is_bastion) {
-            hosts.extend(Host::new(&variables, &groups, &meanings, notes).map_err(of_host)?);
+            match other_connection(&variables).map_err(of_host)? {
+                Some(other) => without_ssh
+                    .push(format!("{name} is left out, because its connection is `{other}` and not ssh")),
+                None => hosts.push(Host::new(&variables, &groups, &meanings, notes).map_err(of_host)?),
+            }
         } else if !is_bastion {
             outside.push(name.as_str());
         }
@@ -123,9 +155,35 @@ fn select(
         notes.insert(format!("there are several bastions, and kup uses {}", bastions[0].address));
     }
     if hosts.is_empty() {
-        return Err(Hinted::new("it has no host that ssh reaches", "lines that begin with `#` are comments"));
+        return Err(match without_ssh.first() {
+            Some(why) => Hinted::new(
+                format!("it has no host that ssh reaches: {why}"),
+                "if ssh also leads to these hosts, add `--set ansible_connection=ssh`",
+            ),
+            None if !bastions.is_empty() => "it has no host except for bastions".to_string().into(),
+            None if !inventory.skipped.is_empty() => {
+                Hinted::new("it has no host", "the warnings show what kup has skipped")
+            }
+            None => Hinted::new("it has no host", "lines that begin with `#` are comments"),
+        });
     }
+    notes.extend(without_ssh);
     Ok((hosts, bastions))
+}
+
+/// Returns the connection of a host that Ansible does not reach with ssh.
+fn other_connection(variables: &Variables) -> Result<Option<String>, Hinted> {
+    let connection = lookup(variables, &["ansible_connection"])?;
+    Ok(connection.filter(|kind| !["ssh", "smart", "paramiko"].iter().any(|ssh| kind.ends_with(ssh))))
+}
+
+/// Returns the name of a group with only the characters that a label can have.
+fn label(group: &str, notes: &mut IndexSet<String>) -> String {
+    let label = group.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_./".contains(c), "_");
+    if label != group {
+        notes.insert(format!("the group `{group}` becomes the label `group/{label}`"));
+    }
+    label
 }
 
 /// Returns the meaning of the usual names of groups, such as `kube_control_plane`, `k3s-masters` or `agent`.
@@ -140,6 +198,8 @@ fn meaning(group: &str, inventory: &Inventory) -> Option<Meaning> {
         "server" if short.is_some() || has_k3s => Meaning::Role(Role::ControlPlane),
         "etcd" => Meaning::Role(Role::Etcd),
         "" if !name.trim_end_matches('s').ends_with("node") => Meaning::Cluster,
+        // In Kubespray and kubeasz, `kube_node` always has the workers.
+        "" if name != "kubenode" => Meaning::Nodes,
         "" | "worker" | "agent" | "minion" => Meaning::Role(Role::Worker),
         "cluster" => Meaning::Cluster,
         "bastion" => Meaning::Bastion,
@@ -148,21 +208,14 @@ fn meaning(group: &str, inventory: &Inventory) -> Option<Meaning> {
 }
 
 impl Host {
-    /// Returns `None` if Ansible does not reach the host with ssh.
     fn new(
         variables: &Variables,
         groups: &[&str],
         meanings: &[Meaning],
         notes: &mut IndexSet<String>,
-    ) -> Result<Option<Host>, Hinted> {
+    ) -> Result<Host, Hinted> {
         let own = lookup(variables, &["inventory_hostname"])?.unwrap_or_default();
-        let connection = lookup(variables, &["ansible_connection"])?;
-        if let Some(other) =
-            connection.filter(|kind| !["ssh", "smart", "paramiko"].iter().any(|ssh| kind.ends_with(ssh)))
-        {
-            notes.insert(format!("{own} is left out, because its connection is `{other}` and not ssh"));
-            return Ok(None);
-        }
+        let own = pattern::split_user(&own)?.1.to_string();
         for name in variables.keys().filter(|name| name.starts_with("ansible_") && is_secret(name)) {
             let is_for_sudo = name.contains("become") || name.contains("sudo");
             let instead = if is_for_sudo { "use `--ask-sudo-password`" } else { "kup logs in with a key" };
@@ -179,8 +232,8 @@ impl Host {
         let login = Login::of(variables, notes)?;
         let inner = ["ip", "access_ip"].into_iter().filter_map(|name| lookup(variables, &[name]).ok()?);
         let addresses = inner.chain([login.address.clone(), own, name.clone()]).collect();
-        let groups = groups.iter().filter(|group| ![ALL, "ungrouped"].contains(group));
-        Ok(Some(Host { name, login, roles, groups: groups.map(ToString::to_string).collect(), addresses }))
+        let groups = groups.iter().filter(|group| ![ALL, UNGROUPED].contains(group));
+        Ok(Host { name, login, roles, groups: groups.map(|group| label(group, notes)).collect(), addresses })
     }
 
     /// Formats the host. The labels of its groups have a prefix, so that they replace no label of its node.

@@ -4,7 +4,8 @@
 use indexmap::{IndexMap, IndexSet};
 use runtime::hinted::Hinted;
 
-use super::inventory::{Variables, is_secret, lookup};
+use super::pattern::split_user;
+use super::variables::{Variables, is_secret, lookup};
 
 /// The login at a host.
 pub(super) struct Login {
@@ -20,8 +21,10 @@ impl Login {
     /// Reads the variables of a host. Ansible prefers their old names, such as `ansible_ssh_host`.
     pub(super) fn of(variables: &Variables, notes: &mut IndexSet<String>) -> Result<Login, Hinted> {
         let get = |names: &[&str]| lookup(variables, names);
+        let host = get(&["ansible_ssh_host", "ansible_host", "inventory_hostname"])?.unwrap_or_default();
+        let (user, address) = split_user(&host)?;
         let mut login = Login {
-            address: get(&["ansible_ssh_host", "ansible_host", "inventory_hostname"])?.unwrap_or_default(),
+            address: address.to_string(),
             user: get(&["ansible_ssh_user", "ansible_user"])?,
             port: get(&["ansible_ssh_port", "ansible_port"])?,
             proxy: None,
@@ -39,6 +42,8 @@ impl Login {
                 }
             }
         }
+        // ssh prefers the user of an option to the one in `ops@w1`.
+        login.user = login.user.or(user.map(String::from));
         if login.port.as_ref().is_some_and(|port| port.parse::<u16>().is_err()) {
             return Err("its port is not a number from 0 to 65535".to_string().into());
         }

@@ -11,8 +11,9 @@ use indexmap::IndexMap;
 use serde_json::{Value as Json, json};
 
 use super::{ConnectError, unusable};
+use crate::file;
 use crate::hinted::Hinted;
-use crate::{file, syntax};
+use crate::yaml::{self, Dialect};
 
 /// The fields whose values must be texts, or lists of texts (client-go: tools/clientcmd/api/v1/types.go).
 const TEXT_FIELDS: &str = "cluster user namespace server tls-server-name proxy-url certificate-authority \
@@ -197,31 +198,21 @@ fn resolve_paths(file: &Path, map: &mut Json, fields: &[&str]) {
 
 /// Reads the YAML documents of a file. Errors do not quote the file, because it contains tokens.
 fn documents(path: &Path) -> Result<Vec<Json>, ConnectError> {
-    let broken = |reason: String| {
-        let message = format!("cannot read kubeconfig `{}`: {reason}", path.display());
+    let broken = |why: Hinted| {
         let hint = "compare it with one that works: `kubectl config view` reads the same file";
-        ConnectError::Invalid(Hinted::new(message, hint))
+        ConnectError::Invalid(why.about(&format!("cannot read kubeconfig `{}`", path.display())).hint(hint))
     };
-    let text = file::read_text(path).map_err(|e| broken(reason(&e)))?;
-    let options = serde_saphyr::options! {
-        legacy_octal_numbers: true,
-        // Like Go, keep the last of several equal keys.
-        duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
-    };
-    let read = syntax::yaml(&text, options);
-    let at = |error: &serde_saphyr::Error| {
-        let position = error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
-        broken(format!("it is not a kubeconfig{}", position.unwrap_or_default()))
-    };
-    let documents = read.map_err(|e| at(&e))?;
+    let text = file::read_text(path).map_err(|e| broken(reason(&e).into()))?;
+    let documents = yaml::documents(&text, Dialect::Kubeconfig).map_err(broken)?;
     if documents.iter().all(is_kubeconfig) {
         return Ok(documents);
     }
     // The stricter parser reports the position of the error.
-    Err(match kube::config::Kubeconfig::from_yaml(&text) {
-        Err(kube::config::KubeconfigError::Parse(e)) => at(&e),
-        _ => broken("it is not a kubeconfig".to_string()),
-    })
+    let place = match kube::config::Kubeconfig::from_yaml(&text) {
+        Err(kube::config::KubeconfigError::Parse(error)) => yaml::place(&error),
+        _ => String::new(),
+    };
+    Err(broken(format!("it is not a kubeconfig{place}").into()))
 }
 
 /// Returns whether a document has lists in the same places as a kubeconfig.

@@ -60,7 +60,7 @@ async fn bytes_that_are_no_text_are_no_kubeconfig() {
 #[tokio::test]
 async fn a_broken_kubeconfig_is_not_quoted() {
     let text = message("users:\n- name: ann\n  user: { token: hunter2\n", None).await;
-    assert!(text.contains("it is not a kubeconfig at line") && !text.contains("hunter2"), "{text}");
+    assert!(text.contains("it is not YAML at line") && !text.contains("hunter2"), "{text}");
     let odd =
         TWO.replace("cluster: one", "cluster: one, user: ann") + "users: [{ name: ann, user: hunter2 }]\n";
     assert!(with(&odd, None).await.is_ok(), "a user who is only a word has no credential");
