@@ -63,6 +63,13 @@ pub fn is_pipe(path: &str) -> bool {
     ["/dev/fd/", "/proc/self/fd/", "/dev/stdin"].iter().any(|start| path.starts_with(start))
 }
 
+/// Returns whether macOS has made a file for itself. The Finder leaves `.DS_Store` in each folder that it shows, and an
+/// archive has a `._NAME` beside each file.
+pub fn is_from_macos(path: impl AsRef<Path>) -> bool {
+    let name = path.as_ref().file_name().unwrap_or_default().to_string_lossy();
+    name == ".DS_Store" || name.starts_with("._")
+}
+
 /// Decodes the text of a file, or returns an error message. All text files of users go through this function. The
 /// text must be UTF-8, or UTF-16 with a byte-order mark, which PowerShell writes. The result has no such mark.
 pub fn text(bytes: Vec<u8>) -> Result<String, String> {
@@ -70,6 +77,17 @@ pub fn text(bytes: Vec<u8>) -> Result<String, String> {
     let text = text.strip_prefix('\u{feff}').map(str::to_string).unwrap_or(text);
     // Editors of old computers end lines with a carriage return alone.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+}
+
+/// Encodes the new text of a file in the same way as its old content.
+pub fn encoded_like(old: &[u8], text: &str) -> Vec<u8> {
+    let marked = format!("\u{feff}{text}");
+    match old {
+        [0xff, 0xfe, ..] => marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        [0xfe, 0xff, ..] => marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        [0xef, 0xbb, 0xbf, ..] => marked.into_bytes(),
+        _ => text.into(),
+    }
 }
 
 fn decode(bytes: Vec<u8>) -> Result<String, String> {

@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 
 use engine::hash::Sha256;
+use runtime::file::is_from_macos;
 
 use super::LOCK;
 use crate::cli::config::short;
@@ -16,9 +17,6 @@ pub(crate) type Hashes = BTreeMap<String, String>;
 
 /// The hash of a symbolic link, a pipe or a device. The lock file never has it.
 pub(crate) const NOT_A_FILE: &str = "";
-
-/// The file that the Finder of macOS leaves in each folder that it shows.
-const FINDER: &str = ".DS_Store";
 
 /// How a file differs from an earlier list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +40,8 @@ impl Difference {
 pub(crate) fn compare(old: &Hashes, new: &Hashes) -> Vec<(String, Difference)> {
     let difference = |path: &String| match (old.get(path), new.get(path)) {
         (None, _) => Some((path.clone(), Difference::Unknown)),
+        // The lock files of older versions can list such a file.
+        (_, None) if is_from_macos(path) => None,
         (_, None) => Some((path.clone(), Difference::Missing)),
         (old, new) => (old != new).then(|| (path.clone(), Difference::Changed)),
     };
@@ -51,7 +51,7 @@ pub(crate) fn compare(old: &Hashes, new: &Hashes) -> Vec<(String, Difference)> {
 /// Returns whether a path of a source is left out of the package. The files of git would act on the repository of the user,
 /// and a package has no packages of its own.
 pub(super) fn is_left_out(path: &str) -> bool {
-    path.split('/').any(|name| name.to_lowercase().starts_with(".git") || [LOCK, FINDER].contains(&name))
+    path.split('/').any(|name| name.to_lowercase().starts_with(".git") || name == LOCK || is_from_macos(name))
 }
 
 /// Returns the hashes of all files in a folder, which does not have to exist.
@@ -72,7 +72,7 @@ fn add(folder: &Path, prefix: &str, found: &mut Hashes) -> io::Result<()> {
             add(&entry.path(), &format!("{path}/"), found)?;
         } else if !kind.is_file() {
             found.insert(path, NOT_A_FILE.to_string());
-        } else if entry.file_name() != FINDER {
+        } else if !is_from_macos(&path) {
             found.insert(path, hash(fs::read(entry.path())?));
         }
     }

@@ -72,6 +72,15 @@ fn a_package_is_copied_and_locked_and_none_of_its_code_runs() {
 }
 
 #[test]
+fn the_hidden_files_of_macos_are_not_part_of_a_package() {
+    let kup = published().with("books/._storage.kup", "\0");
+    sh(&kup, "release v1.0 && cd ops && kup add ../books@v1.0").exits(0);
+    assert!(!read(&kup, "ops/kup.lock").contains("._"));
+    let kup = kup.with("ops/lib/books/scripts/._report.sh", "\0");
+    ops(&kup, "kup check flush.kup").exits(0);
+}
+
+#[test]
 fn two_clusters_run_one_package_with_different_parameters() {
     let kup = added();
     for (cluster, pool, other) in [("1+1@v1.33.4", "fast", "slow"), ("hosts:db1,db2", "slow", "fast")] {

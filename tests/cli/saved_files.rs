@@ -336,3 +336,19 @@ fn an_updated_test_keeps_the_line_ends_of_windows() {
     assert_eq!(written.matches('\n').count(), written.matches("\r\n").count(), "{written:?}");
     kup.run("test p.kup").exits(0);
 }
+
+#[test]
+fn the_hidden_files_of_macos_are_skipped_in_folders() {
+    let hidden = "\0\u{5}\u{16}\u{7}\0\u{2}\0\0Mac OS X";
+    let kup = Kup::new()
+        .with(
+            "books/p.kup",
+            "playbook \"p\"\nstage a { run command \"true\" on=local }\ntest \"t\" { expect done }\n",
+        )
+        .with("books/a.yaml", "apiVersion: v1\nkind: Pod\n")
+        .with("books/._p.kup", hidden)
+        .with("books/._a.yaml", hidden);
+    for command in ["test", "fmt", "check-apis"] {
+        without(kup.run(&format!("{command} books")), "._").exits(0);
+    }
+}

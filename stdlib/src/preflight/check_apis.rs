@@ -88,9 +88,11 @@ pub fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
             let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
             // Templates have names such as `web.yaml.j2`.
             let is_manifest = name.split('.').skip(1).any(|part| ["yaml", "yml", "json"].contains(&part));
+            // Emacs locks a file with the link `.#NAME`. Other hidden files can be manifests.
+            let is_foreign = file::is_from_macos(&path) || name.starts_with(".#");
             match path.is_dir() {
                 true if !name.starts_with('.') => folders.push(path),
-                false if is_manifest => files.push(path),
+                false if is_manifest && !is_foreign => files.push(path),
                 true | false => {}
             }
         }
