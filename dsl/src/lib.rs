@@ -24,6 +24,7 @@ pub mod span;
 pub mod value;
 pub mod vocabulary;
 pub mod window;
+pub mod written;
 
 pub use apply_fixes::apply_fixes;
 pub use check::{Checked, CheckedModule, check, check_any, check_module};

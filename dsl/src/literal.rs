@@ -7,7 +7,8 @@ use crate::ast;
 use crate::messages::name_list;
 use crate::parse::parse_expr;
 use crate::span::Span;
-use crate::value::{Batch, BatchSize, Minor, SIZE_UNITS, Secret, TIME_UNITS, Type, Value, Version};
+use crate::value::{Batch, BatchSize, Minor, SIZE_UNITS, Secret, Type, Value, Version};
+use crate::written::{self, Release};
 
 /// Parses a number with an optional unit. The error message continues a sentence that starts with the text
 /// itself.
@@ -21,7 +22,7 @@ pub(crate) fn quantity(text: &str) -> Result<Value, String> {
     if let Some(size) = size(text) {
         return size.map(Value::Size);
     }
-    if text.bytes().all(|b| b.is_ascii_digit() || b == b'.') {
+    if text.bytes().all(|b| b.is_ascii_digit() || b == b'.') || written::version(text).is_ok() {
         let version = format!("v{text}");
         if text.starts_with("0.") && text.matches('.').count() == 1 {
             return Err("is not an integer; write a percentage as `10%`".to_string());
@@ -31,31 +32,7 @@ pub(crate) fn quantity(text: &str) -> Result<Value, String> {
         }
         return Err("is not an integer".to_string());
     }
-    duration(text).map(Value::Duration)
-}
-
-/// Parses a duration such as `1h30m`.
-fn duration(text: &str) -> Result<u64, String> {
-    const UNKNOWN_UNIT: &str = "has an unknown unit; write a duration as `250ms`, `30s`, `10m`, `1h30m` or `2d`, \
-                                a percentage as `10%`, and a size as `2GiB`";
-    let (mut rest, mut total, mut last) = (text, 0u64, u64::MAX);
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
-        let (number, tail) = rest.split_at(digits);
-        let number: u64 = number.parse().map_err(|_| UNKNOWN_UNIT.to_string())?;
-        let unit = &tail[..tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len())];
-        let Some((_, ms)) = TIME_UNITS.iter().find(|(name, _)| *name == unit) else {
-            return Err(UNKNOWN_UNIT.to_string());
-        };
-        if *ms >= last {
-            return Err("must start with the largest unit".to_string());
-        }
-        last = *ms;
-        total = number.checked_mul(*ms).and_then(|ms| total.checked_add(ms)).ok_or("is too long")?;
-        rest = &tail[unit.len()..];
-    }
-    // Deadlines are sums of durations. This limit is far below the range of `u64`, so a sum cannot overflow.
-    if total > 1000 * 365 * 86_400_000 { Err("is too long".to_string()) } else { Ok(total) }
+    Ok(Value::Duration(written::duration(text)?))
 }
 
 fn share(text: &str) -> Result<u32, String> {
@@ -98,11 +75,13 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         Type::List(_) => trimmed.starts_with("[["),
         _ => false,
     };
+    let invalid =
+        |why: &str| format!("`{text}` {why}; expected {}, for example `{}`", ty.describe(), plain(ty));
     let literal = || match quantity(trimmed) {
         _ if !trimmed.starts_with(|c: char| c.is_ascii_digit()) => Err(wrong_type()),
         Ok(value) if ty.holds(&value) => Ok(value),
         Ok(_) => Err(wrong_type()),
-        Err(why) => Err(format!("`{text}` {why}; expected {}, for example `{}`", ty.describe(), plain(ty))),
+        Err(why) => Err(invalid(&why)),
     };
     match ty {
         Type::Bool => trimmed.parse().map(Value::Bool).map_err(|_| wrong_type()),
@@ -111,17 +90,20 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
             Some(Ok(Value::Number(n))) => Ok(Value::Number(-n)),
             _ => literal(),
         },
-        Type::Duration | Type::Share | Type::Size => literal(),
+        Type::Duration => written::duration(trimmed).map(Value::Duration).map_err(|why| {
+            let is_near = trimmed.starts_with(|c: char| c.is_ascii_digit()) && quantity(trimmed).is_err();
+            if is_near { invalid(why) } else { wrong_type() }
+        }),
+        Type::Share | Type::Size => literal(),
         Type::Text => Ok(Value::Text(text.to_string())),
         Type::Path if trimmed.is_empty() => Err(wrong_type()),
         Type::Path if unquoted(trimmed).is_some() => {
             Err(format!("the quotes in `{text}` would be part of the path; write it without them"))
         }
         Type::Path => Ok(Value::Path(text.to_string())),
-        Type::Version => trimmed.parse().map(Value::Version).map_err(|_| wrong_type()),
+        Type::Version => written::version(text).map(Value::Version).map_err(|_| wrong_type()),
         Type::Minor => {
-            let minor = trimmed.parse::<Minor>().or_else(|_| trimmed.parse().map(|v: Version| v.minor()));
-            minor.map(Value::Minor).map_err(|_| wrong_type())
+            Release::read(text).map(|release| Value::Minor(release.minor())).map_err(|_| wrong_type())
         }
         Type::Batch => {
             let size = |text: &String| BatchSize::from_value(&quantity(text).ok()?);

@@ -511,23 +511,35 @@ impl Shape {
         if !self.has_cluster() {
             return self.check_hosts().map(|()| self);
         }
-        self.check_versions()?;
+        self.read_versions()?;
         self.check_control_plane()?;
         self.check_pools()?;
         workload::check(&self)?;
         Ok(self)
     }
 
-    fn check_versions(&self) -> Result<(), ShapeError> {
+    /// Checks all versions, and gives them the spelling of Kubernetes.
+    fn read_versions(&mut self) -> Result<(), ShapeError> {
         if self.version.is_empty() {
             return invalid("a cluster needs a version: write it like `version = \"v1.33.4\"`");
         }
-        let pools = self.pools.iter().filter_map(|pool| pool.version.as_ref());
-        let others = pools.chain(&self.upgraded_from).chain(&self.downloaded);
-        match std::iter::once(&self.version).chain(others).find(|version| minor(version).is_none()) {
-            Some(version) => invalid(format!("`{version}` is not a version: write it like `v1.33.4`")),
-            None => Ok(()),
+        let pools = self.pools.iter_mut().filter_map(|pool| pool.version.as_mut());
+        let others = pools.chain(&mut self.upgraded_from).chain(&mut self.downloaded);
+        for text in std::iter::once(&mut self.version).chain(others) {
+            if let Ok(version) = dsl::written::version(text) {
+                *text = version.to_string();
+            }
+            if minor(text).is_none() {
+                return invalid(format!("`{text}` is not a version: write it like `v1.33.4`"));
+            }
         }
+        if let EtcdPlace::Hosts(etcd) = &mut self.etcd
+            && let Some(text) = &mut etcd.version
+            && let Ok(version) = dsl::written::version(text)
+        {
+            *text = version.release().bare();
+        }
+        Ok(())
     }
 
     /// Checks that the control plane fits the distribution and the provider.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use clap::builder::Resettable::Reset;
 use clap::{Arg, Args as _, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
-use dsl::value::{Minor, Version};
+use dsl::written::Release;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -726,7 +726,7 @@ impl RunArgs {
 
     /// Corrects `kup upgrade --sim VERSION` in the same way.
     pub(crate) fn with_version(self) -> RunArgs {
-        self.with_file_from_sim(|shape| shape.parse::<Version>().is_ok() || shape.parse::<Minor>().is_ok())
+        self.with_file_from_sim(|shape| Release::read(shape).is_ok())
     }
 
     fn with_file_from_sim(mut self, is_file: fn(&str) -> bool) -> RunArgs {

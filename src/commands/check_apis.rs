@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use dsl::span::Span;
-use dsl::value::{Minor, Version};
+use dsl::value::Minor;
+use dsl::written::Release;
 use stdlib::preflight::check_apis::{self, Manifest, RENDER};
 
 use crate::cli::console::{GREEN, RESET, Style};
@@ -51,9 +52,9 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
 
 /// Reads a minor release, or a version of it.
 fn release(text: &str) -> Result<Minor> {
-    let with_v = format!("v{}", text.trim_start_matches('v'));
-    let minor = with_v.parse().ok().or_else(|| Some(with_v.parse::<Version>().ok()?.minor()));
-    minor.ok_or_else(|| Error::usage(format!("`{text}` is not a release")).hint("write it like `--to v1.36`"))
+    Release::read(text)
+        .map(|release| release.minor())
+        .map_err(|_| Error::usage(format!("`{text}` is not a release")).hint("write it like `--to v1.36`"))
 }
 
 /// Checks a file and prints its findings. They never quote the file, because it can have a Secret.

@@ -7,8 +7,9 @@ use crate::messages::{Problem, name_list};
 use crate::program::{Expr, ExprKind, Func, Op};
 use crate::scope::Scope;
 use crate::span::Span;
-use crate::value::{Batch, BatchSize, LOCAL, Minor, Type, Value, Version};
+use crate::value::{Batch, BatchSize, LOCAL, Type, Value};
 use crate::vocabulary::{Function, VOCABULARY, fact, fact_names, function_names, is_taken, variant};
+use crate::written::Release;
 
 use super::settings::setting_of_slot;
 use super::{Checker, Fallible, Meaning};
@@ -257,11 +258,10 @@ impl<'a> Checker<'a> {
 
     fn version(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
         let text = self.text(span);
-        if let Ok(version) = text.parse::<Version>() {
-            return Ok(literal(Value::Version(version), Type::Version, span));
-        }
-        if let Ok(minor) = text.parse::<Minor>() {
-            return Ok(literal(Value::Minor(minor), Type::Minor, span));
+        match Release::read(text) {
+            Ok(Release::Patch(version)) => return Ok(literal(Value::Version(version), Type::Version, span)),
+            Ok(Release::Minor(minor)) => return Ok(literal(Value::Minor(minor), Type::Minor, span)),
+            Err(_) => {}
         }
         if text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-')) {
             return self.word(frame, span, want);

@@ -1,10 +1,11 @@
 //! `kup upgrade` without a version: makes a plan for the newest good patch of each minor version, and prints the verdicts.
 
 use dsl::value::{Minor, Version};
+use dsl::written::Release;
 use runtime::port::Ports;
 use serde::Serialize;
 
-use super::target::{Target, Wanted};
+use super::target::Target;
 use super::{Options, dry_run_line, read_cluster, with_target};
 use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
 use crate::cli::console::{BOLD, RESET, Style};
@@ -69,7 +70,7 @@ fn minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
     let last = if cluster.kind == ClusterKind::Kubeadm { u32::MAX } else { now + 1 };
     let known = cluster.inventory.releases.releases.iter().map(|release| release.minor());
     known.filter(move |minor| (first..=last).contains(&minor.minor)).filter(|minor| {
-        let target = Target::choose(cluster, &Wanted::Newest(*minor)).ok();
+        let target = Target::choose(cluster, &Release::Minor(*minor)).ok();
         let version = target.and_then(|target| target.version.parse::<Version>().ok());
         version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
     })
@@ -80,7 +81,7 @@ impl Row {
         let (version, minors) = (minor.to_string(), minor.minor - cluster.version.minor);
         let mut row =
             Row { version, minors, playbook: None, verdict: NOT_CHECKED, reasons: Vec::new(), args: None };
-        let args = Target::choose(cluster, &Wanted::Newest(minor)).and_then(|target| {
+        let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
             (row.version, row.playbook) =
                 (target.version.clone(), Some(format!("std/{}", target.playbook.name)));
             with_target(args, &target, options)

@@ -1,6 +1,7 @@
 //! Chooses the exact version and the playbook of an upgrade. The checks of the playbook decide whether it is possible.
 
-use dsl::value::{Minor, Version};
+use dsl::value::Version;
+use dsl::written::Release;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
@@ -8,13 +9,6 @@ use crate::cli::shipped::{self, Shipped};
 use crate::cli::{Cli, Error, Result};
 use crate::plan::params::today;
 use crate::record::key;
-
-/// The version that a user has named.
-pub(super) enum Wanted {
-    Exact(Version),
-    /// The newest good patch of a minor version.
-    Newest(Minor),
-}
 
 /// A version with the playbook that leads to it.
 pub(super) struct Target {
@@ -28,8 +22,8 @@ pub(super) struct Target {
 }
 
 /// Reads the version on the command line.
-pub(super) fn parse(text: &str) -> Result<Wanted> {
-    text.parse().map(Wanted::Exact).or_else(|_| text.parse().map(Wanted::Newest)).map_err(|_| {
+pub(super) fn parse(text: &str) -> Result<Release> {
+    Release::read(text).map_err(|_| {
         let error = Error::usage(format!("`{text}` is not a version such as `v1.34` or `v1.34.2`"));
         match text.starts_with("std/") || text.ends_with(".kup") {
             true => error.hint(format!("to run a playbook: `kup run {text}`")),
@@ -40,18 +34,18 @@ pub(super) fn parse(text: &str) -> Result<Wanted> {
 
 impl Target {
     /// Chooses the target for a cluster.
-    pub(super) fn choose(cluster: &KnownCluster, wanted: &Wanted) -> Result<Target> {
+    pub(super) fn choose(cluster: &KnownCluster, wanted: &Release) -> Result<Target> {
         let (mut reasons, mut warning) = (Vec::new(), None);
         let mut version = match (wanted, cluster.kind) {
-            (Wanted::Exact(version), _) => version.clone(),
+            (Release::Patch(version), _) => version.clone(),
             // EKS chooses the patch itself.
-            (Wanted::Newest(minor), ClusterKind::Eks) => return Ok(Target::new("eks", minor.to_string())),
-            (Wanted::Newest(minor), ClusterKind::Gke) => {
+            (Release::Minor(minor), ClusterKind::Eks) => return Ok(Target::new("eks", minor.to_string())),
+            (Release::Minor(minor), ClusterKind::Gke) => {
                 return Err(Error::usage(format!("only GKE knows its versions of {minor}")).hint(
                     "list them with `gcloud container get-server-config --location LOCATION`, and name one",
                 ));
             }
-            (Wanted::Newest(minor), _) => {
+            (Release::Minor(minor), _) => {
                 let good = Patches::known().newest_good(*minor, DEFAULT_AGE, today()).map_err(|why| {
                     Error::usage(why)
                         .hint("name the patch too; `kup upgrade` lists the versions that kup knows")
@@ -80,7 +74,7 @@ impl Target {
 
     /// Returns the target of the run with a key, if it has begun. The cluster and the newest patch have changed since then,
     /// and the same command must continue the same run.
-    pub(super) fn of_key(cli: &Cli, name: Option<&str>, wanted: &Wanted) -> Result<Option<Target>> {
+    pub(super) fn of_key(cli: &Cli, name: Option<&str>, wanted: &Release) -> Result<Option<Target>> {
         let Some(saved) = name.map(|name| key::open(cli, name)).transpose()?.flatten() else {
             return Ok(None);
         };
@@ -88,10 +82,10 @@ impl Target {
         let playbook = shipped::all().find(|playbook| name.strip_prefix("std/") == Some(playbook.name));
         let before = saved.plan().params.get("target").map(ToString::to_string).unwrap_or_default();
         let is_same = match (wanted, before.parse::<Version>()) {
-            (Wanted::Exact(version), Ok(before)) => *version == before || *version == before.release(),
-            (Wanted::Newest(minor), Ok(before)) => *minor == before.minor(),
-            (Wanted::Exact(version), Err(_)) => version.minor().to_string() == before,
-            (Wanted::Newest(minor), Err(_)) => minor.to_string() == before,
+            (Release::Patch(version), Ok(before)) => *version == before || *version == before.release(),
+            (Release::Minor(minor), Ok(before)) => *minor == before.minor(),
+            (Release::Patch(version), Err(_)) => version.minor().to_string() == before,
+            (Release::Minor(minor), Err(_)) => minor.to_string() == before,
         };
         // For another version, `kup run` reports that the key is taken.
         Ok(playbook.filter(|_| is_same).map(|playbook| Target::new(playbook.name, before)))

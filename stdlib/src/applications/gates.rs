@@ -129,7 +129,7 @@ impl Operators {
                     problems: gate.problems(Evidence { object, pods: &pods, taints: &taints, returned }),
                     advice: advice.map(|rule| rule.text.clone()).collect(),
                     is_about_nodes: gate.is_about_nodes(),
-                    limit: gate.timeout.map_or(Duration::ZERO, |timeout| timeout.unsigned_abs()),
+                    limit: gate.timeout.unwrap_or_default().0,
                 });
             }
         }

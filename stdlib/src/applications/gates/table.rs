@@ -1,7 +1,8 @@
 //! The rows of `gates.toml` and of a user's file, and the problems that a row finds in an object.
 
+use dsl::written::Written;
 use engine::applications::Problems;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use runtime::syntax::toml_mistake;
 
 use crate::tables::DatedTable;
@@ -37,7 +38,7 @@ pub struct Gate {
     /// The rules whose `text` the plan shows if they do not hold.
     pub(super) advice: Vec<Rule>,
     /// How long an object may be unhealthy.
-    pub(super) timeout: Option<SignedDuration>,
+    pub(super) timeout: Option<Written<Duration>>,
     /// Whether this row only removes the one with its name.
     off: bool,
     #[serde(rename = "source")]
