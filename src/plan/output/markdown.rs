@@ -26,7 +26,7 @@ pub(crate) fn markdown(
     verdict: &Verdict,
 ) -> String {
     let (plan, timetable) = (&planned.plan, Timetable::new(cli, args, planned));
-    let mut out = format!("# {}\n\n", prose(&plan.title));
+    let mut out = format!("# {}\n\n", literal(&plan.title));
     if let Some(status) = status(request) {
         out.push_str(&format!("Status: {}\n\n", prose(status)));
     }
@@ -84,7 +84,11 @@ fn facts(planned: &Planned, verdict: &Verdict, timetable: Option<&Timetable>) ->
         ("preflight", Some(verdict.text())),
         ("plan", Some(format!("`{}`", &planned.hash()[..12]))),
     ];
-    let rows = rows.into_iter().filter_map(|(name, value)| Some([name.to_string(), prose(&value?)]));
+    let cell = |name: &str, value: &str| match name {
+        "cluster" | "parameters" | "backup" => literal(value),
+        _ => prose(value),
+    };
+    let rows = rows.into_iter().filter_map(|(name, value)| Some([name.to_string(), cell(name, &value?)]));
     rows.filter(|[_, value]| !value.is_empty()).collect()
 }
 
@@ -166,15 +170,45 @@ fn list(out: &mut String, title: &str, items: Vec<String>) {
 
 fn table<const N: usize>(out: &mut String, heads: [&str; N], rows: &[[String; N]]) {
     out.push_str(&format!("| {} |\n|{}\n", heads.join(" | "), " --- |".repeat(N)));
-    rows.iter().for_each(|row| out.push_str(&format!("| {} |\n", row.join(" | "))));
+    for row in rows {
+        // A bar ends a cell, even in code.
+        let cells = row.each_ref().map(|cell| cell.replace('|', r"\|"));
+        out.push_str(&format!("| {} |\n", cells.join(" | ")));
+    }
     out.push('\n');
 }
 
-/// Escapes text, so that Markdown shows it as it is. Backticks stay, because messages use them as Markdown does.
+/// Escapes a message. Pairs of backticks stay, because messages use them as Markdown does.
 fn prose(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 8);
-    for c in one_line(text).chars() {
-        if "\\*<[|".contains(c) {
+    let line = one_line(text);
+    if line.contains("``") || !line.matches('`').count().is_multiple_of(2) {
+        return escaped(&line);
+    }
+    let part =
+        |(i, part): (usize, &str)| if i.is_multiple_of(2) { escaped(part) } else { format!("`{part}`") };
+    line.split('`').enumerate().map(part).collect()
+}
+
+/// Escapes the text of a user, so that Markdown shows each of its characters.
+fn literal(text: &str) -> String {
+    escaped(&one_line(text))
+}
+
+/// Escapes only what can be markup at its position, because people also read the source.
+fn escaped(line: &str) -> String {
+    let digits = line.bytes().take_while(u8::is_ascii_digit).count();
+    let mut out = String::with_capacity(line.len() + 8);
+    for (at, c) in line.char_indices() {
+        let after = &line[at + c.len_utf8()..];
+        let is_markup = match c {
+            '\\' | '`' | '*' | '<' | '[' | '~' | '&' | '#' | '$' => true,
+            '_' => !(line[..at].ends_with(char::is_alphanumeric) && after.starts_with(char::is_alphanumeric)),
+            // These begin a quote or a list.
+            '>' | '-' | '+' => at == 0 && !(c == '-' && after.is_empty()),
+            '.' | ')' => at > 0 && at == digits && !after.starts_with(char::is_alphanumeric),
+            _ => false,
+        };
+        if is_markup {
             out.push('\\');
         }
         out.push(c);
@@ -184,13 +218,45 @@ fn prose(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use pulldown_cmark::{Event, Options, Parser};
+
     use super::*;
+
+    /// Returns the text that a reader sees, with code in braces.
+    fn rendered(markdown: &str) -> String {
+        let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_MATH;
+        let text = |event: Event<'_>| match event {
+            Event::Text(text) => text.to_string(),
+            Event::Code(code) => format!("{{{code}}}"),
+            _ => String::new(),
+        };
+        Parser::new_ext(markdown, options).map(text).collect()
+    }
+
+    fn in_each_place(escaped: &str) -> [String; 3] {
+        let mut cell = String::new();
+        table(&mut cell, [""], &[[escaped.to_string()]]);
+        [format!("# {escaped}"), format!("- {escaped}"), cell].map(|markdown| rendered(&markdown))
+    }
 
     #[test]
     fn text_cannot_become_markup() {
-        assert_eq!(prose("<b> ![x](http://y) a|b\n`c`"), r"\<b> !\[x](http://y) a\|b / `c`");
-        let mut out = String::new();
-        table(&mut out, ["a", "b"], &[["1".to_string(), "2".to_string()]]);
-        assert_eq!(out, "| a | b |\n| --- | --- |\n| 1 | 2 |\n\n");
+        for text in [
+            "_all_ ~~old~~ &amp; app/__init__.py **a** $a$ #",
+            r"<b> ![x](http://y) a|b a\|b `date` C:\",
+            "1. first",
+            "- a",
+            "> a",
+            "---",
+        ] {
+            assert_eq!(in_each_place(&literal(text)), [text; 3]);
+        }
+        assert_eq!(literal("way_back=1.5h"), "way_back=1.5h");
+    }
+
+    #[test]
+    fn a_message_keeps_its_code() {
+        assert_eq!(in_each_place(&prose("run `ls *_ | wc` _now_")), ["run {ls *_ | wc} _now_"; 3]);
+        assert_eq!(in_each_place(&prose("a ` <b>")), ["a ` <b>"; 3]);
     }
 }
