@@ -39,9 +39,10 @@ pub fn start() -> ExitCode {
                 eprintln!("error: {}", error.message);
                 return error.exit.into();
             }
-            let _ = e.print();
+            // The error quotes the wrong argument.
+            anstream::eprint!("{}", without_secrets(&e.render().ansi().to_string()));
             if let Some(hint) = hint {
-                eprintln!("hint: {hint}");
+                eprintln!("hint: {}", without_secrets(&hint));
             }
             return Exit::Usage.into();
         }

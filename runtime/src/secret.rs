@@ -18,6 +18,7 @@ use base64::engine::general_purpose::STANDARD;
 use dsl::value::{Secret, Value};
 use indexmap::IndexSet;
 
+use crate::address::mask_logins;
 use crate::port::Output;
 use engine::check::{Check, Returned};
 use engine::event::Failure;
@@ -49,7 +50,8 @@ static READ: Mutex<Replacements> = Mutex::new(Replacements::new());
 
 /// Returns a text without the secrets that this process has read. This is for logs and messages that belong to no step.
 pub fn without_secrets(text: &str) -> String {
-    READ.lock().unwrap_or_else(PoisonError::into_inner).mask(text.to_string())
+    let text = READ.lock().unwrap_or_else(PoisonError::into_inner).mask(text.to_string());
+    mask_logins(&text).into_owned()
 }
 
 /// The text that replaces a secret.
@@ -137,20 +139,25 @@ impl Secrets {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a text in which all known secrets are masked.
+    /// Returns a message in which all known secrets and the logins of addresses are masked.
     pub fn mask(&self, text: String) -> String {
+        mask_logins(&self.mask_data(text)).into_owned()
+    }
+
+    /// Masks only the known secrets. This is for a text that later steps use, which may need an address with its login.
+    pub(crate) fn mask_data(&self, text: String) -> String {
         self.known().marks.mask(text)
     }
 
     /// Returns the output of a user's command with masked secrets. This must happen before it is truncated, because a part
     /// of a secret would not be recognized.
     pub fn mask_output(&self, output: Output) -> Output {
-        Output { stdout: self.mask(output.stdout), stderr: self.mask(output.stderr), ..output }
+        Output { stdout: self.mask_data(output.stdout), stderr: self.mask_data(output.stderr), ..output }
     }
 
     /// Returns a value in which all known secrets are masked.
     pub(crate) fn mask_value(&self, value: Value) -> Value {
-        with_texts(value, &|text| self.mask(text))
+        with_texts(value, &|text| self.mask_data(text))
     }
 
     /// Returns the answer of a check in which all known secrets are masked.
@@ -449,5 +456,14 @@ mod tests {
             secrets.reveal(&Secret::File("t".into())).await.unwrap();
             assert_eq!(secrets.too_short().as_deref(), expected, "{content}");
         }
+    }
+
+    #[test]
+    fn a_login_is_masked_in_messages_but_not_in_results() {
+        let secrets = Secrets::closed();
+        let text = "cannot read https://ann:pw@mirror.example/Packages";
+        let failure = secrets.mask_failure(Failure::last(text));
+        assert_eq!(failure.message, "cannot read https://***@mirror.example/Packages");
+        assert_eq!(secrets.mask_value(Value::Text(text.into())), Value::Text(text.into()));
     }
 }

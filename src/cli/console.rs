@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::sync::{LazyLock, OnceLock};
 
 use anstream::{AutoStream, ColorChoice};
+use runtime::address::mask_logins;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::cli::args::Color;
@@ -68,6 +69,8 @@ impl Console {
     pub(crate) fn result(&self, text: &str) {
         /// Whether stdout takes colors. A run prints many lines, and this needs several questions to the system.
         static COLORS: LazyLock<ColorChoice> = LazyLock::new(|| AutoStream::choice(&std::io::stdout()));
+        // JSON and proposed commands do not pass through `printable`.
+        let text = &*mask_logins(text);
         if self.view.print_above(text) {
             return;
         }
@@ -102,6 +105,7 @@ impl Console {
 
     /// Prints a message to stderr, even if `--quiet` is set.
     pub(crate) fn alarm(&self, text: &str) {
+        let text = &*mask_logins(text);
         if !std::io::stderr().is_terminal() || !self.view.print_above(text) {
             let _ = put(anstream::stderr(), text);
         }

@@ -3,10 +3,14 @@
 
 use std::borrow::Cow;
 
-/// Escapes every character that a terminal could interpret, e.g. as `\x1b`. Line breaks and tabs are kept.
+use runtime::address::mask_logins;
+
+/// Escapes every character that a terminal could interpret, e.g. as `\x1b`. Line breaks and tabs are kept. Also masks the
+/// logins of addresses.
 pub(crate) fn printable(text: &str) -> Cow<'_, str> {
+    let text = mask_logins(text);
     if !text.chars().any(is_unsafe) {
-        return Cow::Borrowed(text);
+        return text;
     }
     let mut out = String::with_capacity(text.len() + 16);
     for c in text.chars() {

@@ -5,6 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use runtime::address::Address;
+
 use super::{Package, Project, files};
 use crate::cli::config::{normalized, relative};
 use crate::cli::loader::reason;
@@ -13,11 +15,9 @@ use crate::cli::{Error, Exit, Result, atomic_write, one_line, shell_word};
 /// Reads `ADDRESS//FOLDER@REF`, where the folder and the ref are optional. The package has no files yet.
 pub(crate) fn parse(project: &Project, text: &str) -> Result<Package> {
     let start = path_start(text);
-    if let Some((scheme, rest)) = text[..start].split_once("://")
-        && let Some((user, host)) = rest.rsplit_once('@')
-        && (scheme.starts_with("http") || user.contains(':'))
-    {
-        let plain = shell_word(&format!("{scheme}://{host}{}", &text[start..]));
+    // In `host:path@ref`, the colon does not begin a password.
+    if text.contains("://") && Address(&text[..start]).has_login() {
+        let plain = shell_word(&Address(text).without_login());
         let message = "the address has a user or a password, and kup would write it into kup.lock";
         return Err(Error::usage(message)
             .hint(format!("let a credential helper of git provide them, and name only {plain}")));

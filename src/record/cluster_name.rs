@@ -3,6 +3,7 @@
 use std::fmt;
 
 use engine::inventory::Inventory;
+use runtime::address::Address;
 use runtime::live;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +23,7 @@ pub(crate) struct ClusterName {
 impl ClusterName {
     /// Returns the name of a real cluster. A pod has no context, so there the address is the name.
     pub(crate) fn of(cluster: &live::Cluster) -> ClusterName {
-        let server = without_login(&cluster.server);
+        let server = Address(&cluster.server).without_login();
         ClusterName { name: cluster.context().unwrap_or(&server).to_string(), server, simulated: false }
     }
 
@@ -35,7 +36,7 @@ impl ClusterName {
 
     /// Returns whether these options select the address of this cluster.
     pub(crate) fn is_selected_by(&self, options: &live::Connect) -> bool {
-        live::server_of(options).is_some_and(|server| without_login(&server) == self.server)
+        live::server_of(options).is_some_and(|server| Address(&server).without_login() == self.server)
     }
 
     /// Returns the name without the address.
@@ -62,23 +63,5 @@ impl fmt::Display for ClusterName {
             true => write!(f, "{}", self.short()),
             false => write!(f, "{} ({})", self.short(), one_line(&self.server)),
         }
-    }
-}
-
-/// Removes the user and the password from an address.
-fn without_login(server: &str) -> String {
-    let Some((scheme, rest)) = server.split_once("://") else { return server.to_string() };
-    let login = rest.split('/').next().and_then(|host| host.rfind('@')).map_or(0, |at| at + 1);
-    format!("{scheme}://{}", &rest[login..])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_has_no_password() {
-        assert_eq!(without_login("https://ann:p@ss@api:6443/k8s/a@b"), "https://api:6443/k8s/a@b");
-        assert_eq!(without_login("https://api:6443"), "https://api:6443");
     }
 }

@@ -40,11 +40,12 @@ impl Executor {
             reason,
             output,
         };
+        let step_text = crate::address::mask_logins(step.map_or("", |step| step.text.as_str()));
         let known = [
             ("node", node.unwrap_or("-")),
             ("reason", reason),
             ("stage", stage(&self.plan, fired.scope).unwrap_or_default()),
-            ("step", step.map_or("", |step| step.text.as_str())),
+            ("step", &*step_text),
         ];
         let (mut said, mut broke) = (Vec::new(), Vec::new());
         for (i, step) in hook.steps.iter().enumerate() {

@@ -114,7 +114,7 @@ impl Script {
             false => self.get(http, address, headers).await,
         };
         // The server may repeat a secret in its answer, so secrets are masked.
-        let (body, error) = (self.secrets.mask(answer.body), self.secrets.mask(answer.error));
+        let (body, error) = (self.secrets.mask_data(answer.body), self.secrets.mask(answer.error));
         Ok(Answer { body, error, ..answer })
     }
 

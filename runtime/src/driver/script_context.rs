@@ -36,7 +36,11 @@ impl ScriptContext<'_> {
         let run =
             record([("id", text(&session.run_id)), ("title", text(&plan.title)), ("simulated", simulated)]);
         let of_step = step.map(|step| {
-            record([("key", text(&step.key)), ("text", text(&step.text)), ("verb", text(&step.action))])
+            record([
+                ("key", text(&step.key)),
+                ("text", text(&crate::address::mask_logins(&step.text))),
+                ("verb", text(&step.action)),
+            ])
         });
         let mut variables = IndexMap::from([
             ("run".to_string(), run),

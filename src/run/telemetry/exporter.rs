@@ -172,7 +172,7 @@ impl Worker {
     /// Sends a request, and repeats it after a temporary error. Returns how many items the server has refused, which its answer
     /// has in the field `counter`, or `None` if the request has failed. Source: <https://opentelemetry.io/docs/specs/otlp/#failures>
     fn send(&self, pauses: &[Duration], endpoint: &Endpoint, body: &Json, counter: &str) -> Option<usize> {
-        let body = body.to_string();
+        let body = runtime::address::mask_logins(&body.to_string()).into_owned();
         for pause in pauses {
             thread::sleep(self.not_before.get().saturating_duration_since(Instant::now()).max(*pause));
             let answer =

@@ -27,13 +27,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// Returns the host and the port. The rest of the URL can contain a password.
     pub(super) fn server(&self) -> &str {
-        let rest = self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest);
-        let (server, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        match path.contains('@') {
-            // The password contains one of these characters.
-            true => "the server",
-            false => server.rsplit('@').next().unwrap_or(server),
-        }
+        runtime::address::Address(&self.url).server()
     }
 }
 
@@ -169,7 +163,7 @@ mod tests {
         for (url, server) in [
             ("http://c:4318/v1/traces", "c:4318"),
             ("https://ann:secret@c?token=secret", "c"),
-            ("https://ann:sec/ret@c/v1/traces", "the server"),
+            ("https://ann:sec/ret@c/v1/traces", "c"),
         ] {
             assert_eq!(Endpoint { url: url.to_string(), headers: Vec::new() }.server(), server);
         }

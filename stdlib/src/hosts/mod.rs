@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use dsl::value::{LOCAL, Secret};
+use runtime::address::Address;
 use runtime::hinted::Hinted;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
@@ -157,9 +158,18 @@ fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), Hinte
 
 /// Rejects a destination that ssh would read as an option, or that contains shell syntax.
 fn check_ssh(name: &str, ssh: &str) -> Result<(), String> {
+    // Without a scheme, a colon can belong to the user: some bastions expect `ann:w1@bastion`.
+    if ssh.contains("://") && Address(ssh).has_login() {
+        return Err(format!(
+            "`ssh` of host `{name}` has a password, which ssh does not use; remove it, and log in with a key"
+        ));
+    }
     let plain = |c: char| c.is_ascii_graphic() && !"'\"`$;&|<>\\(){}*?!#".contains(c);
     if ssh.is_empty() || ssh.starts_with('-') || !ssh.chars().all(plain) {
-        return Err(format!("`{}` is not a destination for ssh (host `{name}`)", ssh.escape_debug()));
+        return Err(format!(
+            "`{}` is not a destination for ssh (host `{name}`)",
+            Address(ssh).to_string().escape_debug()
+        ));
     }
     Ok(())
 }

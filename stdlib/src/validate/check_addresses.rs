@@ -2,6 +2,7 @@
 //! the addresses.
 
 use http::Uri;
+use runtime::address::Address;
 use runtime::port::HttpClient;
 
 use crate::verb::*;
@@ -13,7 +14,7 @@ pub const HOW_TO_WRITE: &str =
 /// Returns why kup cannot send requests to an address.
 pub fn mistake(url: &str) -> Option<String> {
     let uri = url.parse::<Uri>().unwrap_or_default();
-    if uri.authority().is_some_and(|host| host.as_str().contains('@')) {
+    if Address(url).has_login() {
         return Some("an address in `url` has a login; name one that needs no login".to_string());
     }
     (!matches!(uri.scheme_str(), Some("http" | "https"))).then(|| format!("`{url}` is not an address"))
