@@ -23,7 +23,7 @@ use crate::cli::{Console, Error, Result, RunArgs, loader, one_line, printable};
 const VARIABLE: &str = "KUP_PARAM_";
 
 /// The given values of parameters, by their names.
-type Given = IndexMap<String, GivenValue>;
+pub(crate) type Given = IndexMap<String, GivenValue>;
 
 /// Reads the values from the command line and the values file. They are not yet matched with the parameters of
 /// a playbook.
@@ -148,7 +148,7 @@ fn values_file(path: &Path) -> Result<Given> {
 }
 
 /// Converts a TOML value.
-fn data(value: toml::Value) -> Result<Data, &'static str> {
+pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
     Ok(match value {
         toml::Value::String(text) => Data::Text(text),
         toml::Value::Integer(n) => Data::Number(n),

@@ -13,7 +13,7 @@ use crate::cli::config::{absolute, folder_of};
 use crate::cli::environment::Environment;
 use crate::cli::{Cli, Console, Error, Exit, Global, Result, RunArgs, compile, diagnostics, shipped, sudo};
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
-use crate::plan::{accept, laws, params};
+use crate::plan::{accept, laws, logins, params};
 use crate::record::cluster_name::ClusterName;
 use crate::rehearsal::judge;
 use crate::run::simulation::Simulation;
@@ -33,6 +33,11 @@ pub(crate) struct RunRequest {
     accepted: Vec<Accepted>,
     /// The options for the commands in hints.
     options: &'static Global,
+}
+
+/// Returns where the relative paths of a playbook start. A shipped one has no folder, so it uses the working directory.
+pub(crate) fn playbook_dir(file: &Path) -> Result<PathBuf> {
+    if shipped::is_named(file) { absolute(Path::new(".")) } else { folder_of(file) }
 }
 
 impl RunRequest {
@@ -62,11 +67,7 @@ impl RunRequest {
                 false => Error::printed(Exit::Usage),
             });
         };
-        // A shipped playbook has no folder, so its relative paths start at the working directory.
-        let playbook_dir = match shipped::is_named(file) {
-            true => absolute(Path::new("."))?,
-            false => folder_of(file)?,
-        };
+        let playbook_dir = playbook_dir(file)?;
         let (sources, options) = (checked.sources, cli.console.options);
         Ok(RunRequest { program, sources, environment, playbook_dir, params, args, accepted, options })
     }
@@ -114,6 +115,7 @@ impl RunRequest {
     pub(crate) fn values(&self, console: Console) -> Result<IndexMap<String, GivenValue>> {
         let mut given = self.given()?;
         params::ask(console, &self.program, &mut given)?;
+        logins::refuse(&self.program, &self.sources, &given)?;
         Ok(given)
     }
 

@@ -189,7 +189,7 @@ fn kubespray_goes_up_and_back_and_keeps_what_its_next_run_needs() {
 fn a_mirror_with_a_login_is_refused_because_the_nodes_would_keep_it() {
     let plan = "plan std/kubeadm-minor --sim s.toml --set target=v1.34.2 --set mirror=https://ann:pw@m.example/release";
     let ran = kup(KUBESPRAY).run(plan).exits(4);
-    assert!(ran.stderr.contains("the address of the mirror contains a login"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("an address in `mirror` has a login"), "{}", ran.stderr);
 }
 
 #[test]

@@ -264,6 +264,10 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
     {
         console.warn(warning);
     }
+    for warning in super::logins::warning(&planned.plan).into_iter().chain(super::snapshots::warning(planned))
+    {
+        console.warn(&warning);
+    }
     for (message, why) in unsendable {
         let (message, why) = (one_line(message), one_line(why));
         console.say(&format!("{YELLOW}risk{RESET}: {message} will not be sent: {why}"));

@@ -11,8 +11,8 @@ use super::drains;
 use super::windows::{self, Overrun};
 use crate::cli::console::{GREEN, RED, RESET, YELLOW};
 use crate::cli::{Cli, RunArgs, one_line};
-use crate::plan::laws;
 use crate::plan::planning::Planned;
+use crate::plan::{laws, logins, snapshots};
 use crate::report::RunSummary;
 
 /// How many checks the verdict names.
@@ -72,6 +72,8 @@ impl Verdict {
         let unasked = stdlib::unasked_servers(plan, &planned.session.inventory);
         verdict.warnings.extend(unasked.iter().map(|text| reason("control plane".into(), text)));
         verdict.warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
+        verdict.warnings.extend(logins::warning(plan).map(|text| reason("login".into(), &text)));
+        verdict.warnings.extend(snapshots::warning(planned).map(|text| reason("snapshots".into(), &text)));
         let drains = drains::warnings(&planned.drains).into_iter();
         verdict.warnings.extend(drains.map(|(about, why)| reason(about, &why)));
         verdict.warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
