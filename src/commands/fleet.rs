@@ -5,11 +5,12 @@ use std::path::Path;
 use crate::cli::args::FleetAction;
 use crate::cli::{Cli, Error, Exit, Global, Result};
 use crate::fleet::{self, Caller, Fleet, Progress, command};
+use crate::plan::snapshots;
 use crate::report::count;
 
 /// Performs an action on a fleet.
 pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit> {
-    let read = |file: &Path| Fleet::read(file)?.without_passwords();
+    let read = |file: &Path| Fleet::read(file)?.with_checked_parameters();
     match action {
         FleetAction::Plan { file } => {
             let fleet = read(file)?;
@@ -30,7 +31,8 @@ pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit> {
         FleetAction::Open { wave, file } => open_wave(cli, &read_with_goals(cli, file)?, wave),
         FleetAction::Manifests { file } => {
             check_options_of_jobs(cli)?;
-            cli.console.result(&fleet::manifests(cli, &read(file)?)?);
+            // The manifests are a file for kubectl, so a login in `jobs.env` must stay.
+            cli.console.text(&format!("{}\n", fleet::manifests(cli, &read(file)?)?));
             Ok(Exit::Done)
         }
     }
@@ -109,6 +111,10 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
         }
     } else {
         check_options(cli)?;
+        // The runs have the same warning, but only in their logs.
+        if let Some(warning) = fleet.snapshots().and_then(|folder| snapshots::in_work_tree(&folder)) {
+            cli.console.warn(&warning);
+        }
         fleet::run(cli, &mut fleet, again, Caller::Schedule)?;
     }
     let progress = Progress::read(cli, &fleet)?;

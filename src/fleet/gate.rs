@@ -3,6 +3,9 @@
 use std::fs;
 
 use dsl::value::Version;
+use runtime::file;
+use serde::Deserialize;
+use toml::Spanned;
 
 use super::file::Fleet;
 use super::jobs;
@@ -17,30 +20,47 @@ pub(crate) fn open(cli: &Cli, fleet: &Fleet, position: usize) -> Result<()> {
     }
     if let Some(version) = wave.version() {
         let failed = |verb, error| Error::of_file(Exit::Environment, verb, &fleet.file, &error);
-        let (old, file) =
-            (fs::read_to_string(&fleet.file).map_err(|e| failed("read", e))?, fleet.file.display());
-        let new = with_open(&old, position, wave.line, wave.open.is_some(), version).ok_or_else(|| {
-            Error::usage(format!("cannot change the wave `{}` in `{file}`", wave.name))
+        let name = fleet.file.display();
+        let bytes = file::read(&fleet.file).map_err(|e| failed("read", e))?;
+        let old = file::text(bytes.clone()).ok();
+        let new = old.and_then(|old| with_open(&old, position, version)).ok_or_else(|| {
+            Error::usage(format!("cannot change the wave `{}` in `{name}`", wave.name))
                 .hint(format!("write into this wave: `open = \"{version}\"`"))
         })?;
-        fs::write(&fleet.file, new).map_err(|e| failed("write", e))?;
-        cli.console.say(&format!("wrote `open = \"{version}\"` into `{file}`; commit it"));
+        fs::write(&fleet.file, file::encoded_like(&bytes, &new)).map_err(|e| failed("write", e))?;
+        cli.console.say(&format!("wrote `open = \"{version}\"` into `{name}`; commit it"));
     }
     Record::read(cli, fleet)?.add(Line::opened(wave))
 }
 
-/// Returns the text with `open` instead of a line or after it. Returns `None` if this would change anything else.
-fn with_open(old: &str, wave: usize, line: usize, replaces: bool, version: &Version) -> Option<String> {
-    let mut lines: Vec<&str> = old.split_inclusive('\n').collect();
-    let end = if old.contains("\r\n") { "\r\n" } else { "\n" };
-    let start = if replaces || lines.get(line)?.ends_with('\n') { "" } else { end };
-    let added = format!("{start}open = \"{version}\"{end}");
-    match replaces {
-        true => *lines.get_mut(line)? = &added,
-        false => lines.insert(line + 1, &added),
+/// Where the fields of the waves are in the file.
+#[derive(Deserialize)]
+struct Positions {
+    wave: Vec<WavePositions>,
+}
+
+#[derive(Deserialize)]
+struct WavePositions {
+    name: Spanned<String>,
+    open: Option<Spanned<toml::Value>>,
+}
+
+/// Returns the text with a new value of `open`, or with such a line after that of `name`. Returns `None` if this would change
+/// anything else.
+fn with_open(old: &str, wave: usize, version: &Version) -> Option<String> {
+    let positions: Positions = toml::from_str(old).ok()?;
+    let WavePositions { name, open } = positions.wave.get(wave)?;
+    let mut new = old.to_string();
+    if let Some(open) = open {
+        new.replace_range(open.span(), &format!("\"{version}\""));
+    } else {
+        let line_end = if old.contains("\r\n") { "\r\n" } else { "\n" };
+        let after = name.span().end;
+        let at = old[after..].find(['\r', '\n']).map_or(old.len(), |length| after + length);
+        let indent: String = old[..after].lines().last()?.chars().take_while(|c| c.is_whitespace()).collect();
+        new.insert_str(at, &format!("{line_end}{indent}open = \"{version}\""));
     }
-    let new = lines.concat();
-    let parse = |text: &str| text.trim_start_matches('\u{feff}').parse::<toml::Table>().ok();
+    let parse = |text: &str| text.parse::<toml::Table>().ok();
     let mut expected = parse(old)?;
     let table = expected.get_mut("wave")?.get_mut(wave)?.as_table_mut()?;
     table.insert("open".to_string(), version.to_string().into());
@@ -52,11 +72,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_line_of_the_wave_changes() {
-        let open = |old, line, replaces| with_open(old, 0, line, replaces, &"v1.36.8".parse().unwrap());
-        let new = "[[wave]]\r\nname = \"a\" # first\r\nopen = \"v1.36.8\"\r\n";
-        assert_eq!(open("[[wave]]\r\nname = \"a\" # first", 1, false).unwrap(), new);
-        assert_eq!(open("[[wave]]\r\nname = \"a\" # first\r\nopen = false\r\n", 2, true).unwrap(), new);
-        assert_eq!(open("wave = [{ name = \"a\" }]\n", 0, false), None);
+    fn only_the_value_of_the_wave_changes() {
+        let open = |old: &str| with_open(old, 0, &"v1.36.8".parse().unwrap());
+        let start = "[[wave]]\r\n  name = \"a\" # first";
+        assert_eq!(open(start).unwrap(), format!("{start}\r\n  open = \"v1.36.8\""));
+        for old in [&format!("{start}\r\nopen=false  # ask\r\n"), "wave = [{ name = \"a\", open = false }]"] {
+            assert_eq!(open(old).unwrap(), old.replace("false", "\"v1.36.8\""));
+        }
+        assert_eq!(open("wave = [{ name = \"a\" }]\n"), None);
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use dsl::value::{Minor, Version};
 use dsl::window::Window;
+use dsl::written::Release;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::Deserialize;
@@ -17,24 +18,13 @@ use crate::cli::{Cli, Error, Exit, Result};
 /// The version that all clusters should have, and the rules for choosing it.
 #[derive(Debug)]
 pub(crate) struct Target {
-    pub(super) wanted: Wanted,
+    pub(super) wanted: Release,
     /// How old a patch must be.
     pub(super) age: Duration,
     /// The releases that the file marks as bad.
     pub(super) bad: Vec<Version>,
     /// An address with files such as `stable-1.36.txt`.
     pub(super) releases: Option<String>,
-}
-
-/// A minor or one of its patches.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(
-    untagged,
-    expecting = "write a version in quotes: a minor such as `\"v1.36\"`, or a patch such as `\"v1.36.8\"`"
-)]
-pub(super) enum Wanted {
-    Minor(Minor),
-    Patch(Version),
 }
 
 /// The value of `open`: the versions for which a wave can begin.
@@ -45,7 +35,7 @@ pub(super) enum Wanted {
 )]
 pub(super) enum Open {
     All(bool),
-    UpTo(Wanted),
+    UpTo(Release),
 }
 
 impl Open {
@@ -53,8 +43,8 @@ impl Open {
     pub(super) fn allows(&self, version: Option<&Version>) -> bool {
         match self {
             Open::All(is_open) => *is_open,
-            Open::UpTo(Wanted::Minor(newest)) => version.is_some_and(|version| version.minor() <= *newest),
-            Open::UpTo(Wanted::Patch(newest)) => version.is_some_and(|version| version <= newest),
+            Open::UpTo(Release::Minor(newest)) => version.is_some_and(|version| version.minor() <= *newest),
+            Open::UpTo(Release::Patch(newest)) => version.is_some_and(|version| version <= newest),
         }
     }
 }
@@ -125,11 +115,11 @@ impl Target {
 
     fn choose(&self, cli: &Cli, patches: &Patches) -> Result<Chosen, String> {
         match &self.wanted {
-            Wanted::Patch(version) => match patches.why_bad(version) {
+            Release::Patch(version) => match patches.why_bad(version) {
                 Some(why) => Err(format!("{version} {why}")),
                 None => Ok(Chosen { version: version.clone(), reason: format!("{version} is the `target`") }),
             },
-            Wanted::Minor(minor) => {
+            Release::Minor(minor) => {
                 let choice = patches.newest_good(*minor, self.age, today())?;
                 choice.warning.iter().for_each(|warning| cli.console.warn_always(warning));
                 let reason = format!("{} is {}", choice.version, choice.reason);
@@ -140,7 +130,7 @@ impl Target {
 
     /// Adds the patch that `releases` names. That file has no date, so the age of a new patch counts from today.
     fn learn(&self, cli: &Cli, patches: &mut Patches) -> Option<Line> {
-        let (Some(address), Wanted::Minor(minor)) = (&self.releases, &self.wanted) else { return None };
+        let (Some(address), Release::Minor(minor)) = (&self.releases, &self.wanted) else { return None };
         let file = format!("stable-{}.{}.txt", minor.major, minor.minor);
         // The warning does not quote the address, which can contain a password.
         let warn =

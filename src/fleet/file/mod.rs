@@ -1,5 +1,6 @@
 //! Reads `fleet.toml`: the playbook of a fleet, its clusters, and the waves in which they are upgraded.
 
+mod parameters;
 mod target_fields;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -7,9 +8,9 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dsl::eval::parse_value;
-use dsl::value::{Type, Value, Version};
-use engine::params::GivenValue;
+use dsl::eval::Data;
+use dsl::value::Version;
+use dsl::written::{Release, Written};
 use jiff::civil::Date;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -17,10 +18,10 @@ use toml::Spanned;
 
 use super::goals::{Drift, Goal};
 use super::progress::ClusterLine;
-use super::target::{Chosen, Open, Target, Wanted, WindowText};
+use super::target::{Chosen, Open, Target, WindowText};
 use crate::cli::config::{absolute, short};
 use crate::cli::escape::is_unsafe;
-use crate::cli::{Error, Exit, Global, Result, RunArgs, compile, loader, shipped};
+use crate::cli::{Error, Global, Result, RunArgs, compile, loader, shipped};
 use crate::plan::accept::{self, IF_IT_EXISTS};
 use crate::run::simulation::with_path;
 
@@ -55,6 +56,8 @@ pub(crate) struct Fleet {
     /// The extensions of all clusters.
     with: Vec<PathBuf>,
     pub(super) set: Vec<String>,
+    /// The same parameters with the types that they have in the file.
+    given: Vec<(String, Data)>,
     libraries: Vec<PathBuf>,
     /// The folder of the file. Its relative paths start here.
     pub(super) folder: PathBuf,
@@ -76,8 +79,6 @@ pub(crate) struct Wave {
     pub(crate) gate: bool,
     /// The versions for which the file opens the gate.
     pub(super) open: Option<Open>,
-    /// The position of the line with `open`, or else of the line with `name`.
-    pub(super) line: usize,
     /// Its version, if the fleet has a `target`.
     pub(super) chosen: Option<Chosen>,
 }
@@ -129,6 +130,7 @@ pub(crate) struct Acceptance {
     /// The name of the finding, such as `disk-space@w3`.
     finding: String,
     by: String,
+    #[serde(deserialize_with = "joined_lines")]
     why: String,
     /// The last day on which it is accepted.
     #[serde(deserialize_with = "date")]
@@ -162,13 +164,13 @@ struct File {
     playbook: Option<PathBuf>,
     #[serde(default)]
     with: Vec<PathBuf>,
-    target: Option<Spanned<Wanted>>,
-    age: Option<Spanned<Time>>,
-    bad: Option<Spanned<Vec<Version>>>,
+    target: Option<Spanned<Release>>,
+    age: Option<Spanned<Written<Duration>>>,
+    bad: Option<Spanned<Vec<Written<Version>>>>,
     releases: Option<Spanned<String>>,
     window: Option<Spanned<WindowText>>,
     #[serde(default)]
-    set: BTreeMap<Spanned<String>, Given>,
+    set: BTreeMap<Spanned<String>, toml::Value>,
     #[serde(default)]
     path: Vec<PathBuf>,
     #[serde(default)]
@@ -189,25 +191,11 @@ struct WaveTable {
     #[serde(default)]
     may_fail: usize,
     #[serde(default)]
-    soak: Time,
+    soak: Written<Duration>,
     #[serde(default)]
     gate: bool,
     open: Option<Spanned<Open>>,
     window: Option<Spanned<WindowText>>,
-}
-
-/// A duration such as `"7d"`.
-#[derive(Clone, Copy, Default, Deserialize)]
-#[serde(transparent)]
-struct Time(#[serde(deserialize_with = "duration")] Duration);
-
-/// The value of a parameter.
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "write the value in quotes, as after `--set NAME=`")]
-enum Given {
-    Text(String),
-    Number(i64),
-    Bool(bool),
 }
 
 fn kup() -> String {
@@ -220,19 +208,20 @@ fn namespace<'d, D: Deserializer<'d>>(source: D) -> Result<String, D::Error> {
     Some(text).filter(|text| is_name(text) && text.len() <= MAX_CLUSTER_NAME).ok_or_else(wrong)
 }
 
-fn duration<'d, D: Deserializer<'d>>(source: D) -> Result<Duration, D::Error> {
-    let text = String::deserialize(source)
-        .map_err(|_| D::Error::custom("write a duration in quotes, for example `\"10m\"`"))?;
-    match parse_value(&text, &Type::Duration) {
-        Ok(Value::Duration(ms)) => Ok(Duration::from_millis(ms)),
-        Ok(other) => Err(D::Error::custom(format!("`{other}` is not a duration"))),
-        Err(why) => Err(D::Error::custom(why)),
-    }
+/// Reads a text that can have several lines, as one line.
+fn joined_lines<'d, D: Deserializer<'d>>(source: D) -> Result<String, D::Error> {
+    let text = String::deserialize(source)?;
+    Ok(text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" "))
 }
 
+/// Reads a date, with or without quotes.
 fn date<'d, D: Deserializer<'d>>(source: D) -> Result<Date, D::Error> {
-    let date = toml::value::Datetime::deserialize(source)?.to_string();
-    date.parse().map_err(|_| D::Error::custom(format!("`{date}` is not a date such as 2026-12-31")))
+    let date = match toml::Value::deserialize(source)? {
+        toml::Value::String(text) => text,
+        toml::Value::Datetime(date) => date.to_string(),
+        other => other.to_string(),
+    };
+    date.trim().parse().map_err(|_| D::Error::custom(format!("`{date}` is not a date such as 2026-12-31")))
 }
 
 /// A mistake in the file: its position, the message and the hint.
@@ -295,36 +284,10 @@ impl Fleet {
         let text = loader::read(file, "fleet file").map_err(|error| error.hint(FORMAT_HINT))?;
         let path = absolute(file)?;
         let written: File = loader::toml(file, &text).map_err(|error| error.hint(FORMAT_HINT))?;
-        written.fleet(file, path, &text).map_err(|Mistake(at, message, hint)| {
+        written.fleet(file, path).map_err(|Mistake(at, message, hint)| {
             let line = text[..at].matches('\n').count() + 1;
             Error::usage(format!("`{}`, line {line}: {message}", file.display())).hint(hint)
         })
-    }
-
-    /// Fails if `set` has a password instead of its source. The commands for the clusters would show it.
-    pub(crate) fn without_passwords(self) -> Result<Fleet> {
-        // Other mistakes are reported with the plan.
-        let extended = self.clusters().filter(|cluster| !cluster.with.is_empty());
-        let others = extended.map(|cluster| {
-            let RunArgs { file, path, with, .. } = self.args_of(cluster, &self.folder);
-            compile::read(&file.unwrap_or_default(), &path, &with)
-        });
-        let programs =
-            std::iter::once(self.compile()).chain(others).filter_map(|checked| checked.ok()?.program);
-        let params: Vec<_> = programs.flat_map(|program| program.params).collect();
-        let secrets = || params.iter().filter(|param| param.ty.is_secret());
-        let file = self.file.display();
-        for (name, text) in self.set.iter().filter_map(|pair| pair.split_once('=')) {
-            let wrong = |why: &str| Error::new(Exit::Blocked, format!("`{file}`: `set.{name}`: {why}"));
-            if let Some(param) = secrets().find(|param| param.name == name) {
-                GivenValue::set(text).value(&param.ty).map_err(|why| wrong(&why))?;
-            } else if params.iter().all(|param| param.name != name)
-                && let Some(near) = dsl::nearest(name, secrets().map(|param| param.name.as_str()))
-            {
-                return Err(wrong("there is no such parameter").hint(format!("did you mean `{near}`?")));
-            }
-        }
-        Ok(self)
     }
 
     /// Reads and checks the playbook.
@@ -402,8 +365,8 @@ impl Fleet {
     /// Returns the playbook and its parameters. Relative paths start at this folder.
     pub(crate) fn shared_args(&self, folder: &Path) -> RunArgs {
         let is_shipped = shipped::is_named(&self.playbook);
-        let file = if is_shipped { self.playbook.clone() } else { folder.join(&self.playbook) };
-        let path = self.libraries.iter().map(|library| folder.join(library)).collect();
+        let file = if is_shipped { self.playbook.clone() } else { path_from(folder, &self.playbook) };
+        let path = self.libraries.iter().map(|library| path_from(folder, library)).collect();
         let with = extensions(&self.with, folder).collect();
         RunArgs { file: Some(file), with, set: self.set.clone(), path, ..RunArgs::default() }
     }
@@ -420,7 +383,7 @@ impl Fleet {
         let today = jiff::Zoned::now().date();
         let valid = cluster.accepted.iter().filter(|acceptance| acceptance.until >= today);
         let (accept, why) = valid.map(|one| (one.finding(), one.reason())).unzip();
-        let hosts = cluster.access.hosts.as_ref().map(|hosts| self.folder.join(hosts));
+        let hosts = cluster.access.hosts.as_ref().map(|hosts| path_from(&self.folder, hosts));
         RunArgs {
             hosts,
             accept,
@@ -436,7 +399,7 @@ impl Fleet {
         if sim.is_some() {
             return Global { state_dir: global.state_dir.clone(), ..Global::default() };
         }
-        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| self.folder.join(path));
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path_from(&self.folder, path));
         let is_by_name = kubeconfig.is_none() && context.is_none();
         Global {
             context: context.clone().or_else(|| is_by_name.then(|| cluster.name.clone())),
@@ -486,7 +449,7 @@ impl Cluster {
 impl Access {
     /// Returns the value of `--sim`. The path of a shape file starts at this folder.
     pub(crate) fn sim(&self, folder: &Path) -> Option<String> {
-        self.sim.as_deref().map(|shape| with_path(shape, |path| folder.join(path)))
+        self.sim.as_deref().map(|shape| with_path(shape, |path| path_from(folder, &path)))
     }
 }
 
@@ -505,13 +468,14 @@ impl Acceptance {
 
 impl File {
     /// Checks the content. `path` is the absolute path of the file.
-    fn fleet(self, file: &Path, path: PathBuf, text: &str) -> Result<Fleet, Mistake> {
+    fn fleet(self, file: &Path, path: PathBuf) -> Result<Fleet, Mistake> {
         let name = self.name.clone().map_or_else(|| name_of(file), Ok)?;
         check_name("fleet", &name, MAX_NAME)?;
         if self.wave.is_empty() {
             return mistake(0, "the fleet has no wave".to_string(), FORMAT_HINT);
         }
-        let set = self.set.iter().map(|(name, value)| parameter(name, value)).collect::<Result<_, _>>()?;
+        let given: Vec<(String, Data)> =
+            self.set.iter().map(|(name, value)| parameters::read(name, value)).collect::<Result<_, _>>()?;
         self.check_clusters(&waves_by_cluster(&self.wave)?)?;
         let target = self.target(name.get_ref())?;
         let Some(playbook) = self.playbook.clone().or(target.as_ref().map(|_| UPGRADE.into())) else {
@@ -522,12 +486,13 @@ impl File {
             name: name.into_inner(),
             folder: path.parent().map_or_else(PathBuf::new, |folder| short(folder.to_path_buf())),
             named_after: self.name.is_none().then_some(path),
-            waves: self.wave.iter().map(|table| self.wave(table, text)).collect(),
+            waves: self.wave.iter().map(|table| self.wave(table)).collect(),
             jobs: self.jobs,
             target,
             playbook,
             with: self.with,
-            set,
+            set: given.iter().map(|(name, data)| parameters::pair(name, data)).collect(),
+            given,
             libraries: self.path,
         })
     }
@@ -562,8 +527,7 @@ impl File {
         Ok(())
     }
 
-    fn wave(&self, table: &WaveTable, text: &str) -> Wave {
-        let at = table.open.as_ref().map_or(table.name.span(), Spanned::span).start;
+    fn wave(&self, table: &WaveTable) -> Wave {
         Wave {
             name: table.name.to_string(),
             clusters: table.clusters.iter().map(|cluster| self.cluster(cluster, table)).collect(),
@@ -572,7 +536,6 @@ impl File {
             soak: table.soak.0,
             gate: table.gate || table.open.is_some(),
             open: table.open.clone().map(Spanned::into_inner),
-            line: text[..at].matches('\n').count(),
             chosen: None,
         }
     }
@@ -592,18 +555,13 @@ impl File {
 
 /// Returns extensions for `--with`. The paths of files start at this folder.
 fn extensions(with: &[PathBuf], folder: &Path) -> impl Iterator<Item = PathBuf> {
-    with.iter().map(move |path| if compile::is_file(path) { folder.join(path) } else { path.clone() })
+    with.iter().map(move |path| if compile::is_file(path) { path_from(folder, path) } else { path.clone() })
 }
 
-/// Returns a parameter for `--set`.
-fn parameter(name: &Spanned<String>, value: &Given) -> Result<String, Mistake> {
-    let pair = match value {
-        Given::Text(text) => format!("{name}={text}"),
-        Given::Number(number) => format!("{name}={number}"),
-        Given::Bool(yes) => format!("{name}={yes}"),
-    };
-    // The message does not quote the value, which can be a password.
-    check_text(name.span().start, &pair, &format!("set.{name}")).map(|()| pair)
+/// Returns a path of the file. A relative one starts at this folder, and `~` is the home folder.
+fn path_from(folder: &Path, path: &Path) -> PathBuf {
+    let in_home = path.to_str().filter(|_| path.starts_with("~"));
+    in_home.and_then(|path| engine::local_path(folder, path).ok()).unwrap_or_else(|| folder.join(path))
 }
 
 /// Checks the names of the waves and of their clusters. Returns the wave of each cluster.
@@ -722,9 +680,9 @@ until = 2020-12-31
             ("\"1d\"", "60", "write a duration in quotes, for example `\"10m\"`"),
             ("[\"dev-1\"]", "\"dev-1\"", "expected a list such as `[\"a\", \"b\"]`"),
             ("[cluster.dev-1]", "[cluster]\ndev-1 = \"blue\"\n[cluster.stage-1]", "{ context = \"blue\" }"),
-            ("\"1d\"", "\"1 day\"", "line 15"),
-            ("\"1d\"", "\"1 day\"", "for example `10m`"),
-            ("set.limit = 3", "set.limit = [3]", "write the value in quotes"),
+            ("\"1d\"", "\"1 month\"", "line 15"),
+            ("\"1d\"", "\"1 month\"", "for example `10m`"),
+            ("set.limit = 3", "set.limit = 1.5", "F, line 4: `set.limit` is a fraction"),
             ("set.limit = 3", "set.limit = \"a\\nb\"", "F, line 4: `set.limit` is not one line"),
             ("\"stage\"", "\"canary\"", "F, line 11: two waves are named `canary`"),
             (
@@ -746,7 +704,7 @@ until = 2020-12-31
             ),
             ("disk-space", "disk-spce", "did you mean `disk-space`?"),
             ("9999-12-31", "\"Friday\"", "line 29"),
-            ("9999-12-31", "\"Friday\"", "expected a date without quotes"),
+            ("9999-12-31", "\"Friday\"", "`Friday` is not a date such as 2026-12-31"),
             ("[\"dev-1\"]", "[]", "F, line 7: the wave `canary` has no clusters"),
             ("playbook", "playbok", "unknown field `playbok`"),
             ("playbook", "name = \"a-b\"\nplaybook", "F, line 2: `a-b` cannot be the name of a fleet"),

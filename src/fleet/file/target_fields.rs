@@ -38,7 +38,7 @@ impl File {
         Ok(Some(Target {
             wanted: wanted.get_ref().clone(),
             age: self.age.as_ref().map_or(DEFAULT_AGE, |age| age.get_ref().0),
-            bad: self.bad.clone().map(Spanned::into_inner).unwrap_or_default(),
+            bad: self.bad.iter().flat_map(Spanned::get_ref).map(|version| version.0.clone()).collect(),
             releases: self.releases.clone().map(Spanned::into_inner),
         }))
     }
