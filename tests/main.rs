@@ -24,3 +24,4 @@ mod skips;
 mod spelled_out;
 mod support;
 mod tools;
+mod unusual_hops;

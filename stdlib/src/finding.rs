@@ -93,12 +93,18 @@ kinds! {
     RUNTIME: "runtime", Node;
     /// The target does not run with cgroups v1.
     CGROUPS: "cgroups", Node;
+    /// A node lacks a program that an upgrade or its way back needs.
+    MISSING_TOOL: "missing-tool", Node;
+    /// The range of IDs for the user namespaces of pods is too large for the target.
+    ID_RANGE: "id-range", Node;
     /// The clock of a node differs from the others.
     CLOCK: "clock", Node;
     /// An image registry does not have the images, or images come from a different registry than the one that is wanted.
     IMAGE_REGISTRY: "image-registry", Object;
     /// A component has a flag, a feature gate, a plugin or a configuration that the target does not accept.
     REMOVED_FLAG: "removed-flag", Node;
+    /// The kubeadm of the target does not accept the ClusterConfiguration.
+    KUBEADM_CONFIGURATION: "kubeadm-configuration", Cluster;
     /// An upgrade removes or changes a flag of a static pod.
     LOST_FLAG: "lost-flag", Node;
     /// An upgrade loses a setting without which the cluster loses data, or stops working.

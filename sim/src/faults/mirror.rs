@@ -14,7 +14,7 @@ const UNAVAILABLE: Duration = Duration::from_secs(120);
 pub(crate) fn has(node: &mut Node, minor: u16) -> bool {
     let running = node.kubelet_minor().unwrap_or(0);
     let is_old = minor > running && node.fault_occurs(FaultKind::OldMirror);
-    !is_old && !Release::all_of(minor).is_empty()
+    !is_old && (!Release::all_of(minor).is_empty() || Release::candidate_of(minor).is_some())
 }
 
 /// Returns the status with which the mirror refuses all requests now, and its name.

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 use super::process::Process;
 use super::release::Release;
 use super::{COMPONENTS, COPIED_KUBELET, ETCD_DATA_DIR, Node, image, manifest, manifest_path};
-use super::{rancher, self_built, windows};
+use super::{rancher, removed, self_built, windows};
 use crate::cli::{hex, text};
 use crate::etcd::Data;
 use crate::faults::{FaultKind, hidden_pod, stale_reports, swap};
@@ -23,9 +23,16 @@ pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 *
 /// How long systemd waits before it restarts a kubelet that has exited (`RestartSec` of its unit).
 pub(crate) const RESTART_SECONDS: u64 = 10;
 
-/// The error of a kubelet that does not support one of its flags, as its journal shows it.
-const UNKNOWN_FLAG: &str =
-    "\"command failed\" err=\"failed to parse kubelet flag: unknown flag: --pod-infra-container-image\"";
+/// The file in which kubeadm writes flags for the kubelet.
+pub(super) const KUBEADM_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+
+/// The flag that kubeadm writes up to v1.34, and that the kubelet has lost in v1.35.
+pub(super) const PAUSE_FLAG: &str = "pod-infra-container-image";
+
+/// Returns the error of a kubelet that does not support one of its flags, as its journal shows it.
+pub(super) fn unknown_flag(name: &str) -> String {
+    format!("\"command failed\" err=\"failed to parse kubelet flag: unknown flag: --{name}\"")
+}
 
 /// Returns the kubelet configuration that kubeadm of a release writes.
 pub(crate) fn config(release: Release) -> String {
@@ -37,7 +44,7 @@ pub(crate) fn start(world: &mut World, name: &str) -> bool {
     let now = world.now();
     let Some(node) = world.nodes.get_mut(name) else { return false };
     node.kubelet_since = now;
-    node.kubelet_failure = start_error(node).map(str::to_string);
+    node.kubelet_failure = start_error(node);
     node.kubelet_active = node.kubelet_failure.is_none();
     if node.kubelet_active
         && let Some(version) = installed(node)
@@ -55,10 +62,24 @@ pub(crate) fn start(world: &mut World, name: &str) -> bool {
 }
 
 /// Returns the error with which the installed kubelet exits before its first report.
-fn start_error(node: &mut Node) -> Option<&'static str> {
+fn start_error(node: &mut Node) -> Option<String> {
     let has_unknown_flag =
         (changes_minor(node) && node.fault_occurs(FaultKind::KubeletFlag)) || windows::has_unknown_flag(node);
-    if has_unknown_flag { Some(UNKNOWN_FLAG) } else { swap::error(node) }
+    if has_unknown_flag {
+        return Some(unknown_flag(PAUSE_FLAG));
+    }
+    removed_flag_error(node).or_else(|| swap::error(node).map(String::from))
+}
+
+/// Returns the error for a removed flag in the files that the unit of kubeadm's kubelet reads.
+fn removed_flag_error(node: &Node) -> Option<String> {
+    let release = node.packages.version("kubelet").filter(|_| !node.windows)?;
+    [KUBEADM_FLAGS, "/etc/default/kubelet"].into_iter().find_map(|path| {
+        let text = node.files.text(path)?;
+        let words =
+            text.lines().filter(|line| !line.starts_with('#')).flat_map(|line| line.split([' ', '"', '=']));
+        removed::kubelet_flag(words, release).map(unknown_flag)
+    })
 }
 
 /// Marks the unit as started by a command. The process runs only after [`start`].
@@ -81,7 +102,7 @@ pub(crate) fn stop(process: &Process) {
 /// minor version, all static pods of a control plane restart once, some seconds after the node became Ready
 /// (observed on real clusters, 1.33 to 1.34).
 pub(crate) fn restart(process: &Process) {
-    begin_start(process, process.on(start_error));
+    begin_start(process, process.on(start_error).as_deref());
     let own = process.clone();
     process.later(1, move |world, name| {
         let before = world.nodes[name].kubelet_minor();

@@ -14,6 +14,7 @@ mod power;
 mod process;
 mod rancher;
 mod release;
+mod removed;
 mod repair;
 pub(crate) mod self_built;
 mod service;
@@ -243,9 +244,7 @@ impl Node {
         self.packages = Packages::new(self.packages.manager, release);
         self.files.make_folder("/etc/kubernetes");
         self.use_repository(release.minor);
-        if self.packages.manager == PackageManager::Apt {
-            self.files.write(keyring::KEYRING, keyring::current_key(), 0o644);
-        }
+        keyring::trust(self, &keyring::current_key());
         self.images = self.images_for(release).into_iter().collect();
         self.write_kubelet_files(release);
         if self.control_plane {

@@ -155,7 +155,7 @@ impl Packages {
     /// the files of the node.
     pub fn offered_by(&self, repository: &Repository) -> Vec<Release> {
         let read = [self.index, self.index_besides].contains(&Some(repository.minor));
-        if read { Release::all_of(repository.minor) } else { Vec::new() }
+        if read { repository.releases() } else { Vec::new() }
     }
 
     /// Returns the path of a downloaded package.
@@ -209,6 +209,14 @@ impl Repository {
             }
         }
         found.filter(|_| !is_off)
+    }
+
+    /// Returns its releases, the newest first. Candidates have repositories of their own.
+    pub(crate) fn releases(&self) -> Vec<Release> {
+        match self.url.contains("/prerelease") {
+            true => Vec::from_iter(Release::candidate_of(self.minor)),
+            false => Release::all_of(self.minor),
+        }
     }
 
     /// Parses the minor version in a URL.

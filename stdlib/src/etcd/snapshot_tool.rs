@@ -21,6 +21,11 @@ pub(crate) fn is_in_etcdctl(version: &str) -> bool {
     matches!(numbers(version).as_slice(), [3, 4 | 5, ..])
 }
 
+/// Returns whether a host has its own etcdutl.
+pub(crate) async fn is_on(host: &Host) -> Result<bool> {
+    Ok(host.run(Command::read(["etcdutl", "version"]).as_root()).await?.ok())
+}
+
 impl SnapshotTool {
     /// Returns `None` if neither the member nor its host has such a program.
     pub(crate) async fn find(etcd: &Etcd) -> Result<Option<SnapshotTool>> {
@@ -30,8 +35,7 @@ impl SnapshotTool {
         if is_in_etcdctl(&etcd.status().await?.version) {
             return Ok(Some(SnapshotTool::OfMember("etcdctl")));
         }
-        let own = etcd.host.run(Command::read(["etcdutl", "version"]).as_root()).await?;
-        Ok(own.ok().then_some(SnapshotTool::OfHost))
+        Ok(is_on(&etcd.host).await?.then_some(SnapshotTool::OfHost))
     }
 
     /// Runs a command that only reads, and parses its output.

@@ -8,7 +8,7 @@ use crate::verb::*;
 /// The prefix of a line that starts the output of a command.
 const MARK: &str = "== ";
 
-/// The name of a command, and the command itself. It must not contain shell syntax, except for `| grep`.
+/// The name of a command, and the command itself. It must not contain shell syntax, except for `| grep` and lists.
 pub(crate) type NamedCommand = (&'static str, &'static str);
 
 /// The same for a command that is built at run time.
@@ -40,7 +40,8 @@ pub(crate) fn folder(path: &str) -> Query {
     with_path(path.to_string(), "grep -Ra ''", path)
 }
 
-fn quoted(word: &str) -> String {
+/// Quotes a word for a shell.
+pub(crate) fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 

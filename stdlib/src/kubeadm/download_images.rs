@@ -1,8 +1,9 @@
 //! `download images`: pulls the images of a version to a node before the upgrade changes anything. For a control plane
 //! node, these are the images that `kubeadm upgrade` pulls in its preflight. For a worker, it is the image of kube-proxy.
 
+use crate::kubeadm::ask_kubeadm;
 use crate::kubeadm::configuration::CLUSTER;
-use crate::kubeadm::registry::{component, of_control_plane};
+use crate::kubeadm::registry::{component, of_control_plane, without_tag};
 use crate::verb::*;
 
 const WHAT: &str = "the download";
@@ -101,6 +102,10 @@ enum Missing {
 async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing> {
     let output = host.run(Command::read(["crictl", "images", "-o", "json"]).as_root()).await?;
     if failure::is_missing(&output) {
+        // kubeadm must still accept its configuration.
+        if host.is_control_plane() {
+            wanted(cx, host, version).await?;
+        }
         return Ok(Missing::NoClient);
     }
     if !output.ok() {
@@ -116,12 +121,15 @@ async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing
 /// Returns the images that a node needs for a version.
 async fn wanted(cx: &Context, host: &Host, version: &Version) -> Result<Vec<String>> {
     let kube = api::client(&cx.ports)?;
-    let kept = CLUSTER.read(&kube).await?.value;
+    let kept = CLUSTER.read(&kube).await?;
     if let Some(node) = host.node.as_ref().filter(|node| node.control_plane) {
-        return Ok(of_control_plane(&kept, version, node.etcd));
+        let listed = ask_kubeadm::images(host, &kept, version).await?;
+        let mut images = listed.unwrap_or_else(|| of_control_plane(&kept.value, version));
+        images.retain(|image| node.etcd || !without_tag(image).ends_with("/etcd"));
+        return Ok(images);
     }
     let proxy = api::proxy_image(&kube).await?;
-    Ok(proxy.map(|_| component(&kept, "kube-proxy", version).to_string()).into_iter().collect())
+    Ok(proxy.map(|_| component(&kept.value, "kube-proxy", version).to_string()).into_iter().collect())
 }
 
 #[cfg(test)]
@@ -134,14 +142,14 @@ mod tests {
     use crate::kubeadm::download_packages::DownloadPackages;
     use crate::testing::bench::Bench;
 
-    fn images(kept: Json, version: &str, etcd: bool) -> String {
-        of_control_plane(&kept, &version.parse().unwrap(), etcd).join(" ")
+    fn images(kept: Json, version: &str) -> String {
+        of_control_plane(&kept, &version.parse().unwrap()).join(" ")
     }
 
     #[test]
     fn pulls_the_images_of_kubeadm_on_a_control_plane_node() {
         assert_eq!(
-            images(json!({}), "v1.34.4", true),
+            images(json!({}), "v1.34.4"),
             "registry.k8s.io/kube-apiserver:v1.34.4 registry.k8s.io/kube-controller-manager:v1.34.4 \
              registry.k8s.io/kube-scheduler:v1.34.4 registry.k8s.io/kube-proxy:v1.34.4 registry.k8s.io/coredns/coredns:v1.12.1 \
              registry.k8s.io/etcd:3.6.5-0 registry.k8s.io/pause:3.10.1"
@@ -153,12 +161,12 @@ mod tests {
             "proxy": {"disabled": true},
         });
         assert_eq!(
-            images(kept.clone(), "v1.34.0", true),
+            images(kept, "v1.34.0"),
             "mirror.example/k8s/kube-apiserver:v1.34.0 mirror.example/k8s/kube-controller-manager:v1.34.0 \
              mirror.example/k8s/kube-scheduler:v1.34.0 mirror.example/k8s/coredns:v1.12.9 mirror.example/etcd/etcd:3.6.4-0 \
              mirror.example/k8s/pause:3.10.1"
         );
-        assert!(!images(kept, "v1.34.0", false).contains("etcd"));
+        assert!(!images(json!({ "etcd": { "external": {} } }), "v1.34.0").contains("etcd"));
     }
 
     #[tokio::test]
@@ -221,7 +229,25 @@ mod tests {
 
     #[test]
     fn pulls_only_certain_images_of_an_unknown_patch_release() {
-        let images = images(json!({}), "v1.34.99", true);
+        let images = images(json!({}), "v1.34.99");
         assert!(images.ends_with("kube-scheduler:v1.34.99 registry.k8s.io/kube-proxy:v1.34.99"), "{images}");
+    }
+
+    #[test]
+    fn the_table_has_the_right_tags_of_a_patch_release_or_none() {
+        for (version, tags) in [
+            ("v1.29.14", "coredns:v1.11.1 registry.k8s.io/etcd:3.5.16-0"),
+            ("v1.30.14", "etcd:3.5.15-0"),
+            ("v1.31.13", "etcd:3.5.15-0"),
+            ("v1.32.9", "etcd:3.5.16-0"),
+            ("v1.33.6", "etcd:3.5.24-0"),
+            ("v1.35.0", "etcd:3.6.6-0"),
+            ("v1.38.0-rc.0", "coredns:v1.15.0 registry.k8s.io/etcd:3.7.3-0 registry.k8s.io/pause:3.10.2"),
+        ] {
+            assert!(images(json!({}), version).contains(tags), "{version}");
+        }
+        for version in ["v1.28.2", "v1.29.8", "v1.38.0-rc.1", "v1.38.0"] {
+            assert!(!images(json!({}), version).contains("etcd"), "{version}");
+        }
     }
 }

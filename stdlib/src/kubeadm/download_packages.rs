@@ -2,14 +2,13 @@
 //! before the upgrade changes anything. It installs nothing, and does not change the node's repository.
 
 use crate::node::package_repository;
+use crate::packages::downloaded::Cache;
 use crate::packages::repository::Repository;
+use crate::packages::trusted_key::TrustedKey;
 use crate::packages::{InstallMode, KUBERNETES, Packages};
 use crate::verb::*;
 
 const WHAT: &str = "the download";
-
-/// The folders in which package managers store downloads: apt, dnf and dnf5.
-const CACHES: [&str; 3] = ["/var/cache/apt/archives", "/var/cache/dnf", "/var/cache/libdnf5"];
 
 /// The approximate size of the packages with their dependencies.
 const SIZE: u64 = 300 << 20;
@@ -47,8 +46,9 @@ impl Action for DownloadPackages {
         if package_repository::fetches(cx) {
             let repository = Repository::expect(&host, packages.manager).await?;
             let repository = repository.pointed_at(version.minor(), package_repository::base(cx)?);
-            if repository.has_old_key(cx, &host).await? {
-                repository.fetch_key(cx, &host).await?;
+            let key = TrustedKey::find(&host, packages.manager, &repository).await?;
+            if let Some(key) = key.filter(|key| key.is_old(cx)) {
+                key.fetch(cx).await?;
             }
         }
         let is_fresh = packages.use_other(version.minor(), package_repository::base(cx)?).await?;
@@ -65,11 +65,11 @@ impl Action for DownloadPackages {
         if cx.long {
             return background::start(cx, &host, &command, WHAT).await;
         }
-        ended(&host.run(command).await?)
+        ended(cx, &host, &host.run(command).await?).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        background::follow(cx, handle, WHAT, async |_, output| ended(&output)).await
+        background::follow(cx, handle, WHAT, async |host, output| ended(cx, &host, &output).await).await
     }
 }
 
@@ -82,47 +82,60 @@ async fn missing(packages: &Packages<'_>, version: &Version) -> Result<Vec<Strin
     if missing.is_empty() {
         return Ok(missing);
     }
-    let between = match packages.manager {
-        PackageManager::Apt => '_',
-        PackageManager::Dnf => '-',
-    };
-    let release = version.bare().replace('-', "~");
-    let pattern = format!("kube*{between}{release}-*");
-    // `find` reports an error for caches that do not exist on this node, and still lists the others.
-    let find = ["find"].into_iter().chain(CACHES).chain(["-name", &pattern]);
-    let found = packages.host.run(Command::read(find)).await?;
-    let files: Vec<&str> = found.stdout.lines().filter(|path| !path.contains("/partial/")).collect();
-    let is_cached = |name: &String| {
-        let begins = format!("/{name}{between}{release}-");
-        files.iter().any(|path| path.contains(&begins) && (path.ends_with(".deb") || path.ends_with(".rpm")))
-    };
-    Ok(missing.into_iter().filter(|name| !is_cached(name)).collect())
+    let cache = Cache::read(packages, version).await?;
+    Ok(missing.into_iter().filter(|name| cache.path(name).is_none()).collect())
 }
 
 /// Evaluates the output of an ended download.
-fn ended(output: &Output) -> Result<Progress> {
+async fn ended(cx: &Context, host: &Host, output: &Output) -> Result<Progress> {
     if output.ok() {
         return Ok(Progress::Done(Value::None));
     }
-    // A conflict with other packages or version locks is only resolved by the installation, which then also downloads the packages.
-    let said = failure::said(output);
-    let conflicts = ["unmet dependencies", "exclude filtering", "excluded by versionlock"];
-    match conflicts.into_iter().find(|why| said.contains(why)) {
-        Some(why) => Ok(Progress::Done(Value::Text(format!("downloaded with the installation only: {why}")))),
-        None => Err(failure::classify_work(WHAT, output)),
+    let Some(why) = why_postponed(cx, host, &failure::said(output)).await? else {
+        return Err(failure::classify_work(WHAT, output));
+    };
+    let warning = format!("{} downloads the packages only with their installation, because {why}", host.name);
+    Ok(Progress::Noted(Note::from("not downloaded").with_warnings([warning])))
+}
+
+/// Returns why only the installation can download the packages, or `None` if it would fail too. The words of the failed
+/// download only choose a question, and the package manager answers it.
+async fn why_postponed(cx: &Context, host: &Host, said: &str) -> Result<Option<&'static str>> {
+    let mut packages = Packages::of(host).await?;
+    let names = KUBERNETES.map(str::to_string);
+    if said.contains("excluded by versionlock") {
+        return Ok((!packages.held(&names).await?.is_empty()).then_some("they are locked"));
     }
+    if !said.contains("unmet dependencies") {
+        return Ok(None);
+    }
+    let version = args::version(cx, "version")?;
+    if !packages.use_other(version.minor(), package_repository::base(cx)?).await? {
+        return Ok(None);
+    }
+    let Some(exact) = packages.resolve(&names, &version).await? else { return Ok(None) };
+    Ok(packages.fit_with_own_sources(&exact).await?.then_some("they need a package of another repository"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::bench::{self, Bench};
 
-    #[test]
-    fn a_lock_of_dnf5_leaves_the_download_to_the_installation() {
-        let fails = |stderr: &str| ended(&Output { code: 1, stderr: stderr.into(), ..Output::default() });
-        let locked =
-            fails("Argument 'kubelet-1.34.4-150500.1.1' matches only packages excluded by versionlock.");
-        assert!(matches!(locked, Ok(Progress::Done(Value::Text(_)))));
-        assert!(fails("No space left on device").is_err());
+    #[tokio::test]
+    async fn only_a_lock_that_the_installation_lifts_postpones_a_download() {
+        let locked = "Argument 'kubelet-1.34.4-150500.1.1' matches only packages excluded by versionlock.";
+        for (lock, stderr, is_postponed) in [
+            ("kubelet", locked, true),
+            ("cri-tools", locked, false),
+            ("kubelet", "All matches were filtered out by exclude filtering", false),
+            ("kubelet", "No space left on device", false),
+        ] {
+            let locks = format!("Package name: {lock}\n");
+            let mut cx = Bench::default().says("dnf -q versionlock list --disablerepo=*", &locks).step(&[]);
+            bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+            let output = Output { code: 1, stderr: stderr.into(), ..Output::default() };
+            assert_eq!(ended(&cx, &Host::of(&cx).unwrap(), &output).await.is_ok(), is_postponed, "{stderr}");
+        }
     }
 }

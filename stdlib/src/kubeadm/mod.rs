@@ -7,6 +7,8 @@ use crate::checks::check;
 use crate::packages::files::{self, BySource};
 
 pub(crate) mod addons;
+mod ask_kubeadm;
+mod ask_kubelet;
 pub(crate) mod certificates;
 mod certs_renew;
 mod check_rollback;
@@ -50,7 +52,10 @@ pub(crate) fn verbs() -> Vec<Verb> {
         check("check way back", |cx| Box::pin(check_way_back::check(cx))),
         verb(
             "download packages",
-            BySource { packages: download_packages::DownloadPackages, files: files::Download },
+            ask_kubelet::ThenAskKubelet(BySource {
+                packages: download_packages::DownloadPackages,
+                files: files::Download,
+            }),
         ),
         verb("download images", download_images::DownloadImages),
         verb("kubeadm upgrade plan", upgrade_plan::KubeadmPlan),

@@ -63,7 +63,7 @@ fn images(cluster: &Json, to: &Version) -> Vec<Image> {
         all.extend(pinned.or(tag).map(|tag| Image { name, tag: tag.to_string(), certain }));
     };
     if cluster["dns"]["disabled"] != true {
-        other("coredns", "/dns", known.map(|release| release.coredns.as_str()));
+        other("coredns", "/dns", known.map(|release| release.coredns_of(to)));
     }
     if cluster["etcd"]["external"].is_null() {
         other("etcd", "/etcd/local", known.map(|release| release.etcd_of(to)));
@@ -72,16 +72,15 @@ fn images(cluster: &Json, to: &Version) -> Vec<Image> {
 }
 
 /// Returns the images that kubeadm of a version pulls on a control plane node. The tags of etcd, CoreDNS and pause are
-/// only known for patch releases in the table. For a newer patch release, kubeadm pulls these images itself.
-pub(crate) fn of_control_plane(cluster: &Json, version: &Version, etcd: bool) -> Vec<String> {
+/// only known for patch releases in the table. For another patch release, kubeadm pulls these images itself.
+pub(crate) fn of_control_plane(cluster: &Json, version: &Version) -> Vec<String> {
     let known = release::RELEASES.of(version.minor()).filter(|release| release.knows(version));
     let is_component =
         |image: &Image| image.name.rsplit('/').next().is_some_and(|name| name.starts_with("kube-"));
     let is_sure = |image: &Image| known.is_some() || is_component(image);
-    let is_here = |image: &Image| etcd || !image.name.ends_with("/etcd");
     let main = text(cluster, "/imageRepository").unwrap_or(DEFAULT);
-    let pause = known.and_then(|release| release.pause.as_ref()).map(|tag| format!("{main}/pause:{tag}"));
-    let images = images(cluster, version).into_iter().filter(is_sure).filter(is_here);
+    let pause = known.and_then(|release| release.pause_of(version)).map(|tag| format!("{main}/pause:{tag}"));
+    let images = images(cluster, version).into_iter().filter(is_sure);
     images.map(|image| image.to_string()).chain(pause).collect()
 }
 

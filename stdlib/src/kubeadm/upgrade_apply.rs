@@ -46,6 +46,8 @@ impl Action for KubeadmApply {
         let mut options = Options::of(cx)?;
         upgrade::prepare(cx, &host, &target, &mut options).await?;
         let mut words = vec![target.to_string(), "--yes".to_string()];
+        // `check version skew` has asked for `candidates=allow`. This option also covers alpha and beta versions.
+        words.extend(target.is_prerelease().then(|| "--allow-experimental-upgrades".to_string()));
         words.extend(options.words(Upgrade::Apply, target.minor())?);
         Upgrade::Apply.begin(cx, &host, &options, words).await
     }

@@ -5,8 +5,10 @@
 use crate::host::windows;
 use crate::kubeadm::kubelet_files::KubeletFiles;
 use crate::kubeadm::options::{Options, Upgrade};
+use crate::kubeadm::settings::Kubelet;
 use crate::kubeadm::write_kubelet_configuration::CONFIG;
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
+use crate::preflight::check_flags;
 use crate::verb::*;
 
 /// The configuration of the kubelet on Windows, where kubeadm writes to the system drive.
@@ -61,6 +63,7 @@ impl Action for KubeadmNode {
             return windows::kubeadm_upgrade_node(&host, &target, words).await;
         }
         upgrade::fits(&host, &target).await?;
+        refuse_left_flags(cx, &host, &target).await?;
         Upgrade::Node.begin(cx, &host, &options, words).await
     }
 
@@ -102,6 +105,25 @@ impl Action for KubeadmNode {
         // The old kubelet may have rejected the newer configuration, so restart it with the old one.
         host.change(&["systemctl", "restart", "kubelet"]).await
     }
+}
+
+/// Fails if a node skips the only kubeadm that removes one of its flags. Its new kubelet would not start after the drain.
+async fn refuse_left_flags(cx: &Context, host: &Host, target: &Version) -> Result<()> {
+    let skips = |node: &&Node| node.kubelet.as_ref().is_some_and(|old| old.minor + 1 < target.minor);
+    let Some(node) = host.node.as_deref().filter(skips) else { return Ok(()) };
+    let kubelet = Kubelet::read(cx, node, Vec::new()).await?;
+    for source in kubelet.sources.iter().filter(|source| source.is_kubeadms) {
+        for name in source.flags.keys() {
+            if let Some(minor) = check_flags::taken_out_by(name).filter(|minor| *minor < target.minor()) {
+                let text = format!(
+                    "the kubelet {target} does not know --{name}, and only kubeadm {minor} removes it"
+                );
+                return Err(Failure::last(text)
+                    .with_hint(format!("remove it from {} on {}", source.place, host.name)));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn config(host: &Host) -> &'static str {

@@ -4,6 +4,7 @@
 use crate::kubeadm::configuration::{
     CLUSTER, ConfigurationKind, KUBELET, StoredConfiguration, differences, merge, yaml,
 };
+use crate::preflight::check_flags;
 use crate::verb::*;
 
 /// The fields of a ClusterConfiguration that only affect the manifests of static pods.
@@ -94,6 +95,11 @@ async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfigurati
     let Some(patch) = documents.into_iter().find(|d| d["kind"] == kind.name) else { return Ok(None) };
     let mut wanted = kept.value.clone();
     merge(&mut wanted, &patch);
+    if let Some(text) = kept.version().and_then(|now| check_flags::of_kubeadm(&wanted, now.minor()).pop()) {
+        let hint =
+            format!("set it to `null` under `featureGates` in {path}: kubeadm writes no static pod with it");
+        return Err(Failure::last(text).with_hint(hint).for_certain());
+    }
     let paths = differences(&kept.value, &wanted);
     let refused: Vec<(&String, &str)> =
         paths.iter().filter_map(|path| Some((path, refusal(kind, path)?))).collect();
@@ -193,6 +199,7 @@ mod tests {
     async fn refuses_other_changes_with_a_hint() {
         for (file, path, hint) in [
             ("kubernetesVersion: v1.34.2", "kubernetesVersion", "std/kubeadm-minor"),
+            ("featureGates: { EtcdLearnerMode: true }", "EtcdLearnerMode, which is gone", "`null`"),
             ("networking: { podSubnet: 10.0.0.0/8 }", "networking.podSubnet", "flags"),
             ("apiServer: { certSANs: [a.b] }", "apiServer.certSANs", "certs apiserver"),
             ("etcd: { local: { dataDir: /data } }", "etcd.local.dataDir", "move its data"),

@@ -118,7 +118,7 @@ impl Action for Install {
             // Each minor release has a separate repository. The node's file stays, because the next attempt needs it.
             if !old.iter().all(|package| available.contains(package))
                 && let Some(version) = old.first().and_then(|package| kubernetes(&package.version))
-                && !packages.use_other(version.minor(), None).await?
+                && !packages.use_other(version.minor(), packages.base_for(&version).await?.as_deref()).await?
             {
                 packages.update().await?;
             }

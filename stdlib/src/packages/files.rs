@@ -60,7 +60,7 @@ fn given(cx: &Context) -> Result<Option<String>> {
     let Some(base) = args::optional_text(cx, "base") else { return Ok(None) };
     let address = if base.starts_with('/') { format!("file://{base}") } else { base.to_string() };
     // The node keeps the address, and later runs print it.
-    if address.split('/').nth(2).is_some_and(|host| host.contains('@')) {
+    if runtime::address::Address(&address).has_login() {
         let hint = "write the login into the files .curlrc of root and of your ssh user on each node, or use a folder there";
         return Err(Failure::last("the address of the mirror contains a login").with_hint(hint));
     }
@@ -96,13 +96,14 @@ async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>> {
     Ok(found)
 }
 
-fn next(binary: &Binary) -> String {
-    format!("{}.next", binary.path)
+/// Returns the path of the download that will replace a program.
+pub(super) fn next(path: &str) -> String {
+    format!("{path}.next")
 }
 
 /// Returns the file in which a host already has a binary, from a download or from before an upgrade.
 async fn kept(host: &Host, binary: &Binary) -> Option<String> {
-    for path in [next(binary), binary::previous(&binary.path)] {
+    for path in [next(&binary.path), binary::previous(&binary.path)] {
         if version_of(host, &path).await.is_ok_and(|version| version == binary.version) {
             return Some(path);
         }
@@ -195,7 +196,7 @@ async fn download(cx: &Context, host: &Host, handle: Option<&Value>) -> Result<P
     }
     for binary in missing(cx, host).await? {
         let verified = binary::verify(host, &binary).await?;
-        host.change(&["mv", "-f", &verified, &next(&binary)]).await?;
+        host.change(&["mv", "-f", &verified, &next(&binary.path)]).await?;
     }
     Ok(Progress::Done(Value::None))
 }
@@ -253,7 +254,7 @@ async fn install(cx: &Context, handle: Option<&Value>) -> Result<Progress> {
         return Ok(running);
     }
     for (binary, _) in outdated(cx, &host).await? {
-        let next = next(&binary);
+        let next = next(&binary.path);
         // The swap overwrites the previous program.
         match kept(&host, &binary).await {
             Some(path) if path == next => {}

@@ -5,9 +5,13 @@ use crate::host::words;
 use crate::packages::repository::Repository;
 use crate::verb::*;
 
+pub(crate) mod apt_login;
+pub(crate) mod downloaded;
 pub(crate) mod files;
+pub(crate) mod old_repository;
 pub(crate) mod repository;
 pub(crate) mod signing_key;
+pub(crate) mod trusted_key;
 
 /// The Kubernetes packages that kup installs.
 pub(crate) const KUBERNETES: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
@@ -102,7 +106,7 @@ impl<'a> Packages<'a> {
                 self.host.change(&["mkdir", "-p", "-m", "0755", FOLDER]).await?;
                 let ending = other.path.rsplit('.').next().unwrap_or("list");
                 let path = format!("{FOLDER}/kubernetes.{ending}");
-                Repository { content: other.used().to_string(), path: path.clone() }.write(self.host).await?;
+                self.host.write(&path, other.used(), other.mode_of_new_file()).await?;
                 // Keep the existing indexes. The package caches are disabled, because they only cover the node's own repositories.
                 let sources = format!("-o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList={path}");
                 let caches =
@@ -122,6 +126,27 @@ impl<'a> Packages<'a> {
         Ok(true)
     }
 
+    /// Returns the address of the repositories with a version, if the node uses those of the other channel.
+    pub(crate) async fn base_for(&self, version: &Version) -> Result<Option<String>> {
+        let own = self.repository().await?;
+        Ok(own.as_ref().and_then(Repository::address).and_then(|(base, _)| other_channel(base, version)))
+    }
+
+    /// Returns whether apt could install packages from the repository of [`Packages::use_other`] together with the node's own
+    /// ones. apt takes one list and one folder of sources, and that repository needs one of these places. So kup tries both.
+    pub(crate) async fn fit_with_own_sources(&self, packages: &[Package]) -> Result<bool> {
+        let with_own_folder = "-o Dir::Etc::SourceParts=sources.list.d".to_string();
+        let with_own_list = format!("-o Dir::Etc::SourceList=sources.list -o Dir::Etc::SourceParts={FOLDER}");
+        for sources in [with_own_folder, with_own_list] {
+            let mut command = self.install(packages, InstallMode::DownloadOnly).await?;
+            command.argv.extend(words_of(&format!("--simulate {sources}")));
+            if self.host.run(command).await?.ok() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the installed packages among `names`, in the same order.
     pub(crate) async fn installed(&self, names: &[String]) -> Result<Vec<Package>> {
         let query: &[&str] = match self.manager {
@@ -138,7 +163,7 @@ impl<'a> Packages<'a> {
 
     /// Runs a command that reads. It may fail with one of the `expected` messages.
     async fn query(&self, command: Command, expected: [&str; 2]) -> Result<Output> {
-        let output = self.host.run(command.clone()).await?;
+        let output = apt_login::query(self.host, command.clone()).await?;
         let is_expected =
             expected.iter().any(|words| output.stdout.contains(words) || output.stderr.contains(words));
         if is_expected { Ok(output) } else { failure::expect(&words(&command), output) }
@@ -329,6 +354,15 @@ impl<'a> Packages<'a> {
     }
 }
 
+/// Releases are in `core:/stable:`, and pre-releases in `core:/prerelease:`. Returns the right address for a version, or
+/// `None` if `base` is right.
+pub(crate) fn other_channel(base: &str, version: &Version) -> Option<String> {
+    let (wrong, right) =
+        if version.is_prerelease() { ("stable", "prerelease") } else { ("prerelease", "stable") };
+    let (start, channel) = base.rsplit_once('/')?;
+    Some(format!("{start}/{right}{}", channel.strip_prefix(wrong)?))
+}
+
 /// Returns the packages in the output of `apt-cache madison`, from lines such as
 /// ` kubeadm | 1.34.4-1.1 | https://pkgs.k8s.io/core:/stable:/v1.34/deb  Packages`.
 pub(crate) fn madison(said: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -409,9 +443,8 @@ pub(crate) enum InstallMode {
 
 /// Returns the Kubernetes version of a package version: `1.34.4` for `1.34.4-1.1`, `1.35.0-rc.1` for `1.35.0~rc.1-1.1`.
 pub(crate) fn kubernetes(version: &str) -> Option<Version> {
-    let plain = version.split_once(':').map_or(version, |(_epoch, rest)| rest);
-    let upstream = plain.split_once('-').map_or(plain, |(upstream, _revision)| upstream);
-    upstream.replace('~', "-").parse().ok()
+    // Unlike in what people write, all text after the dash is the revision.
+    dsl::written::version(version.split('-').next()?).ok()
 }
 
 /// Returns whether a text is a valid package version, and therefore safe in a command.

@@ -3,7 +3,7 @@
 
 use crate::etcd::cluster::Etcd;
 use crate::etcd::releases::{self, Upgrade};
-use crate::etcd::snapshot_tool::SnapshotTool;
+use crate::etcd::snapshot_tool::{self, SnapshotTool};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
 use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::configuration::CLUSTER;
@@ -52,10 +52,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     if moves && members > 1 {
         etcd_servers::judge(cx, &status.members, to.is_some(), &mut findings).await?;
     }
-    if moves && SnapshotTool::find(&etcd).await?.is_none() {
+    let lacking = if moves { without_snapshot_tool(cx, &etcd, &known).await? } else { Vec::new() };
+    if !lacking.is_empty() {
         let text = format!(
             "neither the image of etcd nor {} has etcdutl, so kup cannot test or restore a snapshot",
-            host.name
+            lacking.join(", ")
         );
         findings.warn(nameless(text).with_hint("install etcdutl on each control plane node"));
     }
@@ -68,6 +69,19 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     releases::judge(&mut findings, &status.version, members, upgrade);
     let summary = format!("{} of etcd {} well{place}", count(members, "member"), status.version);
     findings.conclude(summary, if moves { releases::HINT } else { releases::OTHER_TOOL })
+}
+
+/// Returns the hosts that need their own etcdutl, and have none. A restore runs it on each of them.
+async fn without_snapshot_tool(cx: &Context, etcd: &Etcd, members: &[&Node]) -> Result<Vec<String>> {
+    let mut lacking = Vec::new();
+    if !matches!(SnapshotTool::find(etcd).await?, Some(SnapshotTool::OfMember(_))) {
+        for node in members {
+            if !snapshot_tool::is_on(&Host::named(cx, node)).await? {
+                lacking.push(node.name.clone());
+            }
+        }
+    }
+    Ok(lacking)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use indexmap::IndexMap;
 
-use crate::finding::REMOVED_FLAG;
+use crate::finding::{KUBEADM_CONFIGURATION, REMOVED_FLAG};
 use crate::host::facts::{self, Facts};
 use crate::host::try_together;
 use crate::kubeadm::configuration::CLUSTER;
@@ -56,6 +56,8 @@ struct Flag {
 /// Feature gates, plugins, or versions of a configuration.
 #[derive(Deserialize)]
 struct Removed {
+    /// `kubeadm` for its own feature gates. The components of Kubernetes share all others.
+    component: Option<String>,
     names: Vec<String>,
     removed: Minor,
 }
@@ -86,6 +88,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     let cluster = kept.map(|kept| kept.value).unwrap_or_default();
     findings.against.extend(of_configuration(&cluster, &in_manifests, to));
+    findings.named.extend(of_kubeadm(&cluster, to).into_iter().map(|text| KUBEADM_CONFIGURATION.here(text)));
     if let Some((place, configuration)) = proxy {
         let texts = gates_in(&configuration).filter_map(|(name, value)| gate("kube-proxy", name, value, to));
         findings.against.extend(texts.map(|text| format!("{text}: {place}")));
@@ -186,6 +189,13 @@ fn of_configuration(cluster: &Json, known: &[String], to: Minor) -> Vec<String> 
     new.map(|text| format!("the ClusterConfiguration: {text}")).collect()
 }
 
+/// Returns the feature gates of kubeadm itself that a release has removed. Each makes the ClusterConfiguration invalid.
+pub(crate) fn of_kubeadm(cluster: &Json, to: Minor) -> Vec<String> {
+    let rows = TABLE.gates.iter().filter(|row| row.component.as_deref() == Some("kubeadm"));
+    let used: Vec<&str> = gates_in(cluster).map(|(name, _)| name).collect();
+    gone(rows, &used, "the ClusterConfiguration: kubeadm has the feature gate", to)
+}
+
 /// Returns the flags, feature gates and admission plugins of a component that the target does not accept. `kubeadms` means
 /// that kubeadm wrote the flags. kubeadm then drops some of them by itself during the upgrade.
 pub fn of_component(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> Vec<String> {
@@ -201,8 +211,16 @@ pub fn of_component(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -
 
 /// Returns the minor releases whose kubeadm takes a flag away from the kubelet. Later ones do not do this.
 pub(crate) fn kubelet_stops() -> Vec<Minor> {
-    let taken_out = TABLE.flag.iter().filter(|flag| flag.component == "kubelet" && flag.kubeadm_takes_out);
-    taken_out.map(|flag| flag.removed).collect()
+    taken_from_kubelet().map(|flag| flag.removed).collect()
+}
+
+/// Returns the minor release whose kubeadm takes this flag away from the kubelet.
+pub(crate) fn taken_out_by(name: &str) -> Option<Minor> {
+    taken_from_kubelet().find(|flag| flag.names.iter().any(|known| known == name)).map(|flag| flag.removed)
+}
+
+fn taken_from_kubelet() -> impl Iterator<Item = &'static Flag> {
+    TABLE.flag.iter().filter(|flag| flag.component == "kubelet" && flag.kubeadm_takes_out)
 }
 
 fn removed_flags(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> Vec<String> {
@@ -217,8 +235,13 @@ fn removed_flags(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> V
 }
 
 /// Returns a sentence that begins with `start` for each of the used names that the target has removed.
-fn gone(rows: &[Removed], used: &[&str], start: &str, to: Minor) -> Vec<String> {
-    let rows = rows.iter().filter(|row| row.removed <= to);
+fn gone<'t>(
+    rows: impl IntoIterator<Item = &'t Removed>,
+    used: &[&str],
+    start: &str,
+    to: Minor,
+) -> Vec<String> {
+    let rows = rows.into_iter().filter(|row| row.removed <= to);
     let names = rows.flat_map(|row| row.names.iter().map(move |name| (name, row)));
     let names = names.filter(|(name, _)| used.contains(&name.as_str()));
     names.map(|(name, row)| format!("{start} {name}, which is gone since {}", row.removed)).collect()
@@ -226,7 +249,8 @@ fn gone(rows: &[Removed], used: &[&str], start: &str, to: Minor) -> Vec<String> 
 
 fn gate(who: &str, name: &str, value: bool, to: Minor) -> Option<String> {
     let has = |names: &[String]| names.iter().any(|known| known == name);
-    if let Some(gone) = TABLE.gates.iter().find(|gates| gates.removed <= to && has(&gates.names)) {
+    let mut shared = TABLE.gates.iter().filter(|gates| gates.component.is_none());
+    if let Some(gone) = shared.find(|gates| gates.removed <= to && has(&gates.names)) {
         return Some(format!("{who} has the feature gate {name}, which is gone since {}", gone.removed));
     }
     let is_broken = |lock: &&Locked| lock.since <= to && lock.value != value && has(&lock.names);
@@ -445,5 +469,24 @@ mod tests {
             "the ClusterConfiguration: kube-scheduler has the feature gate SidecarContainers=false, which is locked to true since v1.33; \
              kube-proxy has the feature gate NFTablesProxyMode=false, which is locked to true since v1.33: the ConfigMap kube-system/kube-proxy"
         );
+    }
+
+    #[tokio::test]
+    async fn reports_the_removed_feature_gates_of_kubeadm_itself() {
+        for (gate, last, removed) in [
+            ("EtcdLearnerMode", "v1.32", "v1.33"),
+            ("ControlPlaneKubeletLocalMode", "v1.35", "v1.36"),
+            ("NodeLocalCRISocket", "v1.36", "v1.37"),
+            ("PublicKeysECDSA", "v1.36", "v1.37"),
+        ] {
+            let bench = Bench::default();
+            let text = format!("kind: ClusterConfiguration\nfeatureGates: {{ {gate}: true }}\n");
+            let map =
+                json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": text } });
+            bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+            assert!(on(bench.clone(), last).await.is_ok(), "{gate}");
+            let said = on(bench, removed).await.unwrap_err();
+            assert!(said.ends_with(&format!("feature gate {gate}, which is gone since {removed}")), "{said}");
+        }
     }
 }

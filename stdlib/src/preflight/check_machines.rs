@@ -1,21 +1,27 @@
 //! `check machines`: checks that each node meets the requirements of the target, usually with one command per node. The
 //! requirements are free disk space, a synchronized clock, no swap unless the kubelet allows it, a supported
-//! container runtime, kernel and cgroup version, and a certificate with which the kubelet can start again.
+//! container runtime, kernel and cgroup version, the tools of an upgrade, and a certificate with which the kubelet can start again.
 
 use std::collections::BTreeMap;
 
-use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, RUNTIME, SWAP};
+use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, RUNTIME, SWAP};
 use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
 use crate::host::try_together;
 use crate::kubeadm::flags::{self, MANIFESTS};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::settings::{self, Holds, Kubelet};
+use crate::preflight::tools;
 use crate::release::{Dated, Weight, numbers};
 use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 /// The command that lists the active swap.
 pub(super) const SWAPS: NamedCommand = ("swaps", "cat /proc/swaps");
+
+/// The commands that read the IDs for the user namespaces of pods, and the first minor version whose kubelet refuses a range
+/// with the ID 4294967295. <https://github.com/kubernetes/kubernetes/pull/141345>
+const ID_RANGES: [NamedCommand; 2] = [("/etc/subuid", "cat /etc/subuid"), ("/etc/subgid", "cat /etc/subgid")];
+const ID_RANGES_FROM: u32 = 38;
 
 /// The folder to which kubeadm copies the data of etcd, in its folder `tmp`.
 const KUBEADM: &str = "/etc/kubernetes";
@@ -120,6 +126,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         unreadable_thresholds(&kubelet, &mut findings);
         swap(&kubelet, &mut findings);
         software(&kubelet, to, &mut findings);
+        id_ranges(&kubelet.facts, to, &mut findings);
+        tools::judge(&kubelet.facts, &mut findings);
         certificate.named.into_iter().for_each(|finding| findings.refuse(finding));
         certificate.warnings.into_iter().for_each(|finding| findings.warn(finding));
         all.push(kubelet.facts);
@@ -150,6 +158,8 @@ async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)>
         .extend(facts::queries(&MANIFESTS).into_iter().filter(|(name, _)| name == "etcd" && node.stacked()));
     queries.extend(settings::Runtime::of(node).map(|runtime| facts::file(&runtime.file)));
     queries.extend(Folders::of(node, None).queries());
+    queries.extend(facts::queries(&ID_RANGES));
+    queries.extend(tools::queries(node));
     queries.push(kubelet_certificate::query());
     let mut kubelet = Kubelet::read(cx, node, queries).await?;
     let folders = Folders::of(node, Some(&kubelet));
@@ -289,6 +299,27 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
     if to >= TABLE.kernel.from && older(&node.kernel, &TABLE.kernel.least) {
         let text = format!("kernel {}; control groups v2 need {} or later", node.kernel, TABLE.kernel.least);
         findings.warn(CGROUPS.on(&node.name, text));
+    }
+}
+
+/// Reports a range of the user `kubelet` with which the kubelet does not start. A line is `kubelet:FIRST:COUNT`.
+fn id_ranges(facts: &Facts, to: Minor, findings: &mut Findings) {
+    let end = |line: &str| {
+        let (first, count) = line.trim().strip_prefix("kubelet:")?.split_once(':')?;
+        Some(first.parse::<u64>().ok()?.saturating_add(count.parse().ok()?))
+    };
+    for (path, _) in ID_RANGES {
+        if to.minor >= ID_RANGES_FROM
+            && facts.of(path).lines().filter_map(end).any(|end| end > u64::from(u32::MAX))
+        {
+            let text = format!(
+                "the range of kubelet in {path} reaches {}, so a kubelet of {to} does not start",
+                u32::MAX
+            );
+            let hint =
+                "lower the last number of that line by a multiple of 65536, until the range ends earlier";
+            findings.refuse(ID_RANGE.on(&facts.node.name, text).with_hint(hint));
+        }
     }
 }
 
@@ -531,5 +562,19 @@ mod tests {
         assert!(
             on(bench, &WELL, "v1.34").await.unwrap_err().contains("/etc/kubernetes/kubelet.conf expired")
         );
+    }
+
+    #[tokio::test]
+    async fn reports_a_range_of_ids_that_the_kubelet_refuses() {
+        for (line, to, is_refused) in [
+            ("kubelet:65536:4294901760", "v1.38", true),
+            ("kubelet:65536:4294901760", "v1.37", false),
+            ("kubelet:65536:4294836224", "v1.38", false),
+            ("ann:65536:4294901760", "v1.38", false),
+        ] {
+            let said =
+                on(Bench::default().file("/etc/subgid", line), &WELL, to).await.err().unwrap_or_default();
+            assert_eq!(said.contains("/etc/subgid reaches 4294967295"), is_refused, "{line} {to}");
+        }
     }
 }

@@ -1,16 +1,19 @@
 //! `check packages`: checks that the package repository of every node that still needs the upgrade has the target
 //! version. The configured repository may be for another minor release, or the packages may come from a mirror. In
 //! these cases kup reads the package index of the target's minor release separately, without changing the node's
-//! repository. The check also verifies that apt's signing key for the repository has not expired, which otherwise
-//! only `apt update` would report.
+//! repository. The check also verifies that the signing key of the repository has not expired, which otherwise
+//! only the package manager would report.
 
 use std::collections::BTreeMap;
 
 use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
 use crate::host::{binary, rancher, together};
-use crate::node::package_repository::{self, SOON};
+use crate::node::package_repository;
 use crate::packages::repository::Repository;
-use crate::packages::{KUBERNETES, Packages, files, lifted, madison, offered, words_of};
+use crate::packages::trusted_key::{SOON, TrustedKey};
+use crate::packages::{
+    KUBERNETES, Packages, apt_login, files, kubernetes, lifted, madison, offered, other_channel, words_of,
+};
 use crate::preflight::check_version_skew::is_kubeadm;
 use crate::release::Weight;
 use crate::verb::*;
@@ -74,11 +77,6 @@ fn is_at(node: &Node, version: &Version) -> bool {
     node.kubelet.as_ref().is_some_and(|kubelet| kubelet.release() == version.release())
 }
 
-/// Parses the version of a package: `1.34.4-1.1` and `1.34.4-150500.1.1` are v1.34.4. Debian writes `1.35.0~rc.1` for a pre-release.
-fn package(text: &str) -> Option<Version> {
-    text.replace('~', "-").parse().ok().as_ref().map(Version::release)
-}
-
 /// The finding about one node, if there is one, and whether it prevents the upgrade.
 type Verdict = Option<(Weight, Finding)>;
 
@@ -115,27 +113,40 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
     };
     let repository = Repository::find(host, manager).await?;
     let repository = repository.as_ref();
-    match manager {
-        PackageManager::Dnf => {
-            Ok(dnf(host, repository, version, base).await?.lacks(version).and_then(missing))
-        }
-        PackageManager::Apt => match apt(host, repository, version, base).await?.lacks(version) {
-            Some(why) => Ok(missing(why)),
-            None => key(cx, host, repository).await,
-        },
+    let offered = match manager {
+        PackageManager::Dnf => dnf(host, repository, version, base).await,
+        PackageManager::Apt => apt(host, repository, version, base).await,
+    };
+    let used = base.or(repository.and_then(Repository::address).map(|(own, _)| own));
+    let channel_hint = used.and_then(|used| other_channel(used, version)).map(|_| {
+        let channel = if version.is_prerelease() { "prerelease" } else { "stable" };
+        format!("name the repositories of this version, or your mirror of them: `--set mirror=https://pkgs.k8s.io/core:/{channel}:`")
+    });
+    let offered = offered.map_err(|failure| match &channel_hint {
+        Some(hint) => failure.with_hint(hint),
+        None => failure,
+    })?;
+    match (offered.lacks(version), repository) {
+        (Some(why), _) => Ok(Some((
+            Weight::Refuse,
+            NO_PACKAGES.on(&host.name, why).with_hint(channel_hint.unwrap_or_default()),
+        ))),
+        (None, Some(repository)) => key(cx, host, manager, repository).await,
+        (None, None) => Ok(None),
     }
 }
 
-/// Checks when the signing keys expire that apt uses for the repository. Ignores a keyring that cannot be read.
-async fn key(cx: &Context, host: &Host, repository: Option<&Repository>) -> Result<Verdict> {
-    let Some(path) = repository.and_then(Repository::keyring) else { return Ok(None) };
-    let ends = package_repository::keyring(host, path).await?.and_then(|keyring| keyring.ends());
+/// Checks when the signing keys of the repository expire. Ignores a keyring that cannot be read.
+async fn key(cx: &Context, host: &Host, manager: PackageManager, repository: &Repository) -> Result<Verdict> {
+    let Some(key) = TrustedKey::find(host, manager, repository).await? else { return Ok(None) };
     let now = cx.ports.clock.wall();
-    let Some(ends) = ends.filter(|ends| *ends <= now + SOON && !package_repository::fetches(cx)) else {
+    let Some(ends) = key.ends().filter(|ends| *ends <= now + SOON && !package_repository::fetches(cx)) else {
         return Ok(None);
     };
-    let (weight, verb) = if ends <= now { (Weight::Refuse, "ended") } else { (Weight::Note, "ends") };
-    let text = format!("the signing key in {path} {verb} on {}", timestamp(ends).strftime("%Y-%m-%d"));
+    let weight = if ends <= now && key.is_enforced().await? { Weight::Refuse } else { Weight::Note };
+    let verb = if ends <= now { "ended" } else { "ends" };
+    let text =
+        format!("the signing key in {} {verb} on {}", key.place(), timestamp(ends).strftime("%Y-%m-%d"));
     Ok(Some((weight, EXPIRED_KEY.on(&host.name, text).with_hint(FETCH_KEY))))
 }
 
@@ -148,7 +159,7 @@ impl OfferedVersions {
     fn of<'t>(packages: impl Iterator<Item = (&'t str, &'t str)>) -> OfferedVersions {
         let mut offer = OfferedVersions::default();
         for (name, version) in packages.filter(|(name, _)| KUBERNETES.contains(name)) {
-            let Some(version) = package(version) else { continue };
+            let Some(version) = kubernetes(version).as_ref().map(Version::release) else { continue };
             offer.0.entry(name.to_string()).or_default().push(version);
         }
         offer
@@ -197,17 +208,10 @@ async fn apt(
 
 /// Reads the index of a repository without adding the repository to the node.
 async fn index(host: &Host, base: &str, version: &Version) -> Result<OfferedVersions> {
-    let file = format!("/tmp/kup-packages-{}", version.minor());
     let from = format!("{base}/{}/deb/Packages", version.minor());
-    let helper = ["/usr/lib/apt/apt-helper", "download-file", &from, &file];
-    let output = host.run(Command::read(helper)).await?;
-    let text = if output.ok() { host.read(&file).await } else { Ok(None) };
-    host.run(Command::read(["rm", "-f", &file])).await?;
-    match text? {
-        Some(text) => Ok(OfferedVersions::of(entries(&text))),
-        None if output.ok() => Err(Failure::transient(format!("apt-helper left no {file}"))),
-        None => Err(not_fetched(&from, &output)),
-    }
+    let content = apt_login::download(host, &from, &format!("kup-packages-{}", version.minor())).await?;
+    let content = content.map_err(|output| not_fetched(&from, &output))?;
+    Ok(OfferedVersions::of(entries(&String::from_utf8_lossy(&content))))
 }
 
 /// Returns the failure of a download. With status 404 or 403, the repository does not have this
@@ -249,10 +253,7 @@ async fn dnf(
 async fn dnf_list(host: &Host, argv: Vec<String>) -> Result<OfferedVersions> {
     let output = host.run(Command::read(argv).as_root()).await?;
     if output.ok() {
-        // The version may start with an epoch: `1:1.34.4`.
-        let plain = offered(&output.stdout)
-            .map(|(name, version)| (name, version.rsplit(':').next().unwrap_or_default()));
-        return Ok(OfferedVersions::of(plain));
+        return Ok(OfferedVersions::of(offered(&output.stdout)));
     }
     // dnf exits with 1 if nothing matches, but also if a repository does not answer.
     if output.stderr.contains("No matching") {
@@ -484,7 +485,7 @@ mod tests {
 
     #[test]
     fn parses_package_versions() {
-        let read = |text: &str| package(text).unwrap().to_string();
+        let read = |text: &str| kubernetes(text).unwrap().to_string();
         assert_eq!(read("1.34.4-1.1"), "v1.34.4");
         assert_eq!(read("1.34.4-150500.1.1"), "v1.34.4");
         assert_eq!(read("1.35.0~rc.1-1.1"), "v1.35.0-rc.1");

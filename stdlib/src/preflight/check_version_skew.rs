@@ -269,8 +269,11 @@ fn notes(cluster: &Inventory, low: &Version, to: &Version, today: Option<Date>) 
         return vec![format!("kup's table ends before {} ({})", to.minor(), RELEASES.known_until)];
     };
     let mut notes = Vec::new();
-    if today.is_some_and(|today| today > release.eol) {
-        notes.push(format!("{} is out of support since {}", to.minor(), release.eol));
+    if let Some(candidate) = &release.candidate {
+        notes.push(format!("kup knows {} only up to {candidate}", to.minor()));
+    }
+    if let Some(eol) = release.eol.filter(|eol| today.is_some_and(|today| today > *eol)) {
+        notes.push(format!("{} is out of support since {eol}", to.minor()));
     }
     // kubeadm does not upgrade an etcd that it did not set up.
     let stacked = cluster.nodes.values().any(|node| node.stacked() && node.apiserver.is_some());
@@ -439,7 +442,7 @@ mod tests {
     #[test]
     fn an_unknown_release_is_a_note() {
         let new = check(&["cp1 v1.38.0 v1.38.0"], "v1.39.0", false);
-        assert_eq!(new, "v1.38.0 to v1.39.0, one minor up; note: kup's table ends before v1.39 (2026-12-20)");
+        assert_eq!(new, "v1.38.0 to v1.39.0, one minor up; note: kup's table ends before v1.39 (2026-12-28)");
         let old = check(&["cp1 v1.30.0 v1.30.0"], "v1.31.2", false);
         assert_eq!(old, "v1.30.0 to v1.31.2, one minor up; note: v1.31 is out of support since 2025-11-11");
     }

@@ -29,6 +29,7 @@ pub mod check_version_skew;
 pub(crate) mod check_webhooks;
 pub(crate) mod removed_apis;
 pub(crate) mod scheduling;
+mod tools;
 
 pub use self::check_addons::is_addon;
 pub use self::scheduling::{may_take, selects};

@@ -15,10 +15,15 @@ use crate::tables::{DatedTable, table};
 pub(crate) struct Release {
     /// The version, such as `v1.34`.
     pub(crate) minor: Minor,
-    /// The end of its support.
-    pub(crate) eol: Date,
+    /// The pre-release that this row describes, as long as kup knows no release of the minor version.
+    pub(crate) candidate: Option<Version>,
+    /// The end of its support. A candidate has none.
+    pub(crate) eol: Option<Date>,
     /// The newest patch release without known problems.
     newest: u32,
+    /// The first patch release for which the following tags are certain.
+    #[serde(default)]
+    images_from: u32,
     /// The tag of the etcd image that kubeadm installs with it.
     pub(crate) etcd: String,
     /// The etcd of later patch releases, if it differs.
@@ -26,7 +31,18 @@ pub(crate) struct Release {
     /// The tag of the CoreDNS image that kubeadm installs with it.
     pub(crate) coredns: String,
     /// The tag of the pause image that kubeadm pulls, if known.
-    pub(crate) pause: Option<String>,
+    pause: Option<String>,
+    #[serde(default)]
+    listed: Vec<Listed>,
+}
+
+/// The tags that the kubeadm of one release has listed.
+#[derive(Debug, Deserialize)]
+struct Listed {
+    version: Version,
+    etcd: String,
+    coredns: String,
+    pause: String,
 }
 
 /// A newer etcd that kubeadm installs from a certain patch release on.
@@ -58,7 +74,7 @@ impl Table {
             Version { major, minor, patch: release.newest, pre, vendor }
         };
         ReleaseTable {
-            releases: self.release.iter().map(stop).collect(),
+            releases: self.release.iter().filter(|release| release.candidate.is_none()).map(stop).collect(),
             kubelet_skew: self.kubelets_behind,
             kubelet_stops: crate::preflight::check_flags::kubelet_stops(),
         }
@@ -73,13 +89,32 @@ impl Table {
 impl Release {
     /// Returns whether the table knows what this patch release installs.
     pub(crate) fn knows(&self, version: &Version) -> bool {
-        version.patch <= self.newest && version.pre.is_empty()
+        let is_in_row = match &self.candidate {
+            Some(candidate) => version == candidate,
+            None => (self.images_from..=self.newest).contains(&version.patch) && version.pre.is_empty(),
+        };
+        is_in_row || self.listed(version).is_some()
+    }
+
+    fn listed(&self, version: &Version) -> Option<&Listed> {
+        self.listed.iter().find(|listed| listed.version == *version)
     }
 
     /// Returns the tag of the etcd image that kubeadm installs with this patch release.
     pub(crate) fn etcd_of(&self, version: &Version) -> &str {
         let late = self.etcd_late.as_ref().filter(|late| version.patch >= late.from);
-        late.map_or(&self.etcd, |late| &late.tag)
+        let usual = late.map_or(&self.etcd, |late| &late.tag);
+        self.listed(version).map_or(usual, |listed| &listed.etcd)
+    }
+
+    /// Returns the same for CoreDNS.
+    pub(crate) fn coredns_of(&self, version: &Version) -> &str {
+        self.listed(version).map_or(&self.coredns, |listed| &listed.coredns)
+    }
+
+    /// Returns the same for the pause image, if it is known.
+    pub(crate) fn pause_of(&self, version: &Version) -> Option<&str> {
+        self.listed(version).map(|listed| listed.pause.as_str()).or(self.pause.as_deref())
     }
 
     /// Returns the minor version of the etcd that kubeadm installs with it, e.g. `3.6`.
@@ -98,9 +133,14 @@ pub(crate) struct Dated {
 }
 
 impl Dated {
-    /// Returns a note if the target is newer than the table, which may then be incomplete.
+    /// Returns a note if the target is newer than the table, or was not released yet. The table may then be incomplete.
     pub(crate) fn note(&self, what: &str, to: Minor) -> Option<String> {
-        (to > self.newest).then(|| format!("kup's table of {what} ends before {to} ({})", self.known_until))
+        if to > self.newest {
+            return Some(format!("kup's table of {what} ends before {to} ({})", self.known_until));
+        }
+        let is_candidate = RELEASES.of(to)?.candidate.is_some();
+        is_candidate
+            .then(|| format!("kup's table of {what} knows only pre-releases of {to}, and may be incomplete"))
     }
 }
 
@@ -132,8 +172,12 @@ mod tests {
         assert!(minors.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{minors:?}");
         let file: toml::Table = include_str!("versions.toml").parse().unwrap();
         for (release, row) in table.release.iter().zip(file["release"].as_array().unwrap()) {
+            let Some(eol) = release.eol else {
+                assert!(release.candidate.is_some(), "{}", release.minor);
+                continue;
+            };
             let released: Date = row["released"].as_str().unwrap().parse().unwrap();
-            assert!(released < release.eol, "{}", release.minor);
+            assert!(released < eol, "{}", release.minor);
             assert!(released <= table.known_until, "{}", release.minor);
         }
     }
@@ -203,5 +247,13 @@ mod tests {
         assert_eq!(dated.note("x", "v1.37".parse().unwrap()), None);
         let note = dated.note("x", "v1.38".parse().unwrap()).unwrap();
         assert_eq!(note, "kup's table of x ends before v1.38 (2026-12-20)");
+    }
+
+    #[test]
+    fn a_candidate_is_named_and_is_never_a_stop_of_an_upgrade() {
+        let minor = "v1.38".parse().unwrap();
+        let dated = Dated { known_until: Date::constant(2026, 12, 28), newest: minor };
+        assert!(dated.note("x", minor).unwrap().contains("only pre-releases of v1.38"));
+        assert!(RELEASES.upgrade_releases().releases.iter().all(|release| release.minor() != minor));
     }
 }

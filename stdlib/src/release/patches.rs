@@ -80,7 +80,8 @@ impl Patches {
     /// Returns why a release must not be installed, as the end of a sentence. Bugs that affect only some clusters do not
     /// count, because all patches of a minor can have one. `check bad releases` warns of them.
     pub fn why_bad(&self, version: &Version) -> Option<String> {
-        let marked = self.bad.contains(&version.release()).then(|| "is marked as bad".to_string());
+        let is_marked = self.bad.contains(version) || self.bad.contains(&version.release());
+        let marked = is_marked.then(|| "is marked as bad".to_string());
         marked.or_else(|| why_refused(version).map(|what| format!("is known as bad ({what})")))
     }
 
@@ -91,8 +92,8 @@ impl Patches {
 
     fn warning(&self, minor: Minor, today: Date) -> Option<String> {
         let until = self.known_until;
-        if let Some(release) = RELEASES.of(minor).filter(|release| release.eol < until) {
-            return Some(format!("{minor} gets no more patches: its support ended on {}", release.eol));
+        if let Some(eol) = RELEASES.of(minor).and_then(|release| release.eol).filter(|eol| *eol < until) {
+            return Some(format!("{minor} gets no more patches: its support ended on {eol}"));
         }
         let is_old = time_between(until, today).is_some_and(|time| time > MAX_TABLE_AGE);
         is_old.then(|| format!("kup's table of patches is from {until}, so {minor} may have a newer patch"))

@@ -258,9 +258,9 @@ pub(super) async fn helper(process: &Process, args: &[&str]) -> ToolResult {
         return Err(output!("apt.file_refused", url, code, status));
     }
     let is_key = url.ends_with("/Release.key");
-    let minor = Repository::at(url).map(|found| found.minor).filter(|_| is_key || url.ends_with("/Packages"));
-    let minor = minor.filter(|minor| process.on(|node| mirror::has(node, *minor)));
-    let releases = Release::all_of(minor.ok_or_else(|| output!("apt.file_not_found", url))?);
+    let found = Repository::at(url).filter(|_| is_key || url.ends_with("/Packages"));
+    let found = found.filter(|found| process.on(|node| mirror::has(node, found.minor)));
+    let releases = found.ok_or_else(|| output!("apt.file_not_found", url))?.releases();
     let entries =
         |name: &'static str| releases.iter().map(move |r| text!("apt.index_entry", name, version = r.deb()));
     let content: String =

@@ -6,6 +6,7 @@ use super::installation::{self, Change, hold_lock, locks, offered_other};
 use super::system_upgrade;
 use crate::cli::{Args, ToolResult, exit, failure, lines, output, success, text, unsupported};
 use crate::faults::{FaultKind, mirror};
+use crate::node::keyring::{self, IMPORTED, OWNER};
 use crate::node::packages::{NAMES, Repository, fits};
 use crate::node::process::{Killed, Process};
 use crate::node::{Node, Packages, Release};
@@ -14,7 +15,10 @@ use crate::shape::PackageManager;
 const EXCLUDED: &str = "All matches were filtered out by exclude filtering";
 
 /// Runs `rpm -q --qf FORMAT NAMES`, and `rpm -qf FILE`. rpm prints its errors on standard output.
-pub(super) fn rpm(node: &Node, args: &[&str]) -> Output {
+pub(super) fn rpm(node: &mut Node, args: &[&str]) -> Output {
+    if let Some(output) = keys(node, args) {
+        return output;
+    }
     if let ["-qf", path] = args {
         let no_owner = exit(1, format!("file {path} is not owned by any package\n"), "");
         return node.owner(path).map_or(no_owner, |package| success(format!("{package}\n")));
@@ -35,6 +39,27 @@ pub(super) fn rpm(node: &Node, args: &[&str]) -> Output {
         output.stdout += &line.replace("%{VERSION}", version).replace("%{RELEASE}", release);
     }
     output
+}
+
+/// Runs the commands of rpm for signing keys. Returns `None` for others.
+fn keys(node: &mut Node, args: &[&str]) -> Option<Output> {
+    const PACKAGE: &str = "gpg-pubkey-9a296436-6307a177";
+    match (args, node.files.text(IMPORTED)) {
+        // This version refuses an expired key.
+        (["--version"], _) => return Some(success("RPM version 4.19.1.1\n")),
+        (["-q", "gpg-pubkey", "--qf", _], Some(key)) => {
+            return Some(success(format!("\n{PACKAGE} {OWNER} public key\n{key}")));
+        }
+        (["--erase", .., PACKAGE], Some(_)) => node.files.remove_files(&[IMPORTED]),
+        // rpm keeps a key that it has, even if the new copy expires later.
+        (["--import", _], Some(_)) => {}
+        (["--import", path], None) => {
+            let key = node.files.text(path)?;
+            node.files.write(IMPORTED, key, 0o644);
+        }
+        _ => return None,
+    }
+    Some(success(""))
 }
 
 /// Runs `needs-restarting -r` from dnf-utils.
@@ -157,7 +182,9 @@ impl Dnf<'_> {
         let moved = self.args.values(&["--setopt"]).filter_map(|value| value.split_once(".baseurl=")).last();
         let other = self.additional().or(moved.map(|(_, url)| url));
         let repository = other.map_or_else(|| self.configured(), Repository::at);
-        let Some(Repository { url, minor, .. }) = repository else { return Ok(Vec::new()) };
+        let Some(repository) = repository else { return Ok(Vec::new()) };
+        let releases = repository.releases();
+        let Repository { url, minor, .. } = repository;
         let is_missing = !self.process.on(|node| mirror::has(node, minor));
         if let Some(status) = self.refusal.or(is_missing.then_some(404)) {
             return Err(output!("dnf.no_metadata", id = self.id(), status, url));
@@ -165,7 +192,7 @@ impl Dnf<'_> {
         if other.is_none() {
             self.process.on(|node| node.packages.index = Some(minor));
         }
-        Ok(Release::all_of(minor))
+        Ok(releases)
     }
 
     /// Returns the ID of the repository in messages.
@@ -247,6 +274,9 @@ impl Dnf<'_> {
             return Ok(success(text + &text!("dnf.nothing_to_do")));
         }
         installation::download(process, &changes).await?;
+        if process.on(|node| keyring::has_imported_expired_key(&node.files)) {
+            return Err(failure(1, text!("dnf.expired_key")));
+        }
         if self.args.has(&["--downloadonly"]) {
             return Ok(success(text + &text!("dnf.downloaded")));
         }

@@ -9,6 +9,7 @@ mod ctr;
 mod curl;
 mod dnf;
 mod dns;
+mod downloaded;
 mod dpkg;
 mod etcd;
 mod file_changes;
@@ -36,6 +37,25 @@ use crate::faults::{FaultKind, swap};
 use crate::shape::{Distribution, PackageManager};
 use crate::virtual_address;
 use crate::world::World;
+
+/// The programs that kup looks for. The simulation does not know whether a node has any other one.
+const PROBED: [&str; 15] = [
+    "chmod",
+    "crictl",
+    "ctr",
+    "etcdutl",
+    "find",
+    "grep",
+    "ip",
+    "keepalived",
+    "mkdir",
+    "mv",
+    "rm",
+    "sha256sum",
+    "systemctl",
+    "systemd-run",
+    "tail",
+];
 
 /// Runs a program until it exits. `command` has its environment, its input and its rights.
 pub(super) async fn execute(process: &Process, argv: &[&str], command: &Command) -> CommandResult {
@@ -66,6 +86,7 @@ fn is_missing(node: &Node, program: &str) -> bool {
             node.packages.manager != PackageManager::Apt
         }
         "dnf" | "rpm" | "needs-restarting" | "restorecon" => node.packages.manager != PackageManager::Dnf,
+        "keepalived" => true,
         "kubeadm" => node.self_built,
         "crictl" => node.self_built || !node.files.exists(CRICTL),
         "etcdctl" | "etcdutl" => !node.serves_etcd(),
@@ -89,6 +110,13 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
     Some(match argv {
         [program, ..] if process.on(|n| is_missing(n, program)) => not_found(argv),
         ["kubeadm", ..] if is_hidden_by_sudo(process, command) => not_found(argv),
+        ["sh", "-c", _, "kup-ask", file, name, args @ ..] => {
+            process.on(|n| downloaded::ask(n, file, name, args, &command.stdin))
+        }
+        ["command", "-v", program] if !process.is_user && PROBED.contains(program) => {
+            let is_there = !process.on(|n| is_missing(n, program));
+            if is_there { success(format!("/usr/bin/{program}\n")) } else { failure(1, "") }
+        }
         ["uname", "-m"] => success("x86_64\n"),
         ["hostname", "-I"] => process.on(|n| success(format!("{} \n", n.address))),
         ["ip", "-o", "address", "show", "scope", "global"] => {

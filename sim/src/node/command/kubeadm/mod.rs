@@ -5,6 +5,7 @@
 mod certs;
 mod control_plane;
 mod facts;
+pub(super) mod images;
 mod init;
 mod join;
 mod options;

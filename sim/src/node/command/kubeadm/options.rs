@@ -10,7 +10,8 @@ use crate::node::Release;
 /// The options with a value, and the flags.
 const WITH_VALUE: [&str; 5] =
     ["-o", "--patches", "--etcd-upgrade", "--skip-phases", "--ignore-preflight-errors"];
-const FLAGS: [&str; 4] = ["-y", "--yes", "-f", "--force"];
+const FLAGS: [&str; 6] =
+    ["-y", "--yes", "-f", "--force", "--allow-experimental-upgrades", "--allow-release-candidate-upgrades"];
 
 /// Parses the arguments of `kubeadm upgrade`. Returns the error of kubeadm if this release does not support them.
 pub(super) fn parse<'a>(all: &[&'a str], own: Release) -> Result<Args<'a>, Output> {

@@ -11,12 +11,13 @@ pub(super) struct Versions {
     pub(super) cluster: Release,
     pub(super) kubeadm: Release,
     pub(super) kubelets: Vec<Release>,
+    pub(super) allows_candidates: bool,
 }
 
 impl Versions {
     /// Checks the target version. `force` ignores errors that are not mandatory.
     pub(super) fn check(&self, to: Release, force: bool) -> Result<(), Output> {
-        let Versions { cluster, kubeadm, kubelets } = self;
+        let Versions { cluster, kubeadm, kubelets, allows_candidates } = self;
         let (minor, own) = (to.minor, kubeadm.minor);
         let old: Vec<_> = kubelets.iter().filter(|k| k.minor + 3 < minor).map(|k| format!("v{k}")).collect();
         let mandatory = list([
@@ -26,6 +27,7 @@ impl Versions {
         ]);
         let skippable = list([
             (to > *kubeadm).then(|| text!("kubeadm.higher_patch", to, kubeadm)),
+            (to.candidate.is_some() && !allows_candidates).then(|| text!("kubeadm.unstable", to)),
             (own > minor).then(|| text!("kubeadm.lower_minor", kubeadm, own)),
             (!old.is_empty()).then(|| text!("kubeadm.old_kubelets", old = old.join(" "))),
         ]);
@@ -40,7 +42,7 @@ impl Versions {
 }
 
 /// Returns one line for each rule that is broken.
-fn list(errors: [Option<String>; 3]) -> String {
+fn list<const N: usize>(errors: [Option<String>; N]) -> String {
     lines(errors.into_iter().flatten().map(|error| format!("\t- {error}")))
 }
 #[cfg(test)]
@@ -49,8 +51,12 @@ mod tests {
 
     fn check(cluster: &str, kubeadm: &str, kubelet: &str, to: &str, wanted: &str) {
         let read = |text| Release::parse(text).unwrap();
-        let versions =
-            Versions { cluster: read(cluster), kubeadm: read(kubeadm), kubelets: vec![read(kubelet)] };
+        let versions = Versions {
+            cluster: read(cluster),
+            kubeadm: read(kubeadm),
+            kubelets: vec![read(kubelet)],
+            allows_candidates: false,
+        };
         let said = match versions.check(read(to), false) {
             Ok(()) => "fine".to_string(),
             Err(output) => format!("{} {}", output.code, output.stderr),
@@ -61,6 +67,7 @@ mod tests {
     #[test]
     fn one_minor_at_a_time_and_never_above_kubeadm() {
         check("1.33.13", "1.34.4", "1.33.13", "1.34.4", "fine");
+        check("1.37.3", "1.38.0-rc.0", "1.37.3", "1.38.0-rc.0", "is an unstable version");
         check("1.34.4", "1.34.4", "1.33.13", "1.34.4", "fine");
         check(
             "1.33.13",

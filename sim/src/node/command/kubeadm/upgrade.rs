@@ -52,6 +52,9 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
     let versions = run.process.world(|w| Versions {
         cluster: w.first_up("kube-apiserver").and_then(|n| running(w, n, "kube-apiserver")).unwrap_or(to),
         kubeadm: run.version,
+        allows_candidates: run
+            .args
+            .has(&["--allow-experimental-upgrades", "--allow-release-candidate-upgrades"]),
         kubelets: w.nodes.values().filter_map(kubelet).collect(),
     });
     run.say(text!("kubeadm.versions", cluster = versions.cluster, kubeadm = run.version));
@@ -207,18 +210,27 @@ async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Outp
     if run.version.minor >= 34 {
         run.process.world(|w| move_socket(w, &run.process.node));
     }
+    // Later releases do not remove the flag.
+    if run.version.minor == 35 {
+        run.process.on(|node| take_flag(node, kubelet::PAUSE_FLAG));
+    }
     run.say(text!("kubeadm.kubelet_config_written", backup));
     Ok(run.process.busy(200, 400).await?)
 }
 
+/// Removes a flag from the file that kubeadm writes for the kubelet, and returns its value.
+fn take_flag(node: &mut Node, name: &str) -> Option<String> {
+    let flags = node.files.text(kubelet::KUBEADM_FLAGS)?;
+    let start = format!("--{name}=");
+    let value = flags.split([' ', '"']).find_map(|word| word.strip_prefix(&start))?;
+    node.files.write(kubelet::KUBEADM_FLAGS, flags.replace(&format!("{start}{value}"), ""), 0o644);
+    Some(value.to_string())
+}
+
 /// Moves the socket of the container runtime from the flags of a kubelet to a file, and deletes it from the Node.
 fn move_socket(world: &mut World, name: &str) {
-    const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
-    const FLAG: &str = "--container-runtime-endpoint=";
     let Some(node) = world.nodes.get_mut(name).filter(|node| !node.windows) else { return };
-    let flags = node.files.text(FLAGS).unwrap_or_default();
-    let Some(socket) = flags.split([' ', '"']).find_map(|word| word.strip_prefix(FLAG)) else { return };
-    node.files.write(FLAGS, flags.replace(&format!("{FLAG}{socket}"), ""), 0o644);
+    let Some(socket) = take_flag(node, "container-runtime-endpoint") else { return };
     let instance = format!("containerRuntimeEndpoint: {socket}\n");
     node.files.write("/var/lib/kubelet/instance-config.yaml", instance, 0o644);
     world.store.update("nodes", "", name, |node| {

@@ -1,0 +1,100 @@
+//! Finds a program of a release on a node, and runs it before it is installed. The program itself knows more than kup's
+//! tables, also if it is newer than they are.
+
+use crate::host::binary;
+use crate::packages::{Packages, files};
+use crate::verb::*;
+
+/// The folders in which package managers store downloads: apt, dnf and dnf5.
+const CACHES: [&str; 3] = ["/var/cache/apt/archives", "/var/cache/dnf", "/var/cache/libdnf5"];
+
+/// The packages of one version in the cache of a package manager.
+pub(crate) struct Cache {
+    paths: String,
+    /// What follows the name of a package in the name of its file.
+    after_name: String,
+}
+
+impl Cache {
+    pub(crate) async fn read(packages: &Packages<'_>, version: &Version) -> Result<Cache> {
+        let between = match packages.manager {
+            PackageManager::Apt => '_',
+            PackageManager::Dnf => '-',
+        };
+        let after_name = format!("{between}{}-", version.bare().replace('-', "~"));
+        let pattern = format!("kube*{after_name}*");
+        // `find` reports an error for caches that do not exist on this node, and still lists the others.
+        let find = ["find"].into_iter().chain(CACHES).chain(["-name", &pattern]);
+        let paths = packages.host.run(Command::read(find)).await?.stdout;
+        Ok(Cache { paths, after_name })
+    }
+
+    /// Returns the path of a package, if its download is complete.
+    pub(crate) fn path(&self, name: &str) -> Option<&str> {
+        let begins = format!("/{name}{}", self.after_name);
+        let mut complete = self.paths.lines().filter(|path| !path.contains("/partial/"));
+        complete.find(|path| path.contains(&begins) && (path.ends_with(".deb") || path.ends_with(".rpm")))
+    }
+}
+
+/// A program that a node has downloaded or installed.
+pub(crate) struct Downloaded {
+    name: &'static str,
+    /// The program itself, or its package.
+    file: String,
+}
+
+/// What a program says.
+pub(crate) enum Answer {
+    /// It has succeeded, with this output.
+    Accepted(String),
+    /// It has failed, with these errors.
+    Refused(String),
+    /// The node cannot unpack or start it. The text is a warning for the user.
+    Unasked(String),
+}
+
+impl Downloaded {
+    /// Returns `None` if the node does not have the program in this version.
+    pub(crate) async fn find(
+        host: &Host,
+        name: &'static str,
+        version: &Version,
+    ) -> Result<Option<Downloaded>> {
+        if let Some(program) = host.program(name) {
+            for file in [files::next(&program.path), program.path.clone(), binary::previous(&program.path)] {
+                if binary::version_of(host, &file).await.is_ok_and(|found| found == *version) {
+                    return Ok(Some(Downloaded { name, file }));
+                }
+            }
+            return Ok(None);
+        }
+        let Some(manager) = host.packages() else { return Ok(None) };
+        let packages = Packages { host, manager, options: Vec::new() };
+        if let Some(path) = Cache::read(&packages, version).await?.path(name) {
+            return Ok(Some(Downloaded { name, file: path.to_string() }));
+        }
+        let installed = packages.installed(&[name.to_string()]).await?;
+        let is_installed = installed.iter().any(|package| package.is_at(version));
+        Ok(is_installed.then(|| Downloaded { name, file: format!("/usr/bin/{name}") }))
+    }
+
+    /// Runs the program. The arguments must be some with which it only reads.
+    pub(crate) async fn ask(&self, host: &Host, args: &[String], input: &str) -> Result<Answer> {
+        let script = ["sh", "-c", include_str!("ask.sh"), "kup-ask", &self.file, self.name];
+        let command = Command::read(script.into_iter().chain(args.iter().map(String::as_str))).as_root();
+        let output = host.run(Command { stdin: input.into(), ..command }).await?;
+        Ok(match output.code {
+            0 => Answer::Accepted(output.stdout),
+            // kubeadm can exit with 3 after a failed validation.
+            1 | 3 => Answer::Refused(failure::printable(&output.stderr)),
+            code => {
+                let cause = failure::printable(output.stderr.lines().last().unwrap_or_default());
+                Answer::Unasked(format!(
+                    "kup relies on its tables, because {} cannot run the new {}: exit code {code}: {cause}",
+                    host.name, self.name
+                ))
+            }
+        })
+    }
+}
