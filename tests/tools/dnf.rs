@@ -15,6 +15,7 @@ use indexmap::IndexMap;
 use runtime::action::{Check, Context, Progress};
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 
+use super::signer::{self, Signer};
 use super::{begin, context};
 use crate::support::tool;
 
@@ -25,7 +26,7 @@ struct System(Arc<tempfile::TempDir>);
 impl System {
     /// Creates an empty system. Returns `None` if dnf or a tool to build packages is missing.
     fn new() -> Option<System> {
-        for program in ["dnf", "rpmbuild", "createrepo_c"] {
+        for program in ["dnf", "rpmbuild", "createrepo_c", "curl"] {
             if Program::new(program).arg("--version").output().is_err() {
                 tool::missing(program);
                 return None;
@@ -192,6 +193,17 @@ impl Shell for System {
                 assert!(command.root, "another user has another cache, which kup does not refresh: {args:?}");
                 Ok(self.dnf(args))
             }
+            ["rpm", "--import", path] => {
+                self.does("rpm", &["--root", &self.path("root"), "--import", &self.file(path)]);
+                Ok(Output::default())
+            }
+            ["curl", args @ ..] => {
+                Ok(Output { stdout: self.does("curl", args).trim_end().into(), ..Output::default() })
+            }
+            ["stat", options @ .., path] => {
+                let stdout = self.does("stat", &[options, &[self.file(path).as_str()]].concat());
+                Ok(Output { stdout, ..Output::default() })
+            }
             ["rpm", args @ ..] => {
                 let root = self.path("root");
                 let output =
@@ -346,5 +358,44 @@ fn kubernetes_is_upgraded_and_rolled_back_with_dnf_and_versionlock() {
         assert_eq!(system.installed(), old);
         assert_eq!(system.locked(), [away, "kubectl-0:1.33.4-1.*", "kubelet-0:1.33.4-1.*"]);
         assert_eq!(fs::read_to_string(system.file(repository)).unwrap(), file);
+    });
+}
+
+#[test]
+fn an_expired_key_in_the_database_of_rpm_is_reported_and_replaced() {
+    let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
+    system.offers_kubernetes("1.34.2");
+    let folder = system.path("core:/stable:/v1.34/rpm");
+    let home = format!("_gpg_path {}", signer.home.path().display());
+    let name = format!("_gpg_name {}", signer::NAME);
+    for package in ["kubeadm", "kubelet"] {
+        let file = format!("{folder}/noarch/{package}-1.34.2-1.noarch.rpm");
+        system.does("rpmsign", &["--addsign", "-D", "__gpg /usr/bin/gpg", "-D", &home, "-D", &name, &file]);
+    }
+    system.does("createrepo_c", &["-q", &folder]);
+    let key = format!("{folder}/repodata/repomd.xml.key");
+    let file = format!("[kubernetes]\nname=k\nbaseurl=file://{folder}/\ngpgcheck=1\ngpgkey=file://{key}\n");
+    fs::write(system.path("repos/kubernetes.repo"), file).unwrap();
+    let root = system.path("root");
+    system.does("rpm", &["--root", &root, "-i", &format!("{folder}/noarch/kubelet-1.34.2-1.noarch.rpm")]);
+    // The second import does not renew the key.
+    for text in [&signer.expired, &signer.renewed] {
+        fs::write(&key, text).unwrap();
+        system.does("rpm", &["--root", &root, "--import", &key]);
+    }
+    sim::runtime().block_on(async {
+        let check = async || format!("{:?}", system.change("check packages", &[version("v1.34.2")]).await);
+        let before = check().await;
+        assert!(before.contains("the signing key in the database of rpm ended on 2020-01-31"), "{before}");
+        system
+            .change("package repository", &[minor("v1.34"), ("key", Value::Word("fetch".into()))])
+            .await
+            .unwrap();
+        let after = check().await;
+        assert!(after.starts_with("Ok") && !after.contains("signing key"), "{after}");
+        // Now dnf cannot import the key by itself.
+        fs::remove_file(&key).unwrap();
+        system.change("install", &[packages(&["kubeadm"]), version("v1.34.2")]).await.unwrap();
+        assert!(system.installed().contains(&"kubeadm 1.34.2".to_string()));
     });
 }

@@ -265,7 +265,7 @@ fn hover_describes_a_word() {
               retry    3 backoff 5s..1m
               takes    0s
               rights   none
-              root     "apt-get", "dnf", "mkdir", "rm"
+              root     "/usr/lib/apt/apt-helper", "apt-cache", "apt-get", "dnf", "mkdir", "rm", "rpm"
               source   "website: tasks/administer-cluster/kubeadm/change-package-repository.md",
                        "https://github.com/kubernetes/release/issues/3818",
                        "https://github.com/kubernetes/kubernetes/issues/128609", "RFC 4880, 5.2.3.6"
@@ -273,7 +273,7 @@ fn hover_describes_a_word() {
             ```
 
             Changes the node's Kubernetes package repository to a minor release, and reads its index. `base` selects a mirror:
-            it is the part of the address before `/v1.34/`. With `key=fetch`, kup also downloads the signing key for apt, if
+            it is the part of the address before `/v1.34/`. With `key=fetch`, kup also downloads the signing key, if
             the old one expires within 30 days or the repository changes. Without TLS, it only accepts a key that the node
             already has. If the repository serves an old key, kup asks that of the newest release too. Old keys stay, even after an undo.
             If kubeadm and the kubelet of the node are plain files, `base` is a mirror of https://dl.k8s.io/release, or a folder on

@@ -139,7 +139,7 @@ catalogue! {
     OldAddon, "F55", ALWAYS, Node, "an add-on is too old for the cluster";
     LostHost, "F56", 1, Host, "the host is lost at its first change, but its Node object stays";
     RemovedNode, "F57", 1, Node, "an autoscaler removes the node at its first change";
-    OldKey, "F58", ALWAYS, Node, "the key with which apt verifies the package repository has expired";
+    OldKey, "F58", ALWAYS, Node, "the key with which apt or dnf verifies the package repository has expired";
     MissingImage, "F59", ALWAYS, Node, "the node's registry does not have the images of newer versions";
     SlowMirror, "F60", ALWAYS, Node, "the node's package mirror is so slow that a download takes hours";
     BusyMirror, "F61", ALWAYS, Node, "the node's package mirror answers 503 for two minutes";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{FaultKind, dpkg_lock, operator_budget, removed, swap};
-use crate::node::keyring::{self, KEYRING};
+use crate::node::keyring;
 use crate::node::{
     COPIED_KUBELET, CRICTL, Node, OTHER_KUBEADM, Release, UNKNOWN_PLUGIN, first_static_pods, manifest,
     manifest_path,
@@ -109,7 +109,7 @@ const SETUPS: [(FaultKind, Setup); 31] = [
     (FaultKind::Swap, |world, node| swap::turn_on(&mut world.nodes[node])),
     (FaultKind::RemovedGate, |world, node| removed::add_gate(&mut world.nodes[node])),
     (FaultKind::OldAddon, |world, node| create(world, node, include_str!("old_addon.yaml"))),
-    (FaultKind::OldKey, |world, node| world.nodes[node].files.write(KEYRING, keyring::expired_key(), 0o644)),
+    (FaultKind::OldKey, |world, node| keyring::trust(&mut world.nodes[node], &keyring::expired_key())),
     (FaultKind::PatchedFlag, |world, node| {
         const FLAG: &str = "--encryption-provider-config=/etc/kubernetes/encryption.yaml";
         let patch = format!("- op: add\n  path: /spec/containers/0/command/-\n  value: {FLAG}\n");

@@ -4,11 +4,19 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use super::Node;
 use super::files::{Files, lossy};
 use crate::cli::{lines, text};
+use crate::shape::PackageManager;
 
 /// The keyring file that apt uses.
 pub(crate) const KEYRING: &str = "/etc/apt/keyrings/kubernetes-apt-keyring.gpg";
+
+/// Where rpm keeps the key that it has imported, as text.
+pub(crate) const IMPORTED: &str = "/var/lib/rpm/pubkeys/gpg-pubkey-9a296436-6307a177.key";
+
+/// The name in the key.
+pub(crate) const OWNER: &str = "isv:kubernetes OBS Project <isv:kubernetes@build.opensuse.org>";
 
 /// The creation date of the key: 2022-08-25.
 const CREATED: u32 = 1_661_385_600;
@@ -39,7 +47,24 @@ pub(crate) fn signature_error(files: &Files) -> Option<String> {
 
 /// Returns the content of `Release.key` in a repository.
 pub(crate) fn release_key() -> String {
-    text!("apt.release_key", key = lines(STANDARD.encode(current_key()).as_bytes().chunks(64).map(lossy)))
+    armored(&current_key())
+}
+
+/// Lets the package manager of a node trust a key.
+pub(crate) fn trust(node: &mut Node, key: &[u8]) {
+    match node.packages.manager {
+        PackageManager::Apt => node.files.write(KEYRING, key, 0o644),
+        PackageManager::Dnf => node.files.write(IMPORTED, armored(key), 0o644),
+    }
+}
+
+/// Returns whether the key in the database of rpm has expired.
+pub(crate) fn has_imported_expired_key(files: &Files) -> bool {
+    files.text(IMPORTED) == Some(armored(&expired_key()))
+}
+
+fn armored(key: &[u8]) -> String {
+    text!("apt.release_key", key = lines(STANDARD.encode(key).as_bytes().chunks(64).map(lossy)))
 }
 
 /// Creates an RSA key with its self-signature (RFC 4880, 5.5.2 and 5.2.3).
@@ -49,7 +74,7 @@ fn key(expires: u32) -> Vec<u8> {
     public.extend([1, 0x08, 0x00]);
     public.extend((0..=255_u8).map(|byte| byte | 0x80));
     public.extend([0, 17, 1, 0, 1]);
-    let name = b"isv:kubernetes OBS Project <isv:kubernetes@build.opensuse.org>".to_vec();
+    let name = OWNER.as_bytes();
     let mut subpackets = vec![5, 2];
     subpackets.extend(CREATED.to_be_bytes());
     subpackets.extend([2, 27, 3, 5, 9]);
@@ -57,7 +82,7 @@ fn key(expires: u32) -> Vec<u8> {
     let mut signature = vec![4, 0x13, 1, 8, 0, u8::try_from(subpackets.len()).unwrap_or_default()];
     signature.extend(subpackets);
     signature.extend([0, 0, 0x5a, 0x5a, 0, 8, 0xa5]);
-    [packet(6, &public), packet(13, &name), packet(2, &signature)].concat()
+    [packet(6, &public), packet(13, name), packet(2, &signature)].concat()
 }
 
 fn packet(tag: u8, body: &[u8]) -> Vec<u8> {

@@ -4,12 +4,9 @@
 //! the current key.
 
 use crate::packages::repository::{Repository, core};
-use crate::packages::signing_key::Keyring;
-use crate::packages::{KUBERNETES, Packages, kubernetes};
+use crate::packages::trusted_key::TrustedKey;
+use crate::packages::{KUBERNETES, Packages, kubernetes, old_repository};
 use crate::verb::*;
-
-/// How long before its expiry a key is reported and replaced. This is enough time for every node of a large cluster.
-pub(crate) const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
 pub(crate) struct PackageRepository;
 
@@ -21,18 +18,20 @@ impl Action for PackageRepository {
         let packages = Packages::of(&host).await?;
         let base = base(cx)?;
         let file = Repository::expect(&host, packages.manager).await?;
-        let stale = fetches(cx) && file.has_old_key(cx, &host).await?;
+        let stale = fetches(cx)
+            && TrustedKey::find(&host, packages.manager, &file).await?.is_some_and(|key| key.is_old(cx));
         if file.pointed_at(minor, base) == file && !stale && has(&packages, minor).await? {
             return Ok(done(format!("{} names {minor}", file.path)));
         }
-        let now = file.minors().iter().map(Minor::to_string).collect::<Vec<_>>().join(", ");
-        Ok(needs_with(now, minor.to_string(), file.into_value()))
+        Ok(needs_with(old_repository::minors(&file), minor.to_string(), old_repository::state(cx, file)))
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
-        let old = Repository::from_value(before)?;
+        let minor = args::minor(cx, "minor")?;
+        let base = base(cx)?;
+        let old = old_repository::keep(&host, before, |file| file.pointed_at(minor, base) == *file).await?;
         let Err(failure) = switch(cx, &packages, &old).await else {
             return Ok(Progress::Done(Value::Text(old.path)));
         };
@@ -43,7 +42,7 @@ impl Action for PackageRepository {
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
-        Repository::from_value(before)?.write(&host).await?;
+        old_repository::read(&host, before).await?.write(&host).await?;
         Packages::of(&host).await?.update().await
     }
 }
@@ -52,8 +51,10 @@ impl Action for PackageRepository {
 async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Result<()> {
     let (host, minor) = (packages.host, args::minor(cx, "minor")?);
     let new = old.pointed_at(minor, base(cx)?);
-    if fetches(cx) {
-        new.fetch_key(cx, host).await?;
+    if fetches(cx)
+        && let Some(key) = TrustedKey::find(host, packages.manager, &new).await?
+    {
+        key.fetch(cx).await?;
     }
     new.write(host).await?;
     // `download packages` may have already read the index.
@@ -87,81 +88,10 @@ pub(crate) fn fetches(cx: &Context) -> bool {
     args::is(cx, "key", "fetch")
 }
 
-/// Reads a keyring. Returns `None` if the file does not exist or cannot be parsed.
-pub(crate) async fn keyring(host: &Host, path: &str) -> Result<Option<Keyring>> {
-    let bytes = host.shell.read(path).await.map_err(|error| failure::shell(&error))?;
-    Ok(bytes.as_deref().and_then(Keyring::read))
-}
-
 /// Returns whether the index has packages of a minor release.
 async fn has(packages: &Packages<'_>, minor: Minor) -> Result<bool> {
     let available = packages.available(&KUBERNETES.map(str::to_string)).await?;
     Ok(available.iter().any(|package| kubernetes(&package.version).is_some_and(|v| v.minor() == minor)))
-}
-
-/// Methods for the signing key of the repository.
-impl Repository {
-    /// Returns whether the keyring is missing, or whether all its keys expire soon.
-    pub(crate) async fn has_old_key(&self, cx: &Context, host: &Host) -> Result<bool> {
-        let Some(path) = self.keyring() else { return Ok(false) };
-        let ends = keyring(host, path).await?.map(|keyring| keyring.ends());
-        Ok(ends.is_none_or(|ends| ends.is_some_and(|ends| ends < cx.ports.clock.wall() + SOON)))
-    }
-
-    /// Downloads the signing key of the repository and adds it to the keyring. If the download does
-    /// not use TLS, the node must already have the same key, for example with an earlier expiry date.
-    pub(crate) async fn fetch_key(&self, cx: &Context, host: &Host) -> Result<()> {
-        // dnf itself downloads the key that its repository file names.
-        let Some((path, (base, minor))) = self.keyring().zip(self.address()) else { return Ok(()) };
-        let now = cx.ports.clock.wall();
-        let (mut url, mut new) = download_key(host, base, minor).await?;
-        // One key signs all repositories, but those of old minor releases can keep serving its expired copy.
-        let newest =
-            cx.inventory.releases.releases.last().map(Version::minor).filter(|newest| *newest > minor);
-        if let Some(newest) = newest.filter(|_| end_of(&new) < now + SOON)
-            && let Ok((other_url, other)) = download_key(host, base, newest).await
-            && end_of(&other) > end_of(&new)
-        {
-            (url, new) = (other_url, other);
-        }
-        let old = keyring(host, path).await?.unwrap_or_default();
-        if new.is_within(&old) && end_of(&old) >= end_of(&new) && end_of(&old) > now {
-            return Ok(());
-        }
-        if end_of(&new) <= now {
-            let text = format!("the key at {url} has expired, too");
-            return Err(Failure::last(text)
-                .with_hint("a newer minor release, or the origin of the mirror, may have a valid one"));
-        }
-        if !url.starts_with("https://") && !new.is_within(&old) {
-            let text =
-                format!("the key at {url} differs from the one in {path}, and was downloaded without TLS");
-            return Err(Failure::last(text)
-                .with_hint("compare it with https://pkgs.k8s.io, and copy it to the node yourself"));
-        }
-        let bytes = new.over(old).for_file(path);
-        host.shell.write(path, &bytes, 0o644).await.map_err(|error| failure::shell(&error))
-    }
-}
-
-/// Returns when the last key of a keyring expires.
-fn end_of(keyring: &Keyring) -> Duration {
-    keyring.ends().unwrap_or(Duration::MAX)
-}
-
-/// Downloads the key that the repository of a minor release serves. Returns its address too.
-async fn download_key(host: &Host, base: &str, minor: Minor) -> Result<(String, Keyring)> {
-    let url = format!("{base}/{minor}/deb/Release.key");
-    let file = format!("/tmp/kup-key-{minor}");
-    let helper = ["/usr/lib/apt/apt-helper", "download-file", &url, &file];
-    let output = host.run(Command::read(helper)).await?;
-    let new = if output.ok() { keyring(host, &file).await } else { Ok(None) };
-    host.run(Command::read(["rm", "-f", &file])).await?;
-    failure::expect("apt-helper download-file", output)
-        .map_err(|said| Failure { message: format!("cannot read {url}"), ..said })?;
-    let hint = "look at that address, or copy the key to the node yourself";
-    let new = new?.ok_or_else(|| Failure::last(format!("there is no key at {url}")).with_hint(hint))?;
-    Ok((url, new))
 }
 
 #[cfg(test)]
@@ -300,5 +230,25 @@ mod tests {
     async fn reports_a_node_without_a_repository_file() {
         let failure = PackageRepository.check(&Bench::default().step(&[minor()])).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
+    }
+
+    #[tokio::test]
+    async fn a_file_with_a_login_stays_on_the_node_and_keeps_its_mode() {
+        let old = OLD.replace("https://", "https://ann:hunter2=@");
+        let bench = Bench::default().file(PATH, &old).says(LIST, NEW).says(UPDATE, "");
+        let bench = bench.says(&format!("stat -L -c %a {PATH}"), "640\n");
+        let cx = bench.step(&[minor(), ("base", Value::Text("http://mirror/core:/stable:".into()))]);
+        let Check::Needs { undo_state, .. } = PackageRepository.check(&cx).await.unwrap() else { panic!() };
+        assert!(!undo_state.to_string().contains("hunter2"), "{undo_state}");
+        // An undo can come before the first change, and a step can start twice.
+        PackageRepository.undo(&cx, &undo_state).await.unwrap();
+        for _ in 0..2 {
+            PackageRepository.start(&cx, &undo_state).await.unwrap();
+            assert!(bench.content(PATH).unwrap().contains("] http://mirror/core:/stable:/v1.34/"));
+        }
+        PackageRepository.undo(&cx, &undo_state).await.unwrap();
+        assert_eq!(bench.content(PATH).unwrap(), old);
+        let sent = bench.sent();
+        assert!(sent.contains(&format!("write {PATH} 640")) && !sent.contains(" 644"), "{sent}");
     }
 }

@@ -64,20 +64,38 @@ impl Repository {
         Ok(found)
     }
 
-    /// Writes the file to a node.
+    /// Replaces the file on a node. It keeps its mode, which can protect a password.
     pub(crate) async fn write(&self, host: &Host) -> Result<()> {
-        host.write(&self.path, &self.content, 0o644).await
+        let said = host.run(Command::read(["stat", "-L", "-c", "%a", &self.path])).await?.stdout;
+        let mode = u32::from_str_radix(said.trim(), 8).unwrap_or(self.mode_of_new_file());
+        host.write(&self.path, &self.content, mode).await
+    }
+
+    /// Returns the mode for a new file with this content.
+    pub(crate) fn mode_of_new_file(&self) -> u32 {
+        if self.has_login() { 0o600 } else { 0o644 }
+    }
+
+    /// Returns whether the file may have a login: in an address, or in dnf's `password` or `proxy_password`.
+    pub(crate) fn has_login(&self) -> bool {
+        self.content.contains("password") || self.content.contains('@')
+    }
+
+    /// Returns the address of the key in dnf's `gpgkey` up to the minor release, if it has one.
+    pub(crate) fn key_base(&self) -> Option<&str> {
+        let lines = self.used().lines().filter(|line| line.contains("gpgkey"));
+        lines.filter_map(UrlInLine::of).map(|address| address.base).next()
     }
 
     /// Returns the URL of the repository up to the minor release, and the minor release: `https://pkgs.k8s.io/core:/stable:` and `v1.33`.
     pub(crate) fn address(&self) -> Option<(&str, Minor)> {
-        let address = self.used().lines().filter(|line| !line.contains("gpgkey")).find_map(Address::of)?;
+        let address = self.used().lines().filter(|line| !line.contains("gpgkey")).find_map(UrlInLine::of)?;
         Some((address.base, address.minor))
     }
 
     /// Returns the minor releases in the URLs.
     pub(crate) fn minors(&self) -> Vec<Minor> {
-        let minors = self.used().lines().filter_map(|line| Some(Address::of(line)?.minor));
+        let minors = self.used().lines().filter_map(|line| Some(UrlInLine::of(line)?.minor));
         minors.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
@@ -106,9 +124,9 @@ impl Repository {
         let mut content = String::with_capacity(self.content.len() + 8);
         let mut at = 0;
         for line in self.content.split_inclusive('\n') {
-            let address = Address::of(line).filter(|_| used.iter().any(|range| range.contains(&at)));
+            let address = UrlInLine::of(line).filter(|_| used.iter().any(|range| range.contains(&at)));
             content += &match address {
-                Some(Address { base: old, begins, ends, .. }) => {
+                Some(UrlInLine { base: old, begins, ends, .. }) => {
                     format!("{}{}/{minor}{}", &line[..begins], base.unwrap_or(old), &line[ends..])
                 }
                 None => line.to_string(),
@@ -122,20 +140,6 @@ impl Repository {
     pub(crate) fn used(&self) -> &str {
         let entry = self.entries().into_iter().find(|entry| entry.is_used && entry.is_binary);
         entry.map_or("", |entry| &self.content[entry.range])
-    }
-
-    /// Converts the file to a value for the journal.
-    pub(crate) fn into_value(self) -> Value {
-        text_fields([("path", self.path), ("content", self.content)])
-    }
-
-    /// Reads the file from a value in the journal.
-    pub(crate) fn from_value(value: &Value) -> Result<Repository> {
-        let field = |name: &str| value.get(name).and_then(Value::as_text).map(str::to_string);
-        match (field("path"), field("content")) {
-            (Some(path), Some(content)) => Ok(Repository { path, content }),
-            _ => Err(Failure::last("the journal does not have the old repository file")),
-        }
     }
 
     /// Returns the entries of the file that configure Kubernetes packages.
@@ -265,7 +269,7 @@ async fn files(host: &Host, manager: PackageManager) -> Result<Vec<Repository>> 
 
 /// The URL of a Kubernetes repository in a line. `https://pkgs.k8s.io/core:/stable:/v1.33/deb/` has
 /// the base `https://pkgs.k8s.io/core:/stable:` and the minor release `v1.33`.
-struct Address<'a> {
+struct UrlInLine<'a> {
     /// The part before the minor release, without a slash at its end.
     base: &'a str,
     minor: Minor,
@@ -275,16 +279,18 @@ struct Address<'a> {
     ends: usize,
 }
 
-impl<'a> Address<'a> {
-    fn of(line: &'a str) -> Option<Address<'a>> {
+impl<'a> UrlInLine<'a> {
+    fn of(line: &'a str) -> Option<UrlInLine<'a>> {
         if is_comment(line) {
             return None;
         }
         let start = core(line)?;
         let length = line[start..].strip_prefix('/')?.find('/')? + 1;
         let minor = line[start + 1..start + length].strip_prefix('v')?.parse().ok()?;
-        let begins = line[..start].rfind(|c: char| c.is_whitespace() || c == '=').map_or(0, |at| at + 1);
-        Some(Address { base: &line[begins..start], minor, begins, ends: start + length })
+        // A password can contain `=`, so the search begins at the scheme.
+        let scheme = line[..start].rfind("://").unwrap_or(start);
+        let begins = line[..scheme].rfind(|c: char| c.is_whitespace() || c == '=').map_or(0, |at| at + 1);
+        Some(UrlInLine { base: &line[begins..start], minor, begins, ends: start + length })
     }
 }
 

@@ -1,5 +1,5 @@
-//! Reads the signing keys in an apt keyring, and when they expire. This implements only the required parts of
-//! OpenPGP (RFC 4880, sections 4, 5 and 6), so that nodes do not need gpg. apt itself verifies the signatures.
+//! Reads the signing keys of apt and rpm, and when they expire. This implements only the required parts of
+//! OpenPGP (RFC 4880, sections 4, 5 and 6), so that nodes do not need gpg. The package manager verifies the signatures.
 
 use std::time::Duration;
 

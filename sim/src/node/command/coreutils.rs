@@ -40,7 +40,9 @@ pub(in crate::node) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Op
         // A simulated process has ended when the command that stops it returns.
         ["tail", pid, .., "/dev/null"] if pid.starts_with("--pid=") => success(""),
         ["stat", "-fc" | "-f", .., "/sys/fs/cgroup"] => success("cgroup2fs\n"),
-        ["stat", "-c", format, paths @ ..] => stat(files, format, paths),
+        ["stat", "-c", format, paths @ ..] | ["stat", "-L", "-c", format @ "%a", paths @ ..] => {
+            stat(files, format, paths)
+        }
         ["test", flag, path] => failure(i32::from(!test(files, flag, path)?), ""),
         ["id", "-u"] => success("0\n"),
         ["ls", flag @ ("-A" | "-At"), folder] => list(files, folder, *flag == "-At"),

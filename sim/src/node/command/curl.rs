@@ -5,7 +5,7 @@ use runtime::port::{Command, Output};
 
 use crate::cli::{ToolResult, exit, output, success, unsupported};
 use crate::node::process::Process;
-use crate::node::{Release, binaries, self_built, windows};
+use crate::node::{Release, binaries, keyring, self_built, windows};
 use crate::world::World;
 
 /// The health endpoint of the API server of a node.
@@ -17,6 +17,10 @@ pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) ->
     if args.contains(&"%{http_code}") && args.last() == Some(&READYZ) && !process.on(|n| n.self_built) {
         process.busy(10, 40).await?;
         return Ok(process.world(|w| readiness(w, &process.node)));
+    }
+    if args.last().is_some_and(|url| url.ends_with("/rpm/repodata/repomd.xml.key")) {
+        process.busy(100, 400).await?;
+        return Ok(success(keyring::release_key()));
     }
     if process.on(|n| n.has_files()) && !args.iter().any(|arg| arg.contains("/v2/")) {
         let urls: Vec<&str> = args.iter().copied().filter(|arg| arg.contains("://")).collect();

@@ -1,0 +1,66 @@
+//! Keeps the old repository file of a node for an undo. The journal has its `path` and its `content`. If it may have a login,
+//! it stays on the node instead, and the journal has the path of this `copy` and the old `minors`.
+
+use super::repository::Repository;
+use crate::host::{FOLDER, hash};
+use crate::verb::*;
+
+/// Returns the state for the journal.
+pub(crate) fn state(cx: &Context, file: Repository) -> Value {
+    if !file.has_login() {
+        return text_fields([("path", file.path), ("content", file.content)]);
+    }
+    let copy = format!("{FOLDER}/repository-{}-{:.12}", cx.run_id, hash::of(cx.key.as_bytes()));
+    text_fields([("minors", minors(&file)), ("path", file.path), ("copy", copy)])
+}
+
+/// Returns the minor releases of a file as a text.
+pub(crate) fn minors(file: &Repository) -> String {
+    file.minors().iter().map(Minor::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// Makes the copy if the state needs one, and returns the old file. `is_new` recognizes the work of an earlier attempt.
+pub(crate) async fn keep(
+    host: &Host,
+    state: &Value,
+    is_new: impl Fn(&Repository) -> bool,
+) -> Result<Repository> {
+    if let Ok(copy) = field(state, "copy") {
+        let now = current(host, state).await?;
+        if !is_new(&now) || host.read(copy).await?.is_none() {
+            host.write_private(copy, &now.content).await?;
+        }
+    }
+    read(host, state).await
+}
+
+/// Returns the old file.
+pub(crate) async fn read(host: &Host, state: &Value) -> Result<Repository> {
+    let path = field(state, "path")?.to_string();
+    let Ok(copy) = field(state, "copy") else {
+        return Ok(Repository { path, content: field(state, "content")?.to_string() });
+    };
+    if let Some(content) = host.read(copy).await? {
+        return Ok(Repository { path, content });
+    }
+    // The step can have stopped before it made the copy.
+    let now = current(host, state).await?;
+    let old = field(state, "minors")?;
+    if minors(&now) == old {
+        return Ok(now);
+    }
+    Err(Failure::last(format!("{} no longer has {copy}, the copy of its old repository file", host.name))
+        .with_hint(format!("change the address in {path} to {old} yourself")))
+}
+
+async fn current(host: &Host, state: &Value) -> Result<Repository> {
+    let path = field(state, "path")?.to_string();
+    let content =
+        host.read(&path).await?.ok_or_else(|| Failure::last(format!("{} has no {path}", host.name)))?;
+    Ok(Repository { path, content })
+}
+
+fn field<'v>(state: &'v Value, name: &str) -> Result<&'v str> {
+    let text = state.get(name).and_then(Value::as_text);
+    text.ok_or_else(|| Failure::last("the journal does not have the old repository file"))
+}

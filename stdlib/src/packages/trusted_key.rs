@@ -1,0 +1,213 @@
+//! The signing key that a node trusts for the Kubernetes packages: finds it, and replaces it before it expires. apt has it in a
+//! file. dnf imports it once into the database of rpm, and does not import a renewed copy (kubernetes/release#3840).
+
+use super::repository::Repository;
+use super::signing_key::Keyring;
+use super::{apt_login, numbers};
+use crate::host::FOLDER;
+use crate::verb::*;
+
+/// How long before its expiry a key is reported and replaced. This is enough time for every node of a large cluster.
+pub(crate) const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The name in the key of pkgs.k8s.io. rpm does not record which repository a key is from.
+const OWNER: &str = "isv:kubernetes ";
+
+/// The first rpm that verifies with Sequoia by default, which refuses an expired key. Older ones usually ignore the date.
+const STRICT_RPM: [u64; 2] = [4, 19];
+
+/// The keys of a repository on a node.
+pub(crate) struct TrustedKey<'a> {
+    host: &'a Host,
+    repository: &'a Repository,
+    store: Store<'a>,
+    /// `None` if the file is missing or cannot be parsed.
+    keyring: Option<Keyring>,
+}
+
+enum Store<'a> {
+    /// The path of apt's keyring.
+    File(&'a str),
+    /// rpm has a package `gpg-pubkey-ID` for each key. These are their names and keys.
+    Rpm(Vec<(String, Keyring)>),
+}
+
+/// A key that a repository serves.
+struct Download {
+    url: String,
+    content: Vec<u8>,
+    keyring: Keyring,
+}
+
+impl<'a> TrustedKey<'a> {
+    /// Finds the keys. Returns `None` if the source of apt names no keyring, or if dnf has not imported the key yet.
+    pub(crate) async fn find(
+        host: &'a Host,
+        manager: PackageManager,
+        repository: &'a Repository,
+    ) -> Result<Option<TrustedKey<'a>>> {
+        let (store, keyring) = match manager {
+            PackageManager::Apt => {
+                let Some(path) = repository.keyring() else { return Ok(None) };
+                let bytes = host.shell.read(path).await.map_err(|error| failure::shell(&error))?;
+                (Store::File(path), bytes.as_deref().and_then(Keyring::read))
+            }
+            PackageManager::Dnf => {
+                let keys = imported(host).await?;
+                let last = keys.iter().map(|(_, key)| key.clone()).max_by_key(end_of);
+                if last.is_none() {
+                    return Ok(None);
+                }
+                (Store::Rpm(keys), last)
+            }
+        };
+        Ok(Some(TrustedKey { host, repository, store, keyring }))
+    }
+
+    /// Returns where the node has the keys, for messages.
+    pub(crate) fn place(&self) -> &str {
+        match self.store {
+            Store::File(path) => path,
+            Store::Rpm(_) => "the database of rpm",
+        }
+    }
+
+    /// Returns when the last key expires.
+    pub(crate) fn ends(&self) -> Option<Duration> {
+        self.keyring.as_ref()?.ends()
+    }
+
+    /// Returns whether the keyring is missing, or whether all its keys expire soon.
+    pub(crate) fn is_old(&self, cx: &Context) -> bool {
+        self.keyring.as_ref().is_none_or(|keyring| end_of(keyring) < cx.ports.clock.wall() + SOON)
+    }
+
+    /// Returns whether the package manager refuses packages after the key has expired.
+    pub(crate) async fn is_enforced(&self) -> Result<bool> {
+        match self.store {
+            Store::File(_) => Ok(true),
+            Store::Rpm(_) => {
+                Ok(numbers(&self.host.ask(Command::read(["rpm", "--version"])).await?)[..] >= STRICT_RPM[..])
+            }
+        }
+    }
+
+    /// Downloads the key of the repository, and lets the node trust it.
+    pub(crate) async fn fetch(&self, cx: &Context) -> Result<()> {
+        // dnf itself imports the other key of a new repository.
+        if matches!(self.store, Store::Rpm(_)) && !self.is_old(cx) {
+            return Ok(());
+        }
+        match self.better_key(cx).await {
+            Ok(Some(new)) => self.trust(new).await,
+            Ok(None) => Ok(()),
+            Err(failure) if self.is_enforced().await? => Err(failure),
+            Err(failure) => {
+                tracing::warn!(
+                    host = self.host.name,
+                    failure.message,
+                    "rpm keeps its old key, which it still accepts"
+                );
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the key of the repository, unless that of the node is as good. If the download does not use TLS, the node must
+    /// already have the same key, for example with an earlier expiry date.
+    async fn better_key(&self, cx: &Context) -> Result<Option<Download>> {
+        let Some((base, minor)) = self.repository.address() else { return Ok(None) };
+        let base = self.repository.key_base().unwrap_or(base);
+        let now = cx.ports.clock.wall();
+        let mut new = self.download(base, minor).await?;
+        // One key signs all repositories, but those of old minor releases can keep serving its expired copy.
+        let newest =
+            cx.inventory.releases.releases.last().map(Version::minor).filter(|newest| *newest > minor);
+        if let Some(newest) = newest.filter(|_| end_of(&new.keyring) < now + SOON)
+            && let Ok(other) = self.download(base, newest).await
+            && end_of(&other.keyring) > end_of(&new.keyring)
+        {
+            new = other;
+        }
+        let old = self.keyring.clone().unwrap_or_default();
+        let is_known = new.keyring.is_within(&old);
+        if is_known && end_of(&old) >= end_of(&new.keyring) && end_of(&old) > now {
+            return Ok(None);
+        }
+        let url = &new.url;
+        if end_of(&new.keyring) <= now {
+            return Err(Failure::last(format!("the key at {url} has expired, too"))
+                .with_hint("a newer minor release, or the origin of the mirror, may have a valid one"));
+        }
+        if !url.starts_with("https://") && !is_known {
+            let place = self.place();
+            let text =
+                format!("the key at {url} differs from the one in {place}, and was downloaded without TLS");
+            return Err(Failure::last(text)
+                .with_hint("compare it with https://pkgs.k8s.io, and copy it to the node yourself"));
+        }
+        Ok(Some(new))
+    }
+
+    /// Downloads the key that the repository of a minor release serves.
+    async fn download(&self, base: &str, minor: Minor) -> Result<Download> {
+        let (url, content) = match self.store {
+            Store::File(_) => {
+                let url = format!("{base}/{minor}/deb/Release.key");
+                let content = apt_login::download(self.host, &url, &format!("kup-key-{minor}")).await?;
+                (url, content.map_err(|output| failure::classify("apt-helper download-file", &output)))
+            }
+            Store::Rpm(_) => {
+                let url = format!("{base}/{minor}/rpm/repodata/repomd.xml.key");
+                let output =
+                    self.host.run(Command::read(["curl", "-fsSL", "--max-time", "60", &url])).await?;
+                // A shell can drop the last line end, and rpm needs it.
+                (url, failure::expect("curl", output).map(|output| (output.stdout + "\n").into_bytes()))
+            }
+        };
+        let content = content.map_err(|said| Failure { message: format!("cannot read {url}"), ..said })?;
+        let Some(keyring) = Keyring::read(&content) else {
+            return Err(Failure::last(format!("there is no key at {url}"))
+                .with_hint("look at that address, or copy the key to the node yourself"));
+        };
+        Ok(Download { url, content, keyring })
+    }
+
+    /// Stores a key instead of its older copies. Other keys stay.
+    async fn trust(&self, new: Download) -> Result<()> {
+        let host = self.host;
+        match &self.store {
+            Store::File(path) => {
+                let bytes = new.keyring.over(self.keyring.clone().unwrap_or_default()).for_file(path);
+                host.shell.write(path, &bytes, 0o644).await.map_err(|error| failure::shell(&error))
+            }
+            Store::Rpm(keys) => {
+                let file = format!("{FOLDER}/signing-key.asc");
+                host.write_private(&file, &String::from_utf8_lossy(&new.content)).await?;
+                // rpm ignores a key whose ID it has. If kup stops between the two commands, dnf imports the key itself.
+                for (name, _) in keys.iter().filter(|(_, key)| key.is_within(&new.keyring)) {
+                    host.change(&["rpm", "--erase", "--allmatches", name]).await?;
+                }
+                host.change(&["rpm", "--import", &file]).await?;
+                host.change(&["rm", "-f", &file]).await
+            }
+        }
+    }
+}
+
+/// Returns the keys of Kubernetes in the database of rpm, with the names of their packages.
+async fn imported(host: &Host) -> Result<Vec<(String, Keyring)>> {
+    let format = r"\n%{NAME}-%{VERSION}-%{RELEASE} %{SUMMARY}\n%{DESCRIPTION}";
+    // Without any key, rpm exits with 1.
+    let said = host.run(Command::read(["rpm", "-q", "gpg-pubkey", "--qf", format])).await?.stdout;
+    let key = |text: &str| {
+        let (id, rest) = text.split_once(' ').filter(|(_, rest)| rest.contains(OWNER))?;
+        Some((format!("gpg-pubkey-{id}"), Keyring::read(rest.as_bytes())?))
+    };
+    Ok(said.split("gpg-pubkey-").filter_map(key).collect())
+}
+
+/// Returns when the last key of a keyring expires.
+fn end_of(keyring: &Keyring) -> Duration {
+    keyring.ends().unwrap_or(Duration::MAX)
+}

@@ -1,0 +1,220 @@
+//! Tests the verbs for repositories with a real apt in a separate directory. Its mirror is a local server that needs a login.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::{Inventory, Node, PackageManager};
+use runtime::action::{Check, Context};
+use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
+
+use super::signer::Signer;
+use super::{begin, context, program};
+use crate::support::tool;
+use crate::support::web::Web;
+
+const LIST: &str = "/etc/apt/sources.list.d/kubernetes.list";
+const KEYRING: &str = "/etc/apt/keyrings/kubernetes.asc";
+const NOBODY: u32 = 65534;
+
+/// The files of a node, in a directory.
+#[derive(Clone)]
+struct System(Arc<tempfile::TempDir>);
+
+impl System {
+    fn new() -> Option<System> {
+        if program("apt-get").is_none() {
+            tool::missing("apt");
+            return None;
+        }
+        let system = System(Arc::new(tempfile::tempdir().unwrap()));
+        for folder in ["/tmp", "/etc/apt/apt.conf.d", "/var/lib/apt/lists/partial", "/var/cache/apt"] {
+            fs::create_dir_all(system.file(folder)).unwrap();
+        }
+        for (folder, mode) in [("/", 0o755), ("/tmp", 0o1777)] {
+            fs::set_permissions(system.file(folder), Permissions::from_mode(mode)).unwrap();
+        }
+        system.put("/apt.conf", format!("Dir \"{}\";\n", system.file("/").display()), 0o644);
+        let kubelet =
+            "Package: kubelet\nStatus: install ok installed\nVersion: 1.33.4-1.1\nArchitecture: all\n";
+        system.put("/var/lib/dpkg/status", kubelet, 0o644);
+        Some(system)
+    }
+
+    /// Returns the real path of a file of the node.
+    fn file(&self, path: &str) -> PathBuf {
+        let root = self.0.path();
+        if Path::new(path).starts_with(root) { path.into() } else { root.join(path.trim_start_matches('/')) }
+    }
+
+    fn put(&self, path: &str, content: impl AsRef<[u8]>, mode: u32) {
+        let file = self.file(path);
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(&file, content).unwrap();
+        fs::set_permissions(file, Permissions::from_mode(mode)).unwrap();
+    }
+
+    /// Starts a mirror for the user `ann` with the password `hunter2`.
+    fn mirror(&self, signer: &Signer) -> Web {
+        let entry = |name| {
+            format!("Package: {name}\nVersion: 1.34.2-1.1\nArchitecture: all\nFilename: a.deb\nSize: 1\n\n")
+        };
+        let index = ["kubeadm", "kubelet", "kubectl"].map(entry).concat();
+        let mut hash = engine::hash::Sha256::default();
+        hash.update(&index);
+        let release = format!(
+            "Date: Wed, 01 Jan 2020 00:00:00 UTC\nSHA256:\n {} {} Packages\n",
+            hash.hex(),
+            index.len()
+        );
+        self.put("/Release", release, 0o644);
+        let release = signer.gpg(&["--output=-", "--clearsign", self.file("/Release").to_str().unwrap()]);
+        let key = signer.renewed.clone();
+        Web::answering(move |request| match request.what.rsplit('/').next() {
+            _ if !request.headers.iter().any(|(_, value)| value == "Basic YW5uOmh1bnRlcjI=") => {
+                (401, String::new())
+            }
+            Some("InRelease") => (200, release.clone()),
+            Some("Packages") => (200, index.clone()),
+            Some("Release.key") => (200, key.clone()),
+            _ => (404, String::new()),
+        })
+    }
+
+    fn source(&self, server: &str) -> String {
+        format!(
+            "deb [signed-by={}] http://{server}/core:/stable:/v1.33/deb/ /\n",
+            self.file(KEYRING).display()
+        )
+    }
+
+    /// Returns the context of a step for v1.34.2.
+    fn step(&self, key: &str) -> Context {
+        let cluster = sim::Cluster::start(sim::Shape::parse("1@v1.33.4").unwrap(), 1, Vec::new());
+        let args = [
+            ("version", Value::Version("v1.34.2".parse().unwrap())),
+            ("minor", Value::Minor("v1.34".parse().unwrap())),
+            ("key", Value::Word(key.into())),
+        ];
+        let mut cx = context(
+            Ports { shells: Arc::new(self.clone()), ..cluster.ports() },
+            Path::new("/"),
+            "step",
+            &args,
+        );
+        let node = Node { name: "a1".into(), packages: Some(PackageManager::Apt), ..Node::default() };
+        cx.inventory =
+            Arc::new(Inventory { nodes: [("a1".to_string(), node.clone())].into(), ..Inventory::default() });
+        cx.node = Some(Arc::new(node));
+        cx
+    }
+}
+
+impl Shells for System {
+    fn on(&self, _: &str) -> Arc<dyn Shell> {
+        Arc::new(self.clone())
+    }
+
+    fn here(&self) -> Arc<dyn Shell> {
+        Arc::new(self.clone())
+    }
+}
+
+#[async_trait]
+impl Shell for System {
+    async fn run(&self, command: &Command) -> Result<Output, ShellError> {
+        let (name, args) = command.argv.split_first().unwrap();
+        match name.as_str() {
+            "apt-get"
+            | "apt-cache"
+            | "/usr/lib/apt/apt-helper"
+            | "dpkg-query"
+            | "ls"
+            | "stat"
+            | "mkdir"
+            | "rm" => {}
+            // There is no running system.
+            "systemctl" => return Ok(Output::default()),
+            _ => panic!("unexpected command: {:?}", command.argv),
+        }
+        let mut process = std::process::Command::new(name);
+        process.args(args.iter().map(|arg| if arg.starts_with('/') { self.file(arg) } else { arg.into() }));
+        process.current_dir(self.file("/")).env_clear().env("PATH", "/usr/bin:/bin");
+        process.env("APT_CONFIG", self.file("/apt.conf")).env("DPKG_ADMINDIR", self.file("/var/lib/dpkg"));
+        if !command.root && rustix::process::geteuid().is_root() {
+            process.uid(NOBODY).gid(NOBODY);
+        }
+        let output = process.output().unwrap();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        Ok(Output {
+            code: output.status.code().unwrap_or(1),
+            stdout: text(&output.stdout),
+            stderr: text(&output.stderr),
+        })
+    }
+
+    async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
+        Ok(fs::read(self.file(path)).ok())
+    }
+
+    async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
+        self.put(path, content, mode);
+        Ok(())
+    }
+
+    async fn fetch(&self, path: &str, _: &Path, _: Option<&dyn Encryption>) -> Result<u64, ShellError> {
+        panic!("{path} is fetched")
+    }
+}
+
+#[test]
+fn an_expired_key_is_replaced_from_a_mirror_whose_login_only_root_can_read() {
+    let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
+    let server = system.mirror(&signer).host();
+    system.put(KEYRING, &signer.expired, 0o644);
+    system.put(LIST, system.source(&server), 0o644);
+    system.put(
+        "/etc/apt/auth.conf.d/mirror.conf",
+        format!("machine http://{server} login ann password hunter2\n"),
+        0o600,
+    );
+    sim::runtime().block_on(async {
+        let failure = async |verb: &str, key: &str| begin(&system.step(key), verb).await.err();
+        for (verb, cause) in
+            [("check packages", "ended on 2020-01-31"), ("package repository", "has expired")]
+        {
+            let failure = failure(verb, "keep").await.unwrap();
+            assert!(failure.message.contains(cause) && failure.hint.contains("key=fetch"), "{failure:?}");
+        }
+        assert_eq!(failure("package repository", "fetch").await, None);
+        assert_eq!(failure("check packages", "keep").await, None);
+    });
+}
+
+#[test]
+fn a_source_with_a_login_stays_private() {
+    let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
+    let old = system.source(&format!("ann:hunter2@{}", system.mirror(&signer).host()));
+    system.put(KEYRING, &signer.renewed, 0o644);
+    system.put(LIST, &old, 0o600);
+    let list = system.file(LIST);
+    let file = || (fs::read_to_string(&list).unwrap(), list.metadata().unwrap().permissions().mode() & 0o777);
+    sim::runtime().block_on(async {
+        let cx = system.step("keep");
+        begin(&cx, "check packages").await.unwrap();
+        let actions = kup::library::actions();
+        let action = actions.get("package repository").unwrap();
+        let Check::Needs { undo_state, .. } = action.check(&cx).await.unwrap() else {
+            panic!("it has no work")
+        };
+        assert!(!undo_state.to_string().contains("hunter2"), "{undo_state}");
+        action.start(&cx, &undo_state).await.unwrap();
+        assert_eq!(file(), (old.replace("v1.33", "v1.34"), 0o600));
+        action.undo(&cx, &undo_state).await.unwrap();
+        assert_eq!(file(), (old, 0o600));
+    });
+}
