@@ -1,13 +1,6 @@
-//! Reads from repositories of apt that need a login. kup asks without sudo first, but usually only root can read a login.
+//! Downloads from repositories of apt that may need a login. kup asks without sudo first, but usually only root can read a login.
 
 use crate::verb::*;
-
-/// Runs a command that reads packages. apt only warns of a source that it cannot open, and leaves out its packages.
-pub(crate) async fn query(host: &Host, command: Command) -> Result<Output> {
-    let output = host.run(command.clone()).await?;
-    let is_denied = !command.root && output.stderr.contains("(13: Permission denied)");
-    if is_denied { host.run(command.as_root()).await } else { Ok(output) }
-}
 
 /// Downloads a file with the proxy and the login of apt. Returns its content, or the output of the failed download. `name` is
 /// that of a temporary file.

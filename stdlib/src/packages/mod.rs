@@ -163,7 +163,7 @@ impl<'a> Packages<'a> {
 
     /// Runs a command that reads. It may fail with one of the `expected` messages.
     async fn query(&self, command: Command, expected: [&str; 2]) -> Result<Output> {
-        let output = apt_login::query(self.host, command.clone()).await?;
+        let output = self.host.run(command.clone()).await?;
         let is_expected =
             expected.iter().any(|words| output.stdout.contains(words) || output.stderr.contains(words));
         if is_expected { Ok(output) } else { failure::expect(&words(&command), output) }
@@ -173,14 +173,22 @@ impl<'a> Packages<'a> {
     pub(crate) async fn available(&self, names: &[String]) -> Result<Vec<Package>> {
         let wanted = [names, &self.options].concat();
         let command = match self.manager {
-            PackageManager::Apt => Command::read([words_of("apt-cache madison"), wanted].concat()),
+            // apt silently leaves out a source that only root can read.
+            PackageManager::Apt => Command::read([words_of("apt-cache madison"), wanted].concat()).as_root(),
             // Each user has a separate cache, and `update` refreshes that of root.
             PackageManager::Dnf => {
                 let lifted = vec![lifted(self.repository().await?.as_ref())];
                 Command::read([words_of("dnf -q list --showduplicates"), wanted, lifted].concat()).as_root()
             }
         };
-        let said = self.query(command, ["Unable to locate package", "No matching"]).await?.stdout;
+        let expected = ["Unable to locate package", "No matching"];
+        let said = match self.query(command.clone(), expected).await {
+            // A sudoers file that lists the programs of an older kup lacks apt-cache.
+            Err(failure) if self.manager == PackageManager::Apt && failure.class == Class::Final => {
+                self.query(Command { root: false, ..command }, expected).await?.stdout
+            }
+            result => result?.stdout,
+        };
         let mut found: Vec<Package> = match self.manager {
             PackageManager::Apt => madison(&said).filter_map(Package::new).collect(),
             PackageManager::Dnf => offered(&said).filter_map(Package::new).collect(),
