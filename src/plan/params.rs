@@ -120,7 +120,10 @@ pub(crate) fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexM
     let mut pairs = IndexMap::new();
     for pair in given {
         let Some((name, value)) = pair.split_once('=') else {
-            let (name, value) = pair.split_once(':').unwrap_or((pair, what));
+            let (name, value) = match pair.split_once(':') {
+                Some((_, rest)) if rest.starts_with("//") => ("NAME", pair.as_str()),
+                parts => parts.unwrap_or((pair, what)),
+            };
             let hint = format!("write `{option} {}={}`", name.trim(), value.trim());
             return Err(Error::usage(format!("`{option} {pair}` has no `=`")).hint(hint));
         };
