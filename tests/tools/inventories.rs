@@ -86,7 +86,7 @@ fn hosts_of_kup(file: &str) -> BTreeSet<Host> {
 fn compare(ansible: &Path, title: &str, files: &Files) -> Vec<String> {
     let kup =
         files.iter().fold(Kup::new().env("LC_ALL", "C.UTF-8"), |kup, (path, text)| kup.with(path, text));
-    let inventory = files.keys().next().unwrap().split('/').next().unwrap();
+    let inventory = files.keys().find(|path| !path.contains("_vars/")).unwrap().split('/').next().unwrap();
     let listed = kup.output(Command::new(ansible).args(["--list", "-i", inventory])).exits(0);
     // Python writes these numbers, although JSON does not have them.
     let list = listed.stdout.replace(": Infinity", ": null").replace(": NaN", ": null");
