@@ -1,9 +1,12 @@
 """The rows of the matrix that are about the control plane."""
 
+import collections
+import contextlib
 import random
 import re
 import subprocess
 import threading
+import time
 
 from cluster import HERE
 
@@ -11,6 +14,47 @@ PAUSED, KILLED = 3, -9
 KILLS = 10
 # The steps that take a node out of service or bring it back, with the most seconds until the kill.
 STEPS = {"leave-service": 1, "kubeadm-upgrade-apply": 60, "kubeadm-upgrade-node": 60, "restart-kubelet": 10, "return-to-service": 0.3}
+
+
+def verb_of(step: str) -> str:
+    return step.split("/")[-1].split("#")[0]
+
+
+class Stopwatch:
+    """Measures the stage `control_plane`. Its steps run one at a time, so each one gets the time since the end of the last."""
+
+    def __init__(self) -> None:
+        self.began = self.last = 0.0
+        self.total: int | None = None
+        self.seconds: dict[str, float] = collections.defaultdict(float)
+
+    def see(self, event: dict) -> None:
+        now = time.monotonic()
+        if event.get("scope") == "control_plane" and event["type"] == "scope_opened":
+            self.began = self.last = now
+        elif event.get("scope") == "control_plane" and event["type"] == "scope_closed":
+            self.total = round(now - self.began)
+        elif event.get("type") == "step_done" and event["step"].startswith("control_plane/"):
+            self.seconds[verb_of(event["step"])] += now - self.last
+            self.last = now
+
+    def verbs(self) -> dict[str, int]:
+        return {verb: round(seconds) for verb, seconds in self.seconds.items()}
+
+
+@contextlib.contextmanager
+def renewing_certificates(cluster):
+    """Checks that an upgrade renews each certificate of the control plane, except for the authorities. The row `by-hand` shows
+    that kubeadm does this."""
+
+    def checksums() -> set[str]:
+        files = "$(find pki/ -name '*.crt' ! -name '*ca.crt') admin.conf controller-manager.conf scheduler.conf"
+        return {f"{node} {line}" for node in cluster.planes for line in cluster.on(node, f"cd /etc/kubernetes && cksum {files}").splitlines()}
+
+    before = checksums()
+    yield
+    kept = before & checksums()
+    assert not kept, f"these certificates were not renewed: {sorted(kept)}"
 
 
 def expect_in_service(trial) -> None:
@@ -26,8 +70,9 @@ def expect_in_service(trial) -> None:
 
 def by_hand(trial) -> None:
     """the commands of the Kubernetes documentation, without kup"""
-    output = trial.cluster.call("env", "PROBES=", HERE / "upgrade-by-hand.sh")
-    trial.control_plane_seconds = int(re.search(r"the control plane took (\d+) s", output)[1])
+    with renewing_certificates(trial.cluster):
+        output = trial.cluster.call("env", "PROBES=", HERE / "upgrade-by-hand.sh")
+    trial.stopwatch.total = int(re.search(r"the control plane took (\d+) s", output)[1])
     trial.expect(trial.new)
 
 
@@ -50,7 +95,7 @@ class Killer:
 
     def see(self, event: dict, kup: subprocess.Popen) -> None:
         step = event.get("step", "")
-        delay = STEPS.get(step.split("/")[-1].split("#")[0])
+        delay = STEPS.get(verb_of(step))
         is_due = event.get("type") in self.event_types and step.startswith("control_plane/") and step not in self.steps
         if is_due and delay and len(self.steps) < self.most and self.aimed_at is not kup:
             self.steps.append(step)
@@ -68,9 +113,10 @@ def until_not_killed(trial, code: int, command: str) -> int:
 def kills(trial) -> None:
     """std/kubeadm-minor, with ten kills of kup while control plane nodes leave service, restart and return"""
     trial.watcher = Killer(["work_found", "step_waiting"], KILLS)
-    code = trial.start("std/kubeadm-minor", **trial.upgrade_parameters())
-    code = until_not_killed(trial, code, "resume")
-    assert (code, len(trial.pauses)) == (0, KILLS), f"the run ends with {code} after {len(trial.pauses)} kills"
+    with renewing_certificates(trial.cluster):
+        code = trial.start("std/kubeadm-minor", **trial.upgrade_parameters())
+        code = until_not_killed(trial, code, "resume")
+        assert (code, len(trial.pauses)) == (0, KILLS), f"the run ends with {code} after {len(trial.pauses)} kills"
     trial.passed.append("std/kubeadm-minor")
     trial.expect(trial.new)
 

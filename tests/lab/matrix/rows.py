@@ -9,8 +9,9 @@ from pathlib import Path
 
 from applications import applications
 from cluster import HERE, Cluster
-from control_plane import KILLED, PAUSED, by_hand, expect_in_service, kills, then_by_hand, way_back
+from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service, kills, renewing_certificates, then_by_hand, way_back
 from faults import Fault
+from worker_back import worker_back
 
 
 def causes(status: dict) -> str:
@@ -25,7 +26,7 @@ class Trial:
         self.cluster, self.old, self.new, self.fault = cluster, old, new, fault
         # The further settings of each upgrade, and what sees the events of each run.
         self.settings, self.watcher = settings, fault
-        self.control_plane_began, self.control_plane_seconds = 0.0, None
+        self.stopwatch = Stopwatch()
         self.passed: list[str] = []
         self.pauses: list[str] = []
         self.figures: dict[str, dict] = {}
@@ -44,10 +45,7 @@ class Trial:
     def see(self, event: dict, kup: object) -> None:
         if self.watcher:
             self.watcher.see(event, kup)
-        if event.get("scope") == "control_plane" and event["type"] == "scope_opened":
-            self.control_plane_began = time.monotonic()
-        if event.get("scope") == "control_plane" and event["type"] == "scope_closed":
-            self.control_plane_seconds = round(time.monotonic() - self.control_plane_began)
+        self.stopwatch.see(event)
 
     def start(self, playbook: str, **parameters: str) -> int:
         return self.kup("run", playbook, "--yes", *[f"--set={name}={value}" for name, value in parameters.items()])
@@ -99,7 +97,8 @@ class Trial:
 
 def hop(trial: Trial) -> None:
     """std/kubeadm-minor to the next minor version"""
-    trial.upgrade("std/kubeadm-minor")
+    with renewing_certificates(trial.cluster):
+        trial.upgrade("std/kubeadm-minor")
 
 
 def hops(trial: Trial) -> None:
@@ -198,5 +197,5 @@ def rotate_key(trial: Trial) -> None:
 
 ROWS = {
     row.__name__.replace("_", "-"): row
-    for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back]
+    for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back, worker_back]
 }
