@@ -30,7 +30,7 @@ def upgrades(passed: list[dict]) -> list[str]:
     """Returns a table with each kind of upgrade that has passed, and each hop of kubeadm that has not."""
     rows, runs = {}, collections.defaultdict(list)
     for result in passed:
-        if result["from"] != result["to"] and result.get("row") not in ("by-hand", "then-by-hand", "way-back"):
+        if result["from"] != result["to"] and result.get("row") not in ("by-hand", "then-by-hand", "way-back", "worker-back"):
             command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
             runs[key].append(result)
@@ -112,7 +112,7 @@ def control_plane(passed: list[dict]) -> list[str]:
     median = lambda runs: statistics.median(run["control_plane_seconds"] for run in runs)
     by_hand = median(next(iter(ways.values())))
     lines = [
-        f"Three control plane nodes were upgraded from {old} to {new}, while eight clients read and wrote through the API without retries:",
+        f"Three control plane nodes were upgraded from {old} to {new}, while clients read and wrote through the API without retries:",
         "",
         "| upgrade | seconds for the control plane, in each run | median, as a share of by hand | failed requests | longest request |",
         "| --- | --- | --- | --- | --- |",
@@ -122,7 +122,19 @@ def control_plane(passed: list[dict]) -> list[str]:
         failed = ", ".join(str(run["failed_api_requests"]) for run in own)
         requests, longest = sum(run["api_requests"] for run in own), max(run["longest_api_request"] for run in own)
         lines.append(f"| {name} | {seconds} | {median(own) / by_hand:.2f} | {failed}, of {requests:,} in all | {longest} s |")
-    return [*lines, ""]
+    return [*lines, "", *profile(runs)]
+
+
+def profile(runs: list[dict]) -> list[str]:
+    """Returns where the time of a node goes, in the last run on a cluster that has the flags."""
+    runs = [run for run in runs if run["layout"] == "smooth" and run.get("verb_seconds")]
+    if not runs:
+        return []
+    seconds = collections.Counter()
+    for verb, total in runs[-1]["verb_seconds"].items():
+        seconds[re.sub("-(plan|apply|node)$", "", verb).replace("-", " ")] += total / 3
+    parts = ", ".join(f"`{verb}` {each:.0f} s" for verb, each in seconds.most_common(5))
+    return [f"With the flags in place, these steps took the longest on an average node: {parts}.", ""]
 
 
 def way(run: dict) -> str:
