@@ -121,16 +121,20 @@ imgbase() { # the libraries for Go binaries, iptables and nft for kube-proxy, an
 images() { # images VERSION
   [ -e "$LAB/ctd/.v$1" ] && return
   imgbase
+  # kup must not rely on a shell or on tools such as cat in the images of the control plane, which are distroless.
+  local bare=$LAB/cache/imgbare
+  rm -rf "$bare"; cp -al "$LAB/cache/imgbase" "$bare"; rm "$bare"/usr/{bin,sbin}/*
   local b="base:$LAB/cache/imgbase" s=() c R=registry.k8s.io etcd dns; etcd=$(image "$1" etcd) dns=$(image "$1" coredns)
-  for c in kube-apiserver kube-controller-manager kube-scheduler kube-proxy; do s+=("$R/$c:v$1=$b,bin:$B/v$1/$c:/usr/local/bin/$c"); done
+  for c in kube-apiserver kube-controller-manager kube-scheduler; do s+=("$R/$c:v$1=base:$bare,bin:$B/v$1/$c:/usr/local/bin/$c"); done
+  s+=("$R/kube-proxy:v$1=$b,bin:$B/v$1/kube-proxy:/usr/local/bin/kube-proxy")
   # The published images have no etcdutl up to 3.5.21, and in 3.6.4. That of 3.5 needs its own etcdctl to read a snapshot.
   local tools="bin:$ETCD_TOOLS/etcdctl:/usr/local/bin/etcdctl,bin:$ETCD_TOOLS/etcdutl:/usr/local/bin/etcdutl"
   case ${etcd%-*} in
     3.5.? | 3.5.1? | 3.5.2[01]) "$HERE/go.sh" etcd "${etcd%-*}" "$B/etcd-${etcd%-*}"; tools="bin:$B/etcd-${etcd%-*}/etcdctl:/usr/local/bin/etcdctl";;
     3.6.[0-4]) tools=${tools%%,*};;
   esac
-  s+=("$R/etcd:$etcd=$b,$tools,bin:$B/etcd-${etcd%-*}/etcd:/usr/local/bin/etcd")
-  s+=("$R/coredns/coredns:$dns=$b,bin:$B/coredns-$dns:/coredns" "localhost/haproxy:1=$b,bin:$LAB/rootfs.base/usr/sbin/haproxy:/haproxy")
+  s+=("$R/etcd:$etcd=base:$bare,$tools,bin:$B/etcd-${etcd%-*}/etcd:/usr/local/bin/etcd")
+  s+=("$R/coredns/coredns:$dns=base:$bare,bin:$B/coredns-$dns:/coredns" "localhost/haproxy:1=$b,bin:$LAB/rootfs.base/usr/sbin/haproxy:/haproxy")
   for c in $(printf '%s\n' 3.10 "$(image "$1" pause)" | sort -u); do s+=("$R/pause:$c=bin:$B/pause:/pause"); done
   s+=("localhost/web:1=bin:$B/labsrv:/labsrv" "localhost/web:2=bin:$B/labsrv:/labsrv")
   python3 "$HERE/images.py" "$LAB/cache/images.tar" "${s[@]}"
