@@ -9,6 +9,7 @@ from https://dl.k8s.io/release/v1.37.3/bin/linux/amd64/. No question needs root 
 
 The script adds image tags to versions.toml, and removed flags and feature gates to removed_flags.toml. It removes no flag
 and no gate: the test `tools::recorded` names those that disagree with a recording. It needs Python 3.11.
+It cannot find a name that no help has ever shown, such as a gate that is deprecated from its start: add it by hand.
 """
 
 import argparse
@@ -148,7 +149,7 @@ def record(folder: Path, earlier: list[Recording], table: Table) -> Recording:
         flags[component] = ask_flags(folder / component, expected.union(*(old.flags[component] for old in before)))
 
     gates = set(re.findall(GATE_IN_HELP, answer(scheduler, "--help"))) - {"AllAlpha", "AllBeta"}
-    gates |= names_in(row for row in table["gates"] if minor_of(row["removed"]) == minor)
+    gates |= names_in(row for row in table["gates"] if minor_of(row["removed"]) in (minor, minor + 1))
     removed = names_in(row for row in table["gates"] if minor_of(row["removed"]) < minor)
     gates |= names_in(row for row in table["locked"] if minor_of(row["since"]) <= minor) - removed
     gates.update(*(old.gates for old in before))
