@@ -102,7 +102,8 @@ impl Work {
         text += &format!("\ntask work (node: node = here) {{\n{steps}}}\n");
         for (n, group) in self.groups().iter().enumerate() {
             let names: Vec<String> = group.iter().map(|host| format!("\"{host}\"")).collect();
-            let (set, batch) = (names.join(", "), group.len());
+            let set = names.join(", ");
+            let batch = group.len();
             text += &format!(
                 "\nstage group-{n} {{ each node in nodes where name in [{set}] batch={batch} {{ work }} }}\n"
             );
@@ -142,7 +143,9 @@ impl Fleet {
             assert!(done(Command::new("ssh-keygen").args(options).status()).success());
         }
         let host_key = done(fs::read_to_string(fleet.path("keys/host.pub")));
-        let (mut config, mut known, mut toml) = (String::new(), String::new(), String::new());
+        let mut config = String::new();
+        let mut known = String::new();
+        let mut toml = String::new();
         let mut ini = String::from("[all]\n");
         let key = fleet.at("keys/user");
         for (n, host) in Work::W2.groups().concat().iter().enumerate() {
@@ -416,7 +419,8 @@ impl Fleet {
         for group in work.groups() {
             thread::scope(|scope| {
                 for (host, connection) in hosts.iter_mut().filter(|(host, _)| group.contains(host)) {
-                    let (steps, send) = (&steps, &send);
+                    let steps = &steps;
+                    let send = &send;
                     scope.spawn(move || {
                         for step in steps {
                             assert_eq!(send(connection, step), 0, "{host}: {step}");
@@ -466,7 +470,8 @@ fn through(socket: &Path, command: &str) -> std::io::Result<i32> {
     let text = |text: &str| [number(text.len() as u32), text.as_bytes().to_vec()].concat();
     let packet = |body: Vec<u8>| [number(body.len() as u32), body].concat();
     let mut master = UnixStream::connect(socket)?;
-    let ((output, out), (errors, err)) = (std::io::pipe()?, std::io::pipe()?);
+    let (output, out) = std::io::pipe()?;
+    let (errors, err) = std::io::pipe()?;
     // No terminal, no forwarding and no escape character.
     let flags = [0, 0, 0, 0, u32::MAX].map(number).concat();
     let session = [number(NEW_SESSION), number(1), text(""), flags, text(""), text(command)].concat();
@@ -504,7 +509,8 @@ impl Pipe {
         let mut ssh = Command::new("ssh");
         ssh.args(["-F", &fleet.at("config"), "-o", "ControlPath=none", "-T", host, "exec sh"]);
         let mut ssh = done(ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn());
-        let (input, output) = (ssh.stdin.take(), ssh.stdout.take());
+        let input = ssh.stdin.take();
+        let output = ssh.stdout.take();
         Pipe { _ssh: ssh, input, output: output.unwrap_or_else(|| panic!("no output")) }
     }
 
@@ -513,7 +519,8 @@ impl Pipe {
         if let Some(input) = &mut self.input {
             done(input.write_all(line.as_bytes()));
         }
-        let (mut said, mut more) = (Vec::new(), [0; 4096]);
+        let mut said = Vec::new();
+        let mut more = [0; 4096];
         loop {
             let n = done(self.output.read(&mut more));
             assert!(n > 0, "the shell is gone");
@@ -552,7 +559,8 @@ fn main() {
     let wanted = given("KUP_WORKS", "W1 W2 W3");
     let is_there =
         |program: &str| Command::new(program).arg("--version").output().is_ok_and(|o| o.status.success());
-    let (has_pyinfra, has_ansible) = (is_there("pyinfra"), is_there("ansible-playbook"));
+    let has_pyinfra = is_there("pyinfra");
+    let has_ansible = is_there("ansible-playbook");
     let fleet = Fleet::start();
     println!("{HOSTS} hosts, medians of {rounds} rounds: seconds, and times the limit of the same round");
     for work in [Work::W1, Work::W2, Work::W3].into_iter().filter(|w| wanted.contains(w.name())) {

@@ -132,7 +132,8 @@ fn main() {
     }
     let is_there = |program: &str| Command::new(program).arg("--version").output().is_ok();
     let just = just.as_deref().unwrap_or(Path::new("just"));
-    let (has_just, has_ninja) = (is_there(&just.to_string_lossy()), is_there("ninja"));
+    let has_just = is_there(&just.to_string_lossy());
+    let has_ninja = is_there("ninja");
     // Name, program, arguments, and whether the tool is available.
     let kup = Path::new(env!("CARGO_BIN_EXE_kup"));
     let works: [(&str, &Path, &[&str], bool); 8] = [

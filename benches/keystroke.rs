@@ -108,7 +108,9 @@ fn main() {
     println!("{:>8} {:>10} {:>10} {:>10}", "steps", "best ms", "median ms", "worst ms");
     for steps in [1_000, 10_000, 100_000] {
         let times = keystrokes(steps);
-        let (best, median, worst) = (times[0], times[times.len() / 2], times[times.len() - 1]);
+        let best = times[0];
+        let median = times[times.len() / 2];
+        let worst = times[times.len() - 1];
         println!("{steps:>8} {best:>10.1} {median:>10.1} {worst:>10.1}");
     }
 }

@@ -31,7 +31,8 @@ fn cluster(more: &str) -> Cluster {
 /// Runs a playbook to its end under the eyes of the observer. Returns the keys of the steps that changed something.
 async fn run(cluster: &Cluster, playbook: &'static str, given: Given) -> Vec<String> {
     let root = tempfile::tempdir().unwrap();
-    let (store, observer) = (Store::new(root.path()), Observer::start(cluster));
+    let store = Store::new(root.path());
+    let observer = Observer::start(cluster);
     let job = Job { playbook, given, shape: "" };
     let run = SimulatedRun::on(cluster.clone(), &job, &shipped(playbook, "")).await;
     let outcome = run.begin(&store, None).await;
@@ -77,8 +78,9 @@ fn commands(cluster: &Cluster, node: &str) -> String {
 /// Collects what a function finds after each change of a node or of a static pod.
 fn watch(cluster: &Cluster, look: fn(&World) -> Vec<String>) -> Arc<Mutex<BTreeSet<String>>> {
     let found = Arc::new(Mutex::new(BTreeSet::new()));
-    let (shared, own, mut changes) =
-        (cluster.world.clone(), found.clone(), lock(&cluster.world).watch_nodes());
+    let shared = cluster.world.clone();
+    let own = found.clone();
+    let mut changes = lock(&cluster.world).watch_nodes();
     tokio::spawn(async move {
         while changes.changed().await.is_ok() {
             own.lock().unwrap().extend(look(&lock(&shared)));

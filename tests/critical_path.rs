@@ -60,7 +60,8 @@ fn a_run_takes_no_longer_than_the_critical_path_of_its_plan() {
         let stored = folder.load().unwrap();
         let events = folder.read(&stored).unwrap().events;
         let plan = &stored.plan;
-        let (mut began, mut took) = (HashMap::new(), HashMap::new());
+        let mut began = HashMap::new();
+        let mut took = HashMap::new();
         for (at, event) in &events {
             match event {
                 Event::AttemptStarted { step, .. } => drop(began.entry(*step).or_insert(*at)),

@@ -142,7 +142,8 @@ fn wrong_examples(page: &Path) -> Vec<String> {
             }
         }
     }
-    let (mut wrong, mut code) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut code = 0;
     for (i, Example { place, command, output }) in examples.iter().enumerate() {
         let line = format!("(exit {code})\n{command}");
         let (exit, found) = at_terminal(&kup, &line, output.matches("[y/N] y").count());
@@ -191,7 +192,8 @@ fn at_terminal(kup: &Kup, commands: &str, answers: usize) -> (i32, String) {
 /// Returns the first part of an expected text that an output does not have at its place. `...` stands for any text.
 fn missing_piece(expected: &str, output: &str) -> Option<String> {
     // These marks bind the first part to the beginning of the output, and the last part to its end.
-    let (expected, output) = (format!("\0{expected}\0"), format!("\0{output}\0"));
+    let expected = format!("\0{expected}\0");
+    let output = format!("\0{output}\0");
     let mut rest = output.as_str();
     for piece in expected.split("...") {
         let Some(start) = rest.find(piece) else { return Some(piece.replace('\0', "").trim().to_string()) };

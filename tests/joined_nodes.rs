@@ -90,7 +90,8 @@ fn leave_out(node: &str, run: &SimulatedRun, store: &Store) {
 
 #[test]
 fn another_run_upgrades_only_the_worker_that_was_left_out_of_the_first_one() {
-    let (job, program) = (Job { shape: "1+2@v1.33.4", ..UPGRADE }, shipped(UPGRADE.playbook, ""));
+    let job = Job { shape: "1+2@v1.33.4", ..UPGRADE };
+    let program = shipped(UPGRADE.playbook, "");
     sim::runtime().block_on(async {
         let kup = Kup::new();
         let store = Store::new(kup.state());
@@ -123,7 +124,8 @@ fn the_laws_hold_also_for_a_run_that_is_limited_to_a_worker() {
 #[test]
 fn a_run_for_one_worker_does_not_expect_the_new_version_on_the_others() {
     let workers = "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 2\nversion = \"v1.33.4\"\n";
-    let (job, program) = (Job { shape: workers, ..UPGRADE }, shipped(UPGRADE.playbook, ""));
+    let job = Job { shape: workers, ..UPGRADE };
+    let program = shipped(UPGRADE.playbook, "");
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
         let store = Store::new(root.path());

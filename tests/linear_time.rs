@@ -217,7 +217,9 @@ fn refusing_many_unknown_hosts_takes_linear_time() {
         sim::runtime().block_on(async {
             let shape = sim::Shape::parse(&format!("1+{n}@v1.34.2")).unwrap();
             let cluster = sim::Cluster::start(shape, 7, Vec::new());
-            let (ports, hosts, before) = (cluster.ports(), hosts(n), used());
+            let ports = cluster.ports();
+            let hosts = hosts(n);
+            let before = used();
             let refused = stdlib::inventory::read(&ports, Some(&hosts), &[]).await.unwrap_err().to_string();
             assert_eq!(refused.matches("is not a node of the cluster").count(), n);
             used() - before
@@ -389,7 +391,8 @@ fn judging_a_plan_takes_less_than_a_fifth_of_the_time_of_building_it() {
         let plan = planned(program, given, &inventory);
         assert!(plan.steps.len() >= steps, "{name}: {} steps", plan.steps.len());
         // Other processes can slow down the test for a while. The measurements take turns, so that this affects both.
-        let (mut planning, mut judging) = (u64::MAX, u64::MAX);
+        let mut planning = u64::MAX;
+        let mut judging = u64::MAX;
         for _ in 0..5 {
             planning = planning.min(work_once(|| drop(planned(program, given, &inventory))));
             judging = judging.min(work_once(|| drop(law::violations(&plan, &inventory))));

@@ -137,7 +137,8 @@ impl Guarded {
         let namespace = client.default_namespace().to_string();
         let guard = self.clone();
         let service = tower::service_fn(move |request: Request<Body>| {
-            let (client, guard) = (client.clone(), guard.clone());
+            let client = client.clone();
+            let guard = guard.clone();
             async move {
                 match guard.may(&request) {
                     Ok(()) => client.send(request).await,
@@ -334,7 +335,8 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
 
 #[tokio::test(start_paused = true)]
 async fn every_playbook_runs_with_exactly_the_rights_that_kup_rbac_prints() {
-    let (mut granted, mut used) = (Access::default(), Asked::default());
+    let mut granted = Access::default();
+    let mut used = Asked::default();
     for Job { playbook: name, given, .. } in playbooks::jobs_with(PARAMETERS, &[]) {
         let (outcome, guarded) = perform(name, given).await;
         let asked = std::mem::take(&mut *guarded.asked.lock().unwrap());

@@ -34,9 +34,11 @@ struct Line {
 impl Line {
     fn new(cluster: &Cluster) -> Line {
         let state = Arc::new(AtomicU8::new(WORKS));
-        let (client, line) = (cluster.client(), state.clone());
+        let client = cluster.client();
+        let line = state.clone();
         let service = service_fn(move |request: http::Request<Body>| {
-            let (client, line) = (client.clone(), line.clone());
+            let client = client.clone();
+            let line = line.clone();
             async move {
                 let lost = || BoxError::from("connection reset by peer");
                 match line.load(Ordering::Relaxed) {
@@ -125,9 +127,11 @@ async fn claimed(line: &Line, me: &str, ended: &str) -> Result<(Writer, Vec<u8>)
 #[test]
 fn another_machine_continues_after_each_record_at_which_kup_was_killed() {
     with_api(async |cluster| {
-        let (line, recorded) = (Line::new(&cluster), Recorded::new());
+        let line = Line::new(&cluster);
+        let recorded = Recorded::new();
         assert!(line.run().read().await.unwrap().is_none());
-        let (mut writer, mut me) = (recorded.begin(&line, "0").await.unwrap(), "0".to_string());
+        let mut writer = recorded.begin(&line, "0").await.unwrap();
+        let mut me = "0".to_string();
         let found = async |run: &str| RunSecrets::of_run(line.client.clone(), "default", run).await.unwrap();
         assert!(found(&recorded.run).await.unwrap().read().await.unwrap().unwrap().is_alive());
         assert!(found("20200101-000000-0000").await.is_none());
@@ -148,7 +152,8 @@ fn another_machine_continues_after_each_record_at_which_kup_was_killed() {
 #[test]
 fn a_lost_answer_is_resolved_by_reading() {
     with_api(async |cluster| {
-        let (line, recorded) = (Line::new(&cluster), Recorded::new());
+        let line = Line::new(&cluster);
+        let recorded = Recorded::new();
         line.set(LOSES_AN_ANSWER);
         let writer = recorded.begin(&line, "one").await.unwrap();
         for record in &recorded.lines[1..20] {
@@ -165,7 +170,9 @@ fn a_lost_answer_is_resolved_by_reading() {
 #[test]
 fn a_process_that_is_cut_off_writes_nothing_and_its_replacement_stops_it() {
     with_api(async |cluster| {
-        let (old, new, recorded) = (Line::new(&cluster), Line::new(&cluster), Recorded::new());
+        let old = Line::new(&cluster);
+        let new = Line::new(&cluster);
+        let recorded = Recorded::new();
         let writer = recorded.begin(&old, "old").await.unwrap();
         old.set(IS_CUT);
         writer.append(&recorded.lines[1]);
@@ -189,7 +196,8 @@ fn a_process_that_is_cut_off_writes_nothing_and_its_replacement_stops_it() {
 #[test]
 fn a_run_has_one_living_process() {
     with_api(async |cluster| {
-        let (line, recorded) = (Line::new(&cluster), Recorded::new());
+        let line = Line::new(&cluster);
+        let recorded = Recorded::new();
         let writer = Arc::new(recorded.begin(&line, "one").await.unwrap());
         let error = recorded.begin(&line, "two").await.err().unwrap();
         assert!(matches!(&error, SecretsError::Busy { writer, .. } if writer == "one"), "{error}");
@@ -217,7 +225,8 @@ fn a_run_has_one_living_process() {
 #[test]
 fn a_process_that_was_killed_long_ago_does_not_count_as_alive() {
     with_api(async |cluster| {
-        let (line, recorded) = (Line::new(&cluster), Recorded::new());
+        let line = Line::new(&cluster);
+        let recorded = Recorded::new();
         recorded.begin(&line, "one").await.unwrap();
         let is_alive = async || line.run().read().await.unwrap().unwrap().is_alive();
         assert!(is_alive().await);
@@ -237,7 +246,8 @@ fn a_process_that_was_killed_long_ago_does_not_count_as_alive() {
 #[test]
 fn a_long_journal_has_many_small_secrets_and_each_write_sends_only_its_end() {
     with_api(async |cluster| {
-        let (line, recorded) = (Line::new(&cluster), Recorded::new());
+        let line = Line::new(&cluster);
+        let recorded = Recorded::new();
         let writer = recorded.begin(&line, "one").await.unwrap();
         // This data cannot be packed.
         let mut random = fastrand::Rng::with_seed(7);
@@ -267,7 +277,8 @@ fn a_long_journal_has_many_small_secrets_and_each_write_sends_only_its_end() {
 #[test]
 fn an_answer_is_taken_once() {
     with_api(async |cluster| {
-        let (line, person) = (Line::new(&cluster), Line::new(&cluster));
+        let line = Line::new(&cluster);
+        let person = Line::new(&cluster);
         assert_eq!(line.run().take_answer().await.unwrap(), None);
         person.run().leave_answer("yes").await.unwrap();
         let error = person.run().leave_answer("no").await.unwrap_err().to_string();
@@ -286,7 +297,8 @@ fn an_answer_is_taken_once() {
 #[test]
 fn a_missing_namespace_or_a_damaged_secret_is_reported() {
     with_api(async |cluster| {
-        let (line, recorded) = (Line::new(&cluster), Recorded::new());
+        let line = Line::new(&cluster);
+        let recorded = Recorded::new();
         let elsewhere = RunSecrets::new(line.client.clone(), "nowhere", "dev-1");
         let begun = elsewhere.begin(&recorded.run, &recorded.packed, b"", "one", silent()).await;
         let error = begun.err().unwrap().to_string();

@@ -17,7 +17,8 @@ const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";
 /// Returns the flags, the new file and the annotation of the worker.
 fn state(cluster: &Cluster) -> (String, Option<String>, Option<String>) {
     let world = lock(&cluster.world);
-    let (files, node) = (&world.nodes["w1"].files, world.store.get("nodes", "", "w1").unwrap());
+    let files = &world.nodes["w1"].files;
+    let node = world.store.get("nodes", "", "w1").unwrap();
     let socket = node["metadata"]["annotations"][ANNOTATION].as_str().map(String::from);
     (files.text(FLAGS).unwrap(), files.text(INSTANCE), socket)
 }

@@ -14,7 +14,8 @@ pub fn apply_fixes<'d>(
     let mut patches: Vec<_> = patches.filter(|(patch, _)| patch.span.file == file).collect();
     patches.sort_by_key(|(patch, _)| (patch.span.start, patch.span.end));
     let mut out = String::with_capacity(text.len() + 64);
-    let (mut done, mut at) = (Vec::new(), 0);
+    let mut done = Vec::new();
+    let mut at = 0;
     for (patch, d) in patches {
         let (start, end) = (patch.span.start as usize, patch.span.end as usize);
         // Two fixes at the same position can be alternatives for the same error. The next pass applies the

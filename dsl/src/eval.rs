@@ -171,7 +171,8 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
     let fact = |node: &str, fact: &str| env.facts.fact(node, fact);
     let arg = match (func, args) {
         (Func::Label, [key, of]) => {
-            let (key, of) = (eval(key, env)?, eval(of, env)?);
+            let key = eval(key, env)?;
+            let of = eval(of, env)?;
             let label = key.as_text().zip(of.as_text()).and_then(|(key, node)| env.facts.label(node, key));
             return Ok(Value::Text(label.unwrap_or_default()));
         }
@@ -282,7 +283,8 @@ fn binary(op: Op, left: &Expr, right: &Expr, expr: &Expr, env: &Env<'_>) -> Resu
         Op::Or => return Ok(Value::Bool(truth(left, env)? || truth(right, env)?)),
         Op::Eq | Op::Ne | Op::Lt | Op::Le | Op::Gt | Op::Ge | Op::In | Op::Add | Op::Sub => {}
     }
-    let (l, r) = (eval_ref(left, env)?, eval_ref(right, env)?);
+    let l = eval_ref(left, env)?;
+    let r = eval_ref(right, env)?;
     let order = |wanted: fn(Ordering) -> bool| Value::Bool(compare(&l, &r).is_some_and(wanted));
     Ok(match op {
         Op::Eq => Value::Bool(same(&l, &r)),
@@ -310,7 +312,8 @@ fn sum(op: Op, left: Value, right: Value, expr: &Expr) -> Result<Value, Diagnost
         (Value::Duration(l), Value::Duration(r)) => unsigned(l, r).map(Value::Duration),
         (Value::Size(l), Value::Size(r)) => unsigned(l, r).map(Value::Size),
         (l, r) => {
-            let (mut l, r) = (names(l), names(r));
+            let mut l = names(l);
+            let r = names(r);
             if add {
                 let known: HashSet<String> = l.iter().cloned().collect();
                 l.extend(r.into_iter().filter(|n| !known.contains(n)));

@@ -55,7 +55,10 @@ impl Token<'_> {
 pub(crate) fn tokens(text: &str, part: Range<usize>) -> Vec<Token<'_>> {
     let mut found: Vec<Token<'_>> = Vec::with_capacity(part.len() / 5);
     let bytes = text.as_bytes();
-    let (mut at, mut breaks, mut space, mut flush) = (part.start, 0u8, true, true);
+    let mut at = part.start;
+    let mut breaks = 0u8;
+    let mut space = true;
+    let mut flush = true;
     if text[part.clone()].starts_with('\u{feff}') {
         at += '\u{feff}'.len_utf8();
     }

@@ -172,7 +172,8 @@ mod tests {
 
     #[test]
     fn files_and_hashes_contain_only_the_text() {
-        let (claim, text) = (Claim::from("drained(w1)"), r#""drained(w1)""#);
+        let claim = Claim::from("drained(w1)");
+        let text = r#""drained(w1)""#;
         assert_eq!(serde_json::to_string(&claim).unwrap(), text);
         assert_eq!(serde_json::from_str::<Claim>(text).unwrap(), claim);
         assert_eq!(format!("{claim:?}"), text);

@@ -79,7 +79,8 @@ impl Failure {
         self,
         mut accepted: impl FnMut(&str) -> Option<&'a Accepted>,
     ) -> Result<Note, Failure> {
-        let (mut notes, mut rest) = (Vec::new(), Vec::new());
+        let mut notes = Vec::new();
+        let mut rest = Vec::new();
         for finding in &self.findings {
             let mut open = Vec::new();
             for place in &finding.places {

@@ -203,7 +203,8 @@ impl Node {
         let roles = self.labels.keys().filter_map(|label| label.strip_prefix("node-role.kubernetes.io/"));
         let role = roles.filter(|role| !["worker", "node"].contains(role)).min().unwrap_or_default();
         let name = [self.pool(), self.first_of(MORE_POOLS), role].into_iter().find(|name| !name.is_empty());
-        let (gpu, windows) = ((self.gpu > 0).then_some("with GPUs"), self.windows.then_some("with Windows"));
+        let gpu = (self.gpu > 0).then_some("with GPUs");
+        let windows = self.windows.then_some("with Windows");
         [name.or(Some("workers")), gpu, windows].into_iter().flatten().collect::<Vec<&str>>().join(" ")
     }
 
@@ -349,7 +350,8 @@ mod tests {
     fn the_version_of_an_api_server_is_also_known_if_it_is_not_a_static_pod() {
         let version = |text: &str| text.parse::<Version>().ok();
         let fact = |control_plane: bool, kubelet: &str, apiserver: &str, api: &str| {
-            let (kubelet, apiserver) = (version(kubelet), version(apiserver));
+            let kubelet = version(kubelet);
+            let apiserver = version(apiserver);
             let node = Node { control_plane, kubelet, apiserver, ..Node::default() };
             let nodes = [("n1".to_string(), node)].into_iter().collect();
             let inventory = Inventory { version: version(api), nodes, ..Inventory::default() };

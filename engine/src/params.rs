@@ -257,7 +257,8 @@ fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
 
 /// Returns a hint with a `--set` option. An example with braces is quoted for the shell.
 fn set(param: &Param) -> String {
-    let (name, example) = (&param.name, example(&param.ty));
+    let name = &param.name;
+    let example = example(&param.ty);
     let quote = if example.contains('{') { "'" } else { "" };
     format!("for example `--set {quote}{name}={example}{quote}`")
 }

@@ -34,7 +34,8 @@ impl ReleaseTable {
         kubelet: Option<&Version>,
         to: &Version,
     ) -> Result<Vec<UpgradeStop>, String> {
-        let (from, last) = (apiserver.minor(), to.minor());
+        let from = apiserver.minor();
+        let last = to.minor();
         if to.release() < apiserver.release() {
             return Err(format!("{apiserver} to {to} is a downgrade, which Kubernetes does not support"));
         }

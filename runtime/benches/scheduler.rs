@@ -64,7 +64,8 @@ fn main() {
 /// the other users of a shared host.
 fn best<T>(rounds: usize, mut round: impl FnMut() -> T) -> (Duration, T) {
     let mut timed = || {
-        let (wall, before) = (Instant::now(), on_cpu());
+        let wall = Instant::now();
+        let before = on_cpu();
         let result = round();
         let time = match (before, on_cpu()) {
             (Some(before), Some(after)) => after - before,
@@ -115,7 +116,8 @@ fn running(program: &Program, workers: usize) {
 /// Answers each operation at once. Returns the number of events.
 fn drive(plan: &Arc<Plan>) -> usize {
     let mut scheduler = Scheduler::new(plan.clone(), 1);
-    let (mut events, mut now) = (0, 0);
+    let mut events = 0;
+    let mut now = 0;
     scheduler.handle(now, Input::StartRun { by: "bench".into(), why: String::new() });
     loop {
         while let Some(event) = scheduler.poll_event() {
@@ -162,7 +164,8 @@ impl Action for Idle {
 
 impl Idle {
     fn pending(&self) -> Progress {
-        let (handle, again) = (Value::Text("kup-r1-a2906e1d50-1".into()), Duration::from_secs(3600));
+        let handle = Value::Text("kup-r1-a2906e1d50-1".into());
+        let again = Duration::from_secs(3600);
         Progress::Pending { handle, reason: "pod shop/db-1".into(), again }
     }
 }

@@ -23,7 +23,8 @@ pub(crate) fn hashes(plan: &Plan, actions: &Actions, playbook_dir: &Path) -> BTr
     let single = plan.steps.iter().flat_map(|step| step.undo.steps());
     let single = single.chain(plan.hooks.iter().flat_map(|hook| &hook.steps));
     let calls = plan.steps.iter().map(|step| (&step.action, &step.args));
-    let (mut paths, mut sources) = (BTreeSet::new(), BTreeSet::new());
+    let mut paths = BTreeSet::new();
+    let mut sources = BTreeSet::new();
     for (action, args) in calls.chain(single.map(|step| (&step.action, &step.args))) {
         let names = actions.get(action).map_or(&[][..], |action| action.local_sources());
         sources.extend(names.iter().filter_map(|name| args.get(*name)?.as_text()));
@@ -94,7 +95,8 @@ fn add(hash: &mut Sha256, path: &Path, seen: &mut HashSet<PathBuf>) -> io::Resul
     } else if seen.insert(path.canonicalize()?) {
         let names = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.file_name()));
         for name in names.collect::<io::Result<BTreeSet<_>>>()? {
-            let (inner, mut own) = (path.join(&name), Sha256::default());
+            let inner = path.join(&name);
+            let mut own = Sha256::default();
             if name != ".git" && (inner.is_file() || inner.is_dir()) && add(&mut own, &inner, seen).is_ok() {
                 hash.update(format!("{name:?} {}\n", own.hex()));
             }

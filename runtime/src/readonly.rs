@@ -158,8 +158,8 @@ mod tests {
     async fn the_api_only_hears_questions() {
         let (ports, sent) = ports();
         let client = ports.kube.unwrap();
-        let (nodes, pods): (Api<Node>, Api<Pod>) =
-            (Api::all(client.clone()), Api::namespaced(client, "shop"));
+        let nodes: Api<Node> = Api::all(client.clone());
+        let pods: Api<Pod> = Api::namespaced(client, "shop");
         nodes.list(&ListParams::default()).await.unwrap();
         let patch = Patch::Merge(serde_json::json!({"spec": {"unschedulable": true}}));
         nodes.patch("w1", &PatchParams { dry_run: true, ..PatchParams::default() }, &patch).await.unwrap();

@@ -88,7 +88,8 @@ impl Secrets {
         let lines = content.lines().map(str::trim).filter(|line| line.len() >= MIN_LENGTH);
         let parts = std::iter::once(content.as_str()).chain(lines).filter(|part| !part.is_empty());
         let forms = parts.flat_map(printed).chain(encoded(&content));
-        let (mut known, mut read) = (self.known(), READ.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut known = self.known();
+        let mut read = READ.lock().unwrap_or_else(PoisonError::into_inner);
         for (i, text) in forms.enumerate() {
             let mark = format!("{MARK}{place}#{i}***");
             known.marks.add(&text, &mark);
@@ -180,7 +181,8 @@ impl Secrets {
 
     /// Returns the state of a step from the journal, with its secrets.
     pub(crate) fn restore_state(&self, state: Value) -> Result<Value, Failure> {
-        let (known, is_whole) = (self.known(), Cell::new(true));
+        let known = self.known();
+        let is_whole = Cell::new(true);
         let state = with_texts(state, &|text| {
             let text = known.texts.replace(text);
             is_whole.set(is_whole.get() && !text.contains(MARK));
@@ -331,7 +333,8 @@ impl Replacements {
 
     /// Replaces the texts in one pass, so that no replacement is replaced itself.
     fn replace(&self, text: String) -> String {
-        let (mut out, mut done) = (String::new(), 0);
+        let mut out = String::new();
+        let mut done = 0;
         for (start, end, replacement) in self.find(&text) {
             if start >= done {
                 out.extend([&text[done..start], replacement]);
@@ -343,7 +346,8 @@ impl Replacements {
 
     /// Masks the texts. Texts that overlap get one mask, so that no part of them stays.
     fn mask(&self, text: String) -> String {
-        let (mut out, mut done) = (String::new(), 0);
+        let mut out = String::new();
+        let mut done = 0;
         for (start, end, _) in self.find(&text) {
             if start >= done {
                 out.extend([&text[done..start], MASK]);
@@ -428,7 +432,8 @@ mod tests {
     #[tokio::test]
     async fn a_verb_gets_its_state_back_with_the_secrets() {
         let source = Arc::new(Fixed("TOKEN \"x\""));
-        let (secrets, secret) = (Secrets::new(source.clone()), Secret::Env("TOKEN".into()));
+        let secrets = Secrets::new(source.clone());
+        let secret = Secret::Env("TOKEN".into());
         let text = |text: &str| Value::Text(text.into());
         let state =
             Value::List(vec![text("TOKEN \"x\", # *** TOKEN"), Value::Path("/TOKEN \\\"x\\\"".into())]);

@@ -19,7 +19,9 @@ pub fn toml_mistake(text: &str, span: Option<Range<usize>>, message: &str) -> St
 /// Finds a character that word processors and web pages insert. It is allowed in a string or a comment.
 fn pasted_character(line: &str) -> Option<(usize, &'static str)> {
     const QUOTES: &str = "these are typographic quotes; write plain quotes: `\"`";
-    let (mut open, mut is_escaped, mut last_quote) = (None, false, None);
+    let mut open = None;
+    let mut is_escaped = false;
+    let mut last_quote = None;
     for (at, c) in line.char_indices() {
         let is_typographic = is_typographic_quote(c);
         match open {

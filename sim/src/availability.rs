@@ -77,8 +77,9 @@ impl Availability {
         let workloads = world.store.list("deployments").chain(world.store.list("statefulsets"));
         observed.ready = workloads.map(|object| (name_of(object), ready_of(object))).collect();
         let availability = Availability(Arc::new(Mutex::new(observed)));
-        let (shared, observed, mut changes) =
-            (cluster.world.clone(), availability.0.clone(), world.store.watch());
+        let shared = cluster.world.clone();
+        let observed = availability.0.clone();
+        let mut changes = world.store.watch();
         tokio::spawn(async move {
             while changes.changed().await.is_ok() {
                 let world = lock(&shared);
@@ -140,7 +141,8 @@ impl Observed {
     }
 
     fn replicas_changed(&mut self, object: &Value, is_deleted: bool) {
-        let (workload, ready) = (name_of(object), ready_of(object));
+        let workload = name_of(object);
+        let ready = ready_of(object);
         let replicas = pod::field_in(object, "spec", "replicas").as_u64();
         let wanted = if is_deleted { 0 } else { replicas.unwrap_or(1) };
         if self.ready.insert(workload.clone(), ready).is_some_and(|before| before > 0)
@@ -158,7 +160,9 @@ impl Observed {
             self.worst = worst.max_by_key(severity);
         }
         if ready < wanted {
-            let (since, lasted, cordoned) = (self.now, Duration::ZERO, Vec::new());
+            let since = self.now;
+            let lasted = Duration::ZERO;
+            let cordoned = Vec::new();
             let shortage = Shortage { workload: workload.clone(), ready, wanted, since, lasted, cordoned };
             self.open.insert(workload, (shortage, self.cordoned.clone()));
         }

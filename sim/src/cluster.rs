@@ -125,7 +125,8 @@ impl fmt::Debug for Cluster {
 
 /// Adds the hosts without a cluster, or the control plane, the workers and the hosts of an external etcd.
 fn add_hosts(world: &mut World) {
-    let (packages, version) = (world.shape.packages, world.shape.version.clone());
+    let packages = world.shape.packages;
+    let version = world.shape.version.clone();
     let etcd = world.shape.has_stacked_etcd();
     let (role, mut names) = match world.shape.has_cluster() {
         true => (Role::ControlPlane { etcd }, world.shape.control_plane_names()),

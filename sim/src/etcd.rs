@@ -101,7 +101,8 @@ impl Etcd {
     pub fn join(&mut self, name: &str, version: &str, address: String) {
         // Real IDs have 64 bits. These have 53 bits, because JSON readers that use doubles would round larger numbers.
         let id = Random::named(0, name).bits() >> 11;
-        let (version, data) = (version.to_string(), Some(self.current_data));
+        let version = version.to_string();
+        let data = Some(self.current_data);
         let member =
             Member { up: true, version, id, address, data, size: GROWN_SIZE, learner: false, full: false };
         self.members.insert(name.to_string(), member);
@@ -291,7 +292,9 @@ impl Etcd {
 
     fn status_of(&self, member: &Member, endpoint: &str, leader: u64, revision: u64) -> Value {
         let Member { id, version, size, .. } = member;
-        let (header, index, term) = (self.header(*id, revision), revision + 200, self.term + 1);
+        let header = self.header(*id, revision);
+        let index = revision + 200;
+        let term = self.term + 1;
         let in_use = IN_USE.min(*size);
         object!("etcd.status", endpoint, header, version, size, leader, index, term, in_use)
     }
@@ -302,7 +305,8 @@ impl Etcd {
             return no_quorum();
         }
         let member = |(name, m): (&String, &Member)| {
-            let (peer, client) = (format!("https://{}:2380", m.address), m.endpoint());
+            let peer = format!("https://{}:2380", m.address);
+            let client = m.endpoint();
             let learner = m.learner.then_some(true);
             without_nulls(object!("etcd.member", id = m.id, name, peer, client, learner))
         };

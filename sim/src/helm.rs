@@ -86,7 +86,8 @@ pub(crate) async fn helm(
                     runtime::yaml::documents(&text, runtime::yaml::Dialect::Manifest).map_err(invalid)?;
                 documents.into_iter().for_each(|more| merge(&mut values, more));
             }
-            let (chart, version) = (chart.rsplit('/').next().unwrap_or(chart), args.value(&["--version"]));
+            let chart = chart.rsplit('/').next().unwrap_or(chart);
+            let version = args.value(&["--version"]);
             upgrade(&world, &key(name), chart, version.unwrap_or_default(), values).await
         }
         ["rollback", name, to] => {
@@ -133,7 +134,9 @@ async fn upgrade(world: &Shared, key: &Key, chart: &str, version: &str, values: 
     let version = format!("{}{version}", if has_v && !version.starts_with('v') { "v" } else { "" });
     // Without new values, helm keeps those of the last revision.
     let values = last.filter(|_| values.is_null()).map_or(values, |last| last.values);
-    let (updated, chart, description) = (lock(world).clock.stamp(), chart.to_string(), before.to_string());
+    let updated = lock(world).clock.stamp();
+    let chart = chart.to_string();
+    let description = before.to_string();
     deploy(world, key, Revision { status, updated, chart, version, values, description }, after).await;
     Ok(success(format!("Release \"{}\" {message}\n", key.1)))
 }

@@ -137,7 +137,9 @@ pub(crate) fn join_node(world: &mut World, name: &str) {
 
 /// Registers a node. `index` is its position in the cluster.
 fn add_node(world: &mut World, name: &str, index: usize) {
-    let (shape, host, now) = (&world.shape, &world.nodes[name], world.clock.stamp());
+    let shape = &world.shape;
+    let host = &world.nodes[name];
+    let now = world.clock.stamp();
     let is_rancher = shape.distribution().is_rancher();
     let mut node = node_object(host, &shape.os, index, &now);
     kubelet_sync::healthy(&mut node, &now);
@@ -170,7 +172,8 @@ fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
     let (system, os) =
         if host.windows { ("windows", "Windows Server 2022 Datacenter") } else { ("linux", linux) };
     let Node { name, address, machine_id, boot_id, kubelet_running: kubelet, .. } = host;
-    let (cidr, kernel) = (format!("10.244.{}.0/24", index % 256), host.kernel());
+    let cidr = format!("10.244.{}.0/24", index % 256);
+    let kernel = host.kernel();
     object!("cluster.node", name, system, cidr, address, machine_id, boot_id, kernel, os, kubelet, now)
 }
 
@@ -198,7 +201,8 @@ fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, 
     if !pool.taints.is_empty() {
         node["spec"]["taints"] = pool.taints.iter().filter_map(taint).collect();
     }
-    let (pods, gpus) = (pool.pods.map(|pods| pods.to_string()), (pool.gpu > 0).then(|| pool.gpu.to_string()));
+    let pods = pool.pods.map(|pods| pods.to_string());
+    let gpus = (pool.gpu > 0).then(|| pool.gpu.to_string());
     let amounts = [("cpu", &pool.cpu), ("memory", &pool.memory), ("pods", &pods), ("nvidia.com/gpu", &gpus)];
     for (resource, amount) in amounts {
         if let Some(amount) = amount {
@@ -301,7 +305,9 @@ pub(crate) fn system_workloads(shape: &Shape) -> Vec<Value> {
 /// draining one node.
 fn shop(shape: &Shape) -> Vec<Value> {
     let workers = shape.workers();
-    let (web, api, worker) = (workers.max(4), (workers / 2).max(2), (workers / 2).max(1));
+    let web = workers.max(4);
+    let api = (workers / 2).max(2);
+    let worker = (workers / 2).max(1);
     let mut all = fixed("shop", &[("WEB", json!(web)), ("API", json!(api)), ("WORKER", json!(worker))]);
     if workers > 1 {
         all.extend(fixed("shop-budgets", &[]));

@@ -61,7 +61,8 @@ pub(crate) struct Heartbeat {
 
 impl Heartbeat {
     fn of(node: &Node, now: Duration, silent: Option<Duration>) -> Heartbeat {
-        let (version, boot) = (node.kubelet_running.clone(), node.boot_id.clone());
+        let version = node.kubelet_running.clone();
+        let boot = node.boot_id.clone();
         Heartbeat { since: now, silent, version, boot, process: node.kubelet_since }
     }
 }
@@ -306,7 +307,8 @@ async fn update_mirror_pod(shared: &Shared, key: &StaticPodKey, process: &Static
         let pod = mirror_pod(&world, &key.0, &key.1, process);
         world.store.insert("pods", pod);
     }
-    let (started, now) = (stamp(process.since), world.clock.stamp());
+    let started = stamp(process.since);
+    let now = world.clock.stamp();
     let set_status = |p: &mut Value| {
         if process.up { up(p, &started, process.restarts) } else { pod::set_stopped(p, &now) }
     };
@@ -330,7 +332,8 @@ pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &S
     command.extend(process.emulates.map(|minor| format!("--emulated-version=kube=1.{minor}")));
     add_flags(world, node, component, &mut command);
     let StaticPod { hash, image, since, .. } = process;
-    let (name, seen) = (format!("{component}-{node}"), stamp(*since));
+    let name = format!("{component}-{node}");
+    let seen = stamp(*since);
     object!("kubelet.mirror_pod", name, component, node, uid, hash, seen, image, command)
 }
 
@@ -371,7 +374,8 @@ fn move_leader_leases(world: &mut World) {
             continue;
         }
         let Some(next) = world.first_up(component).map(str::to_string) else { continue };
-        let (id, now) = (world.random.uuid(), micro_stamp(world.now()));
+        let id = world.random.uuid();
+        let now = micro_stamp(world.now());
         world.store.update("leases", "kube-system", component, |lease| {
             let transitions = lease["spec"]["leaseTransitions"].as_u64().unwrap_or(0);
             lease["spec"]["holderIdentity"] = json!(format!("{next}_{id}"));
@@ -397,7 +401,8 @@ pub(crate) async fn watch_pods(shared: Shared) {
             if change.resource != "pods" || change.kind == ChangeKind::Deleted {
                 continue;
             }
-            let (object, before) = (change.object(), change.before);
+            let object = change.object();
+            let before = change.before;
             let begins = !pod::terminating(object);
             let is_due = match begins {
                 true => pod::phase(object) == "Pending" && before.is_none_or(|b| !b.had_node),
@@ -406,7 +411,8 @@ pub(crate) async fn watch_pods(shared: Shared) {
             if !is_due || pod::node(object).is_empty() || is_mirror(object) {
                 continue;
             }
-            let (shared, id) = (shared.clone(), pod::Id::of(object));
+            let shared = shared.clone();
+            let id = pod::Id::of(object);
             if begins {
                 let wait = world.random.between(POD_START.0, POD_START.1);
                 tokio::spawn(start_pod(shared, id, wait, pod::startup_delay(object)));

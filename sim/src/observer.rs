@@ -109,9 +109,11 @@ impl Observer {
     /// Starts to watch a cluster. Must be called inside [`crate::runtime`].
     pub fn start(cluster: &Cluster) -> Observer {
         let world = lock(&cluster.world);
-        let (mut nodes, mut objects) = (world.watch_nodes(), world.store.watch());
+        let mut nodes = world.watch_nodes();
+        let mut objects = world.store.watch();
         let observer = Observer(Arc::new(Mutex::new(Findings::at_start(&world))));
-        let (shared, findings) = (cluster.world.clone(), observer.0.clone());
+        let shared = cluster.world.clone();
+        let findings = observer.0.clone();
         tokio::spawn(async move {
             loop {
                 let changed = tokio::select! {
@@ -159,7 +161,8 @@ impl Findings {
     /// at the log.
     fn check_changes(&mut self, world: &World, hosts_changed: bool) {
         self.now = world.now();
-        let (mut nodes, mut budgets) = (BTreeSet::new(), Vec::new());
+        let mut nodes = BTreeSet::new();
+        let mut budgets = Vec::new();
         for change in world.store.unread(self.revision) {
             let object = change.object();
             match change.resource.as_str() {

@@ -544,7 +544,8 @@ impl Shape {
 
     /// Checks that the control plane fits the distribution and the provider.
     fn check_control_plane(&self) -> Result<(), ShapeError> {
-        let (is_managed, has_nodes) = (self.managed.is_some(), self.control_plane > 0);
+        let is_managed = self.managed.is_some();
+        let has_nodes = self.control_plane > 0;
         if !self.components.is_kubeadm() && Distribution::of(&self.version) != Distribution::Kubeadm {
             return invalid(format!("`components` cannot be used with {}", self.version));
         }
@@ -596,7 +597,9 @@ impl Shape {
 
     /// Checks a list of hosts without a cluster.
     fn check_hosts(&self) -> Result<(), ShapeError> {
-        let (hosts, packages, answers) = (self.hosts.clone(), self.packages, self.answers.clone());
+        let hosts = self.hosts.clone();
+        let packages = self.packages;
+        let answers = self.answers.clone();
         if *self != (Shape { hosts, packages, answers, ..Shape::default() }) {
             return invalid("`hosts` have no cluster: only `packages` and `answer` can be used with them");
         }

@@ -159,7 +159,8 @@ impl Workload {
         let spec = &mut object["spec"]["template"]["spec"];
         self.add_pod_settings(shape, spec);
         if self.kind == WorkloadKind::Pod {
-            let (spec, status) = (spec.take(), json!({"phase": "Pending"}));
+            let spec = spec.take();
+            let status = json!({"phase": "Pending"});
             return json!({"apiVersion": "v1", "kind": "Pod", "metadata": object["metadata"], "spec": spec, "status": status});
         }
         object
@@ -254,7 +255,8 @@ pub(crate) fn check(shape: &Shape) -> Result<(), ShapeError> {
 
 /// Checks a budget. `workloads` has the namespaces and names of all workloads.
 fn check_budget(budget: &Budget, workloads: &BTreeSet<(&str, &str)>) -> Result<(), ShapeError> {
-    let (namespace, name) = (budget.namespace.as_str(), &budget.name);
+    let namespace = budget.namespace.as_str();
+    let name = &budget.name;
     if let Some(other) = budget.selected().into_iter().find(|name| !workloads.contains(&(namespace, name))) {
         return invalid(format!("budget `{namespace}/{name}`: there is no workload `{namespace}/{other}`"));
     }

@@ -108,7 +108,8 @@ impl World {
     /// Creates the state without nodes.
     pub fn new(shape: Shape, seed: u64, faults: Vec<Fault>) -> World {
         let clock = Clock::start();
-        let (store, random) = (Store::new(clock, seed), Random::new(seed));
+        let store = Store::new(clock, seed);
+        let random = Random::new(seed);
         World { shape, store, faults, random, clock, ..World::default() }
     }
 

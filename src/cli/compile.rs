@@ -69,7 +69,8 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
             folder_of(Path::new(playbook)).ok()?
         };
         let module = self.find(module).ok()?;
-        let (file, folder) = (normalized(&module.parent()?.join(path)), folder.canonicalize().ok()?);
+        let file = normalized(&module.parent()?.join(path));
+        let folder = folder.canonicalize().ok()?;
         let comes_first = self.project.package_of(&module).is_some() || !folder.join(path).exists();
         (comes_first && self.project.locate(&file).is_file()).then(|| relative(&folder, &file))
     }

@@ -19,7 +19,8 @@ pub(crate) fn diff(old: &str, new: &str) -> String {
             })
         });
         let (gone, come) = meet.unwrap_or((AHEAD, AHEAD));
-        let (gone, come) = (gone.min(old.len() - i), come.min(new.len() - j));
+        let gone = gone.min(old.len() - i);
+        let come = come.min(new.len() - j);
         lines.extend(old[i..i + gone].iter().map(|l| ('-', j + 1, *l)));
         lines.extend(new[j..j + come].iter().zip(j + 1..).map(|(l, number)| ('+', number, *l)));
         (i, j) = (i + gone, j + come);

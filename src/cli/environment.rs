@@ -213,7 +213,8 @@ impl Environment {
         must_be_same_cluster(cli, &ports, saved).await?;
         must_be_same_machines(&ports, saved, undoes).await?;
         must_reach_nodes(&ports, saved, undoes, required).await?;
-        let (plan, inventory) = (&saved.stored.plan, &saved.stored.inventory);
+        let plan = &saved.stored.plan;
+        let inventory = &saved.stored.inventory;
         match stdlib::sudo::nodes_without_root(&ports, plan, inventory, needs_root).await {
             closed if closed.is_empty() => Ok(ports),
             _ if sudo::asks_again(cli.console) => {
@@ -265,7 +266,8 @@ pub(crate) fn check_cluster(cli: &Cli, saved: &RunRecord) -> Result<()> {
 /// context may have changed. If the API server is down, the cluster cannot be identified. This is allowed,
 /// because the run may be what brings the API server back.
 async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &RunRecord) -> Result<()> {
-    let (run, reached) = (saved.id(), stdlib::inventory::cluster_id(ports).await);
+    let run = saved.id();
+    let reached = stdlib::inventory::cluster_id(ports).await;
     if reached.is_none_or(|reached| reached == saved.stored.inventory.cluster) {
         return Ok(());
     }
@@ -279,7 +281,9 @@ async fn must_be_same_cluster(cli: &Cli, ports: &Ports, saved: &RunRecord) -> Re
 /// Fails if the machines are not those of the run. A node may have been replaced by another one with the same
 /// name, or ssh may lead elsewhere than before.
 async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undoes: bool) -> Result<()> {
-    let (run, stored, scheduler) = (saved.id(), &saved.stored, saved.scheduler());
+    let run = saved.id();
+    let stored = &saved.stored;
+    let scheduler = saved.scheduler();
     let mut changed =
         stdlib::inventory::changed_nodes(ports, &stored.inventory, &|fact| stored.plan.ensures(fact)).await;
     // Excluded nodes are not changed any more, but a rollback undoes what was done there before.

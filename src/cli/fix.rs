@@ -31,7 +31,8 @@ const ROUNDS: usize = 64;
 
 /// Fixes a text until there are no fixes left. `check` checks a text as the content of the file.
 pub(crate) fn fix(mut text: String, check: impl Fn(&str) -> Checked) -> Fixed {
-    let (mut changes, mut checked) = (Vec::new(), check(&text));
+    let mut changes = Vec::new();
+    let mut checked = check(&text);
     for _ in 0..ROUNDS {
         let Some((better, fixed)) = dsl::apply_fixes(FileId(0), &text, &checked.diagnostics) else { break };
         for d in fixed {

@@ -87,7 +87,8 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
 
 /// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
 fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
-    let (run, state) = (saved.id(), saved.state());
+    let run = saved.id();
+    let state = saved.state();
     let kind = if state.open_approvals.is_empty() { Kind::Resume } else { Kind::Approve };
     let mut commands = vec![Proposal::new(kind, run)];
     if state.mode == Mode::Finished(Outcome::Paused) {
@@ -107,7 +108,8 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
 
 /// Returns the command for the nodes that a finished run has left out.
 fn for_left_out_nodes(cli: &Cli, saved: &RunRecord) -> Option<Proposal> {
-    let (RunSummary { gone, joined, .. }, mut nodes) = (saved.summary(), saved.left_out());
+    let RunSummary { gone, joined, .. } = saved.summary();
+    let mut nodes = saved.left_out();
     // A node that has left the cluster can have joined again. Then the command for joined nodes includes it.
     nodes.retain(|node| {
         saved.stored.inventory.is_chosen(node) && !gone.contains(node) && !joined.contains(node)
@@ -122,7 +124,8 @@ pub(crate) fn explanation(saved: &RunRecord) -> Option<&'static str> {
 
 /// Returns the command that starts the playbook again after a user has ended its run for good.
 fn new_run(saved: &RunRecord) -> Option<Proposal> {
-    let (args, plan) = (load(&saved.folder)?, &saved.stored.plan);
+    let args = load(&saved.folder)?;
+    let plan = &saved.stored.plan;
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
     let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::Kind::Soak).peekable();
@@ -167,7 +170,9 @@ pub(crate) fn report_changed_playbook(cli: &Cli, saved: &RunRecord) {
 /// Returns the commands for the first step about which only a user can decide: the outcome of the step or of its undo is
 /// unknown, or the undo needs a control plane node or an etcd member that has left the cluster.
 fn decisions(saved: &RunRecord) -> Vec<Proposal> {
-    let (run, scheduler, summary) = (saved.id(), saved.scheduler(), saved.summary());
+    let run = saved.id();
+    let scheduler = saved.scheduler();
+    let summary = saved.summary();
     let can_start =
         |id| scheduler.may_still_start(id) && !scheduler.state().aborted && !summary.waived.contains_key(&id);
     for (id, failed) in summary.failures() {
@@ -204,7 +209,8 @@ fn only_for(cli: &Cli, saved: &RunRecord, mut nodes: Vec<String>) -> Option<Prop
     let runs = cli.store().ok()?.begun().ok()?;
     for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
         let Ok(later) = RunRecord::open(cli, Some(run)) else { continue };
-        let (inventory, left_out) = (&later.stored.inventory, later.left_out());
+        let inventory = &later.stored.inventory;
+        let left_out = later.left_out();
         // The nodes of another cluster can have the same names.
         let is_same = inventory.cluster == saved.stored.inventory.cluster && is_run_of(&later.folder, &args);
         if is_same && later.outcome() == Some(Outcome::Done) {
@@ -219,8 +225,10 @@ fn only_for(cli: &Cli, saved: &RunRecord, mut nodes: Vec<String>) -> Option<Prop
 
 /// Returns the workers with failed steps, if the run can continue without them.
 fn broken_workers(saved: &RunRecord) -> Vec<&str> {
-    let (scheduler, summary) = (saved.scheduler(), saved.summary());
-    let (plan, nodes) = (saved.plan(), &saved.stored.inventory.nodes);
+    let scheduler = saved.scheduler();
+    let summary = saved.summary();
+    let plan = saved.plan();
+    let nodes = &saved.stored.inventory.nodes;
     let mut failures = summary.failures();
     failures.retain(|(id, _)| !summary.to_skip.contains(id));
     failures.sort_by_key(|(id, _)| *id);
@@ -232,7 +240,8 @@ fn broken_workers(saved: &RunRecord) -> Vec<&str> {
     let named = of_cluster.flat_map(|(_, failed)| words(&failed.failure));
     let excluded = &scheduler.state().excluded_nodes;
     let is_active_worker = |name: &String| nodes[name].role() == "worker" && !excluded.contains(name);
-    let (mut seen, mut broken) = (HashSet::new(), Vec::new());
+    let mut seen = HashSet::new();
+    let mut broken = Vec::new();
     for node in own.iter().copied().chain(named) {
         let Some((name, _)) = nodes.get_key_value(node) else { continue };
         if is_active_worker(name) && seen.insert(name) && nodes.len() > broken.len() + 1 {

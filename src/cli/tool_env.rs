@@ -155,7 +155,8 @@ mod tests {
     #[tokio::test]
     async fn local_tools_use_the_cluster_of_the_run_or_do_not_start() {
         let root = tempfile::tempdir().unwrap();
-        let (config, folder) = (root.path().join("config"), root.path().join("state/contexts"));
+        let config = root.path().join("config");
+        let folder = root.path().join("state/contexts");
         for (context, expected) in [(Some("blue"), "blue"), (None, "red")] {
             fs::write(&config, CONFIG).unwrap();
             let options = Connect { kubeconfig: Some(config.clone()), context: context.map(String::from) };

@@ -15,13 +15,16 @@ use crate::run::execute::{self, Claim};
 
 /// Gives the approvals that a run waits for, and continues it. A code gives only its own approval.
 pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
-    let (run, code) = (args.run.as_deref(), args.code.as_deref());
-    let (console, why) = (cli.console, reason(args.why.as_deref())?);
+    let run = args.run.as_deref();
+    let code = args.code.as_deref();
+    let console = cli.console;
+    let why = reason(args.why.as_deref())?;
     let options = [("--code", code.unwrap_or_default()), ("--why", why.as_str())];
     let saved = RunRecord::open_unfinished(cli, run, "approve", &options)?;
     saved.must_not_be_aborted()?;
     saved.must_not_await_rollback()?;
-    let (name, mut approvals) = (saved.id(), saved.state().open_approvals.clone());
+    let name = saved.id();
+    let mut approvals = saved.state().open_approvals.clone();
     if approvals.is_empty() {
         return Err(saved.refusal("waits for no approval"));
     }

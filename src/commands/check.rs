@@ -17,7 +17,8 @@ use crate::report::{annotations, count, diagnostics_line};
 
 /// Checks playbooks and modules.
 pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
-    let (mut is_wrong, mut first) = (false, None);
+    let mut is_wrong = false;
+    let mut first = None;
     for file in &args.files {
         let name = if is_stdin(file) { "stdin".to_string() } else { file.display().to_string() };
         let name = printable(&name);

@@ -19,7 +19,9 @@ use crate::report::{count, diagnostics_line};
 pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) -> Result<Exit> {
     compile::open_project(Path::new("."))?;
     let to = to.map_or(Ok(check_apis::newest()), release)?;
-    let (mut objects, mut removed, mut unknown) = (0, 0, 0);
+    let mut objects = 0;
+    let mut removed = 0;
+    let mut unknown = 0;
     for path in paths {
         let path = if is_stdin(path) { Path::new("/dev/stdin") } else { path };
         let files = check_apis::files(path).map_err(|e| Error::of_file(Exit::Usage, "read", path, &e))?;
@@ -66,7 +68,8 @@ fn check_file(console: Console, path: &Path, to: Minor) -> Manifest {
             (Manifest { unknown, ..Manifest::default() }, String::new())
         }
     };
-    let (name, mut sources) = (path.display().to_string(), Sources::default());
+    let name = path.display().to_string();
+    let mut sources = Sources::default();
     let file = sources.add(&name, text);
     let removed = manifest.removed.iter().map(|finding| ("removed-api", finding));
     let all = removed.chain(manifest.unknown.iter().map(|finding| ("not-checked", finding)));

@@ -49,7 +49,9 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
 
 /// Ends a run permanently.
 pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Result<Exit> {
-    let (console, by, why) = (cli.console, whoami(), reason(Some(why))?);
+    let console = cli.console;
+    let by = whoami();
+    let why = reason(Some(why))?;
     let mut saved = RunRecord::open_unfinished(cli, run, "abort", &[("--why", why.as_str())])?;
     let name = saved.id().to_string();
     let too_late = "it has already ended, or is being rolled back";
@@ -80,9 +82,12 @@ fn open_step(cli: &Cli, verb: &str, step: &str, run: Option<&str>, why: &str) ->
 
 /// Skips a step of a run. In a rollback, the step counts as undone.
 pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Result<Exit> {
-    let (console, by, why) = (cli.console, whoami(), reason(Some(why))?);
+    let console = cli.console;
+    let by = whoami();
+    let why = reason(Some(why))?;
     let (mut saved, id) = open_step(cli, "skip", step, run, &why)?;
-    let (key, is_undo) = (saved.plan().step(id).key.clone(), saved.state().rollback_started);
+    let key = saved.plan().step(id).key.clone();
+    let is_undo = saved.state().rollback_started;
     if !is_undo {
         warn_dependents(console, &saved, id);
     }
@@ -104,9 +109,11 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
 /// Retries a step, and continues with the steps that depend on it. In a rollback, retries its undo. Cancels an earlier skip of the
 /// step.
 pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>) -> Result<Exit> {
-    let (by, why) = (whoami(), reason(why)?);
+    let by = whoami();
+    let why = reason(why)?;
     let (mut saved, id) = open_step(cli, "retry", step, run, &why)?;
-    let (key, is_new) = (saved.plan().step(id).key.clone(), saved.state().step(id).attempt == 0);
+    let key = saved.plan().step(id).key.clone();
+    let is_new = saved.state().step(id).attempt == 0;
     if saved.state().rollback_started || is_idle(&saved) {
         must_be_open(&saved, id)?;
         if is_new && !saved.scheduler().is_to_be_skipped(id) {
@@ -179,7 +186,8 @@ fn must_be_open(saved: &RunRecord, id: StepId) -> Result<()> {
     if scheduler.may_still_start(id) || (is_idle(saved) && scheduler.awaits_decision_on_undo(id)) {
         return Ok(());
     }
-    let (name, key) = (saved.id(), &saved.plan().step(id).key);
+    let name = saved.id();
+    let key = &saved.plan().step(id).key;
     if let StepState::Running { .. } = step_state(scheduler, id, false) {
         let message = format!("`{key}` was running when the run ended, and its outcome is unknown");
         return Err(Error::usage(message).hint(format!("`kup resume {name}` asks its node first")));
@@ -206,7 +214,8 @@ fn warn_dependents(console: Console, saved: &RunRecord, id: StepId) {
     }
     let held = law::held_without(plan, &saved.stored.inventory, id);
     if let (Some(first), Some(node)) = (held.first(), law::upgraded_server(plan.step(id))) {
-        let (key, node) = (one_line(&plan.step(*first).key), one_line(node));
+        let key = one_line(&plan.step(*first).key);
+        let node = one_line(node);
         let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };
         let text = format!("`{key}`{more} cannot start before the API server of {node} is upgraded");
         console.warn_always(&format!("{text}: upgrade it yourself first"));

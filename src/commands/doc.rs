@@ -25,7 +25,8 @@ const MONITORING: [(&str, &str); 2] = [
 
 /// Prints the documentation of a topic, or a list of topics.
 pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Path>) -> Result<Exit> {
-    let (console, reference) = (cli.console, Reference::shipped());
+    let console = cli.console;
+    let reference = Reference::shipped();
     if let Some(folder) = folder {
         return write(console, &reference, folder);
     }
@@ -212,7 +213,8 @@ fn all(cli: &Cli, reference: &Reference) {
     }
     if let Some(kind) = kind {
         let names: Vec<&str> = others.iter().map(|playbook| playbook.name.as_str()).collect();
-        let (kind, names) = (kind.name(), names.join(", "));
+        let kind = kind.name();
+        let names = names.join(", ");
         console.result(&format!("\n{DIM}Not for this cluster ({kind}): {names}{RESET}"));
     }
     title("Extensions; `--with std/NAME` adds one to a playbook");

@@ -89,7 +89,8 @@ fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit>
     }
     check_options(cli)?;
     cli.console.must_be_able_to_ask(yes, "kup fleet plan")?;
-    let (clusters, waves) = (count(fleet.clusters().count(), "cluster"), count(fleet.waves.len(), "wave"));
+    let clusters = count(fleet.clusters().count(), "cluster");
+    let waves = count(fleet.waves.len(), "wave");
     cli.console.confirm(yes, &format!("Run the fleet `{}`: {clusters} in {waves}?", fleet.name))?;
     let exit = fleet::run(cli, &mut fleet, again, Caller::Person)?;
     Progress::read(cli, &fleet)?.print(cli);

@@ -53,7 +53,8 @@ impl Template {
 
 /// Creates a playbook.
 pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
-    let (console, file) = (cli.console, &args.file);
+    let console = cli.console;
+    let file = &args.file;
     if file.exists() {
         return Err(exists(file));
     }

@@ -59,7 +59,8 @@ fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String)> {
             return Ok(chosen(DEFAULT_SHAPE, name));
         }
     };
-    let (shape, file) = (&copied.shape, save_copy(cli, &shape_file(&copied)?)?);
+    let shape = &copied.shape;
+    let file = save_copy(cli, &shape_file(&copied)?)?;
     let nodes = count(shape.control_plane + shape.workers(), "node");
     let chosen = chosen(&file, format!("a copy of {name}, {nodes}, {}", shape.version));
     print_differences(cli, &copied);
@@ -80,11 +81,14 @@ fn save_copy(cli: &Cli, text: &str) -> Result<String> {
 
 impl Job<'_> {
     fn perform(&self) -> Result<Exit> {
-        let (cli, console, args) = (&self.cli, self.cli.console, self.args);
+        let cli = &self.cli;
+        let console = self.cli.console;
+        let args = self.args;
         let request = RunRequest::read(cli, &self.run)?;
         let simulation = request.environment.simulation().expect("the options have `--sim`");
         let given = request.values(console)?;
-        let (build, ready) = (Build::default(), Mutex::default());
+        let build = Build::default();
+        let ready = Mutex::default();
         let mut rehearsals = Rehearsals { request: &request, simulation, given: &given, build, ready };
         // A check that fails without faults would block all rehearsals.
         let (start, planned) = rehearsals.start(0, Vec::new());
@@ -137,7 +141,8 @@ impl Job<'_> {
         times: Option<&Timetable>,
         verdict: &Verdict,
     ) -> (Summary, String) {
-        let (cli, RehearseArgs { seeds, faults, .. }) = (&self.cli, self.args);
+        let cli = &self.cli;
+        let RehearseArgs { seeds, faults, .. } = self.args;
         let print = |text: &str| cli.console.result_for_people(text);
         let file = one_line(&self.run.file.clone().unwrap_or_default().to_string_lossy());
         cli.console.say(&format!("{CYAN}rehearsing{RESET} {file} with {}", count(*seeds as usize, "seed")));

@@ -18,7 +18,8 @@ use crate::run::reachability::Required;
 
 /// Continues a run.
 pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
-    let (console, ResumeArgs { run, without, accept, why, yes }) = (cli.console, args);
+    let console = cli.console;
+    let ResumeArgs { run, without, accept, why, yes } = args;
     let accepted = accept::read(accept, why)?;
     let given = [("--without", without), ("--accept", accept), ("--why", why)];
     let given = given.into_iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one.as_str())));
@@ -131,7 +132,8 @@ fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<()> {
     if names.is_empty() || !saved.scheduler().changes_only(&names) {
         return Ok(());
     }
-    let (run, names) = (saved.id(), names.join("`, `"));
+    let run = saved.id();
+    let names = names.join("`, `");
     let hint =
         format!("fix the cause, then `kup resume {run}`; or end the run: `kup abort {run} --why TEXT`");
     let error = Error::usage(format!("`{names}` cannot be left out: the run changes nothing else"));
@@ -167,10 +169,12 @@ pub(crate) fn rollback(
     unreachable: Vec<String>,
     yes: bool,
 ) -> Result<Exit> {
-    let (console, why) = (cli.console, reason(why)?);
+    let console = cli.console;
+    let why = reason(why)?;
     let saved = RunRecord::open_for_rollback(cli, run)?;
     unreachable.iter().try_for_each(|node| find_node(&saved, node).map(drop))?;
-    let (name, scheduler) = (saved.id(), saved.scheduler());
+    let name = saved.id();
+    let scheduler = saved.scheduler();
     if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
         console.say(&format!("run {name} was rolled back already"));
         return Ok(Exit::Done);

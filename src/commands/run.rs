@@ -39,8 +39,11 @@ pub(crate) fn run(cli: &Cli, command: &RunCommand) -> Result<Exit> {
 
 /// Continues the run of a key, or reports how it ended.
 fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord) -> Result<Exit> {
-    let (args, wanted) = (&command.args, command.plan.as_deref());
-    let (console, run, hash) = (cli.console, saved.id(), &saved.stored.digest);
+    let args = &command.args;
+    let wanted = command.plan.as_deref();
+    let console = cli.console;
+    let run = saved.id();
+    let hash = &saved.stored.digest;
     if let Some(wanted) = wanted.filter(|wanted| !hash.starts_with(*wanted)) {
         let message = format!("run {run} was started with the plan {hash}, and not with `{wanted}`");
         return Err(Error::new(Exit::Blocked, message).hint("leave out `--plan` to continue it"));
@@ -83,7 +86,10 @@ fn continue_run(cli: &Cli, command: &RunCommand, key: &RunKey, saved: RunRecord)
 
 /// Makes a plan, and executes it.
 fn begin(cli: &Cli, command: &RunCommand, request: &RunRequest, key: Option<&RunKey>) -> Result<Exit> {
-    let (console, args, yes, wanted) = (cli.console, &command.args, command.yes, command.plan.as_deref());
+    let console = cli.console;
+    let args = &command.args;
+    let yes = command.yes;
+    let wanted = command.plan.as_deref();
     request.environment.block_on(async {
         let mut planned = request.plan(cli).await?;
         console.say(&planned.cluster_line());

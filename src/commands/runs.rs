@@ -26,7 +26,8 @@ pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit> {
 }
 
 fn list(cli: &Cli) -> Result<Exit> {
-    let (console, store) = (cli.console, cli.store()?);
+    let console = cli.console;
+    let store = cli.store()?;
     let mut runs = store.list()?;
     // Without a journal, the run has not started.
     runs.retain(|run| store.get(run).is_some_and(|folder| folder.journal().exists()));
@@ -71,8 +72,10 @@ fn state(saved: &RunRecord) -> &'static str {
 
 /// Removes the oldest runs that are over. The latest `keep` of them are kept.
 fn prune(cli: &Cli, keep: usize) -> Result<Exit> {
-    let (console, store) = (cli.console, cli.store()?);
-    let (mut over, mut unused) = (Vec::new(), Vec::new());
+    let console = cli.console;
+    let store = cli.store()?;
+    let mut over = Vec::new();
+    let mut unused = Vec::new();
     for run in store.list()? {
         // This run never started. Remove it, unless it was created just now and may still start.
         if !store.has_begun(&run) {
@@ -114,7 +117,8 @@ fn is_old(folder: &Path) -> bool {
 
 /// Exports a run to a file.
 fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit> {
-    let (console, saved) = (cli.console, RunRecord::open(cli, Some(run))?);
+    let console = cli.console;
+    let saved = RunRecord::open(cli, Some(run))?;
     let name = saved.id();
     if saved.is_alive() {
         return Err(Error::new(Exit::Locked, format!("another kup works on run {name}"))
@@ -131,7 +135,8 @@ fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit> {
 
 /// Imports a run from a file.
 fn unpack(cli: &Cli, file: &Path) -> Result<Exit> {
-    let (console, store) = (cli.console, cli.store()?);
+    let console = cli.console;
+    let store = cli.store()?;
     let packed =
         runtime::journal::read_packed(file).map_err(|e| Error::of_file(Exit::Usage, "read", file, &e))?;
     let folder = store.unpack(&packed).map_err(|e| Error::usage(e.to_string()))?;

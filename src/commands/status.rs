@@ -19,7 +19,8 @@ use crate::report::{
 
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
-    let (console, saved) = (cli.console, RunRecord::open(cli, run)?);
+    let console = cli.console;
+    let saved = RunRecord::open(cli, run)?;
     let run = Snapshot::new(&saved);
     let left = run.time_left(|| Durations::before(cli, &saved.folder));
     let next = next_command::for_run(cli, &saved, run.alive);
@@ -49,7 +50,9 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
 
 /// Prints which run this is, its state, and how many steps are in each state.
 fn print_state(console: Console, run: &Snapshot<'_>) {
-    let (saved, header, say) = (run.saved, &run.saved.recorded.header, |text: &str| console.result(text));
+    let saved = run.saved;
+    let header = &run.saved.recorded.header;
+    let say = |text: &str| console.result(text);
     say(&format!("{BOLD}{}{RESET}", one_line(&saved.plan().title)));
     say(&saved.cluster_line());
     say(&format!("run {}", printable(&header.run)));
@@ -61,7 +64,8 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
     if let (Place::Copy { namespace, .. }, false) = (&saved.place, run.alive) {
         say(&format!("this machine has only a copy of the run; add `--journal {namespace}` for its state"));
     }
-    let (word, took) = (mode_word(saved.state().mode), took(saved.summary().end));
+    let word = mode_word(saved.state().mode);
+    let took = took(saved.summary().end);
     say(&match saved.outcome() {
         Some(_) => format!("state: {} after {took}", for_people(word)),
         None if run.alive => format!("state: {word} since {took}"),
@@ -89,7 +93,8 @@ fn print_nodes(console: Console, run: &Snapshot<'_>) {
 
 /// Prints why the run is paused, the accepted findings, and the steps that a user wants to skip.
 fn print_decisions(console: Console, saved: &RunRecord) {
-    let (plan, state) = (saved.plan(), saved.state());
+    let plan = saved.plan();
+    let state = saved.state();
     if let Some(why) = saved.pause() {
         console.result(&format!("{YELLOW}paused{RESET}: {}", one_line(why)));
     }
@@ -108,7 +113,9 @@ fn print_decisions(console: Console, saved: &RunRecord) {
 
 /// Prints the maintenance windows, the approvals and the hooks that the run waits for.
 fn print_waits(console: Console, run: &Snapshot<'_>) {
-    let (plan, state, say) = (run.saved.plan(), run.saved.state(), |text: &str| console.result(text));
+    let plan = run.saved.plan();
+    let state = run.saved.state();
+    let say = |text: &str| console.result(text);
     for (gate, opens) in state.awaited_windows.iter().filter(|_| run.alive) {
         let key = one_line(plan.gate_key(*gate));
         say(&format!("  {YELLOW}…{RESET} {key} waits for its window, which opens {}", one_line(opens)));
@@ -147,7 +154,9 @@ fn print_active_steps(console: Console, run: &Snapshot<'_>) {
 
 /// Prints the warnings and the failures of steps.
 fn print_problems(console: Console, saved: &RunRecord) {
-    let (plan, summary, say) = (saved.plan(), saved.summary(), |text: &str| console.result(text));
+    let plan = saved.plan();
+    let summary = saved.summary();
+    let say = |text: &str| console.result(text);
     warning_lines(saved).iter().for_each(|warning| say(&format!("  {YELLOW}!{RESET} {warning}")));
     for (step, failed) in summary.failures() {
         let how = match (failed.attempt, saved.state().step(step).state) {

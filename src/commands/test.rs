@@ -68,7 +68,8 @@ impl Tally {
                 return Ok(());
             }
         };
-        let (name, sources) = (file.display().to_string(), &checked.sources);
+        let name = file.display().to_string();
+        let sources = &checked.sources;
         if errors(&checked.diagnostics) > 0 {
             match console.style {
                 Style::Json => console.result(&diagnostics_line(&name, sources, &checked.diagnostics, &[])),
@@ -82,10 +83,12 @@ impl Tally {
             let args = RunArgs { sim: Some(shape(file, test)), ..RunArgs::default() };
             let options = Global { cluster: args.cluster(), ..Global::default() };
             let miss = |span: Span, expected: &str, came: String| {
-                let (at, came) = (place(sources, span), options.complete_hint(&came));
+                let at = place(sources, span);
+                let came = options.complete_hint(&came);
                 Miss { line: at.line, column: at.column, expected: expected.to_string(), came }
             };
-            let (mut misses, mut missed_faults) = (Vec::new(), Vec::new());
+            let mut misses = Vec::new();
+            let mut missed_faults = Vec::new();
             match run_test(file, test) {
                 Err(error) => {
                     let message = error.message.lines().next().unwrap_or_default().to_string();

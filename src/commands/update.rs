@@ -109,7 +109,9 @@ fn fetch(console: Console, change: &mut Change, name: &str, named: Option<String
         console.say(&format!("{name} is up to date: {}", old.version()));
         change.keep(name);
     } else if let Some(tag) = tag {
-        let (was, is, word) = (old.version(), new.version(), shell_word(&format!("{name}@{tag}")));
+        let was = old.version();
+        let is = new.version();
+        let word = shell_word(&format!("{name}@{tag}"));
         return Err(Error::usage(format!("the tag of `{name}` has moved: it was {was}, and is {is}")).hint(
             format!("nothing was changed; ask its authors why, and look at `kup update {word} --dry-run`"),
         ));
@@ -176,7 +178,8 @@ pub(crate) fn remove(console: Console, name: &str, yes: bool) -> Result<Exit> {
 
 /// Prints what changes in the files, and then in the plans.
 pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -> Result<()> {
-    let (mut files, mut plans) = (Vec::new(), plans::compare(change, libraries)?);
+    let mut files = Vec::new();
+    let mut plans = plans::compare(change, libraries)?;
     for name in change.names() {
         files.push(describe(change, name)?);
     }
@@ -198,7 +201,8 @@ pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -
 
 /// Describes what changes in the files of a package.
 fn describe(change: &Change, name: &str) -> Result<String> {
-    let (folder, new) = (change.old.folder(name), change.new.packages.get(name));
+    let folder = change.old.folder(name);
+    let new = change.new.packages.get(name);
     let version = new.map_or("removed".to_string(), Package::version);
     let mut text = format!("{name}: {} -> {version}\n", change.old.package(name)?.version());
     let read = |file: &Path| runtime::file::read_text(file).unwrap_or_default();

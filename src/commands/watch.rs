@@ -22,10 +22,12 @@ const KEY_LENGTH: usize = 20;
 
 /// Prints the events of a run until no process executes it.
 pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
-    let (console, mut saved) = (cli.console, RunRecord::open(cli, run)?);
+    let console = cli.console;
+    let mut saved = RunRecord::open(cli, run)?;
     saved.must_be_here("watch")?;
     console.say(&saved.cluster_line());
-    let (mut reporter, mut printed) = (reporter(console, &saved, true), 0);
+    let mut reporter = reporter(console, &saved, true);
+    let mut printed = 0;
     loop {
         let start = Instant::now();
         // Check this before reading the journal, because a process writes the last events before it ends.
@@ -44,7 +46,9 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
 
 /// Serves the page of a run on this machine until the process ends. Without a port, uses a free one.
 pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Result<Exit> {
-    let (console, saved, key) = (cli.console, RunRecord::open(cli, run)?, random_code(KEY_LENGTH)?);
+    let console = cli.console;
+    let saved = RunRecord::open(cli, run)?;
+    let key = random_code(KEY_LENGTH)?;
     saved.must_be_here("watch")?;
     // One thread is enough for a few readers, and leaves the others to the run.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -117,14 +117,18 @@ pub(crate) struct PageLine {
 
 impl From<&pages::Page> for PageLine {
     fn from(page: &pages::Page) -> PageLine {
-        let (name, title, text) = (page.name.to_string(), page.title().to_string(), page.text.to_string());
+        let name = page.name.to_string();
+        let title = page.title().to_string();
+        let text = page.text.to_string();
         PageLine { v: VERSION, kind: "page".to_string(), name, title, text }
     }
 }
 
 impl From<&dsl::vocabulary::Word> for Word {
     fn from(word: &dsl::vocabulary::Word) -> Word {
-        let (name, is, doc) = (word.name.to_string(), word.kind.to_string(), word.doc.clone());
+        let name = word.name.to_string();
+        let is = word.kind.to_string();
+        let doc = word.doc.clone();
         Word { v: VERSION, kind: "word".to_string(), name, is, doc }
     }
 }

@@ -44,7 +44,8 @@ fn style(class: TokenClass) -> Style {
 fn highlighted(text: &str, plain: fn(&str) -> String, paint: fn(Style, &str) -> String) -> String {
     PAGE.with_borrow_mut(|page| {
         page.read(&Shipped(text));
-        let (mut out, mut done) = (String::with_capacity(text.len() * 3), 0);
+        let mut out = String::with_capacity(text.len() * 3);
+        let mut done = 0;
         for part in page.highlights() {
             out.push_str(&plain(&text[done..part.start]));
             out.push_str(&paint(style(part.class), &text[part.start..part.end]));

@@ -186,7 +186,8 @@ fn start(all: &[HtmlPage], contents: &Contents) -> String {
     }
     out += "</div>\n<ul id=found class=list hidden>\n";
     for (other, page) in pages::other_names() {
-        let (file, words) = (file_of(page.name), other.trim_start_matches("guides/").replace('-', " "));
+        let file = file_of(page.name);
+        let words = other.trim_start_matches("guides/").replace('-', " ");
         out +=
             &format!("<li data-text=\"\"><a href=\"{file}\">{} ({words})</a></li>\n", escaped(page.title()));
     }
@@ -306,7 +307,8 @@ fn inline(text: &str) -> String {
 /// repository at which relative links start.
 fn markdown(text: &str, from: &str) -> String {
     let mut parsed = parse(text, from);
-    let (mut events, mut anchors) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut anchors = Vec::new();
     while let Some(event) = parsed.next() {
         match event {
             Event::Start(Tag::CodeBlock(kind)) => {

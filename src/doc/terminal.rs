@@ -247,7 +247,9 @@ impl Writer {
 
 /// Splits a text into lines between its words.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
-    let (mut lines, mut line, mut used) = (Vec::new(), String::new(), 0);
+    let mut lines = Vec::new();
+    let mut line = String::new();
+    let mut used = 0;
     for word in text.split(' ').filter(|word| !word.is_empty()) {
         let length = columns(word);
         if used > 0 && used + 1 + length > width {

@@ -78,7 +78,9 @@ pub(super) fn assign(cli: &Cli, fleet: &mut Fleet, today: &Today) -> Result<Vec<
     let record = Record::read(cli, fleet)?;
     let clusters: Vec<&Cluster> = fleet.clusters().collect();
     let facts = side_by_side(&clusters, |_, cluster| Facts::read(cli, fleet, &record, cluster));
-    let (mut chosen, mut later, mut lines) = (today.chosen.clone(), facts.as_slice(), Vec::new());
+    let mut chosen = today.chosen.clone();
+    let mut later = facts.as_slice();
+    let mut lines = Vec::new();
     for i in 0..fleet.waves.len() {
         let own;
         (own, later) = later.split_at(fleet.waves[i].clusters.len());
@@ -218,7 +220,8 @@ impl Facts {
     }
 
     fn drift(&self, today: &Today) -> Drift {
-        let (target, released) = (today.chosen.version.clone(), &today.patches.released);
+        let target = today.chosen.version.clone();
+        let released = &today.patches.released;
         let version = self.seen.as_ref().ok().map(|seen| seen.version.clone());
         let since = version.as_ref().and_then(|own| {
             let is_lacking =

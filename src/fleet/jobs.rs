@@ -102,7 +102,8 @@ fn check(fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: Job) -> Result<Job> {
     } else {
         return Ok(job);
     };
-    let (name, file) = (name(fleet, wave), fleet.file.display());
+    let name = name(fleet, wave);
+    let file = fleet.file.display();
     Err(Error::usage(format!("the Job `{name}` has {different} than `{file}`"))
         .hint(fleet.other_upgrade())
         .hint(format!("to change this one, first delete the Job: {}", delete(fleet, jobs, wave))))
@@ -191,7 +192,8 @@ fn of_job(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Resu
     let mut clusters = side_by_side(&wave.clusters, of_cluster).into_iter().collect::<Result<Vec<_>>>()?;
     for (line, cluster) in clusters.iter_mut().zip(&wave.clusters).filter(|(line, _)| line.needs_new_run) {
         // Without its Secrets, the next pod begins another run.
-        let (key, journals) = (fleet.key(cluster), journals(jobs));
+        let key = fleet.key(cluster);
+        let journals = journals(jobs);
         let command = format!("kubectl delete secret --namespace {journals} --selector kup.dev/key={key}");
         line.next.insert(0, command);
     }
@@ -214,7 +216,8 @@ pub(crate) fn create(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     let objects = runtime::yaml::documents(&super::manifests(cli, fleet)?, runtime::yaml::Dialect::Manifest);
     let objects = objects.map_err(|_| Error::new(Exit::Bug, "the manifests of the fleet are not valid"))?;
     let create = async |all: kube::Api<Job>| {
-        let (client, params) = (all.into_client(), PatchParams::apply(MANAGER).force());
+        let client = all.into_client();
+        let params = PatchParams::apply(MANAGER).force();
         for object in &objects {
             let text = |path: &str| object.pointer(path).and_then(|value| value.as_str()).unwrap_or_default();
             let (group, version) = text("/apiVersion").split_once('/').unwrap_or(("", "v1"));
@@ -234,7 +237,8 @@ pub(crate) fn create(cli: &Cli, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
 
 /// Opens the Job of a wave.
 pub(super) fn open(cli: &Cli, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<()> {
-    let (name, opened) = (name(fleet, wave), format!("{} by {}", jiff::Timestamp::now(), whoami()));
+    let name = name(fleet, wave);
+    let opened = format!("{} by {}", jiff::Timestamp::now(), whoami());
     let patch = json!({"metadata": {"annotations": {OPENED: opened}}, "spec": {"suspend": false}});
     let params = PatchParams { field_manager: Some(MANAGER.to_string()), ..PatchParams::default() };
     let open = async |all: kube::Api<Job>| all.patch(&name, &params, &Patch::Merge(&patch)).await;

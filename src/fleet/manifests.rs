@@ -82,7 +82,9 @@ fn quoted(text: &str) -> String {
 
 /// Returns the objects that all waves share: the namespaces, the rights of the pods, and their commands.
 fn shared(fleet: &Fleet, jobs: &Jobs) -> String {
-    let (name, namespace, journals) = (quoted(&fleet.name), quoted(&jobs.namespace), jobs::journals(jobs));
+    let name = quoted(&fleet.name);
+    let namespace = quoted(&jobs.namespace);
+    let journals = jobs::journals(jobs);
     let mut text =
         format!(include_str!("shared.yaml"), fleet = name, namespace = namespace, journals = journals);
     for cluster in fleet.clusters() {
@@ -99,14 +101,17 @@ fn script(fleet: &Fleet, jobs: &Jobs, cluster: &Cluster) -> Vec<String> {
     // The pod can start long after these manifests were made, so it checks the date.
     let accepted = cluster.accepted.iter().map(|one| {
         let until = one.until.strftime("%Y%m%d");
-        let (finding, why) = (shell_word(&one.finding()), shell_word(&one.reason()));
+        let finding = shell_word(&one.finding());
+        let why = shell_word(&one.reason());
         format!("[ \"$(date +%Y%m%d)\" -gt {until} ] || set -- \"$@\" --accept {finding} --why {why}")
     });
     let access = match &cluster.access.sim {
         Some(_) => String::new(),
         None => format!(" --kubeconfig {CLUSTER_DIR}/kubeconfig --ssh-config {CLUSTER_DIR}/ssh_config"),
     };
-    let (words, key, journals) = (args.words("run"), fleet.key(cluster), jobs::journals(jobs));
+    let words = args.words("run");
+    let key = fleet.key(cluster);
+    let journals = jobs::journals(jobs);
     let run = format!("exec {words} --key {key} --yes --stay --journal {journals}{access} \"$@\"");
     let attributes = format!("export {ATTRIBUTES}=\"k8s.cluster.name={},${ATTRIBUTES}\"", cluster.name);
     [attributes].into_iter().chain(accepted).chain([run]).collect()

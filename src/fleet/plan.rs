@@ -135,7 +135,8 @@ impl Planner<'_> {
     /// Plans a cluster. If this is not possible, the row has the reason.
     fn row(&self, cluster: &Cluster) -> PlanLine {
         let mut row = settled(cluster).map_or_else(|| self.plan(cluster), Ok).unwrap_or_else(|error| {
-            let (verdict, reasons) = (NOT_READY.to_string(), vec![error.message]);
+            let verdict = NOT_READY.to_string();
+            let reasons = vec![error.message];
             PlanLine { verdict, reasons, ..PlanLine::default() }
         });
         let wave = self.fleet.waves.iter().find(|wave| wave.name == cluster.wave);
@@ -148,8 +149,8 @@ impl Planner<'_> {
         let args = self.fleet.run_args(cluster);
         let shared = &self.requests[cluster.with.as_slice()];
         let cli = Cli { global: self.fleet.global(cluster, &self.cli.global), console: self.cli.console };
-        let (environment, accepted) =
-            (Environment::new(&cli, &args)?, accept::read(&args.accept, &args.why)?);
+        let environment = Environment::new(&cli, &args)?;
+        let accepted = accept::read(&args.accept, &args.why)?;
         let mut given = params::read(&args)?;
         params::add_environment(&shared.program, &mut given)?;
         let row = async {
@@ -214,7 +215,8 @@ fn with_context(cluster: &Cluster, error: ConnectError) -> Error {
         return plain;
     }
     let known = known.iter().map(String::as_str);
-    let (name, near) = (&cluster.name, dsl::nearest(&cluster.name, known).unwrap_or("..."));
+    let name = &cluster.name;
+    let near = dsl::nearest(&cluster.name, known).unwrap_or("...");
     Error::environment(format!("{}; write under `[cluster.{name}]`: `context = \"{near}\"`", plain.message))
 }
 
@@ -222,7 +224,8 @@ fn with_context(cluster: &Cluster, error: ConnectError) -> Error {
 fn text(fleet: &Fleet, rows: &[PlanLine]) -> String {
     let mut cells = vec![["cluster", "wave", "versions", "steps", "estimate", "verdict"].map(str::to_string)];
     cells.extend(rows.iter().map(|line| {
-        let (steps, verdict) = (line.steps.to_string(), line.verdict.replace('_', " "));
+        let steps = line.steps.to_string();
+        let verdict = line.verdict.replace('_', " ");
         let mut versions = line.versions.join(" ");
         if let Some(target) = line.version_after.as_ref().filter(|target| **target != versions) {
             versions.push_str(&format!(" -> {}", one_line(target)));

@@ -152,7 +152,8 @@ impl ClusterState {
 impl ClusterLine {
     /// Creates a line without a reason and without commands.
     pub(super) fn new(cluster: &Cluster, state: ClusterState) -> ClusterLine {
-        let (wave, cluster) = (cluster.wave.clone(), cluster.name.clone());
+        let wave = cluster.wave.clone();
+        let cluster = cluster.name.clone();
         ClusterLine { wave, cluster, state, ..ClusterLine::default() }
     }
 
@@ -163,7 +164,9 @@ impl ClusterLine {
 
     /// Adds the state of a run.
     pub(super) fn with_run(self, cli: &Cli, saved: &RunRecord) -> ClusterLine {
-        let (scheduler, summary, alive) = (saved.scheduler(), saved.summary(), saved.is_alive());
+        let scheduler = saved.scheduler();
+        let summary = saved.summary();
+        let alive = saved.is_alive();
         let failure = || summary.failures().first().map(|(_, failed)| failed.failure.message.clone());
         let paused = || summary.pause().map(str::to_string).or_else(failure);
         let (state, why) = match scheduler.state().mode {
@@ -246,7 +249,8 @@ impl ClusterLine {
 
 /// Returns whether a run waits for a window, and has finished all nodes that it has begun.
 pub(super) fn awaits_window(saved: &RunRecord) -> bool {
-    let (state, plan) = (saved.state(), saved.plan());
+    let state = saved.state();
+    let plan = saved.plan();
     let is_busy =
         |id| matches!(state.step(id).state, StepState::Running { .. } | StepState::BackingOff { .. });
     let is_open =
@@ -288,7 +292,8 @@ pub(super) fn of_cluster(
     let line = |state| ClusterLine::new(cluster, state);
     let failed = |why: &str, next| line(ClusterState::Waiting).stopped(ClusterState::Failed, why, next);
     let Some(last) = record.process(cluster) else { return line(ClusterState::Waiting) };
-    let (done, key) = (record.done(cluster), fleet.key(cluster));
+    let done = record.done(cluster);
+    let key = fleet.key(cluster);
     // A rollback later writes to the journal. Most clusters have none, so kup does not read their runs.
     let journal = key::journal(cli, &key);
     if done.is_some() && journal.and_then(|journal| last_write(&journal)) <= done {
@@ -392,7 +397,8 @@ impl Progress {
     }
 
     fn new(cli: &Cli, fleet: &Fleet, found: Vec<Found>, is_alive: bool, now: Timestamp) -> Progress {
-        let (has_soaks, last) = (!fleet.is_simulated(), fleet.waves.len() - 1);
+        let has_soaks = !fleet.is_simulated();
+        let last = fleet.waves.len() - 1;
         let mut waves: Vec<WaveLine> = Vec::with_capacity(found.len());
         for (i, (wave, found)) in fleet.waves.iter().zip(found).enumerate() {
             let until =

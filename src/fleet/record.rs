@@ -67,7 +67,8 @@ impl Process {
     pub(super) fn started(fleet: &Fleet, cluster: &Cluster) -> Process {
         // Seconds are exact enough. A time in the future would delay the next wave, so this does not round up.
         let at = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
-        let (request, access) = (fleet.request_of(cluster), cluster.access.clone());
+        let request = fleet.request_of(cluster);
+        let access = cluster.access.clone();
         let goal = cluster.goal.as_ref().map(|goal| (goal.version.clone(), goal.set.clone()));
         Process { cluster: cluster.name.clone(), at, request, access, exit: None, why: String::new(), goal }
     }
@@ -129,7 +130,8 @@ impl Record {
             let key = fleet.key(&Cluster { goal: None, ..cluster.clone() });
             let is_replaced = fleet.target.is_some() && last.exit == Some(Exit::Done.code());
             if !is_replaced && key::open(cli, &key).is_ok_and(|run| run.is_some()) {
-                let (name, then) = (&cluster.name, &last.request);
+                let name = &cluster.name;
+                let then = &last.request;
                 let message =
                     format!("the command for `{name}` was `{then}` when it began, and is `{now}` now");
                 return Err(Error::usage(message)

@@ -132,7 +132,8 @@ struct Waves<'f> {
 
 impl Waves<'_> {
     async fn run(&mut self) -> Result<Exit> {
-        let (fleet, mut exit) = (self.fleet, Exit::Done);
+        let fleet = self.fleet;
+        let mut exit = Exit::Done;
         for (i, wave) in fleet.waves.iter().enumerate() {
             let states = self.wave(wave).await?;
             let has = |state| number_of(&states, state) > 0;
@@ -175,7 +176,8 @@ impl Waves<'_> {
             ClusterState::Failed => 1,
             ClusterState::Waiting | ClusterState::Unreachable => 2,
         });
-        let (mut waiting, mut running) = (VecDeque::from(waiting), JoinSet::new());
+        let mut waiting = VecDeque::from(waiting);
+        let mut running = JoinSet::new();
         self.announce(wave, waiting.iter().filter(|i| self.is_in_window(&wave.clusters[**i])).count())?;
         loop {
             while !self.is_stopping
@@ -400,7 +402,9 @@ impl ClusterCommand {
     /// Runs the process until it ends, and passes signals on to it. Returns its exit code and its first error. While
     /// another process works on the cluster, tries again.
     async fn run(self) -> io::Result<(u8, String)> {
-        let (mut signals, mut delay, mut is_stopping) = (Signals::new()?, FIRST_DELAY, false);
+        let mut signals = Signals::new()?;
+        let mut delay = FIRST_DELAY;
+        let mut is_stopping = false;
         loop {
             let start = fs::metadata(&self.log).map_or(0, |log| log.len() as usize);
             let mut child = self.spawn()?;

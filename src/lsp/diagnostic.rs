@@ -15,7 +15,8 @@ pub(crate) fn diagnostic(d: &Diagnostic, document: &Document, related: bool) -> 
     // A diagnostic about the whole text is shown on the first line.
     let first_line = || document.range(0, document.text().lines().next().map_or(0, str::len));
     let range = d.span.map_or_else(first_line, |span| document.range_of(span));
-    let (mut message, mut information) = (d.message.clone(), Vec::new());
+    let mut message = d.message.clone();
+    let mut information = Vec::new();
     for detail in details(d) {
         let location = Location::new(document.uri.clone(), range);
         match related {

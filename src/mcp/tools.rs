@@ -122,7 +122,8 @@ fn run(command: &mut Command, stops: &dyn Fn() -> bool) -> Result<(Vec<String>, 
     let broken = |e: std::io::Error| format!("cannot start kup: {e}; start `kup mcp` again");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = command.spawn().map_err(broken)?;
-    let (pid, (sender, ended)) = (Pid::from_child(&child), mpsc::channel());
+    let pid = Pid::from_child(&child);
+    let (sender, ended) = mpsc::channel();
     thread::spawn(move || sender.send(child.wait_with_output()));
     let output = loop {
         if let Ok(output) = ended.recv_timeout(Duration::from_millis(50)) {
@@ -170,7 +171,8 @@ impl Tool {
         if let Some(name) = given_names.find(|name| !names.contains(&name.as_str())) {
             return Err(format!("there is no argument `{name}`; there are: {}", names.join(", ")));
         }
-        let (mut options, mut words) = (Vec::new(), vec![OsString::from("--")]);
+        let mut options = Vec::new();
+        let mut words = vec![OsString::from("--")];
         for Argument { name, about, kind } in &self.arguments {
             let texts = match given.get(name) {
                 Some(value) => kind.texts(value).ok_or(format!("`{name}` cannot be `{value}`: {about}"))?,

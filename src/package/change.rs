@@ -123,7 +123,8 @@ impl Drop for Change {
 
 /// Fails if a module uses a file outside of its package. kup does not copy such a file, so the module would find another one.
 fn must_stay_inside(package: &Path, module: &str) -> Result<()> {
-    let (file, package) = (package.join(module), normalized(package));
+    let file = package.join(module);
+    let package = normalized(package);
     let text = runtime::file::read_text(&file).unwrap_or_default();
     let lists = text.lines().filter_map(|line| line.split('#').next()?.trim().strip_prefix("use "));
     let mut used = lists.flat_map(|list| list.split(',')).map(str::trim);

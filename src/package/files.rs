@@ -67,7 +67,8 @@ pub(crate) fn hashes(folder: &Path) -> Result<Hashes> {
 fn add(folder: &Path, prefix: &str, found: &mut Hashes) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let (kind, path) = (entry.file_type()?, format!("{prefix}{}", entry.file_name().to_string_lossy()));
+        let kind = entry.file_type()?;
+        let path = format!("{prefix}{}", entry.file_name().to_string_lossy());
         if kind.is_dir() {
             add(&entry.path(), &format!("{path}/"), found)?;
         } else if !kind.is_file() {

@@ -137,7 +137,8 @@ impl Project {
 
     /// Fails if a package has a changed, missing or unknown file.
     pub(crate) fn verify(&self) -> Result<()> {
-        let (mut lines, mut names) = (Vec::new(), String::new());
+        let mut lines = Vec::new();
+        let mut names = String::new();
         for name in self.packages.keys() {
             let differences = self.differences(name)?;
             names.extend((!differences.is_empty()).then(|| format!(" {name}")));

@@ -153,7 +153,8 @@ impl Repository {
 
     /// Returns the commit of a tag, a branch or the beginning of a commit.
     fn commit(&self, name: &str) -> Result<String> {
-        let (address, shown) = (split(&self.source).0, one_line(name));
+        let address = split(&self.source).0;
+        let shown = one_line(name);
         if ["tags", "heads"].iter().all(|kind| self.refs.contains(&format!("refs/{kind}/{name}"))) {
             return Err(Error::usage(format!("`{shown}` is both a tag and a branch of `{address}`"))
                 .hint(format!("write `@tags/{shown}` or `@heads/{shown}`")));

@@ -54,7 +54,8 @@ pub(crate) fn print(console: Console, tables: &Tables) {
 
 /// Lets this process use the tables with which a run has started.
 pub(crate) fn use_those_of_run(console: Console, stored: &StoredPlan) {
-    let (texts, mut tables) = (&stored.plan.files.tables, Tables::default());
+    let texts = &stored.plan.files.tables;
+    let mut tables = Tables::default();
     for (name, text) in texts {
         match TableFile::new(name, "the plan of this run", text) {
             Ok(table) => drop(tables.newer.insert(name.clone(), table)),

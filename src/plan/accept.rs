@@ -34,7 +34,8 @@ pub(crate) fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
         let hint = "add `--why \"...\"`: once for all, or once for each `--accept`";
         return Err(Error::usage(message).hint(hint));
     }
-    let (kinds, by) = (crate::library::finding_kinds(), whoami());
+    let kinds = crate::library::finding_kinds();
+    let by = whoami();
     let mut all: Vec<Accepted> = Vec::new();
     for (i, wanted) in accept.iter().enumerate() {
         let why = reasons[if one_each { i } else { 0 }];
@@ -103,7 +104,8 @@ fn near<'c>(name: &str, candidates: impl Iterator<Item = &'c str> + Clone) -> Ve
 /// Returns the accepted findings that can be in a cluster. Fails if one is about a node that is not there, unless it ends
 /// with `?`.
 pub(crate) fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>> {
-    let (kinds, mut all) = (crate::library::finding_kinds(), Vec::new());
+    let kinds = crate::library::finding_kinds();
+    let mut all = Vec::new();
     for one in accepted {
         let finding = one.finding.strip_suffix(IF_IT_EXISTS).unwrap_or(&one.finding);
         let (kind, node) = finding.split_once('@').unwrap_or((finding, ""));

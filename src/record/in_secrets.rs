@@ -71,7 +71,9 @@ impl SecretStore {
         let connected = connected.map_err(bug)?;
         let option = format!("cannot use `--journal {namespace}`");
         let cluster = connected.map_err(|e| Error::of(Exit::Environment, e.hinted().about(&option)))?;
-        let (console, client, namespace) = (cli.console, cluster.client, namespace.to_string());
+        let console = cli.console;
+        let client = cluster.client;
+        let namespace = namespace.to_string();
         Ok(SecretStore { console, runtime, client, namespace })
     }
 
@@ -126,9 +128,11 @@ impl Owner {
         is_paused: bool,
         has_stopped: Arc<AtomicBool>,
     ) {
-        let (writer, console) = (self.writer.clone(), self.store.console);
+        let writer = self.writer.clone();
+        let console = self.store.console;
         self.store.runtime.spawn(async move {
-            let (secrets, mut is_reported) = (writer.secrets(), false);
+            let secrets = writer.secrets();
+            let mut is_reported = false;
             let accepts_inputs = || !inputs.is_closed() && !has_stopped.load(Ordering::Relaxed);
             let read = |answer: &str| inputs_of(answer, &plan, is_paused, console);
             // After another process has taken over the run, the answers are for that one.
@@ -223,7 +227,8 @@ impl Elsewhere {
     /// journal confirms them, because a run that ends or pauses at this moment loses them.
     pub(crate) fn leave(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
         let refused = |why: String| Error::usage(why).see_status(saved.id());
-        let (mut scheduler, now) = (saved.scheduler().clone(), saved.now(false));
+        let mut scheduler = saved.scheduler().clone();
+        let now = saved.now(false);
         for request in requests {
             let inputs = request.clone().inputs(saved.plan(), saved.is_stopped()).map_err(refused)?;
             inputs.into_iter().for_each(|input| scheduler.handle(now, input));
@@ -234,7 +239,8 @@ impl Elsewhere {
         let answer = serde_json::to_string(requests).map_err(|e| Error::new(Exit::Bug, e.to_string()))?;
         let secrets = self.secrets.clone();
         self.store.wait(async move { secrets.leave_answer(&answer).await })?;
-        let (start, mut is_alive) = (Instant::now(), self.is_alive);
+        let start = Instant::now();
+        let mut is_alive = self.is_alive;
         while is_alive && start.elapsed() < ANSWER_TIMEOUT {
             std::thread::sleep(Duration::from_millis(500));
             if self.has_answer()? {
@@ -270,7 +276,8 @@ impl Elsewhere {
 /// Opens the run of a key, or returns `None` if it has not begun.
 pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<RunRecord>> {
     let store = SecretStore::connect(cli, namespace)?;
-    let (secrets, reading) = (store.run(key), store.run(key));
+    let secrets = store.run(key);
+    let reading = store.run(key);
     let copy = store.wait(async move { reading.read().await })?;
     copy.map(|copy| opened(cli, &store, secrets, &copy)).transpose()
 }
@@ -278,7 +285,9 @@ pub(crate) fn open(cli: &Cli, namespace: &str, key: &str) -> Result<Option<RunRe
 /// Opens a run by its ID.
 pub(crate) fn open_id(cli: &Cli, namespace: &str, run: &str) -> Result<RunRecord> {
     let store = SecretStore::connect(cli, namespace)?;
-    let (client, place, id) = (store.client.clone(), namespace.to_string(), run.to_string());
+    let client = store.client.clone();
+    let place = namespace.to_string();
+    let id = run.to_string();
     let found = store.wait(async move {
         let Some(secrets) = RunSecrets::of_run(client, &place, &id).await? else { return Ok(None) };
         Ok(secrets.read().await?.map(|copy| (secrets, copy)))

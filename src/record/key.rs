@@ -110,7 +110,8 @@ impl RunKey {
         let me =
             format!("{}@{}, process {} ({})", owner.user, owner.host, std::process::id(), random_code(6)?);
         let asked = KeyedRequest::new(key, request, &command.args, namespace)?;
-        let (run, owner) = (OnceLock::new(), OnceLock::new());
+        let run = OnceLock::new();
+        let owner = OnceLock::new();
         Ok(RunKey { asked, stays: command.stay, file, last, run, secrets, me, owner })
     }
 
@@ -122,8 +123,10 @@ impl RunKey {
             None if store.has_begun(&self.last.run) => self.last.run.clone(),
             None => return Ok(None),
             Some(secrets) => {
-                let (all, report) = (secrets.run(&self.asked.key), secrets.report());
-                let (me, ended) = (self.me.clone(), self.last.writer.clone());
+                let all = secrets.run(&self.asked.key);
+                let report = secrets.report();
+                let me = self.me.clone();
+                let ended = self.last.writer.clone();
                 let claimed = secrets.wait(async move { all.claim(&me, &ended, report).await })?;
                 let Some((writer, copy)) = claimed else { return Ok(None) };
                 let _ = self.owner.set(Owner::new(secrets.clone(), writer));
@@ -183,8 +186,11 @@ impl RunKey {
         let Some(secrets) = &self.secrets else { return Ok(()) };
         let path = folder.journal();
         let header = fs::read(&path).map_err(|e| Error::of_file(Exit::Environment, "read", &path, &e))?;
-        let (all, report, me) = (secrets.run(&self.asked.key), secrets.report(), self.me.clone());
-        let (run, files) = (folder.run().to_string(), folder.pack()?);
+        let all = secrets.run(&self.asked.key);
+        let report = secrets.report();
+        let me = self.me.clone();
+        let run = folder.run().to_string();
+        let files = folder.pack()?;
         let begun = async move { all.begin(&run, &files, &header, &me, report).await };
         let owner = Owner::new(secrets.clone(), secrets.wait(begun)?);
         owner.keep(journal);
@@ -259,7 +265,8 @@ impl KeyedRequest {
 
     /// Returns how an earlier request differs from this one, or `None` if it is the same.
     fn difference(&self, before: &KeyedRequest) -> Option<String> {
-        let (now, then) = (one_line(&self.playbook), one_line(&before.playbook));
+        let now = one_line(&self.playbook);
+        let then = one_line(&before.playbook);
         match (self.text == before.text, now == then) {
             // The same file can have another path on another machine.
             (true, _) if !self.text.is_empty() => {}
@@ -275,7 +282,8 @@ impl KeyedRequest {
                     format!("`{}`", one_line(value).chars().take(80).collect::<String>())
                 })
             };
-            let (then, now) = (shown(before.get(name)), shown(now.get(name)));
+            let then = shown(before.get(name));
+            let now = shown(now.get(name));
             Some(format!("`{}` was {then} when it began, and is {now} now", one_line(name)))
         };
         changed(&before.params, &self.params).or_else(|| changed(&before.options, &self.options))
@@ -404,8 +412,8 @@ mod tests {
         let none = KeyedRequest { options: BTreeMap::new(), ..now.clone() };
         let without = "`--without` was not given when it began, and is `w1` now";
         assert_eq!(now.difference(&none), differs(without));
-        let (one, other) =
-            (KeyedRequest { playbook: "std/a".into(), ..KeyedRequest::default() }, KeyedRequest::default());
+        let one = KeyedRequest { playbook: "std/a".into(), ..KeyedRequest::default() };
+        let other = KeyedRequest::default();
         assert_eq!(one.difference(&one), None);
         assert!(one.difference(&other).is_some());
     }

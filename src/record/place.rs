@@ -34,7 +34,8 @@ impl RunRecord {
         let Some(name) = run else {
             let last = RunRecord::open_last(cli, &store)?;
             let Some(real) = last.real_run_before(cli, &store)? else { return Ok(last) };
-            let (last_id, real_id) = (one_line(last.id()), one_line(real.id()));
+            let last_id = one_line(last.id());
+            let real_id = one_line(real.id());
             if real.has_ended() {
                 cli.console.note(&format!(
                     "this run is simulated; the last real run is {real_id} on {}",
@@ -170,7 +171,8 @@ impl RunRecord {
             Some(Outcome::Failed | Outcome::Paused) | None => false,
         };
         if has_nothing {
-            let (last, runs) = (saved.id(), cli.global.complete("kup runs"));
+            let last = saved.id();
+            let runs = cli.global.complete("kup runs");
             return Err(Error::usage(format!("the last run has nothing to undo: {last}"))
                 .hint(format!("to undo an earlier one, give its ID: `{runs}` lists them")));
         }

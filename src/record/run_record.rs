@@ -48,7 +48,8 @@ impl RunRecord {
 
     /// Replays the events of a run.
     pub(crate) fn new(cli: &Cli, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> RunRecord {
-        let (place, options) = (key::place_of(&folder), cli.global.of_run(&folder));
+        let place = key::place_of(&folder);
+        let options = cli.global.of_run(&folder);
         let (scheduler, summary) = replay(&stored.plan, &mut recorded, &options);
         RunRecord { folder, stored, recorded, place, options, scheduler, summary }
     }
@@ -115,7 +116,8 @@ impl RunRecord {
     /// Does the same as [`RunRecord::append`], but only returns whether the decision has an effect.
     pub(crate) fn append_if_new(&mut self, input: Input) -> Result<bool> {
         let mut journal = self.open_journal()?;
-        let (at, mut scheduler) = (journal.last_at(), self.scheduler.clone());
+        let at = journal.last_at();
+        let mut scheduler = self.scheduler.clone();
         scheduler.handle(at, input);
         let events = std::iter::from_fn(|| scheduler.poll_event());
         // For a retry, the scheduler would also continue the run.
@@ -210,7 +212,8 @@ impl RunRecord {
 
     /// Describes the run: the title of its playbook, and the parameters that were given.
     pub(crate) fn description(&self) -> String {
-        let (plan, default) = (&self.stored.plan, Origin::Default.to_string());
+        let plan = &self.stored.plan;
+        let default = Origin::Default.to_string();
         let is_given = |name: &String| plan.origins.get(name).is_some_and(|origin| *origin != default);
         let given = plan.params.iter().filter(|(name, _)| is_given(name));
         let given: Vec<String> = given.map(|(name, value)| format!("{name}={}", value.brief())).collect();
@@ -228,7 +231,8 @@ impl RunRecord {
 
     /// Returns the local files of the steps that have failed. A person may repair them, also in a run with `--plan`.
     fn files_of_failed_steps(&self) -> BTreeSet<&str> {
-        let (plan, mut failed) = (self.plan(), self.summary.failed_attempts());
+        let plan = self.plan();
+        let mut failed = self.summary.failed_attempts();
         failed.retain(|(_, failed)| failed.attempt.is_last());
         failed.iter().flat_map(|(id, _)| local_files::of_step(&plan.files, plan.step(*id))).collect()
     }
@@ -242,11 +246,13 @@ impl RunRecord {
 
     /// Fails if the run was started with `--plan`, and a step that has not started would read a changed file.
     pub(crate) fn must_have_same_files(&self) -> Result<()> {
-        let (plan, run) = (&self.stored.plan, self.id());
+        let plan = &self.stored.plan;
+        let run = self.id();
         if !plan.files.are_fixed {
             return Ok(());
         }
-        let (changed, repaired) = (self.changed_files(), self.files_of_failed_steps());
+        let changed = self.changed_files();
+        let repaired = self.files_of_failed_steps();
         let open = plan.ids().filter(|id| self.scheduler.may_still_start(*id));
         let mut needed = open.flat_map(|id| local_files::of_step(&plan.files, plan.step(id)));
         let Some(path) = needed.find(|path| changed.contains(path) && !repaired.contains(path)) else {

@@ -247,7 +247,9 @@ impl Build {
         watch: &mut (dyn FnMut(&Event) + Send),
     ) -> Ended {
         let plan = witness.plan.clone();
-        let (mut time, mut reason, mut is_stopping) = (0, Reason::default(), false);
+        let mut time = 0;
+        let mut reason = Reason::default();
+        let mut is_stopping = false;
         let mut read = |at: u64, event: &Event| {
             time = at;
             watch(event);
@@ -287,7 +289,8 @@ impl Build {
         approvals: Vec<Gate>,
         read: &mut (dyn FnMut(u64, &Event) + Send),
     ) -> Result<Outcome, RunError> {
-        let (plan, cluster) = (witness.plan.clone(), &witness.cluster);
+        let plan = witness.plan.clone();
+        let cluster = &witness.cluster;
         let crash = Arc::new(Notify::new());
         let can_crash = lock(&cluster.world).faults.iter().any(|fault| fault.kind == FaultKind::Crash);
         if can_crash {
@@ -295,15 +298,19 @@ impl Build {
             cluster.on_crash(move || crash.notify_one());
         }
         let approvals = approvals.into_iter().map(|gate| {
-            let (by, when, why) = (SIMULATED.to_string(), String::new(), String::new());
+            let by = SIMULATED.to_string();
+            let when = String::new();
+            let why = String::new();
             (0, Event::ApprovalGiven { gate, by, when, why })
         });
         let mut records: Records = approvals.collect();
         let mut journal = Journal::forgotten(Keys::new(&plan));
-        let (may_continue, mut is_rollback) = (can_crash || self.rolls_back, false);
+        let may_continue = can_crash || self.rolls_back;
+        let mut is_rollback = false;
         loop {
             let (people, inputs) = mpsc::channel(1);
-            let (by, why) = (SIMULATED.to_string(), String::new());
+            let by = SIMULATED.to_string();
+            let why = String::new();
             let first = if is_rollback { Input::Rollback { by, why } } else { Input::StartRun { by, why } };
             // This cannot fail, because the new channel has enough capacity.
             let _ = people.try_send(first);
@@ -369,7 +376,8 @@ pub(crate) fn side_by_side(
     seeds: &RangeInclusive<u64>,
     rehearse: impl Fn(u64) -> Rehearsal + Sync,
 ) -> Vec<Rehearsal> {
-    let (next, results) = (AtomicU64::new(*seeds.start()), Mutex::new(Vec::new()));
+    let next = AtomicU64::new(*seeds.start());
+    let results = Mutex::new(Vec::new());
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let take = || next.fetch_add(1, Ordering::Relaxed);
     let work = |mut seed: u64| {

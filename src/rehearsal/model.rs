@@ -73,7 +73,8 @@ fn choose(plan: &Plan, inventory: &Inventory) -> Inventory {
         }
     }
     let of_each_kind = if count_workers(inventory) > FEW_WORKERS { WORKERS_PER_KIND } else { FEW_WORKERS };
-    let (mut kinds, mut workers) = (HashMap::new(), 0);
+    let mut kinds = HashMap::new();
+    let mut workers = 0;
     let is_chosen = |node: &&Node| {
         if !is_worker(node) {
             return true;
@@ -117,7 +118,8 @@ impl<'p> Model<'p> {
         let copy = |nodes: &_| capture::shape(nodes, &BTreeMap::new(), etcd_hosts, &mut Default::default());
         let copied = copy(&inside).or_else(|_| {
             // The control plane is hidden, and kup does not know its provider.
-            let (name, apiserver) = ("control-plane".to_string(), inside.version.clone());
+            let name = "control-plane".to_string();
+            let apiserver = inside.version.clone();
             let node = Node { name: name.clone(), control_plane: true, apiserver, ..Node::default() };
             inside.nodes.insert(name, node);
             copy(&inside)
@@ -161,7 +163,8 @@ impl<'p> Model<'p> {
 
     /// Returns sentences about the parts that the model leaves out.
     pub(super) fn notes(&self) -> Vec<String> {
-        let (some, all) = (count_workers(&self.inventory), count_workers(&self.real.inventory));
+        let some = count_workers(&self.inventory);
+        let all = count_workers(&self.real.inventory);
         let left_out = match some {
             MAX_WORKERS => "the others have other steps or versions",
             _ => "the others have the same steps and versions",
@@ -180,7 +183,8 @@ impl<'p> Model<'p> {
         // The hosts of an external etcd keep their real names in the plan.
         let names =
             self.inventory.nodes.values().filter(|node| !node.has_kubernetes()).map(|node| &node.name);
-        let (mut hosts, external) = (Simulation::hosts_of(&self.shape), self.shape.etcd_hosts());
+        let mut hosts = Simulation::hosts_of(&self.shape);
+        let external = self.shape.etcd_hosts();
         for (host, name) in hosts.iter_mut().filter(|host| external.contains(&host.ssh)).zip(names) {
             host.name.clone_from(name);
         }

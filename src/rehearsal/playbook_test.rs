@@ -297,7 +297,8 @@ impl TestRun {
                 Err(none) => Some(none),
                 Ok((plan, found)) => {
                     let other = found.iter().find(|id| !self.has_outcome(**id, *outcome))?;
-                    let (name, outcome) = (step_name(plan, *other), self.outcome_of(*other));
+                    let name = step_name(plan, *other);
+                    let outcome = self.outcome_of(*other);
                     Some(format!("{name} {outcome}; {}", self.summary()))
                 }
             },
@@ -361,7 +362,8 @@ impl TestRun {
 
     /// Returns all steps with a verb.
     fn with_verb(&self, verb: &str) -> Vec<StepId> {
-        let (verb, args) = (verb.to_string(), Vec::new());
+        let verb = verb.to_string();
+        let args = Vec::new();
         self.matching(&StepSelector { verb, args, node: None, mistake: None })
     }
 

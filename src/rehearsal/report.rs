@@ -131,7 +131,9 @@ impl Summary {
         finished.sort_unstable();
         let mut stopped: BTreeMap<(End, String), Stopped> = BTreeMap::new();
         for one in all.iter().filter(|one| !matches!(one.end, End::Finished | End::Stuck)) {
-            let (end, seed, general) = (one.end, one.seed, general(&one.reason));
+            let end = one.end;
+            let seed = one.seed;
+            let general = general(&one.reason);
             let reason = shortened(first_part(&one.reason.short));
             stopped
                 .entry((end, general.clone()))
@@ -189,7 +191,8 @@ impl Summary {
         lines.push(format!("{:6} finished{longest}", self.finished));
         for Stopped { end, reason, count, seed, faults } in self.stopped.iter().take(SHOWN_REASONS) {
             let faults: String = faults.iter().map(|fault| format!(", {fault}")).collect();
-            let (reason, faults) = (printable(reason), one_line(&faults));
+            let reason = printable(reason);
+            let faults = one_line(&faults);
             lines.push(format!("{count:6} {}: {reason} (seed {seed}{faults})", end.words()));
         }
         let rest: usize = self.stopped.iter().skip(SHOWN_REASONS).map(|group| group.count).sum();
@@ -243,7 +246,8 @@ impl WorstMoment {
                 format!(" while {} are cordoned", one_line(&nodes))
             }
         };
-        let (workload, time) = (one_line(workload), took(*ms));
+        let workload = one_line(workload);
+        let time = took(*ms);
         format!(
             "worst moment: {workload} has {ready} of {wanted} ready replicas for {time}{during} (seed {seed})"
         )

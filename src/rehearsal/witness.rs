@@ -123,7 +123,8 @@ impl Witness {
 
     /// Returns the broken laws that the playbook does not allow. Each law appears once for a line of the playbook.
     pub(super) fn violations(&self) -> Vec<Violation> {
-        let (mut lines, mut nodes) = (HashSet::new(), HashSet::new());
+        let mut lines = HashSet::new();
+        let mut nodes = HashSet::new();
         // A wrong claim and the reboot after it are one mistake.
         let is_first =
             |breach: &Breach| breach.node.is_empty() || nodes.insert((breach.law, breach.node.clone()));

@@ -370,7 +370,10 @@ pub(crate) fn diagnostics_line(
     let patched = |patch: &Patch| {
         let span = patch.span;
         let (from, to) = (place(sources, span), place(sources, Span { start: span.end, ..span }));
-        let (line, column, end_line, end_column) = (from.line, from.column, to.line, to.column);
+        let line = from.line;
+        let column = from.column;
+        let end_line = to.line;
+        let end_column = to.column;
         PatchPlace { line, column, end_line, end_column, with: patch.with.clone() }
     };
     let changed = |change: &Change| FixedPlace {
@@ -394,7 +397,8 @@ pub(crate) fn diagnostics_line(
             patch: d.patch.as_deref().map(patched),
         }
     };
-    let (diagnostics, fixed) = (found.iter().map(finding).collect(), fixed.iter().map(changed).collect());
+    let diagnostics = found.iter().map(finding).collect();
+    let fixed = fixed.iter().map(changed).collect();
     typed_line("checked", &CheckedLine { file: file.to_string(), ok: errors(found) == 0, diagnostics, fixed })
 }
 
@@ -435,7 +439,8 @@ pub(crate) struct Miss {
 
 /// Returns the line for a test.
 pub(crate) fn tested_line(file: &str, at: usize, test: &str, failed: &[Miss]) -> String {
-    let (file, test) = (file.to_string(), test.to_string());
+    let file = file.to_string();
+    let test = test.to_string();
     typed_line("tested", &TestedLine { file, line: at, test, ok: failed.is_empty(), failed: failed.to_vec() })
 }
 

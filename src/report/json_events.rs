@@ -191,7 +191,8 @@ mod tests {
     fn comments() -> Vec<(&'static str, String)> {
         let (_, source) = include_str!("../../engine/src/event.rs").split_once("pub enum Event {\n").unwrap();
         let (source, _) = source.split_once("\n}\n").unwrap();
-        let (mut all, mut comment) = (Vec::new(), String::new());
+        let mut all = Vec::new();
+        let mut comment = String::new();
         for line in source.lines().map(str::trim) {
             if let Some(text) = line.strip_prefix("/// ") {
                 comment.push_str(text);
@@ -215,8 +216,10 @@ mod tests {
         let described = before.rsplit("\n## ").next().unwrap().lines().filter(|line| line.starts_with("| `"));
         let described = described.filter_map(|line| line.split('|').nth(1));
         let described: Vec<&str> = described.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-        let (plan, comments) = (plan(), comments());
-        let (mut rows, mut examples) = (String::new(), String::new());
+        let plan = plan();
+        let comments = comments();
+        let mut rows = String::new();
+        let mut examples = String::new();
         for event_and_fields in comments.chunk_by(|_, (name, _)| name.starts_with(char::is_lowercase)) {
             let ((name, comment), fields) = event_and_fields.split_first().unwrap();
             let (meaning, samples) =

@@ -88,7 +88,8 @@ pub(crate) fn for_people(state: &str) -> &str {
 /// Returns the state of a step for people. A step counts as not started if the run has only probed it and then stopped: nothing
 /// has changed, and a resumed run probes it again. `alive` is true if a process executes the run.
 pub(crate) fn step_state(scheduler: &Scheduler, id: StepId, alive: bool) -> StepState {
-    let (run, step) = (scheduler.state(), scheduler.state().step(id));
+    let run = scheduler.state();
+    let step = scheduler.state().step(id);
     let is_running = matches!(step.state, StepState::Running { .. });
     let is_going = alive && matches!(run.mode, Mode::Going | Mode::Stopping);
     let has_stopped = match run.rollback_started {

@@ -45,7 +45,8 @@ pub(super) fn marks(state: &State) -> IndexMap<String, Vec<String>> {
 
 /// Returns the lines for people. `alive` is true if a process executes the run.
 pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
-    let (scheduler, summary) = (saved.scheduler(), saved.summary());
+    let scheduler = saved.scheduler();
+    let summary = saved.summary();
     let left = not_rolled_back(scheduler, summary);
     let names = |nodes: &BTreeSet<String>| nodes.iter().map(String::as_str).collect::<Vec<&str>>().join(", ");
     let mut lines = vec![
@@ -95,7 +96,8 @@ pub(crate) fn warning_lines(saved: &RunRecord) -> Vec<String> {
 }
 
 fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack {
-    let (plan, state) = (scheduler.plan(), scheduler.state());
+    let plan = scheduler.plan();
+    let state = scheduler.state();
     let mut left = NotRolledBack::default();
     if !state.rollback_started {
         return left;
@@ -131,10 +133,12 @@ fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack
 
 /// Describes the changes that were running when kup ended: `package repository on w1, w2`.
 fn unknown_outcomes(scheduler: &Scheduler) -> Vec<String> {
-    let (plan, state) = (scheduler.plan(), scheduler.state());
+    let plan = scheduler.plan();
+    let state = scheduler.state();
     let mut nodes_of: BTreeMap<(String, bool), Vec<&str>> = BTreeMap::new();
     for id in plan.ids() {
-        let (step, record) = (plan.step(id), state.step(id));
+        let step = plan.step(id);
+        let record = state.step(id);
         let has_started = matches!(record.state, StepState::Running { .. }) && record.undo_state.is_some();
         if has_started && step.effect != Effect::Reads {
             nodes_of.entry((step.short_text(), step.long)).or_default().extend(step.node.as_deref());
@@ -154,10 +158,12 @@ fn unknown_outcomes(scheduler: &Scheduler) -> Vec<String> {
 
 /// Describes the static pods that the run has stopped, and has not started since: `etcd on cp1, cp2; kube-apiserver on cp3`.
 fn stopped_pods(scheduler: &Scheduler) -> String {
-    let (plan, state) = (scheduler.plan(), scheduler.state());
+    let plan = scheduler.plan();
+    let state = scheduler.state();
     let mut pods_of: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for id in plan.ids() {
-        let (step, record) = (plan.step(id), state.step(id));
+        let step = plan.step(id);
+        let record = state.step(id);
         // A step that has failed may have stopped its pods.
         let has_changed = record.undo_state.is_some() && record.state != StepState::Undone;
         if let Some(node) = law::stopped(step).filter(|_| has_changed) {
@@ -178,7 +184,8 @@ fn stopped_pods(scheduler: &Scheduler) -> String {
         nodes_of.entry(pods).or_default().push(node);
     }
     let describe = |(pods, nodes): (BTreeSet<&str>, Vec<&str>)| {
-        let (pods, nodes) = (pods.into_iter().collect::<Vec<&str>>().join(", "), nodes.join(", "));
+        let pods = pods.into_iter().collect::<Vec<&str>>().join(", ");
+        let nodes = nodes.join(", ");
         // A task of the user can stop a node without naming pods.
         if pods.is_empty() { nodes } else { format!("{pods} on {nodes}") }
     };
@@ -187,10 +194,12 @@ fn stopped_pods(scheduler: &Scheduler) -> String {
 
 /// Names the API servers whose clients the run has sent away, and has not brought back.
 fn out_of_rotation(scheduler: &Scheduler) -> String {
-    let (plan, state) = (scheduler.plan(), scheduler.state());
+    let plan = scheduler.plan();
+    let state = scheduler.state();
     let mut nodes: BTreeSet<&str> = BTreeSet::new();
     for id in plan.ids() {
-        let (step, record) = (plan.step(id), state.step(id));
+        let step = plan.step(id);
+        let record = state.step(id);
         // A step that has failed may have done a part of its work.
         let has_changed = record.undo_state.is_some() && record.state != StepState::Undone;
         if let Some(node) = law::rotated_out(step).filter(|_| has_changed) {

@@ -39,7 +39,8 @@ impl Snapshot<'_> {
     /// Estimates how long the run still takes, in milliseconds. For a paused run, this is the time after it is resumed.
     /// `durations` returns what was known about its steps when it started.
     pub(crate) fn time_left(&self, durations: impl FnOnce() -> Durations) -> Option<u64> {
-        let (saved, inventory) = (self.saved, &self.saved.stored.inventory);
+        let saved = self.saved;
+        let inventory = &self.saved.stored.inventory;
         if saved.state().mode != Mode::Going && !saved.is_paused() {
             return None;
         }

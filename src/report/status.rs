@@ -117,7 +117,9 @@ impl StepCounts {
 
 /// Returns the line of `kup status`.
 pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<String>) -> String {
-    let (saved, header, (steps, stages)) = (run.saved, &run.saved.recorded.header, progress(run));
+    let saved = run.saved;
+    let header = &run.saved.recorded.header;
+    let (steps, stages) = progress(run);
     let accepted = saved.plan().accepted.iter().chain(&saved.state().accepted);
     let fields = StatusLine {
         run: header.run.clone(),
@@ -153,8 +155,10 @@ pub(crate) fn why_line(
 ) -> String {
     let causes =
         if node.is_some() { roots } else { roots.into_iter().flat_map(|root| root.causes).collect() };
-    let (run, state) = (of.saved.recorded.header.run.clone(), mode_word(of.saved.state().mode).to_string());
-    let (cluster, node) = (of.saved.cluster(), node.map(str::to_string));
+    let run = of.saved.recorded.header.run.clone();
+    let state = mode_word(of.saved.state().mode).to_string();
+    let cluster = of.saved.cluster();
+    let node = node.map(str::to_string);
     typed_line("why", &WhyLine { run, cluster, state, alive: of.alive, node, causes, next })
 }
 

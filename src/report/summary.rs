@@ -150,7 +150,9 @@ impl Attempt {
 impl Decision {
     fn of(plan: &Plan, at: u64, event: &Event) -> Option<Decision> {
         let decision = |what, about: &str, by: &str, why: &str| {
-            let (about, by, why) = (about.to_string(), by.to_string(), why.to_string());
+            let about = about.to_string();
+            let by = by.to_string();
+            let why = why.to_string();
             Some(Decision { at, what, about, by, why })
         };
         match event {
@@ -388,7 +390,8 @@ impl RunSummary {
         let step = self.steps.entry(step).or_default();
         step.set_reason(at, &failure.message);
         let is_current = attempt.is_last();
-        let (failure, number) = (failure.clone(), self.failure_count);
+        let failure = failure.clone();
+        let number = self.failure_count;
         step.failures.push(FailedAttempt { at, attempt, failure, is_current, number });
         step
     }

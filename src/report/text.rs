@@ -68,12 +68,13 @@ impl Text {
             let is_long = matches!(step.kind, Kind::Command | Kind::Query) && step.text.chars().count() > 120;
             let shown = if repeats && is_long { &format!("{:.60}...", step.text) } else { &step.text };
             let name = one_line(shown);
-            let (row, text) = (joined(&name, "  ", row), joined(&name, ": ", text));
+            let row = joined(&name, "  ", row);
+            let text = joined(&name, ": ", text);
             entry(step.node.as_deref().unwrap_or("-"), mark, &row, word, &text)
         };
         let of_hook = |fired: &Fired, mark: Mark, prefix: &str, word: &str, text: &str| {
-            let (name, text) =
-                (format!("on {}", one_line(&plan.hooks[fired.hook as usize].text)), &one_line(text));
+            let name = format!("on {}", one_line(&plan.hooks[fired.hook as usize].text));
+            let text = &one_line(text);
             let row = if mark.0 == DIM { text.clone() } else { painted(mark.0, &format!("{prefix}{text}")) };
             let row = joined(&painted(DIM, &name), "  ", &row);
             entry(node_of_hook(plan, fired).unwrap_or("-"), mark, &row, word, &joined(&name, ": ", text))
@@ -143,7 +144,8 @@ impl Text {
                 of_step(step, (DIM, "-"), &painted(DIM, &reason), "skipped", &reason)
             }
             Event::StepWaiting { step, reason, .. } => {
-                let (time, reason) = (took(self.summary.time_of(*step)), one_line(reason));
+                let time = took(self.summary.time_of(*step));
+                let reason = one_line(reason);
                 let row = painted(YELLOW, &format!("waits {time}: {reason}"));
                 of_step(step, (YELLOW, "…"), &row, "waits", &reason)
             }
@@ -152,7 +154,8 @@ impl Text {
                 of_step(step, (YELLOW, "…"), &painted(YELLOW, &format!("slow: {text}")), "slow", &text)
             }
             Event::AttemptFailed { step, attempt, failure, until } => {
-                let (message, left) = (one_line(&failure.message), took(until.saturating_sub(at)));
+                let message = one_line(&failure.message);
+                let left = took(until.saturating_sub(at));
                 let row = format!("attempt {attempt} failed: {message}; again in {left}");
                 let text = format!("{} (attempt {attempt}, again in {left})", reason(failure));
                 of_step(step, (YELLOW, "!"), &painted(YELLOW, &row), "retries", &text)
@@ -161,7 +164,8 @@ impl Text {
                 let outcome =
                     self.summary.steps.get(step).map(|step| step.outcome.clone()).unwrap_or_default();
                 let time = took(self.summary.time_of(*step));
-                let (first, warnings) = (outcome.text(), outcome.warnings());
+                let first = outcome.text();
+                let warnings = outcome.warnings();
                 let text = if first.is_empty() { time.clone() } else { format!("{first} ({time})") };
                 let mut row = joined(first, "  ", &painted(DIM, &time));
                 for warning in warnings {

@@ -63,7 +63,8 @@ impl Asker {
     /// Asks for approval if the event is a request for one.
     pub(crate) fn hear(&self, event: &Event, cluster: &ClusterName) {
         let Event::ApprovalAsked { gate, question } = event else { return };
-        let (gate, question) = (*gate, format!("approval for {cluster}:\n{question}"));
+        let gate = *gate;
+        let question = format!("approval for {cluster}:\n{question}");
         match self {
             Asker::Simulated(terminal) => {
                 let terminal = terminal.clone();
@@ -116,8 +117,10 @@ impl Codes {
     pub(crate) fn create(console: Console, folder: &RunDir, plan: &Plan) -> Result<()> {
         let mut codes = Codes { run: folder.run().to_string(), hashes: BTreeMap::new() };
         for (gate, question) in plan.needed_approvals() {
-            let (key, code) = (plan.gate_key(gate), random_code(CODE_LENGTH)?);
-            let (question, shown) = (one_line(&question), one_line(key));
+            let key = plan.gate_key(gate);
+            let code = random_code(CODE_LENGTH)?;
+            let question = one_line(&question);
+            let shown = one_line(key);
             console.alarm(&format!("{YELLOW}code {code}{RESET} approves: {question} ({shown})"));
             codes.hashes.insert(key.to_string(), codes.hash(key, &code));
         }

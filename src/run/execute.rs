@@ -48,7 +48,8 @@ pub(crate) async fn start(
     planned: Planned,
     key: Option<&RunKey>,
 ) -> Result<Exit> {
-    let (environment, digest) = (&request.environment, planned.hash().to_string());
+    let environment = &request.environment;
+    let digest = planned.hash().to_string();
     let Planned { plan, session, cluster: name, .. } = planned;
     // Report missing secrets before anything is started.
     if let Err(failure) = session.secrets.reveal_all(&plan).await {
@@ -60,7 +61,8 @@ pub(crate) async fn start(
     }
     let notify = read_notify(&cli.global, environment, &session.secrets).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (id, store) = (run_id(now, random(now)), cli.store()?);
+    let id = run_id(now, random(now));
+    let store = cli.store()?;
     // A killed process of the same key may still have the lock, although its run has not begun.
     let on_conflict = if key.is_some() { OnConflict::Wait } else { OnConflict::Fail };
     let cluster = &session.inventory.cluster;
@@ -213,7 +215,8 @@ pub(crate) fn resume_if_reachable(
             Claim::Key { .. } | Claim::TakeOver { force: None } => OnConflict::Wait,
             Claim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
         };
-        let (store, inventory) = (cli.store()?, Arc::new(saved.stored.inventory.clone()));
+        let store = cli.store()?;
+        let inventory = Arc::new(saved.stored.inventory.clone());
         let dir = if environment.is_real() { store.root() } else { saved.folder.path() };
         let lock = take_lock(cli, &ports, dir, &inventory.cluster, saved.id(), on_conflict).await;
         let lock = lock.map_err(|error| access.explain(error))?;
@@ -231,7 +234,8 @@ pub(crate) fn resume_if_reachable(
         // Errors are ignored here, because steps that need a missing secret report it. All readable secrets
         // must be known, so that they can be hidden in the output of other steps.
         let _ = secrets.reveal_all(saved.plan()).await;
-        let (run_id, playbook_dir) = (environment.enter(&saved)?, saved.stored.playbook_dir.clone());
+        let run_id = environment.enter(&saved)?;
+        let playbook_dir = saved.stored.playbook_dir.clone();
         let session = Session { run_id, playbook_dir, ports, inventory, secrets };
         let environment = &environment;
         Execution { cli, environment, saved, session, journal, claim }.run(lock, inputs, notify).await
@@ -254,13 +258,15 @@ impl Execution<'_> {
     /// Executes the run until it ends, and returns the exit code. The `first` inputs start or roll back the run, and have
     /// the answers that are already known.
     async fn run(mut self, lock: Lock, first: Vec<Input>, notify: Notify) -> Result<Exit> {
-        let (console, is_rollback) = (self.cli.console, self.is_rollback(&first));
+        let console = self.cli.console;
+        let is_rollback = self.is_rollback(&first);
         let (inputs, receiver) = mpsc::channel(first.len() + 64);
         // This cannot fail, because the new channel has enough capacity.
         first.into_iter().for_each(|input| drop(inputs.try_send(input)));
         let interrupts = Interrupts::new(console, inputs.clone());
         interrupts.listen();
-        let (mut scheduler, has_stopped) = (self.saved.scheduler().clone(), Arc::new(AtomicBool::new(false)));
+        let mut scheduler = self.saved.scheduler().clone();
+        let has_stopped = Arc::new(AtomicBool::new(false));
         let control = self.listen(&inputs, &has_stopped);
         if self.claim == (Claim::Key { stays: true }) {
             scheduler.set_staying();
@@ -272,11 +278,13 @@ impl Execution<'_> {
         }
         let mut output = RunOutput::new(self.cli, &self.saved, &self.session.inventory);
         let mut followers = Followers::start(console, &self.saved, notify, &self.session.ports);
-        let (plan, cluster) =
-            (scheduler.plan().clone(), self.environment.simulation().and_then(Simulation::started));
+        let plan = scheduler.plan().clone();
+        let cluster = self.environment.simulation().and_then(Simulation::started);
         let mut witness = cluster.map(|cluster| Witness::start(cluster, &plan, &self.saved.recorded.events));
-        let (actions, session) = (followers.actions().measuring_harm(), self.session.clone());
-        let (time_of, name) = (self.journal.times(), self.saved.cluster());
+        let actions = followers.actions().measuring_harm();
+        let session = self.session.clone();
+        let time_of = self.journal.times();
+        let name = self.saved.cluster();
         let mut sink = |at: u64, event: &Event| {
             // The last hooks and clean-ups can still take some time. Answers for a paused run are for the process that
             // continues it.

@@ -30,7 +30,8 @@ pub(crate) struct RunOutput {
 impl RunOutput {
     /// Creates the output of a run that starts or continues, with a live view if there is a terminal.
     pub(crate) fn new(cli: &Cli, saved: &RunRecord, inventory: &Arc<Inventory>) -> RunOutput {
-        let (console, start) = (cli.console, saved.summary().end);
+        let console = cli.console;
+        let start = saved.summary().end;
         if console.style == Style::Human && !console.quiet {
             console.view.open(saved, inventory, || Durations::before(cli, &saved.folder));
         }
@@ -62,8 +63,10 @@ impl RunOutput {
     /// Prints the outcome, the duration and the path of the journal, the nodes to look at, and the next commands. `is_rollback`
     /// is true if the user asked for a rollback.
     pub(crate) fn summary(&self, cli: &Cli, saved: &RunRecord, outcome: Outcome, is_rollback: bool) {
-        let (console, summary) = (self.console, saved.summary());
-        let (time, changes) = (took(summary.end.saturating_sub(self.start)), count(self.changes, "change"));
+        let console = self.console;
+        let summary = saved.summary();
+        let time = took(summary.end.saturating_sub(self.start));
+        let changes = count(self.changes, "change");
         let left_out = match saved.left_out().join(", ").as_str() {
             "" => String::new(),
             names => format!("; left out: {}", one_line(names)),

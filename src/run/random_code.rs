@@ -10,7 +10,8 @@ const LETTERS: &[u8; 32] = b"23456789ABCDEFGHJKLMNPQRSTUVWXYZ";
 
 /// Returns a code that cannot be predicted.
 pub(crate) fn random_code(length: usize) -> Result<String> {
-    let (source, mut bytes) = (std::path::Path::new("/dev/urandom"), vec![0; length]);
+    let source = std::path::Path::new("/dev/urandom");
+    let mut bytes = vec![0; length];
     File::open(source)
         .and_then(|mut file| file.read_exact(&mut bytes))
         .map_err(|e| Error::of_file(Exit::Environment, "read", source, &e))?;

@@ -68,7 +68,8 @@ impl RunRequest {
             });
         };
         let playbook_dir = playbook_dir(file)?;
-        let (sources, options) = (checked.sources, cli.console.options);
+        let sources = checked.sources;
+        let options = cli.console.options;
         Ok(RunRequest { program, sources, environment, playbook_dir, params, args, accepted, options })
     }
 

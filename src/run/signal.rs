@@ -64,7 +64,8 @@ pub(crate) struct Signals {
 impl Signals {
     /// Starts to receive Ctrl-C and SIGTERM.
     pub(crate) fn new() -> std::io::Result<Signals> {
-        let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let interrupt = signal(SignalKind::interrupt())?;
+        let terminate = signal(SignalKind::terminate())?;
         Ok(Signals { interrupt, terminate, hang_up: None })
     }
 
@@ -110,7 +111,8 @@ impl Interrupts {
 
     /// Starts to handle signals.
     pub(crate) fn listen(&self) {
-        let (this, (ready, listens)) = (self.clone(), std::sync::mpsc::channel());
+        let this = self.clone();
+        let (ready, listens) = std::sync::mpsc::channel();
         let handler = HANDLER.fetch_add(1, Ordering::Relaxed) + 1;
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

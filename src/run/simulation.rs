@@ -125,7 +125,9 @@ impl Simulation {
             let wrong =
                 || Error::usage(format!("`--answer {pair}` has no `=`")).hint("write `--answer 'LINE=TEXT'`");
             let (line, output) = pair.rsplit_once('=').ok_or_else(wrong)?;
-            let (line, output, after) = (line.to_string(), output.to_string(), Duration::ZERO);
+            let line = line.to_string();
+            let output = output.to_string();
+            let after = Duration::ZERO;
             self.shape.answers.push(sim::Answer { line, node: None, output, code: 0, after });
         }
         Ok(self)

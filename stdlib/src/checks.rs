@@ -149,7 +149,8 @@ fn advised(mut warnings: Vec<Finding>, against: &[Finding]) -> Vec<String> {
     let is_last = |at: usize, hint: &str| warnings.get(at + 1).is_none_or(|next| next.hint != hint);
     let is_new = |hint: &str| !hint.is_empty() && against.iter().all(|finding| finding.hint != hint);
     let sentences = warnings.iter().enumerate().map(|(at, warning)| {
-        let (message, hint) = (warning.message(), &warning.hint);
+        let message = warning.message();
+        let hint = &warning.hint;
         if is_last(at, hint) && is_new(hint) { format!("{message}. To do: {hint}") } else { message }
     });
     sentences.collect()

@@ -227,7 +227,8 @@ fn apply_removes_fields_of_an_older_file_and_undo_restores_them() {
             "can be applied: DaemonSet shop/cni (removes hostNetwork, containers[old]; adds containers[new])";
         assert_eq!(s.run("check manifest", "", &args).await.unwrap().to_string(), changes);
 
-        let (actions, cx) = (crate::actions(), s.context("", &args).await);
+        let actions = crate::actions();
+        let cx = s.context("", &args).await;
         let apply = actions.get("apply manifest").unwrap();
         let Ok(Check::Needs { undo_state: before, .. }) = apply.check(&cx).await else {
             panic!("it has work")

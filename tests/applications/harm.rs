@@ -78,7 +78,8 @@ async fn an_address_that_fails_spends_its_budget_and_is_in_the_metrics() {
         "apiVersion: v1\nkind: Config\ncurrent-context: c\ncontexts: [{{ name: c, context: {{ cluster: c, user: u }} }}]\n\
          clusters: [{{ name: c, cluster: {{ server: \"http://{server}\" }} }}]\nusers: [{{ name: u, user: {{}} }}]\n"
     );
-    let (shop, collector) = (Web::start(|_| (503, "")), Web::start(|_| (200, "{}")));
+    let shop = Web::start(|_| (503, ""));
+    let collector = Web::start(|_| (200, "{}"));
     let playbook = "playbook \"Look\"\nstage s { each node in workers { drain\nsoak 4s\nuncordon } }\n";
     let kup = Kup::new().with("p.kup", playbook).with("kc", config).env("KUBECONFIG", "kc");
     let kup = kup.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", collector.host()));

@@ -126,7 +126,8 @@ impl Trial {
         &self,
         mut look: impl FnMut(&mut World) -> T + Send + 'static,
     ) -> Arc<Mutex<Vec<T>>> {
-        let (world, all) = (self.run.cluster.world.clone(), Arc::new(Mutex::new(Vec::new())));
+        let world = self.run.cluster.world.clone();
+        let all = Arc::new(Mutex::new(Vec::new()));
         let seen = all.clone();
         tokio::spawn(async move {
             loop {

@@ -162,7 +162,8 @@ stage stop { read command "false" on=local { retry 0 } }
 "#;
     let trial = Trial::of(playbook, &shape(3, &[SLOW]), &[], |_| ()).await;
     assert_eq!(trial.begin().await, Outcome::Paused);
-    let (lowest, cordoned) = (trial.lowest("db"), trial.follow(|world| is_cordoned(world, "w1")));
+    let lowest = trial.lowest("db");
+    let cordoned = trial.follow(|world| is_cordoned(world, "w1"));
     assert_eq!(trial.roll_back().await, Outcome::Compensated);
     assert_eq!((lowest(), lock(&cordoned).contains(&true)), (1, true));
 }

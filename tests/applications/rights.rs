@@ -8,10 +8,12 @@ use super::*;
 
 /// Refuses the requests whose address contains one of these texts. Returns the addresses of all requests.
 fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<Vec<String>>> {
-    let (client, all) = (trial.run.ports.kube.clone().unwrap(), Arc::new(Mutex::new(Vec::new())));
+    let client = trial.run.ports.kube.clone().unwrap();
+    let all = Arc::new(Mutex::new(Vec::new()));
     let sent = all.clone();
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, address) = (client.clone(), request.uri().to_string());
+        let client = client.clone();
+        let address = request.uri().to_string();
         lock(&sent).push(address.clone());
         async move {
             if !refused.iter().any(|text| address.contains(text)) {
@@ -60,6 +62,7 @@ async fn the_requests_grow_with_the_nodes_and_not_with_their_pods() {
         };
         (sent.len(), sent.iter().filter(is_of_all_pods).count())
     };
-    let ((few, _), (many, lists)) = (requests(10).await, requests(100).await);
+    let (few, _) = requests(10).await;
+    let (many, lists) = requests(100).await;
     assert!(many <= 12 * few && lists <= 2, "{few} and {many} requests, {lists} lists");
 }

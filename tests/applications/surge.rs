@@ -26,7 +26,8 @@ async fn lowest(given: Given, change: Value) -> usize {
         patch(world, "deployments", "shop/web", change);
     };
     let trial = Trial::prepared(&shape(2, &[SINGLE]), given, prepare).await;
-    let (before, lowest) = (trial.world(deployment), trial.lowest("web"));
+    let before = trial.world(deployment);
+    let lowest = trial.lowest("web");
     assert_eq!(trial.begin().await, Outcome::Done);
     assert_eq!(trial.world(deployment), before);
     lowest()
@@ -59,7 +60,8 @@ async fn two_pods_never_run_if_the_application_cannot_have_this() {
 async fn the_deployment_is_as_it_was_after_a_kill_at_any_change() {
     for (changes, goes_back) in (1..).flat_map(|changes| [(changes, false), (changes, true)]) {
         let trial = Trial::prepared(&shape(2, &[SINGLE]), SURGE, |_| ()).await;
-        let (before, lowest) = (trial.world(deployment), trial.lowest("web"));
+        let before = trial.world(deployment);
+        let lowest = trial.lowest("web");
         if !trial.is_killed_after(changes).await {
             return assert!(changes > 8);
         }
@@ -74,7 +76,8 @@ async fn the_deployment_is_as_it_was_after_a_kill_at_any_change() {
 #[tokio::test(start_paused = true)]
 async fn the_old_pod_stays_if_the_new_one_never_works() {
     let trial = Trial::prepared(&shape(2, &[r#"name = "web", startup = "720h""#]), SURGE, |_| ()).await;
-    let (before, lowest) = (trial.world(deployment), trial.lowest("web"));
+    let before = trial.world(deployment);
+    let lowest = trial.lowest("web");
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.roll_back().await, Outcome::Compensated);
     tokio::time::sleep(Duration::from_secs(60)).await;

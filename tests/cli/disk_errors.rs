@@ -29,7 +29,8 @@ fn a_full_disk_ends_the_run_and_keeps_all_records() {
     kup.run(RUN).exits(0);
     let run = run_dir(&kup);
     let size = |name: &str| fs::metadata(run.join(name)).unwrap().len();
-    let (plan, journal) = (size("plan.json"), size("journal.jsonl"));
+    let plan = size("plan.json");
+    let journal = size("journal.jsonl");
 
     // With this limit, the plan fits but the journal does not.
     let kup = Kup::new().with_main_job();

@@ -43,7 +43,8 @@ fn a_plan_says_which_outage_a_proposed_change_causes() {
 #[test]
 fn pods_do_not_start_again_on_a_node_that_a_person_has_cordoned() {
     let shape = "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 1\nversion = \"v1.33.4\"\n";
-    let (kup, job) = (Kup::new().with("c.toml", shape), "std/workers-only --sim c.toml --fault F63@w1");
+    let kup = Kup::new().with("c.toml", shape);
+    let job = "std/workers-only --sim c.toml --fault F63@w1";
     kup.run(&format!("plan {job}"))
         .exits(0)
         .prints("\n  down     w1 was cordoned before the run and stays cordoned, so some pods do not start again: ")
@@ -141,7 +142,8 @@ fn a_batch_counts_inside_each_pool_and_never_takes_a_whole_one() {
     let job = "std/workers-only --sim c.toml --set canary=0 --set";
     kup.run(&format!("plan {job} batch=3")).exits(0).prints("pool gpu with GPUs: 2 lanes, one at a time\n");
     let events = kup.run(&format!("run {job} batch=50% --yes --json")).exits(0).json();
-    let (mut open, mut states) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut states = Vec::new();
     for event in &events {
         let node =
             event["scope"].as_str().and_then(|scope| scope.strip_prefix("workers/")).unwrap_or_default();

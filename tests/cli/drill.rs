@@ -84,7 +84,8 @@ fn each_run_sees_the_changes_of_the_others() {
 #[test]
 fn a_later_run_adds_faults_and_answers_that_stay() {
     let (kup, first) = started();
-    let (read, sim) = ("run read.kup --yes", format!("--sim run:{first}"));
+    let read = "run read.kup --yes";
+    let sim = format!("--sim run:{first}");
     let missing = kup.run(&format!("{read} {sim}")).exits(3);
     missing.prints("give its output with --answer 'app --version=TEXT'");
     let args =
@@ -130,7 +131,8 @@ fn the_runs_of_a_cluster_are_only_removed_together() {
     let (kup, first) = started();
     let second = id(&kup.run(&format!("run mark.kup --sim run:{first} --yes")).exits(0));
     kup.run("runs prune --keep 0").exits(0).says("0 runs removed");
-    let (folder, moved) = (kup.state().join("runs").join(&second), kup.path("moved"));
+    let folder = kup.state().join("runs").join(&second);
+    let moved = kup.path("moved");
     fs::rename(&folder, &moved).unwrap();
     kup.run(&format!("approve {first}")).exits(8).says(&format!("needs run {second}, which is missing"));
     fs::rename(&moved, &folder).unwrap();

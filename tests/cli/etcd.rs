@@ -100,7 +100,8 @@ on failure { pause "look at the failed step, then: kup resume" }
 
 #[test]
 fn a_backup_does_not_need_the_other_members() {
-    let (kup, job) = (Kup::new(), "run std/etcd-backup --sim 3+0@v1.33.4 --yes --fault");
+    let kup = Kup::new();
+    let job = "run std/etcd-backup --sim 3+0@v1.33.4 --yes --fault";
     kup.run(&format!("{job} F18@cp2")).exits(0);
     // A learner can be behind the others.
     let refused = kup.run(&format!("{job} F18@cp1")).exits(3).prints("cp1 is still a learner");

@@ -32,7 +32,8 @@ const GPU: &str = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"
 
 /// Returns a fleet of small simulated clusters. Each wave has a name, a number of clusters, and its other fields.
 fn fleet(waves: &[(&str, usize, &str)]) -> String {
-    let (mut text, mut clusters) = ("playbook = \"app.kup\"\n".to_string(), "\n[cluster]\n".to_string());
+    let mut text = "playbook = \"app.kup\"\n".to_string();
+    let mut clusters = "\n[cluster]\n".to_string();
     for (wave, count, fields) in waves {
         let names: Vec<String> = (1..=*count).map(|i| format!("{wave}-{i}")).collect();
         text.push_str(&format!("\n[[wave]]\nname = \"{wave}\"\nclusters = {names:?}\n{fields}\n"));

@@ -18,7 +18,8 @@ fn blockers(from: &str, to: &str, files: &[(&str, &str)]) -> String {
             ports.shells.on("cp1").run(&Command::change(["mkdir", "-p", folder])).await.unwrap();
             ports.shells.on("cp1").write(path, text.as_bytes(), 0o600).await.unwrap();
         }
-        let (program, given) = (shipped("kubeadm-minor", ""), [("target", to), ("lost", "allow")]);
+        let program = shipped("kubeadm-minor", "");
+        let given = [("target", to), ("lost", "allow")];
         let plan = planned(&cluster, &ports, &program, &given, &[], Path::new("/job")).await;
         plan.blockers.iter().map(|(_, failure)| failure.message.as_str()).collect::<Vec<_>>().join("\n")
     })

@@ -10,7 +10,8 @@ use crate::support::Kup;
 fn finished() -> (Kup, PathBuf, String) {
     let kup = Kup::new().with_main_job();
     kup.run("run up.kup --yes --sim 1+1@v1.33.4 --set target=v1.34.2").exits(0);
-    let (folder, run) = (run_dir(&kup), run_id(&kup));
+    let folder = run_dir(&kup);
+    let run = run_id(&kup);
     (kup, folder, run)
 }
 
@@ -70,7 +71,8 @@ fn a_run_that_another_kup_process_executes_is_not_changed() {
     let shape = "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 1\nversion = \"v1.33.4\"\n";
     let kup = Kup::new().with("old-workers.toml", shape);
     kup.run("run std/workers-only --yes --sim old-workers.toml").exits(0);
-    let (path, run) = (run_dir(&kup), run_id(&kup));
+    let path = run_dir(&kup);
+    let run = run_id(&kup);
     let journal = fs::File::open(path.join("journal.jsonl")).unwrap();
     let before = fs::read(path.join("journal.jsonl")).unwrap();
     journal.lock().unwrap();

@@ -41,13 +41,14 @@ fn each_runbook_gets_its_verdict() {
     let wrong = side_by_side(&files, |path| {
         let text = fs::read_to_string(path).unwrap();
         let mut lines = text.lines();
-        let (verdict, shape) = (lines.next().unwrap(), lines.next().unwrap().trim_start_matches("# sim: "));
+        let verdict = lines.next().unwrap();
+        let shape = lines.next().unwrap().trim_start_matches("# sim: ");
         let shape =
             if shape.ends_with(".toml") { folder.join(shape).display().to_string() } else { shape.into() };
         let file = format!("{} --path {}", path.display(), folder.join("lib").display());
         let kup = Kup::new();
-        let (check, plan) =
-            (kup.run(&format!("check {file}")), kup.run(&format!("plan {file} --sim {shape}")));
+        let check = kup.run(&format!("check {file}"));
+        let plan = kup.run(&format!("plan {file} --sim {shape}"));
         let said = format!("{}{}", check.stderr, plan.stderr);
         let (verdict, wanted) =
             verdict.split(':').next().unwrap().split_once(" with ").unwrap_or((verdict, ""));

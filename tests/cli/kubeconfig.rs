@@ -170,7 +170,8 @@ pub(super) fn api(id: &'static str) -> Web {
 
 #[test]
 fn a_run_continues_only_on_its_own_cluster() {
-    let (mine, other) = (api("one"), api("two"));
+    let mine = api("one");
+    let other = api("two");
     let kubeconfig = |api: &Web| NOWHERE.replace("127.0.0.1:1", &api.host());
     let text = "playbook \"x\"\nstage s { run command \"test -f ready\" on=local }\n";
     let kup = Kup::new()
@@ -207,7 +208,8 @@ fn the_next_command_names_the_kubeconfig_if_the_environment_has_changed() {
 
 #[test]
 fn local_commands_get_the_context_of_the_run() {
-    let (blue, red) = (api("one"), api("two"));
+    let blue = api("one");
+    let red = api("two");
     let cluster =
         |name: &str, api: &Web| format!("{{name: {name}, cluster: {{server: 'http://{}'}}}}", api.host());
     let context = |name: &str| format!("{{name: {name}, context: {{cluster: {name}}}}}");

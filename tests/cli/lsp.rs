@@ -58,7 +58,8 @@ fn hints_are_related_information_or_part_of_the_message() {
 #[test]
 fn an_unsaved_change_in_a_module_updates_the_findings_of_its_playbooks() {
     let kup = Kup::new().with("lib.kup", "task greet () { run command \"echo hi\" on=local }\n");
-    let (playbook, module) = (uri(&kup, "p.kup"), uri(&kup, "lib.kup"));
+    let playbook = uri(&kup, "p.kup");
+    let module = uri(&kup, "lib.kup");
     let mut editor = Editor::new(&kup);
     editor.open(&playbook, "use ./lib\nplaybook \"p\"\nstage s { greet }\n");
     assert_eq!(editor.found(&playbook), [] as [&str; 0]);
@@ -74,7 +75,8 @@ fn an_unsaved_change_in_a_module_updates_the_findings_of_its_playbooks() {
 #[test]
 fn findings_in_closed_modules_are_published_and_removed() {
     let kup = Kup::new().with("lib.kup", "task greet () { drian }\n");
-    let (playbook, module) = (uri(&kup, "p.kup"), uri(&kup, "lib.kup"));
+    let playbook = uri(&kup, "p.kup");
+    let module = uri(&kup, "lib.kup");
     let mut editor = Editor::new(&kup);
     editor.open(&playbook, "use ./lib\nplaybook \"p\"\nstage s { greet }\n");
     assert_eq!(editor.found(&module), ["0:16-0:21 K0201 unknown verb `drian`"]);

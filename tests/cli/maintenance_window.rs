@@ -86,7 +86,8 @@ fn a_resumed_run_finishes_its_node_after_the_window_has_closed() {
     std::fs::write(folder.join("journal.jsonl"), lines[..=until].concat()).unwrap();
     let resumed = kup.run("resume --yes --json").exits(0).json();
     // The short time without a running kup does not matter.
-    let (again, once) = (at(&resumed, "scope_opened", &next), at(&whole, "scope_opened", &next));
+    let again = at(&resumed, "scope_opened", &next);
+    let once = at(&whole, "scope_opened", &next);
     assert!(again.abs_diff(once) < 1000, "{again} instead of {once}");
 }
 
@@ -189,7 +190,8 @@ fn the_note_names_the_stages_that_do_not_wait_and_the_age_of_the_snapshot() {
 
 #[test]
 fn work_that_does_not_fit_is_reported_with_a_batch_that_fits() {
-    let (kup, line) = (Kup::new(), format!("plan {UPGRADE} --sim 1+8@v1.33.4"));
+    let kup = Kup::new();
+    let line = format!("plan {UPGRADE} --sim 1+8@v1.33.4");
     let short = "Thu 22:00-22:08 UTC";
     let plan =
         in_window(&kup, &line, short).exits(0).says("preflight: does not fit: window Thu 22:00-22:08 UTC\n");
@@ -221,7 +223,8 @@ fn the_end_of_a_way_back_waits_for_the_window_with_its_snapshot_and_still_fits()
 
 #[test]
 fn wrong_values_of_the_window_and_its_neighbors_are_taught() {
-    let (kup, line) = (Kup::new(), format!("plan {UPGRADE} --sim 1+1@v1.33.4"));
+    let kup = Kup::new();
+    let line = format!("plan {UPGRADE} --sim 1+1@v1.33.4");
     in_window(&kup, &line, "Thu 22:00-02:00").exits(2).says("has no time zone").says("--set 'window=Sat");
     in_window(&kup, &line, "Thu 22:00-02:00 Europe/Berln").exits(2).says("did you mean `Europe/Berlin`?");
     let windows = format!("windows={NIGHT}");

@@ -460,7 +460,8 @@ fn every_command_to_a_running_run_is_in_its_journal_with_user_and_reason() {
         let heard = Arc::new(AtomicBool::new(false));
         let hurry = heard.clone();
         let rest = std::thread::spawn(move || {
-            let (mut rest, begun) = (String::new(), Instant::now());
+            let mut rest = String::new();
+            let begun = Instant::now();
             for line in 1.. {
                 if said.read_line(&mut rest).unwrap() == 0 {
                     break;

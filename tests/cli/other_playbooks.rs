@@ -292,7 +292,8 @@ fn certs_renew_renews_only_certificates_that_expire_soon() {
 fn way(ran: &Ran) -> Vec<String> {
     let mut way: Vec<String> = Vec::new();
     for event in ran.json() {
-        let (action, step) = (event["action"].as_str(), event["step"].as_str().unwrap_or_default());
+        let action = event["action"].as_str();
+        let step = event["step"].as_str().unwrap_or_default();
         if event["type"] == "step_done" && event["changed"] == true && action == Some("restart kubelet") {
             let hop = step.split('/').nth(1).unwrap_or_default();
             let kind = if event["node"].as_str().is_some_and(|n| n.starts_with("cp")) {

@@ -60,7 +60,8 @@ fn state(kup: &Kup) -> String {
 #[test]
 fn a_package_is_copied_and_locked_and_none_of_its_code_runs() {
     let kup = added();
-    let (lock, commit) = (read(&kup, "ops/kup.lock"), sh(&kup, "git -C books rev-parse HEAD").stdout);
+    let lock = read(&kup, "ops/kup.lock");
+    let commit = sh(&kup, "git -C books rev-parse HEAD").stdout;
     let hash = sh(&kup, "sha256sum books/storage.kup").stdout;
     for piece in ["source = \"../books\"", "ref = \"v1.0\"", commit.trim(), &hash[..64]] {
         assert!(lock.contains(piece), "{piece}\n{lock}");

@@ -199,7 +199,8 @@ fn a_way_back_ends_at_the_first_of_the_steps_whose_order_only_the_run_decides() 
              let member = read etcd member node\n  gives member.leads\n}}\n"
         )
     };
-    let (command, script) = ("`run command` starts on", "`run script` starts on");
+    let command = "`run command` starts on";
+    let script = "`run script` starts on";
     let each = "the first of cp1, cp2, cp3";
     for (order, body, until) in [
         ("", "run command \"a\"", format!("{command} cp1")),

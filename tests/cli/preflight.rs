@@ -28,7 +28,8 @@ fn a_healthy_cluster_is_ready_without_warnings() {
 
 #[test]
 fn pods_that_a_drain_refuses_block_the_preflight_until_a_parameter_allows_them() {
-    let (kup, lone) = (Kup::new(), format!("{SMALL} --fault F28@w1"));
+    let kup = Kup::new();
+    let lone = format!("{SMALL} --fault F28@w1");
     both_find(&kup, &lone, "not ready", "cannot delete Pods with local storage");
     both_find(&kup, &format!("{lone} --set emptydir=delete"), "not ready", "--set unmanaged=delete");
     kup.run(&format!("plan std/preflight {lone} --set emptydir=delete --set unmanaged=delete")).exits(0);
@@ -79,7 +80,8 @@ fn pods_without_requests_are_reported_and_can_be_refused() {
 
 #[test]
 fn an_upgrade_asks_its_addresses_before_the_first_change_and_after_the_last() {
-    let (kup, url) = (Kup::new(), "--set url=http://127.0.0.1:1/a,http://127.0.0.1:1/b");
+    let kup = Kup::new();
+    let url = "--set url=http://127.0.0.1:1/a,http://127.0.0.1:1/b";
     let ran = kup.run(&format!("run std/kubeadm-minor {SMALL} {url} --yes --json")).exits(0);
     let done: Vec<_> = ran.json().into_iter().filter(|event| event["type"] == "step_done").collect();
     let asked: Vec<usize> = (0..done.len()).filter(|at| done[*at]["action"] == "check addresses").collect();
@@ -105,7 +107,8 @@ fn an_address_must_answer_with_a_good_status() {
         _ => (200, String::new()),
     });
     let text = "use std/validate\nplaybook \"p\"\nparam url: [string]\nstage s { check addresses url=url { retry 0 } }\n";
-    let (kup, host) = (Kup::new().with("p.kup", text), web.host());
+    let kup = Kup::new().with("p.kup", text);
+    let host = web.host();
     let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
     let good = format!("p.kup {OPTIONS} --set url=http://{host}/large,http://{host}/moved");
     kup.run(&format!("plan {good}")).exits(0);

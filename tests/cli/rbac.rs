@@ -152,7 +152,8 @@ fn rbac_includes_the_rights_of_a_task_that_only_orders_the_nodes() {
 
 #[test]
 fn rbac_includes_the_rights_of_every_undo_block() {
-    let (undo, step) = ("undo { uncordon node }", r#"run command "true" on=node"#);
+    let undo = "undo { uncordon node }";
+    let step = r#"run command "true" on=node"#;
     let playbooks = [
         format!("stage one {{\n  each node in workers {{\n    {undo}\n    {step}\n  }}\n}}\n"),
         format!(

@@ -112,7 +112,8 @@ const REBOOT: &str = "rehearse std/node-reboot --set always=true";
 
 /// Serves the API of a simulated cluster on a local port.
 fn served(shape: &str) -> Web {
-    let (runtime, shape) = (sim::runtime_without_io(), sim::Shape::from_toml(shape).unwrap());
+    let runtime = sim::runtime_without_io();
+    let shape = sim::Shape::from_toml(shape).unwrap();
     let client = runtime.block_on(async { sim::Cluster::start(shape, 0, Vec::new()).client() });
     Web::answering(move |came| {
         let request = http::Request::get(came.what.split_once(' ').unwrap().1).body(Vec::new()).unwrap();
@@ -146,7 +147,8 @@ fn the_cluster_of_the_kubeconfig_is_copied_and_rehearsed() {
     assert!(report["cluster"] == cluster && report["prepare"].is_array(), "{report}");
 
     // The proposed commands use the copy, and the last one has `--yes`.
-    let (requests, mut ran) = (api.came(), ran);
+    let requests = api.came();
+    let mut ran = ran;
     for _ in 0..2 {
         let next = ran.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap();
         assert!(next.contains(" --sim state/copies/"), "{next}");

@@ -134,7 +134,8 @@ stage two { check versions are=v1.99.0 }
 
 #[test]
 fn every_page_about_a_paused_run_has_its_cordoned_nodes() {
-    let (kup, line) = (Kup::new(), "cordoned by this run: w1");
+    let kup = Kup::new();
+    let line = "cordoned by this run: w1";
     let run = "run std/kubeadm-minor --yes --sim 1+2@v1.33.4 --set target=v1.34.2 --fault F23@w1";
     kup.run(run).exits(3).says(line);
     for command in ["report", "status", "why"] {

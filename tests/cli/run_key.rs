@@ -324,7 +324,9 @@ async fn a_run_in_secrets_continues_on_any_machine() {
         let kup = Kup::new().with("app.kup", playbook).with("management", &config);
         kup.env("KUP_JOURNAL_KUBECONFIG", "management")
     };
-    let (first, second, person) = (machine(), machine(), machine());
+    let first = machine();
+    let second = machine();
+    let person = machine();
     let run = format!("{RUN} --journal default");
     first.run(&run).exits(3);
     let name = run_id(&first);

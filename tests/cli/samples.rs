@@ -91,7 +91,8 @@ fn only_hosts_with_another_setting_are_changed_and_a_failure_is_rolled_back() {
 
 #[test]
 fn a_binary_that_does_not_start_is_replaced_by_the_previous_one_on_every_host() {
-    let (one, two) = ("#!/bin/sh\necho 1\n", "#!/bin/sh\n# 2\ncase $0 in */b/*) exit 1;; esac\n");
+    let one = "#!/bin/sh\necho 1\n";
+    let two = "#!/bin/sh\n# 2\ncase $0 in */b/*) exit 1;; esac\n";
     let three = "#!/bin/sh\necho 3\n";
     let kup = Kup::new().with("binaries.kup", BINARIES).with("builds/2", two).with("builds/3", three);
     let kup = ["a", "b"].iter().fold(kup, |kup, host| kup.with(&format!("{host}/app"), one));

@@ -197,7 +197,8 @@ fn a_damaged_key_keeps_its_run() {
     let kup = Kup::new().with("p.kup", playbook("run command \"true\" on=local"));
     let run = format!("run p.kup {SIM} --yes --key dev-1");
     kup.run(&run).exits(0);
-    let (id, file) = (run_id(&kup), kup.state().join("keys/dev-1"));
+    let id = run_id(&kup);
+    let file = kup.state().join("keys/dev-1");
     for content in [&b""[..], b"{\"run\":\"2026", &[0; 40]] {
         fs::write(&file, content).unwrap();
         kup.run("status dev-1").exits(0).prints(&id);
@@ -275,7 +276,8 @@ fn after_a_full_disk_the_same_command_works() {
 fn status_names_a_run_with_an_empty_journal() {
     let kup = Kup::new().with("p.kup", playbook("run command \"true\" on=local"));
     kup.run(&format!("run p.kup {SIM} --yes")).exits(0);
-    let (id, folder) = (run_id(&kup), run_dir(&kup));
+    let id = run_id(&kup);
+    let folder = run_dir(&kup);
     let newer = folder.with_file_name("22000101-000000-aaaa");
     fs::create_dir(&newer).unwrap();
     fs::write(newer.join("journal.jsonl"), "").unwrap();

@@ -50,7 +50,8 @@ fn a_simulated_run_can_be_resumed_after_a_kill_at_any_point() {
     let kup = Kup::new().with_main_job();
     kup.run(RUN).exits(0);
     let folder = run_dir(&kup);
-    let (whole, kept) = (journal(&folder), fs::read_to_string(folder.join("simulation.jsonl")).unwrap());
+    let whole = journal(&folder);
+    let kept = fs::read_to_string(folder.join("simulation.jsonl")).unwrap();
     let records = whole.lines().count() - 1;
     let killed_at_first = |killed: usize| {
         fs::write(folder.join("journal.jsonl"), &whole).unwrap();
@@ -197,7 +198,8 @@ fn a_resumed_rollback_ends_as_if_it_had_not_been_killed() {
         let kup = Kup::new().with("app.kup", book);
         kup.run("run app.kup --yes --sim 1+2@v1.33.4").exits(code);
         kup.run("rollback --yes").exits(0).says(" rolled back in ");
-        let (folder, name) = (run_dir(&kup), run_id(&kup));
+        let folder = run_dir(&kup);
+        let name = run_id(&kup);
         let undone = journal(&folder).lines().position(|line| line.contains("undo_done")).unwrap();
         killed_after(&folder, undone);
         kup.run("status").exits(0).prints("interrupted while rolling back");
@@ -435,7 +437,8 @@ fn a_rollback_repeats_a_blocked_drain_only_if_the_playbook_says_so() {
             let is = |e: &&serde_json::Value| e["type"] == kind && e["node"] == "w2" && e["action"] == undone;
             events.iter().filter(is).map(|e| e["at"].as_u64().unwrap()).collect()
         };
-        let (started, failed) = (times("undo_started"), times("undo_failed"));
+        let started = times("undo_started");
+        let failed = times("undo_failed");
         assert_eq!((started.len(), failed.len()), (attempts, 1), "{uncordon}");
         assert_eq!((failed[0] - started[0]) / 60_000, minutes, "{uncordon}");
     }
@@ -459,7 +462,8 @@ fn a_simulated_run_without_its_cluster_file_cannot_be_resumed() {
     kup.run(RUN).exits(0);
     let folder = run_dir(&kup);
     killed_after(&folder, 60);
-    let (path, before) = (folder.join("simulation.jsonl"), journal(&folder));
+    let path = folder.join("simulation.jsonl");
+    let before = journal(&folder);
     fs::write(&path, "{}\n").unwrap();
     kup.run("resume --yes").exits(8).says("simulation.jsonl");
     fs::remove_file(&path).unwrap();

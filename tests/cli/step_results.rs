@@ -137,7 +137,8 @@ fn a_killed_run_continues_with_the_branch_that_it_had_chosen() {
     let kup = kup(PATCH);
     kup.run("run mend.kup --sim shape.toml --yes --json").exits(0);
     let folder = run_dir(&kup);
-    let (journal, simulation) = (folder.join("journal.jsonl"), folder.join("simulation.jsonl"));
+    let journal = folder.join("journal.jsonl");
+    let simulation = folder.join("simulation.jsonl");
     let whole = std::fs::read_to_string(&journal).unwrap();
     let kept = std::fs::read_to_string(&simulation).unwrap();
     let of_old = |line: &str| line.contains("when_decided") && line.contains("mend/old1/when");

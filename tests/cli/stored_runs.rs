@@ -74,7 +74,8 @@ fn an_invalid_packed_run_is_refused() {
 #[test]
 fn the_last_of_two_runs_of_one_second_is_known_by_its_plan() {
     let kup = Kup::new().with("app.kup", APP).with("good.kup", GOOD);
-    let (paused, done) = ("20261121-120305-ffff", "20261121-120305-0000");
+    let paused = "20261121-120305-ffff";
+    let done = "20261121-120305-0000";
     let saved = |run: &str, ms: u64| {
         let plan = fs::File::open(kup.state().join("runs").join(run).join("plan.json")).unwrap();
         plan.set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(1_795_262_585_000 + ms)).unwrap();

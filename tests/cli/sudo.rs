@@ -140,7 +140,8 @@ fn kup_asks_again_after_a_wrong_sudo_password_but_only_twice() {
     let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS)]) else { return };
     let typed = |command: &str, passwords: &[&str], exit: &str| {
         let terminal = Terminal::open(&kup, (100, 50), &format!("kup {command} --ask-sudo-password"))?;
-        let (prompt, mut screen) = ("password for sudo on the nodes:", String::new());
+        let prompt = "password for sudo on the nodes:";
+        let mut screen = String::new();
         for password in passwords {
             terminal.shows(&format!("{screen}{prompt}"));
             terminal.types(password);

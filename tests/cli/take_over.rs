@@ -88,12 +88,17 @@ fn a_rollback_restores_the_hard_way_and_no_server_restarts_with_an_open_port() {
 fn a_hosts_file_that_lacks_a_server_or_has_a_foreign_one_is_refused() {
     sim::runtime().block_on(async {
         let cluster = sim::Cluster::start(sim::Shape::from_toml(HARD_WAY).unwrap(), 1, Vec::new());
-        let (ports, program) = (cluster.ports(), shipped("binaries", ""));
+        let ports = cluster.ports();
+        let program = shipped("binaries", "");
         let given =
             [("target".to_string(), engine::params::GivenValue::set("v1.34.2"))].into_iter().collect();
         let blockers = async |hosts: Option<&[hosts::Host]>| {
-            let (program, playbook_dir, given) = (&program, "/job".into(), &given);
-            let (without, only, accepted) = (&[][..], &[][..], &[][..]);
+            let program = &program;
+            let playbook_dir = "/job".into();
+            let given = &given;
+            let without = &[][..];
+            let only = &[][..];
+            let accepted = &[][..];
             let request = PlanRequest {
                 program,
                 playbook_dir,
@@ -157,7 +162,8 @@ fn kubespray_goes_up_and_back_and_keeps_what_its_next_run_needs() {
         let root = tempfile::tempdir().unwrap();
         let store = Store::new(root.path());
         let run = SimulatedRun::new(&MINOR, &shipped("kubeadm-minor", "")).await;
-        let (observer, dns) = (sim::Observer::start(&run.cluster), object(&run, "deployments", "coredns"));
+        let observer = sim::Observer::start(&run.cluster);
+        let dns = object(&run, "deployments", "coredns");
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
         assert_eq!(file(&run, "w2", "/usr/local/bin/kubelet"), "kubelet v1.34.2\n");
         assert_eq!(file(&run, "w2", "/usr/local/bin/kubectl"), "", "a worker had none");
@@ -214,7 +220,8 @@ fn an_interrupted_installation_of_files_continues_or_is_undone() {
     for change in (1..40).step_by(3) {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let (store, run) = (Store::new(root.path()), SimulatedRun::new(&job, &program).await);
+            let store = Store::new(root.path());
+            let run = SimulatedRun::new(&job, &program).await;
             let is_killed = run.begin(&store, Some(Point::Change(change))).await.is_none();
             let version = if is_killed && change % 2 == 0 {
                 let on = Input::StartRun { by: "ann".into(), why: String::new() };

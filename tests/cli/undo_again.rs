@@ -23,7 +23,8 @@ fn a_step_that_did_its_work_again_is_undone_again() {
     let ran =
         kup.run("rollback --yes").exits(6).prints("w1 undo-failed run command install-app: exit code 9");
     // If the undo fails each time, a user can undo the step by hand.
-    let (run, step) = (run_id(&kup), "one/w1/run-command");
+    let run = run_id(&kup);
+    let step = "one/w1/run-command";
     ran.says(&format!("\nnext: kup rollback {run}\nnext: kup skip {step} {run} --why 'undone by hand'\n"));
     kup.run_args(&["skip", step, &run, "--why", "undone by hand"]).exits(0).says("counts as undone");
     kup.run("rollback --yes").exits(0).says(" rolled back in ");

@@ -130,7 +130,8 @@ fn the_terminal_shows_new_events_until_no_kup_works_on_the_run() {
     let run = Run::started();
     let mut watch = run.kup.begin("watch");
     // Wait for the first line, and leave the others to the end of the test.
-    let (mut first, mut byte) = (Vec::new(), [0]);
+    let mut first = Vec::new();
+    let mut byte = [0];
     while byte != *b"\n" {
         watch.stdout.as_mut().unwrap().read_exact(&mut byte).unwrap();
         first.push(byte[0]);

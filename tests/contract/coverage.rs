@@ -56,11 +56,13 @@ const ALONE: [&str; 5] =
 
 #[test]
 fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {
-    let (recorded, mut verbs) = (Recorded::default(), BTreeSet::new());
+    let recorded = Recorded::default();
+    let mut verbs = BTreeSet::new();
     for jobs in JOBS {
         sim::runtime().block_on(run_and_undo(jobs, recorded.clone(), &mut verbs));
     }
-    let (entries, through) = (entries(), Recorded::default());
+    let entries = entries();
+    let through = Recorded::default();
     sim::runtime().block_on(async {
         let cluster = sim::Cluster::start(sim::Shape::parse("1+1@v1.33.13").expect("a shape"), 1, Vec::new());
         let ports = recording(cluster.ports(), through.clone());
@@ -104,7 +106,8 @@ async fn run_and_undo(jobs: &[Job], recorded: Recorded, verbs: &mut BTreeSet<Str
     let ports = recording(cluster.ports(), recorded);
     let folder = files();
     let here = folder.path().display().to_string();
-    let (mut done, mut snapshot) = (Vec::new(), String::new());
+    let mut done = Vec::new();
+    let mut snapshot = String::new();
     for (playbook, given) in jobs {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("playbooks/{playbook}.kup"));
         let text = std::fs::read_to_string(path).expect("a playbook");

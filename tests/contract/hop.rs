@@ -61,7 +61,8 @@ impl Hop {
             let shape = sim::Shape::parse(&format!("1+1@v{}", self.from)).expect("a shape");
             let ports = sim::Cluster::start(shape, 1, Vec::new()).ports();
             for node in ["cp1", "w1"].into_iter().filter(|_| self.old_cgroups) {
-                let (shell, path) = (ports.shells.on(node), "/var/lib/kubelet/config.yaml");
+                let shell = ports.shells.on(node);
+                let path = "/var/lib/kubelet/config.yaml";
                 let mut config = shell.read(path).await.expect("a node").expect("a file");
                 config.extend(b"failCgroupV1: false\n");
                 shell.write(path, &config, 0o644).await.expect("a node");

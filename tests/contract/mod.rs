@@ -329,7 +329,8 @@ fn entries() -> Vec<Entry> {
 
 /// Compares the answers of the simulator with the real ones.
 pub(crate) fn compare(hop: &Hop, real: &[Answer]) {
-    let (entries, simulated) = ((hop.entries)(), hop.simulated());
+    let entries = (hop.entries)();
+    let simulated = hop.simulated();
     assert_eq!(
         real.len(),
         entries.len(),
@@ -429,8 +430,8 @@ impl Entry {
             }
             Comparison::Json => {
                 let shape = |t: &str| serde_json::from_str(t).map(|v| fields(&v)).unwrap_or_default();
-                let (real, simulated): (BTreeSet<String>, BTreeSet<String>) =
-                    (shape(&real.text), shape(&simulated.text));
+                let real: BTreeSet<String> = shape(&real.text);
+                let simulated: BTreeSet<String> = shape(&simulated.text);
                 // The simulator can omit fields that kup does not read, but it must not invent any.
                 let invented: Vec<&String> = simulated.difference(&real).collect();
                 if real.is_empty() || !invented.is_empty() || simulated.is_empty() {
@@ -591,7 +592,8 @@ fn evictions() -> Vec<Request> {
 
 pub(crate) async fn answers(ports: &Ports, hop: &Hop) -> Vec<Answer> {
     let mut out = Vec::new();
-    let (mut etcd, mut repository) = (String::new(), String::new());
+    let mut etcd = String::new();
+    let mut repository = String::new();
     for entry in &(hop.entries)() {
         out.push(match entry {
             Entry::Command(case) if case.argv[0] == "sleep" => {
@@ -716,7 +718,8 @@ async fn switch(shell: Arc<dyn Shell>, hop: &Hop) -> Answer {
 /// Sends a request. Retries it while an apiserver restarts, as kup does.
 async fn send(ports: &Ports, request: &Request) -> Answer {
     let client = ports.kube.clone().expect("a cluster");
-    let (mut path, mut body) = (request.path.to_string(), request.body.to_string());
+    let mut path = request.path.to_string();
+    let mut body = request.body.to_string();
     if let Some(workload) = path.split_once("POD(").and_then(|(_, rest)| rest.split(')').next()) {
         let list = "/api/v1/namespaces/default/pods?labelSelector=app%3D".to_string() + workload;
         let asked = http::Request::get(list).body(Vec::new()).expect("a request");

@@ -54,7 +54,8 @@ fn of_two_runs_at_the_same_time_only_one_works() {
     with("look.kup", &format!("use std/preflight\n\n{}", LOOK.replace("HERE", &here)));
     with("stay.kup", &LOOK.replace("HERE", &here).replace("  check nodes ready\n", "").replace("0.2", "300"));
 
-    let (mut alone, mut turned_away) = (0, 0);
+    let mut alone = 0;
+    let mut turned_away = 0;
     for pair in 0..pairs {
         let both = ["a", "b"].map(|machine| begin(&lab, machine, "look.kup"));
         let both = both.map(ended);

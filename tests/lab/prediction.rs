@@ -24,7 +24,8 @@ pub(crate) struct Prediction {
 impl Prediction {
     /// Predicts a run. `playbook` is the playbook with its parameters.
     pub(crate) fn new(lab: &Lab, playbook: &[&str]) -> Prediction {
-        let (copy, folder) = (lab.folder.path().join("cluster.toml"), lab.folder.path().join("rehearsed"));
+        let copy = lab.folder.path().join("cluster.toml");
+        let folder = lab.folder.path().join("rehearsed");
         let shape = text(lab.kup(&["capture"]).output());
         eprintln!("{shape}");
         std::fs::write(&copy, shape).expect("a shape file");
@@ -43,8 +44,10 @@ impl Prediction {
 
     /// Compares the prediction with the events and the duration of the real run.
     pub(crate) fn compare(&self, events: &[Value], time: u64) {
-        let (predicted, took) = (self.time / 1000.0, time as f64 / 1000.0);
-        let (changes, count) = (changes(events), |of: &Changes| of.values().map(Vec::len).sum::<usize>());
+        let predicted = self.time / 1000.0;
+        let took = time as f64 / 1000.0;
+        let changes = changes(events);
+        let count = |of: &Changes| of.values().map(Vec::len).sum::<usize>();
         eprintln!(
             "predicted: {} changes in {predicted:.0} s; real: {} changes in {took:.0} s",
             count(&self.changes),

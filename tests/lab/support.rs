@@ -173,8 +173,8 @@ async fn forward() -> u16 {
                     .kill_on_drop(true)
                     .spawn()
                     .expect("the lab's pipe");
-                let (mut from, mut to) =
-                    (pipe.stdout.take().expect("piped"), pipe.stdin.take().expect("piped"));
+                let mut from = pipe.stdout.take().expect("piped");
+                let mut to = pipe.stdin.take().expect("piped");
                 let (mut read, mut write) = socket.split();
                 let _ =
                     tokio::join!(tokio::io::copy(&mut read, &mut to), tokio::io::copy(&mut from, &mut write));

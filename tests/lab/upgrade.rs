@@ -268,7 +268,8 @@ fn upgraded(lab: &Lab, holds_before: &[String]) {
     assert_eq!(holds(lab), holds_before);
     for node in NODES {
         let started = lab.on(node, "journalctl -q -o cat | grep -c '^Started .*kubeadm upgrade ' || true");
-        let (started, attempts) = (started.trim().parse::<usize>().unwrap_or(0), attempts(lab, node));
+        let started = started.trim().parse::<usize>().unwrap_or(0);
+        let attempts = attempts(lab, node);
         assert!((1..=attempts).contains(&started), "{started} kubeadm in {attempts} attempts on {node}");
         assert_eq!(
             lab.on(node, "ls /run/kup 2>/dev/null; systemctl list-units --all --plain --no-legend 'kup-*'"),

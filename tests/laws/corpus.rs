@@ -72,7 +72,9 @@ impl Case {
         let has_line = self.wrong.iter().any(|line| said.contains(&format!("{}:{line}:", self.file())));
         let is_right = matches!(ran.code, 2 | 4) && has_law && has_line;
         (!is_right).then(|| {
-            let (file, law, lines) = (self.file(), &self.law, &self.wrong);
+            let file = self.file();
+            let law = &self.law;
+            let lines = &self.wrong;
             format!(
                 "{file} must be refused by {law} at one of the lines {lines:?}: exit code {}\n{said}",
                 ran.code

@@ -141,7 +141,8 @@ fn an_api_server_that_another_tool_takes_back_keeps_the_kubelets_old() {
 
 #[test]
 fn another_kup_drains_no_worker_while_the_one_of_the_lost_kup_is_down() {
-    let (program, job) = (live(UPGRADE), Job { playbook: "live", given: &[], shape: OLD_WORKERS });
+    let program = live(UPGRADE);
+    let job = Job { playbook: "live", given: &[], shape: OLD_WORKERS };
     sim::runtime().block_on(async {
         let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let store = Store::new(first.path());
@@ -221,7 +222,8 @@ fn an_undo_block_waits_for_the_other_control_plane_nodes() {
     let job = Job { playbook: "live", given: &[], shape: "3+1@v1.33.4" };
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let (store, world) = (Store::new(folder.path()), SimulatedRun::new(&job, &program).await);
+        let store = Store::new(folder.path());
+        let world = SimulatedRun::new(&job, &program).await;
         assert_eq!(world.begin(&store, None).await, Some(Outcome::Done));
         power_off(&mut lock(&world.cluster.world), "cp3");
         world.ports.clock.sleep(SEEN).await;

@@ -312,7 +312,9 @@ impl Mutator<'_> {
         for (i, task) in self.0.tasks.iter().enumerate() {
             let TaskBody::Steps { policy, body, gives, slots } = &task.body else { continue };
             for (change, body) in self.block(body) {
-                let (policy, gives, slots) = (policy.clone(), gives.clone(), *slots);
+                let policy = policy.clone();
+                let gives = gives.clone();
+                let slots = *slots;
                 let mut program = self.0.clone();
                 program.tasks[i].body = TaskBody::Steps { policy, body, gives, slots };
                 test(&task.name, &change, &program);
@@ -365,7 +367,8 @@ fn reason(place: &str, change: &str) -> Option<&'static str> {
 #[test]
 fn a_shipped_playbook_with_a_mistake_is_refused() {
     let wrong = side_by_side(&playbooks::jobs_with(PARAMETERS, SHAPES), |job| {
-        let (program, inventory) = (shipped(job.playbook, ""), inventory(job.shape));
+        let program = shipped(job.playbook, "");
+        let inventory = inventory(job.shape);
         let original = judge(&program, job.given, &inventory);
         if !original.broken.is_empty() {
             return vec![format!("{} must be accepted: {:?}", job.playbook, original.broken)];

@@ -145,7 +145,8 @@ fn an_accepted_playbook_breaks_no_law_on_a_simulated_cluster() {
         let mut random = Random::new(*seed);
         for _ in 0..TRIES {
             let at = random.below(SHAPES.len() as u64) as usize;
-            let (shape, batch) = (SHAPES[at], 1 + random.below(2) as usize);
+            let shape = SHAPES[at];
+            let batch = 1 + random.below(2) as usize;
             let text = text(&stages(&mut random), batch);
             let program = program(&text);
             // Most playbooks are refused, and this is quicker than to simulate a cluster. On some clusters, a part of
@@ -156,7 +157,8 @@ fn an_accepted_playbook_breaks_no_law_on_a_simulated_cluster() {
             }
             let Some((outcome, observer)) = sim::runtime().block_on(run(&program, shape)) else { continue };
             done.fetch_add(usize::from(outcome == Outcome::Done), Ordering::Relaxed);
-            let (mut broken, out) = (observer.broken(), observer.most_workers_out());
+            let mut broken = observer.broken();
+            let out = observer.most_workers_out();
             if out > batch {
                 broken
                     .push(format!("budget: {out} workers are out of service, and the batches allow {batch}"));

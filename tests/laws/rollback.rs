@@ -142,8 +142,10 @@ fn a_control_plane_node_is_drained_if_an_earlier_run_has_upgraded_its_static_pod
     let program = shipped("kubeadm-minor", FAILS);
     let job = Job { playbook: "kubeadm-minor", given: &[("target", "v1.34.2")], shape: "1+3@v1.33.4" };
     sim::runtime().block_on(async {
-        let (whole, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (whole, store) = (Store::new(whole.path()), Store::new(folder.path()));
+        let whole = tempfile::tempdir().unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let whole = Store::new(whole.path());
+        let store = Store::new(folder.path());
         let same = SimulatedRun::new(&job, &program).await;
         assert_eq!(same.begin(&whole, None).await, Some(Outcome::Paused));
         let is_drain = |event: &Event| match event {
@@ -175,7 +177,8 @@ fn a_node_is_drained_again_for_an_undo_block_that_needs_it() {
     let job = Job { playbook: "p", given: &[], shape: OLD_WORKERS };
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let (store, world) = (Store::new(folder.path()), SimulatedRun::new(&job, &program).await);
+        let store = Store::new(folder.path());
+        let world = SimulatedRun::new(&job, &program).await;
         assert_eq!(world.begin(&store, None).await, Some(Outcome::Paused));
         uncordon(&world, "w1").await;
         let wanted = Input::Rollback { by: "ann".into(), why: String::new() };

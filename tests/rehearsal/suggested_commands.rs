@@ -49,7 +49,8 @@ impl Case {
         if ran.code == 0 || ran.stderr.contains("the cluster has no node") {
             return Vec::new();
         }
-        let (status, why) = (kup.run("status"), kup.run("why"));
+        let status = kup.run("status");
+        let why = kup.run("why");
         let said = format!("{}\n{}\n{}", ran.stderr, status.stdout, why.stdout);
         let mut wrong = Vec::new();
         let mut leads = said.lines().any(|line| line.trim_start().starts_with("hint: "));

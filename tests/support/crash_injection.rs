@@ -78,9 +78,11 @@ impl ChangeLimit {
     }
 
     fn client(&self, client: kube::Client) -> kube::Client {
-        let (namespace, limit) = (client.default_namespace().to_string(), self.clone());
+        let namespace = client.default_namespace().to_string();
+        let limit = self.clone();
         let counted = tower::service_fn(move |request: Request<Body>| {
-            let (client, limit) = (client.clone(), limit.clone());
+            let client = client.clone();
+            let limit = limit.clone();
             async move {
                 let looks = matches!(*request.method(), Method::GET | Method::HEAD);
                 let is_change = !looks && !request.uri().path().contains("/leases");

@@ -32,7 +32,8 @@ impl Editor {
     /// Starts the server without initializing it.
     pub(crate) fn mute(kup: &Kup) -> Editor {
         let mut child = kup.speak(Command::new(binary()).arg("lsp"));
-        let (stdin, stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let stdin = child.stdin.take().unwrap();
+        let stdout = child.stdout.take().unwrap();
         let (say, heard) = mpsc::channel();
         std::thread::spawn(move || {
             let mut stdout = BufReader::new(stdout);
@@ -89,7 +90,8 @@ impl Editor {
         let told = self.told(uri);
         let found = told["diagnostics"].as_array().unwrap();
         let show = |d: &Value| {
-            let (code, message) = (d["code"].as_str().unwrap(), d["message"].as_str().unwrap());
+            let code = d["code"].as_str().unwrap();
+            let message = d["message"].as_str().unwrap();
             format!("{} {code} {message}", span(&d["range"]))
         };
         found.iter().map(show).collect()

@@ -54,7 +54,8 @@ pub(crate) fn service_hosts(cluster: &sim::Cluster) -> Option<Vec<stdlib::hosts:
 
 /// Processes items in parallel, with one thread per processor. Returns all reported errors.
 pub(crate) fn side_by_side<T: Sync>(items: &[T], tell: impl Fn(&T) -> Vec<String> + Sync) -> Vec<String> {
-    let (next, wrong) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let next = AtomicUsize::new(0);
+    let wrong = Mutex::new(Vec::new());
     let threads = std::thread::available_parallelism().map_or(2, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..threads {

@@ -99,7 +99,9 @@ pub(crate) fn ann() -> LockOwner {
 /// Approves every approval that a run waits for.
 pub(crate) fn agree(event: &Event, people: &mpsc::Sender<Input>) {
     if let Event::ApprovalAsked { gate, .. } = event {
-        let (by, when, why) = ("ann".into(), String::new(), String::new());
+        let by = "ann".into();
+        let when = String::new();
+        let why = String::new();
         people.try_send(Input::Approval { gate: *gate, yes: true, by, when, why }).unwrap();
     }
 }
@@ -265,7 +267,8 @@ impl SimulatedRun {
         let planned = planned(&cluster, &ports, program, job.given, only, folder).await;
         let digest = planned.hash().to_string();
         let Planned { plan, session, .. } = planned;
-        let (playbook_dir, inventory) = (folder.into(), Inventory::clone(&session.inventory));
+        let playbook_dir = folder.into();
+        let inventory = Inventory::clone(&session.inventory);
         let limit = ChangeLimit::default();
         let ports = limit.ports(&ports);
         SimulatedRun {
@@ -427,7 +430,8 @@ impl SimulatedRun {
             kube::Api::all(self.ports.kube.clone().unwrap());
         let objects = nodes.list(&kube::api::ListParams::default()).await.unwrap();
         let world = sim::world::lock(&self.cluster.world);
-        let (mut state, mut begun) = (Vec::new(), Vec::new());
+        let mut state = Vec::new();
+        let mut begun = Vec::new();
         for node in world.nodes.values() {
             // The control plane of a provider is not a node of the cluster.
             let Some(api) = inventory.nodes.get(&node.name) else { continue };

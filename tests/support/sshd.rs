@@ -82,7 +82,9 @@ impl Hosts {
             assert!(Command::new("ssh-keygen").args(options).status().unwrap().success());
         }
         let mut hosts = Hosts { daemons: Vec::new() };
-        let (mut config, mut known, mut toml) = (String::new(), String::new(), String::new());
+        let mut config = String::new();
+        let mut known = String::new();
+        let mut toml = String::new();
         let key = fs::read_to_string(at("host.pub")).unwrap();
         for (name, sudoers) in logins {
             let user = if sudoers.is_some() { "ops" } else { "root" };

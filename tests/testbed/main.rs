@@ -83,7 +83,8 @@ impl RealCluster {
 
     async fn create_nodes(&self, workers: &[String]) {
         for worker in workers {
-            let (name, pool) = (self.node(worker), &worker[..1]);
+            let name = self.node(worker);
+            let pool = &worker[..1];
             let mut room = json!({ "cpu": "4", "memory": "16Gi", "pods": "110" });
             let mut spec = json!({});
             if pool == "g" {
@@ -111,7 +112,8 @@ impl RealCluster {
     }
 
     async fn create_objects(&self, objects: Vec<Json>) {
-        let (client, name) = (self.client(), self.name.as_str());
+        let client = self.client();
+        let name = self.name.as_str();
         create(Api::<Namespace>::all(client.clone()), json!({ "metadata": { "name": name } })).await;
         let kinds: Vec<Json> = objects.iter().map(|object| object["kind"].clone()).collect();
         for (kind, mut object) in kinds.iter().zip(objects) {
@@ -136,7 +138,9 @@ impl RealCluster {
             }
         }
         let workloads = kinds.iter().filter(|kind| **kind != "PodDisruptionBudget").count();
-        let (mut last, mut changed, start) = (None, Instant::now(), Instant::now());
+        let mut last = None;
+        let mut changed = Instant::now();
+        let start = Instant::now();
         while last.is_none() || changed.elapsed() < SETTLE {
             assert!(
                 start.elapsed() < LIMIT,
@@ -223,12 +227,15 @@ fn no_real_drain_is_blocked_that_is_forecast_to_be_ok() {
     let kubeconfig = std::env::var_os("KUP_TESTBED").expect("start this test with tests/testbed/run.sh");
     let _ = rustls::crypto::ring::default_provider().install_default();
     let threads = tokio::runtime::Runtime::new().expect("threads");
-    let (start, mut all, mut failed) = (Instant::now(), Comparison::default(), Vec::new());
+    let start = Instant::now();
+    let mut all = Comparison::default();
+    let mut failed = Vec::new();
     threads.block_on(async {
         let options = Connect { kubeconfig: Some(kubeconfig.into()), context: None };
         let cluster = runtime::live::connect(&options).await.expect("the API server of run.sh");
         let ports = runtime::live::ports(Some(cluster), SshOptions::default());
-        let (seeds, ports) = (seeds(CLUSTERS), &ports);
+        let seeds = seeds(CLUSTERS);
+        let ports = &ports;
         let total = seeds.end - seeds.start;
         let compared = seeds
             .map(|seed| async move { (seed, AssertUnwindSafe(compare(ports, seed)).catch_unwind().await) });

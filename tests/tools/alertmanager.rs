@@ -24,7 +24,8 @@ stage patch {
 
 #[test]
 fn a_real_alertmanager_is_silent_as_long_as_a_node_is_out_of_service() {
-    let (kup, port) = (Kup::new(), free_port());
+    let kup = Kup::new();
+    let port = free_port();
     let here = kup.path("").display().to_string();
     let kup = kup
         .with("alertmanager.yml", "route: { receiver: none }\nreceivers: [{ name: none }]\n")

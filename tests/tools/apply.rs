@@ -173,7 +173,8 @@ impl Drop for Server {
 impl Server {
     /// Starts the API server. Returns `None` if a program is missing.
     pub(super) fn start() -> Option<Server> {
-        let (apiserver, kubectl) = (kubernetes("kube-apiserver")?, kubernetes("kubectl")?);
+        let apiserver = kubernetes("kube-apiserver")?;
+        let kubectl = kubernetes("kubectl")?;
         let etcd = etcd()?;
         let folder = TempDir::new().expect("a folder");
         let at = |name: &str| folder.path().join(name).display().to_string();
@@ -405,7 +406,8 @@ fn kup_upgrades_an_add_on_with_the_same_result_as_kubectl_apply() {
             fields.insert("secrets".into(), Value::List(Vec::new()));
         }
         runtime.block_on(server.kup_undo(kup, &new, &back));
-        let (was, is) = (without_secrets(was), without_secrets(server.objects(kup)));
+        let was = without_secrets(was);
+        let is = without_secrets(server.objects(kup));
         same(&format!("{how}, and undone"), &was, &is);
 
         // A user can continue with kubectl: no field is lost, and no field remains that the manifest no longer has.

@@ -14,7 +14,8 @@ fn a_real_collector_accepts_the_traces_and_metrics_of_a_run() {
     let Some(collector) = program("otelcol-0.165.0/otelcol") else {
         return tool::missing("OpenTelemetry Collector");
     };
-    let (kup, port) = (Kup::new().with_main_job(), free_port());
+    let kup = Kup::new().with_main_job();
+    let port = free_port();
     let received = kup.path("received.jsonl");
     let config = format!(
         "receivers: {{ otlp: {{ protocols: {{ http: {{ endpoint: '127.0.0.1:{port}' }} }} }} }}\n\

@@ -70,7 +70,8 @@ impl System {
             );
             fs::write(self.path("x.spec"), spec).expect("a file");
             let folder = |what: &str, name: &str| format!("_{what}dir {}", self.path(name));
-            let (top, rpms) = (folder("top", "build"), folder("rpm", at));
+            let top = folder("top", "build");
+            let rpms = folder("rpm", at);
             let spec = self.path("x.spec");
             self.does("rpmbuild", &["-bb", "--quiet", "--define", &top, "--define", &rpms, &spec]);
         }
@@ -151,7 +152,8 @@ impl System {
     /// Performs a verb with arguments. Returns the state before it, which an undo needs.
     async fn change(&self, verb: &str, args: &[(&str, Value)]) -> Result<Value, String> {
         let actions = kup::library::actions();
-        let (action, cx) = (actions.get(verb).expect("a verb"), self.step(verb, args));
+        let action = actions.get(verb).expect("a verb");
+        let cx = self.step(verb, args);
         match action.check(&cx).await.map_err(|f| f.message)? {
             Check::Done(why) => Ok(Value::Text(why.to_string())),
             Check::Needs { undo_state: before, .. } => {

@@ -79,7 +79,8 @@ async fn the_simulated_eks_follows_the_model_of_the_real_service() {
             }
         }
     };
-    let (c, none) = ("/clusters/sim", Json::Null);
+    let c = "/clusters/sim";
+    let none = Json::Null;
     ask("DescribeCluster", "GET", c, "", none.clone());
     assert_eq!(
         ask("DescribeCluster", "GET", "/clusters/other", "", none.clone())["error"],
@@ -132,7 +133,8 @@ async fn the_simulated_eks_follows_the_model_of_the_real_service() {
 
 /// Returns whether a path matches a pattern such as `/clusters/{name}/updates`.
 fn fits(uri: &str, path: &str) -> bool {
-    let (uri, path): (Vec<&str>, Vec<&str>) = (uri.split('/').collect(), path.split('/').collect());
+    let uri: Vec<&str> = uri.split('/').collect();
+    let path: Vec<&str> = path.split('/').collect();
     uri.len() == path.len() && uri.iter().zip(&path).all(|(want, have)| want.starts_with('{') || want == have)
 }
 

@@ -332,7 +332,8 @@ fn goes_through_all(tools: Tools, version: &str) {
 
         // kup accepts and refuses the same files as the restore tool.
         let good = fs::read(&path).expect("a file");
-        let (half, end) = (good.len() / 2, good.len() - 32);
+        let half = good.len() / 2;
+        let end = good.len() - 32;
         let mut damaged = good.clone();
         damaged[half] ^= 1;
         let tried = members.folder.path().join("tried.db").display().to_string();

@@ -82,7 +82,8 @@ fn the_pipeline_for_gitlab_applies_the_fleet() {
 fn the_cronjob_applies_the_fleet() {
     let runner = Runner::new();
     let pod = &runner.read("cronjob.yaml")["spec"]["jobTemplate"]["spec"]["template"]["spec"];
-    let (git, kup) = (&pod["initContainers"][0], &pod["containers"][0]);
+    let git = &pod["initContainers"][0];
+    let kup = &pod["containers"][0];
     let state = &kup["env"][0];
     assert_eq!(state["name"], "KUP_STATE_DIR");
     assert!(kup["volumeMounts"].as_array().unwrap().iter().any(|mount| mount["mountPath"] == state["value"]));

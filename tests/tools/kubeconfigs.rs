@@ -310,11 +310,13 @@ pub(super) fn listen(each: Box<dyn Fn(TcpStream) + Send + Sync>) -> u16 {
 
 impl Servers {
     fn start(folder: &Path) -> Servers {
-        let (told, token) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(String::new())));
+        let told = Arc::new(Mutex::new(Vec::new()));
+        let token = Arc::new(Mutex::new(String::new()));
         let config = tls(folder);
         let log = told.clone();
         let http = listen(Box::new(move |mut stream| answer(&mut stream, Told::new(), &log, 0, "")));
-        let (log, only) = (told.clone(), token.clone());
+        let log = told.clone();
+        let only = token.clone();
         let https = listen(Box::new(move |stream| {
             let port = stream.local_addr().unwrap().port();
             let mut stream = StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);

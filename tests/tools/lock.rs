@@ -56,7 +56,8 @@ impl Api {
             ("POST", None) => body,
             ("PATCH", Some(mut lease)) => {
                 for change in body.as_array().unwrap() {
-                    let (path, value) = (change["path"].as_str().unwrap(), &change["value"]);
+                    let path = change["path"].as_str().unwrap();
+                    let value = &change["value"];
                     match change["op"] == "test" {
                         true if lease.pointer(path) != Some(value) => return no(422),
                         true => {}
@@ -138,7 +139,8 @@ async fn the_lock_is_kept_while_the_credentials_expire_and_are_renewed() {
             tool::missing("openssl");
             return;
         }
-        let (api, (tell, mut renewed)) = (Arc::new(Mutex::new(Api::default())), unbounded_channel());
+        let api = Arc::new(Mutex::new(Api::default()));
+        let (tell, mut renewed) = unbounded_channel();
         let port = serve(&kup, api.clone(), tell);
         let config = format!(
             "current-context: c\ncontexts: [{{ name: c, context: {{ cluster: k, user: u }} }}]\n\

@@ -65,7 +65,8 @@ fn every_powershell_script_is_valid_and_arguments_do_not_change_its_structure() 
             let _ = shell.run(&Command::change(["C:\\k\\kubeadm.exe", "upgrade", word.as_str()])).await;
         }
     });
-    let (all, lines) = (trees(), trees().lines().count());
+    let all = trees();
+    let lines = trees().lines().count();
     let kinds: std::collections::BTreeSet<&str> = all.lines().collect();
     assert!(lines > 60, "{lines} scripts were read");
     assert!(!kinds.iter().any(|tree| tree.starts_with("broken")), "{kinds:#?}");

@@ -224,7 +224,8 @@ impl<'a> Checker<'a> {
                 continue;
             }
             for (id, value) in attachment.settings.iter().filter(|(id, _)| !read.contains(id)) {
-                let (of, name) = (format!("`{}`", attachment.text), self.params[*id as usize].name.clone());
+                let of = format!("`{}`", attachment.text);
+                let name = self.params[*id as usize].name.clone();
                 self.report(Problem::UnreadSetting { of: &of, name: &name }, value.span);
             }
         }

@@ -61,7 +61,8 @@ impl<'a> Checker<'a> {
 
     /// Does the same as [`Self::scope`]. `in_lane` is true if the block is inside the lane of a node.
     fn scope_of(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block, in_lane: bool) -> (Policy, Block) {
-        let (mut policies, mut after) = (Vec::new(), Vec::new());
+        let mut policies = Vec::new();
+        let mut after = Vec::new();
         let mut has_step = false;
         for stmt in &block.stmts {
             match stmt {
@@ -247,7 +248,8 @@ impl<'a> Checker<'a> {
             options.extend(value.map(|value| (option.name.as_str(), value)));
         }
         let [batch, canary, soak] = ["batch", "canary", "soak"].map(|name| options.remove(name));
-        let (slot, outside) = (frame.slots, frame.locals.len());
+        let slot = frame.slots;
+        let outside = frame.locals.len();
         frame.slots += 1;
         let is_node = element.as_ref().is_none_or(|e| *e == Type::Node);
         if let Some(element) = &element {
@@ -300,7 +302,8 @@ impl<'a> Checker<'a> {
 
     /// Checks the policy lines of one scope or step.
     pub(super) fn policies(&mut self, frame: &mut Frame<'a>, lines: &[&'a ast::Policy]) -> (Policy, Around) {
-        let (mut policy, mut around) = (Policy::default(), Around::default());
+        let mut policy = Policy::default();
+        let mut around = Around::default();
         for line in lines {
             let twice = match &line.kind {
                 PolicyKind::Timeout(span) => policy.timeout.replace(self.timeout(frame, *span)).is_some(),

@@ -16,7 +16,8 @@ pub(super) fn cycles<Edges>(nodes: usize, edges: impl Fn(usize) -> Edges) -> Vec
 where
     Edges: Iterator<Item = (usize, Span)>,
 {
-    let (mut progress, mut found) = (vec![Progress::New; nodes], Vec::new());
+    let mut progress = vec![Progress::New; nodes];
+    let mut found = Vec::new();
     for start in 0..nodes {
         if progress[start] != Progress::New {
             continue;

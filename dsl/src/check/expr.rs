@@ -162,7 +162,8 @@ impl<'a> Checker<'a> {
 
     /// Checks `of.name`: a fact of a node, or a field of a record.
     fn fact(&mut self, frame: &Frame<'a>, of: &ast::Expr, name: Span, span: Span) -> Checked {
-        let (of, text) = (self.expr(frame, of, None)?, self.text(name));
+        let of = self.expr(frame, of, None)?;
+        let text = self.text(name);
         if let Type::Record(fields) = of.ty.bare() {
             let ty = self.field(fields, name)?;
             return Ok(Expr { kind: ExprKind::Field(Box::new(of), text.to_string()), ty, span });
@@ -330,7 +331,8 @@ impl<'a> Checker<'a> {
             return Err(Problem::UnknownFunction(text).at(name).suggest(text, function_names()));
         };
         let Function { takes, argument, result, .. } = func.entry();
-        let (mut want, mut ty) = (argument.clone(), result.clone());
+        let mut want = argument.clone();
+        let mut ty = result.clone();
         self.references.add(name, Meaning::Function);
         let name = args.iter().find_map(|arg| match &arg.kind {
             ast::ExprKind::Named(name, _) => Some(name),
@@ -340,7 +342,8 @@ impl<'a> Checker<'a> {
             && (func != Func::Hops || self.text(*name) != "to")
         {
             let known = if func == Func::Hops { "only the name `to`" } else { "no argument with a name" };
-            let (of, hint) = (&format!("`{text}`"), &format!("`{text}` takes {known}"));
+            let of = &format!("`{text}`");
+            let hint = &format!("`{text}` takes {known}");
             return Err(Problem::UnknownArgument { name: self.text(*name), of, hint }.at(*name));
         }
         let arg = match (func, args) {
@@ -375,7 +378,8 @@ impl<'a> Checker<'a> {
 
     /// Checks the default of a parameter of the playbook. As in `--set`, a node can be given by its name.
     pub(super) fn default_value(&mut self, frame: &Frame<'a>, written: &ast::Expr, ty: &Type) -> Checked {
-        let (name, span) = (self.text(written.span), written.span);
+        let name = self.text(written.span);
+        let span = written.span;
         let is_param =
             |item: &ast::Item| matches!(item, ast::Item::Param(param) if self.text(param.name) == name);
         let is_declared = self.loaded.modules[frame.module].ast.items.iter().any(is_param);
@@ -401,7 +405,8 @@ impl<'a> Checker<'a> {
         let is_of_node =
             key.any(&mut |part| matches!(part.kind, ExprKind::It | ExprKind::Call(Func::Label, _)));
         if !is_of_node || matches!(key.ty.bare(), Type::Nodes | Type::List(_) | Type::Record(_)) {
-            let (expected, found) = ("a fact or a label of the nodes", &key.ty.describe());
+            let expected = "a fact or a label of the nodes";
+            let found = &key.ty.describe();
             let example = "groups(workers, label(\"rack\"))";
             return Err(Problem::WrongType { expected, found, example }.at(key.span));
         }

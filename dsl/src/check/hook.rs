@@ -94,7 +94,8 @@ impl<'a> Checker<'a> {
             Some(gives) => gives.describe(),
             None => "no result".to_string(),
         };
-        let (expected, example) = (&Type::Bool.describe(), "gives role == \"leader\"");
+        let expected = &Type::Bool.describe();
+        let example = "gives role == \"leader\"";
         self.report(Problem::WrongType { expected, found: &found, example }, written.span);
         None
     }

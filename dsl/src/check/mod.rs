@@ -313,7 +313,8 @@ impl<'a> Checker<'a> {
 
     /// Returns all values. The first error is returned, and the others are recorded.
     fn all<T>(&mut self, results: Vec<Fallible<T>>) -> Fallible<Vec<T>> {
-        let (mut all, mut first) = (Vec::with_capacity(results.len()), None);
+        let mut all = Vec::with_capacity(results.len());
+        let mut first = None;
         for result in results {
             match result {
                 Err(why) if first.is_none() => first = Some(why),
@@ -334,7 +335,8 @@ impl<'a> Checker<'a> {
         let mut hooks = Vec::new();
         let mut attachments = Vec::new();
         let mut hosts = Vec::new();
-        let (mut around, mut outer_slots) = (Around::default(), 0);
+        let mut around = Around::default();
+        let mut outer_slots = 0;
         for (module, item) in loaded.items() {
             match item {
                 ast::Item::At(written) => attachments.push(self.attachment(module, written)),
@@ -401,7 +403,8 @@ impl<'a> Checker<'a> {
         };
         let mut hooks: Vec<Hook> = hooks.into_iter().map(resolve).collect();
         let stages = stages_around(stages, &mut hooks, around, outer_slots);
-        let (title, on_failure) = (title.unwrap_or_default(), on_failure.unwrap_or_default());
+        let title = title.unwrap_or_default();
+        let on_failure = on_failure.unwrap_or_default();
         policy.hosts.extend(hosts);
         Program { title, hooks, stages, on_failure, policy, attachments, ..Program::default() }
     }
@@ -573,7 +576,8 @@ fn unknown_type(name: &str, span: Span) -> Diagnostic {
 fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slots: u32) -> Vec<Stage> {
     let Some(span) = stages.first().map(|stage| stage.span) else { return stages };
     let stage = |name: &str, body: Block, after: Vec<StageId>| {
-        let (name, policy) = (name.to_string(), Policy::default());
+        let name = name.to_string();
+        let policy = Policy::default();
         Stage { name, after, policy, body, slots, span }
     };
     if let Some(before) = around.before {

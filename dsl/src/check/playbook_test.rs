@@ -81,7 +81,8 @@ impl<'a> Checker<'a> {
     }
 
     fn test(&mut self, written: &'a ast::Test, name: String, is_playbook: bool) -> Option<Incomplete> {
-        let (lines, span) = (&written.lines, written.name.span);
+        let lines = &written.lines;
+        let span = written.name.span;
         lines.repeated.iter().for_each(|line| self.duplicate_line("line", *line));
         let (subject, path) = self.subject(written, is_playbook)?;
         // An `expect` with a syntax error was reported already.
@@ -117,7 +118,8 @@ impl<'a> Checker<'a> {
     /// Checks the steps of a test. Returns what it tests, and the path of the file that contains this.
     fn subject(&mut self, test: &'a ast::Test, is_playbook: bool) -> Option<(Subject, String)> {
         let stage = self.stage(0, "test", test.name.span, &test.block);
-        let (root, has_steps) = (&self.root().path, !test.block.stmts.is_empty());
+        let root = &self.root().path;
+        let has_steps = !test.block.stmts.is_empty();
         let subject = match test.lines.playbook {
             Some(span) if has_steps => Err(Problem::TwoSubjects.at(span)),
             Some(span) => {
@@ -171,9 +173,11 @@ impl<'a> Checker<'a> {
     }
 
     fn joins_and_leaves(&mut self, events: &'a [ast::NodeEvent]) -> (Vec<Join>, Vec<Leave>) {
-        let (mut joins, mut leaves) = (Vec::new(), Vec::new());
+        let mut joins = Vec::new();
+        let mut leaves = Vec::new();
         for event in events {
-            let (word, span) = (self.text(event.word), event.node);
+            let word = self.text(event.word);
+            let span = event.node;
             let node = self.text(span).to_string();
             let mut options = self.options(word, &event.options);
             let after = time(&options);
@@ -249,7 +253,8 @@ impl<'a> Checker<'a> {
         for param in params.iter().filter(|p| needed && p.default.is_none()) {
             let given = values.iter().any(|(name, _)| self.text(*name) == param.name);
             if !given && !matches!(param.ty, Type::Optional(_)) {
-                let (ty, example) = (&param.ty.describe(), &param.ty.example());
+                let ty = &param.ty.describe();
+                let example = &param.ty.example();
                 self.report(Problem::MissingTestParam { name: &param.name, ty, example }, test);
             }
         }
@@ -347,7 +352,8 @@ impl<'a> Checker<'a> {
     /// they are written after `on`.
     fn selected(&mut self, task: &Task, args: &[Arg]) -> Option<(Vec<SelectedArgument>, Option<String>)> {
         let mut positional = task.params.iter().filter(|p| p.positional);
-        let (mut selected, mut mistake) = (Vec::with_capacity(args.len()), None);
+        let mut selected = Vec::with_capacity(args.len());
+        let mut mistake = None;
         for arg in args {
             let (param, values) = match arg {
                 Arg::Plain(values) => match positional.next() {
@@ -393,7 +399,8 @@ impl<'a> Checker<'a> {
             return Ok(node.map(|name| Value::Node(name.to_string())));
         }
         // An expectation does not use the names of the playbook, so the check leaves no trace.
-        let (references, found) = (self.references.all.len(), self.found.len());
+        let references = self.references.all.len();
+        let found = self.found.len();
         let used_params = self.used_params.clone();
         let value = self.joined(&Frame::default(), values, &param.ty);
         self.references.all.truncate(references);

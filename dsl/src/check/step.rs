@@ -24,7 +24,8 @@ impl<'a> Checker<'a> {
         let leading = step.args.iter().map_while(word).count();
         let mut readings: Vec<(u32, Vec<Expr>)> = Vec::new();
         // The errors for the longest verb: the one to return, and the others.
-        let (mut failure, mut others): (Option<Diagnostic>, Vec<Diagnostic>) = (None, Vec::new());
+        let mut failure: Option<Diagnostic> = None;
+        let mut others: Vec<Diagnostic> = Vec::new();
         let mut likely = None;
         let begin = self.references.all.len();
         // Start with the longest verb, because its error is the one to report.
@@ -32,7 +33,8 @@ impl<'a> Checker<'a> {
             let name = self.words(&step.args[..words]);
             let Some(ids) = self.scopes[frame.module].get(&*name) else { continue };
             for id in ids.clone() {
-                let (references, known) = (self.references.all.len(), self.found.len());
+                let references = self.references.all.len();
+                let known = self.found.len();
                 let arguments = self.arguments(frame, id, &step.args[words..], step.span);
                 let found = self.found.split_off(known);
                 match arguments {
@@ -119,8 +121,11 @@ impl<'a> Checker<'a> {
         let count = self.tasks[id as usize].params.len();
         let takes = self.tasks[id as usize].params.iter().filter(|p| p.positional).count();
         let mut given: Vec<Option<Expr>> = vec![None; count];
-        let (mut plain, mut named, mut args) = (0, false, args.iter().peekable());
-        let (mut tried, mut misplaced) = (vec![false; count], false);
+        let mut plain = 0;
+        let mut named = false;
+        let mut args = args.iter().peekable();
+        let mut tried = vec![false; count];
+        let mut misplaced = false;
         let mut wrong: Vec<Diagnostic> = Vec::new();
         while let Some(arg) = args.next() {
             let next = args.peek().copied();
@@ -194,7 +199,9 @@ impl<'a> Checker<'a> {
                 }
                 (None, Some(default)) => default.clone(),
                 (None, None) => {
-                    let (name, ty, example) = (&param.name, &param.ty.describe(), &param.ty.example());
+                    let name = &param.name;
+                    let ty = &param.ty.describe();
+                    let example = &param.ty.example();
                     wrong.push(Problem::MissingArgument { name, ty, task: &task.name, example }.at(step));
                     continue;
                 }

@@ -39,7 +39,8 @@ impl<'a> Checker<'a> {
             // The syntax of CI systems is `\${{ name }}`.
             let is_escaped = before.ends_with('$');
             if let Some((inner, _)) = piece.split_once("}}").filter(|_| !is_escaped) {
-                let (name, place) = (inner.trim(), string.range(start..start + inner.len() + 4));
+                let name = inner.trim();
+                let place = string.range(start..start + inner.len() + 4);
                 let variable = self.variable(frame, name, place);
                 // Do not propose `${name}` for a secret, because a string cannot contain one.
                 if variable.is_some_and(|found| !found.ty.is_secret()) && !GO_WORDS.contains(&name) {

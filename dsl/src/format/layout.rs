@@ -185,7 +185,8 @@ impl<'t> Layout<'t> {
             (Role::Claims, None) => VALUES,
             (_, None) => indent + CONTINUED,
         };
-        let (mut line_ends, mut after_bracket) = (false, false);
+        let mut line_ends = false;
+        let mut after_bracket = false;
         for (i, piece) in head.iter().enumerate() {
             let after_comma = i > 0 && head[i - 1].is(",");
             if let Piece::Comment(comment) = piece {

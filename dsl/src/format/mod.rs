@@ -69,7 +69,8 @@ fn items<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) {
         rest = &rest[comments..];
         before = match rest {
             [Entry::Line(line), ..] if comments == 0 || !line.blank_above => {
-                let (word, from) = (word(line), layout.output.lines());
+                let word = word(line);
+                let from = layout.output.lines();
                 rest = &rest[item_lines(layout, line, rest)..];
                 // A group of parameters spans several lines, but each parameter is on one line.
                 let is_short = word == PARAM || layout.output.lines() == from + 1;

@@ -263,7 +263,8 @@ impl<'t> Reader<'_, 't> {
 
     fn block(&mut self) -> Block<'t> {
         let start = self.at;
-        let (comment_after, mut entries) = (self.comment_after(), Vec::new());
+        let comment_after = self.comment_after();
+        let mut entries = Vec::new();
         self.depth += 1;
         self.entries(&mut entries);
         self.depth -= 1;

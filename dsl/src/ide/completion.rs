@@ -303,7 +303,9 @@ struct List {
 
 impl List {
     fn completion(&self, label: &str, kind: CompletionKind, detail: &str, doc: &str) -> Completion {
-        let (label, detail, doc) = (label.to_string(), detail.to_string(), doc.to_string());
+        let label = label.to_string();
+        let detail = detail.to_string();
+        let doc = doc.to_string();
         Completion { label, kind, detail, doc, start: self.start }
     }
 

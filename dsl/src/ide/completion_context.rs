@@ -145,7 +145,9 @@ fn context_after<'t>(
     is_new_line: bool,
 ) -> Context<'t> {
     // The first words of the open blocks, and the start of the current statement.
-    let (mut heads, mut from, mut brackets) = (Vec::new(), 0, 0usize);
+    let mut heads = Vec::new();
+    let mut from = 0;
+    let mut brackets = 0usize;
     // The start of each open record in the current statement.
     let mut records: Vec<usize> = Vec::new();
     for (i, token) in all.iter().enumerate() {
@@ -202,7 +204,8 @@ fn begins_record(before: &[Token<'_>]) -> bool {
 /// Returns what can be typed in a record: a new field name, or the value of a field.
 fn field<'t>(record: &[Token<'t>]) -> Context<'t> {
     // Commas inside brackets do not separate fields.
-    let (mut depth, mut colon) = (0usize, None);
+    let mut depth = 0usize;
+    let mut colon = None;
     for (i, token) in record.iter().enumerate() {
         match token.text {
             "(" | "[" | "{" => depth += 1,

@@ -96,7 +96,8 @@ fn code(lines: &str) -> String {
 
 /// Returns the header of a task as written, with its clauses. It ends before the body.
 fn header(model: &SemanticModel, task: &ast::Task) -> String {
-    let (text, start) = (model.sources.text(task.name().file), task.start as usize);
+    let text = model.sources.text(task.name().file);
+    let start = task.start as usize;
     if let (ast::TaskBody::Block(block), [_, ..]) = (&task.body, task.clauses.as_slice()) {
         return text[start..block.span.start as usize].trim_end().to_string();
     }
@@ -106,7 +107,8 @@ fn header(model: &SemanticModel, task: &ast::Task) -> String {
         Some(end) => text[end..].find(')').map_or(end, |at| end + at),
     };
     let end = text[params..].find('\n').map_or(text.len(), |at| params + at);
-    let (line, below) = (&text[start..end], &text[end..]);
+    let line = &text[start..end];
+    let below = &text[end..];
     if !line.starts_with("native") {
         let body = text[params..end].find('{').map_or(end, |at| params + at);
         return text[start..body].trim_end().to_string();

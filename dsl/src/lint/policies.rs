@@ -33,7 +33,8 @@ pub(super) fn timeout_below_grace(subject: &Subject<'_>, found: &mut Found) {
             None => return,
         };
         if timeout < grace {
-            let (timeout, grace) = (&duration(timeout), &duration(grace));
+            let timeout = &duration(timeout);
+            let grace = &duration(grace);
             found.push(Problem::TimeoutBelowGrace { timeout, grace }.at(step.args[at].span));
         }
     });

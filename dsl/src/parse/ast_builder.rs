@@ -109,7 +109,8 @@ impl<'t> Builder<'t> {
 
     /// Reports lines that are not an item, and returns the blocks in them.
     fn broken_item(&mut self, lines: Range<usize>) -> Vec<Item> {
-        let (start, span) = (lines.start, self.span(lines.start, lines.end));
+        let start = lines.start;
+        let span = self.span(lines.start, lines.end);
         let text = &self.source[lines];
         self.found.push(syntax_error::item(text, span));
         self.broken_names.extend(syntax_error::item_name(text, span));
@@ -129,7 +130,8 @@ impl<'t> Builder<'t> {
     /// Returns the names after `after`, which are one pair.
     fn stages(&self, after: Pair<'_, Rule>) -> Vec<Span> {
         let names = next(&mut after.into_inner());
-        let (whole, text) = (self.span_of(&names), names.as_str());
+        let whole = self.span_of(&names);
+        let text = names.as_str();
         text.split(',').map(|name| whole.of_part(text, name.trim())).collect()
     }
 
@@ -169,7 +171,9 @@ impl<'t> Builder<'t> {
 
     fn task(&mut self, mut inner: Pairs<'_, Rule>, start: u32) -> Task {
         let words = self.spans(next(&mut inner).into_inner(), Rule::word);
-        let (mut params, mut clauses, mut body) = (Vec::new(), Vec::new(), TaskBody::Native);
+        let mut params = Vec::new();
+        let mut clauses = Vec::new();
+        let mut body = TaskBody::Native;
         for pair in inner {
             match pair.as_rule() {
                 Rule::params => params = self.params(pair.into_inner()),
@@ -197,7 +201,8 @@ impl<'t> Builder<'t> {
     fn param(&mut self, pair: Pair<'_, Rule>) -> Param {
         let span = self.span_of(&pair);
         let mut inner = pair.into_inner();
-        let (name, ty) = (self.next_span(&mut inner), self.ty(next(&mut inner)));
+        let name = self.next_span(&mut inner);
+        let ty = self.ty(next(&mut inner));
         Param { name, ty, default: inner.next().map(|p| self.expr(p)), span }
     }
 
@@ -219,7 +224,8 @@ impl<'t> Builder<'t> {
     }
 
     fn clause(&mut self, pair: Pair<'_, Rule>) -> Clause {
-        let (span, mut inner) = (self.span_of(&pair), pair.clone().into_inner());
+        let span = self.span_of(&pair);
+        let mut inner = pair.clone().into_inner();
         match pair.as_rule() {
             Rule::timeout | Rule::retry => Clause::Policy(self.policy(pair)),
             Rule::flag => Clause::Flag(span),
@@ -264,7 +270,8 @@ impl<'t> Builder<'t> {
             match pair.as_rule() {
                 Rule::missing_close => self.missing_close(self.span_of(&pair), span),
                 Rule::invalid_stmt => {
-                    let (at, text) = (pair.as_span().start(), self.written(&pair));
+                    let at = pair.as_span().start();
+                    let text = self.written(&pair);
                     self.found.push(syntax_error::stmt(text, self.span_of(&pair)));
                     self.broken_names.extend(syntax_error::let_name(text, self.span_of(&pair)));
                     stmts.extend(self.recovered_stmts(text, at));
@@ -311,10 +318,13 @@ impl<'t> Builder<'t> {
     fn each(&mut self, pair: Pair<'_, Rule>) -> Each {
         let whole = self.span_of(&pair);
         let mut inner = pair.into_inner();
-        let (name, over) = (self.next_span(&mut inner), self.expr(next(&mut inner)));
+        let name = self.next_span(&mut inner);
+        let over = self.expr(next(&mut inner));
         let block = inner.next_back().expect("the grammar ends `each` with a block");
         let end = inner.clone().next_back().map_or(over.span, |last| self.span_of(&last)).end;
-        let (mut order, mut asks, mut options) = (Vec::new(), None, Vec::new());
+        let mut order = Vec::new();
+        let mut asks = None;
+        let mut options = Vec::new();
         for pair in inner {
             if pair.as_rule() == Rule::named {
                 options.push(self.named(pair));
@@ -333,7 +343,8 @@ impl<'t> Builder<'t> {
     }
 
     fn policy(&mut self, pair: Pair<'_, Rule>) -> Policy {
-        let (span, rule) = (self.span_of(&pair), pair.as_rule());
+        let span = self.span_of(&pair);
+        let rule = pair.as_rule();
         let mut inner = pair.into_inner();
         let kind = match rule {
             Rule::long_policy => PolicyKind::Long,
@@ -361,7 +372,9 @@ impl<'t> Builder<'t> {
         let inner = pair.into_inner();
         // `words` is one pair, but usually two arguments.
         let mut args: Vec<Arg> = Vec::with_capacity(inner.len() + 1);
-        let (mut block, mut joined, mut facts) = (None, false, 0);
+        let mut block = None;
+        let mut joined = false;
+        let mut facts = 0;
         for pair in inner {
             let place = self.span_of(&pair);
             match pair.as_rule() {
@@ -370,8 +383,8 @@ impl<'t> Builder<'t> {
                     break;
                 }
                 Rule::words => {
-                    let (text, word) =
-                        (pair.as_str(), |span| Arg::Plain(vec![Expr { kind: ExprKind::Word, span }]));
+                    let text = pair.as_str();
+                    let word = |span| Arg::Plain(vec![Expr { kind: ExprKind::Word, span }]);
                     args.extend(text.split_terminator(' ').map(|part| word(place.of_part(text, part))));
                 }
                 Rule::join => joined = true,
@@ -483,7 +496,8 @@ impl<'t> Builder<'t> {
         if pair.as_rule() != Rule::by_name {
             return self.expr(pair);
         }
-        let (span, (name, value)) = (self.span_of(&pair), self.field(pair));
+        let span = self.span_of(&pair);
+        let (name, value) = self.field(pair);
         Expr { kind: ExprKind::Named(name, Box::new(value)), span }
     }
 
@@ -497,7 +511,8 @@ impl<'t> Builder<'t> {
         let base = span.start as usize + 1 - self.offset;
         // Where the last template ends. This is searched once, and not for each `${{`.
         let last_end = LazyCell::new(|| body.rfind("}}"));
-        let (mut parts, mut text) = (Vec::new(), String::new());
+        let mut parts = Vec::new();
+        let mut text = String::new();
         let mut text_start = 0;
         let mut i = 0;
         while let Some(c) = body[i..].chars().next() {

@@ -149,7 +149,8 @@ impl<'t> Place<'t> {
     }
 
     fn quotes(&self) -> Option<ForeignSyntax> {
-        let (rest, at) = (self.rest, self.at);
+        let rest = self.rest;
+        let at = self.at;
         if rest.starts_with('"') && first(rest, None).0 == Kind::OpenText {
             let end = rest.lines().next().map_or(1, |l| l.trim_end().len());
             return Some(ForeignSyntax { problem: Problem::UnclosedString, at: at..at + end, fix: None });
@@ -210,7 +211,8 @@ impl<'t> Place<'t> {
 
     /// Recognizes signs that have a meaning in other languages.
     fn sign(&self) -> Option<ForeignSyntax> {
-        let (rest, at) = (self.rest, self.at);
+        let rest = self.rest;
+        let at = self.at;
         if rest.starts_with('\u{a0}') {
             return Some(self.report("this is a non-breaking space", "write a plain space", 2).fix(" "));
         }
@@ -252,7 +254,10 @@ impl<'t> Place<'t> {
 
     /// Recognizes the ways in which other languages pass a value.
     fn equals(&self) -> Option<ForeignSyntax> {
-        let (rest, before, last, at) = (self.rest, self.before, self.last, self.at);
+        let rest = self.rest;
+        let before = self.before;
+        let last = self.last;
+        let at = self.at;
         // The `=` of `let name = STEP` does not pass an argument.
         if first_word(self.text) == "let" && !before.contains('=') {
             return None;
@@ -344,7 +349,8 @@ impl<'t> Place<'t> {
 
     /// Recognizes a task with several words in an order: `order by is leader(node) last`.
     fn order(&self) -> Option<ForeignSyntax> {
-        let (first, (others, _)) = (self.before.split_once(" order by ")?.1, self.rest.split_once('(')?);
+        let first = self.before.split_once(" order by ")?.1;
+        let (others, _) = self.rest.split_once('(')?;
         let words: Vec<&str> = iter::once(first).chain(others.split(' ')).collect();
         let instead = format!("rename the task, for example to `{}`", words.join("_"));
         let found =

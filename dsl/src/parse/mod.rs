@@ -40,7 +40,8 @@ const PART_SIZE: usize = 16 * 1024;
 /// Parses a file.
 pub(crate) fn parse(file: FileId, text: &str) -> (ast::File, Vec<Diagnostic>) {
     let parts = parse_parts(file, text, |part| part);
-    let (mut tree, mut found) = (ast::File::default(), Vec::new());
+    let mut tree = ast::File::default();
+    let mut found = Vec::new();
     tree.items.reserve(parts.iter().map(|(part, _)| part.items.len()).sum());
     for (part, problems) in parts {
         tree.items.extend(part.items);
@@ -96,7 +97,10 @@ fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Dia
         return Err(Problem::Binary.of_file());
     }
     // A `)` does not close a block, so braces are counted separately.
-    let (mut braces, mut others, mut starts, mut quotes) = (0usize, 0usize, vec![0], Vec::new());
+    let mut braces = 0usize;
+    let mut others = 0usize;
+    let mut starts = vec![0];
+    let mut quotes = Vec::new();
     for (at, mark) in Marks::new(text) {
         match mark {
             b'(' | b'[' | b'{' if braces + others == MAX_DEPTH => {

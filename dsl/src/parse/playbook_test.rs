@@ -9,7 +9,8 @@ use crate::ast::*;
 impl Builder<'_> {
     /// Builds a test from its name and its block.
     pub(super) fn test(&mut self, mut inner: Pairs<'_, Rule>) -> Test {
-        let (name, block) = (self.atom(next(&mut inner)), next(&mut inner));
+        let name = self.atom(next(&mut inner));
+        let block = next(&mut inner);
         let span = self.span_of(&block);
         let mut test = Test { name, lines: TestLines::default(), block: Block { stmts: Vec::new(), span } };
         block.into_inner().for_each(|line| self.test_line(&mut test, line));
@@ -17,7 +18,8 @@ impl Builder<'_> {
     }
 
     fn test_line(&mut self, Test { lines, block, .. }: &mut Test, pair: Pair<'_, Rule>) {
-        let (at, mut inner) = (self.span_of(&pair), pair.clone().into_inner());
+        let at = self.span_of(&pair);
+        let mut inner = pair.clone().into_inner();
         match pair.as_rule() {
             Rule::missing_close => self.missing_close(at, block.span),
             Rule::invalid_test => self.found.push(syntax_error::test(self.written(&pair), at)),
@@ -36,7 +38,8 @@ impl Builder<'_> {
             Rule::test_answer => lines.answers.push(self.answer(inner)),
             Rule::test_approve => lines.approved.push(self.atom(next(&mut inner))),
             Rule::test_node => {
-                let (word, node) = (self.next_span(&mut inner), self.next_span(&mut inner));
+                let word = self.next_span(&mut inner);
+                let node = self.next_span(&mut inner);
                 lines.nodes.push(NodeEvent { word, node, options: inner.map(|p| self.named(p)).collect() });
             }
             Rule::test_set => lines.set.extend(inner.map(|p| self.named(p))),
@@ -53,7 +56,8 @@ impl Builder<'_> {
     }
 
     fn expect(&mut self, pair: Pair<'_, Rule>) -> Expect {
-        let (rule, mut inner) = (pair.as_rule(), pair.into_inner());
+        let rule = pair.as_rule();
+        let mut inner = pair.into_inner();
         let first = next(&mut inner);
         match rule {
             Rule::expect_plan => Expect::Plan(self.atom(first)),

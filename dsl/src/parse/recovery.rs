@@ -32,8 +32,10 @@ impl<'t> Builder<'t> {
 
     /// Returns each block with the text before it.
     fn blocks(&mut self, text: &'t str, at: usize) -> Vec<(Span, Block)> {
-        let (mut blocks, mut marks) = (Vec::new(), Marks::new(text));
-        let (mut start, mut line_end) = (0, 0);
+        let mut blocks = Vec::new();
+        let mut marks = Marks::new(text);
+        let mut start = 0;
+        let mut line_end = 0;
         loop {
             // A line can have many blocks, so its end is searched only once.
             if start >= line_end {
@@ -47,8 +49,12 @@ impl<'t> Builder<'t> {
             let input = parser_input(written);
             let parsed = Grammar::parse(Rule::block, &input);
             let Some(pair) = parsed.ok().and_then(|mut pairs| pairs.next()) else { break };
-            let (head, end) = (self.span(at + start, at + open), open + pair.as_str().len());
-            let (around, offset, missing, known) = (self.source, self.offset, self.missing, self.found.len());
+            let head = self.span(at + start, at + open);
+            let end = open + pair.as_str().len();
+            let around = self.source;
+            let offset = self.offset;
+            let missing = self.missing;
+            let known = self.found.len();
             (self.source, self.offset) = (written, offset + at + open);
             blocks.push((head, self.block(pair)));
             (self.source, self.offset) = (around, offset);

@@ -191,7 +191,8 @@ fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
 
 /// Returns whether a word is probably in a string that a quote has ended too early: `"say "word" again"`.
 fn follows_inner_quote(text: &str, at: usize) -> bool {
-    let (before, line) = (&text[..at], text[at..].lines().next().unwrap_or_default());
+    let before = &text[..at];
+    let line = text[at..].lines().next().unwrap_or_default();
     let word = first_word(line);
     let rest = &line[word.len()..];
     // `"""` strings have no escapes, and `name=` is an argument without a space before it.

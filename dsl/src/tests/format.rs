@@ -43,7 +43,8 @@ fn check_unchanged(text: &str, formatted: &str) {
 
 /// Returns the comments of a text without their white space.
 fn comments(text: &str) -> Vec<String> {
-    let (mut found, mut rest) = (Vec::new(), text);
+    let mut found = Vec::new();
+    let mut rest = text;
     while let Some(at) = rest.find(['"', '#']) {
         rest = &rest[at..];
         let end = if let Some(raw) = rest.strip_prefix("\"\"\"") {

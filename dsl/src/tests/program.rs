@@ -248,7 +248,9 @@ fn a_test_describes_what_happens_on_its_nodes() {
     )]);
     let test = &checked.tests[0];
     assert_eq!((test.shape.0.as_str(), test.is_playbook), ("hosts:a,b", true));
-    let (line, node, output) = ("x".to_string(), Some("a".to_string()), "1".to_string());
+    let line = "x".to_string();
+    let node = Some("a".to_string());
+    let output = "1".to_string();
     assert_eq!(test.answers, [Answer { line, node, output, exit: 2, after: 60_000 }]);
     assert_eq!(test.approved, ["go on?"]);
     let join = &test.joins[0];

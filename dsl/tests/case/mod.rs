@@ -169,7 +169,8 @@ impl Case {
                     Some((end, _)) => format!("{}...", &line[..end]),
                     None => line,
                 };
-                let (text, marks) = (cut(text.to_string()), cut(format!("{marks}{label}")));
+                let text = cut(text.to_string());
+                let marks = cut(format!("{marks}{label}"));
                 out.push_str(&format!("  | {text}\n  | {marks}\n"));
             }
             for hint in &d.hints {

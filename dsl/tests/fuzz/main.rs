@@ -173,8 +173,10 @@ fn number(variable: &str) -> Option<u64> {
 #[test]
 fn no_input_causes_a_panic_a_hang_or_a_contradiction() {
     let fuzz = Fuzz::new();
-    let (from, count) = (number("KUP_FUZZ_FROM").unwrap_or(0), number("KUP_FUZZ").unwrap_or(INPUTS));
-    let (start, at) = (Instant::now(), AtomicU64::new(from));
+    let from = number("KUP_FUZZ_FROM").unwrap_or(0);
+    let count = number("KUP_FUZZ").unwrap_or(INPUTS);
+    let start = Instant::now();
+    let at = AtomicU64::new(from);
     let (stop, stopped) = std::sync::mpsc::channel::<()>();
     std::thread::scope(|scope| {
         let at = &at;

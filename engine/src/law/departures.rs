@@ -82,7 +82,8 @@ pub(super) fn judge(judge: &mut Judge<'_>) {
 
 /// Reports a plan that drains the last worker although no step before can have added a new one.
 fn judge_workers(judge: &mut Judge<'_>, departures: &[&Fact<'_>]) {
-    let (plan, room) = (judge.plan, room(judge.inventory));
+    let plan = judge.plan;
+    let room = room(judge.inventory);
     let deletions = departures.iter().filter(|fact| fact.name == Name::Deleted && room.contains(fact.of));
     let deletions: HashMap<&str, StepId> = deletions.map(|fact| (fact.of, fact.step)).collect();
     let Some((node, last)) = deletions.iter().max_by_key(|(_, step)| **step) else { return };
@@ -125,7 +126,8 @@ pub(super) fn may_be_replaced(judge: &Judge<'_>, worker: &str, step: StepId) -> 
 /// while so many have left that the others need it.
 fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &HashSet<&str>, what: &str) {
     const LAW: Law = Law::OneControlPlaneAtATime;
-    let (plan, all) = (judge.plan, servers.len());
+    let plan = judge.plan;
+    let all = servers.len();
     let departures: Vec<&&Fact<'_>> = departures.iter().filter(|fact| servers.contains(fact.of)).collect();
     // The verbs refuse to remove the only server.
     if departures.is_empty() || all < 2 {
@@ -135,7 +137,8 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
     let joins = plan.ids().filter(is_wanted).filter_map(|id| Some((rejoined(plan.step(id))?, id)));
     let joins: Vec<(&str, StepId)> = joins.filter(|(node, _)| servers.contains(node)).collect();
     for fact in judge.facts.ensured.iter().filter(|fact| servers.contains(fact.of) && !fact.is_done) {
-        let (id, order) = (fact.step, judge.order);
+        let id = fact.step;
+        let order = judge.order;
         let leaves = fact.name.is_departure();
         let is_outage = fact.name == Name::Interrupted && fact.disrupts && rejoined(plan.step(id)).is_none();
         if !(leaves || is_outage) || !judge.is_new(id, LAW) {

@@ -43,7 +43,8 @@ impl<'p> Facts<'p> {
             if !is_done && !step.work.is_wanted() {
                 continue;
             }
-            let (disrupts, is_command) = (step.effect == Effect::DisruptsNode, is_command(step));
+            let disrupts = step.effect == Effect::DisruptsNode;
+            let is_command = is_command(step);
             let new = |name, of, claim| Fact { step: id, name, of, claim, is_done, disrupts, is_command };
             let read = |claim: &'p Claim| new(claim.name, claim.subject(), &**claim);
             facts.ensured.extend(step.ensures.iter().map(read));

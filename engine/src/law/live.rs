@@ -341,7 +341,8 @@ fn skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) ->
         // A server of k3s or RKE2 gets its kubelet and its API server at the same time.
         let is_combined = step.ensures.iter().any(|claim| claim.is(Name::ApiServer, of));
         cluster.control_plane.iter().find_map(|server| {
-            let (is_own, version) = (server.node == of, server.version.as_ref()?.minor);
+            let is_own = server.node == of;
+            let version = server.version.as_ref()?.minor;
             // On a control plane node, a kubelet uses the API server of that node.
             if kind == Kind::Kubelet && is_server && (!is_own || is_combined) {
                 return None;
@@ -356,7 +357,8 @@ fn skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) ->
             if kind.skew(to, version) <= accepted || step.allows(law) {
                 return None;
             }
-            let (component, node) = (kind.describe(of), &server.node);
+            let component = kind.describe(of);
+            let node = &server.node;
             // Without a connection to its kubelet, the API can show an old version.
             let problem =
                 server.problem.as_ref().map_or(String::new(), |problem| format!(", and {}", problem.reason));

@@ -136,7 +136,8 @@ pub struct Violation {
 /// Returns the laws that some schedule of the plan breaks, in the order of the plan. There is at most one violation for
 /// each line of the playbook and law.
 pub fn violations(plan: &Plan, inventory: &Inventory) -> Vec<Violation> {
-    let (order, facts) = (&Order::new(plan), &Facts::new(plan));
+    let order = &Order::new(plan);
+    let facts = &Facts::new(plan);
     let mut judge = Judge {
         plan,
         inventory,
@@ -243,7 +244,8 @@ impl Judge<'_> {
 
     /// Returns the innermost block that contains two steps, if they can run at the same time.
     fn side_by_side(&self, a: StepId, b: StepId) -> Option<&ScopeKind> {
-        let (plan, order) = (self.plan, self.order);
+        let plan = self.plan;
+        let order = self.order;
         if a == b || order.is_before(a, b) || order.is_before(b, a) {
             return None;
         }

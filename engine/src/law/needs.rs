@@ -142,7 +142,8 @@ fn snapshot_fix(plan: &Plan, id: StepId) -> String {
 
 /// Returns how to fix a need if the plan already has the right steps, but not in every schedule.
 fn unusual_fix(judge: &Judge<'_>, need: &Fact<'_>, claim: &History, ended: &[StepId]) -> Option<String> {
-    let (id, order) = (need.step, judge.order);
+    let id = need.step;
+    let order = judge.order;
     if let Some(end) = ended.first() {
         return (!order.is_before(*end, id)).then(|| order_fix(judge, id, *end));
     }

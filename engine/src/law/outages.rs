@@ -58,7 +58,9 @@ struct Counts<'p> {
 impl<'p> Outages<'p> {
     pub(super) fn new(judge: &Judge<'p>) -> Outages<'p> {
         let Judge { plan, inventory, order, facts, .. } = *judge;
-        let (mut control_plane, mut etcd, mut workers) = (Vec::new(), Vec::new(), Vec::new());
+        let mut control_plane = Vec::new();
+        let mut etcd = Vec::new();
+        let mut workers = Vec::new();
         let mut returns: HashMap<_, Vec<StepId>> = HashMap::with_capacity(facts.ended.len());
         for fact in &facts.ended {
             if let Some(absence) = fact.name.absence() {
@@ -305,7 +307,8 @@ impl<'p> Outages<'p> {
         // The children come after their parent. For each scope, `inner` has the number of its children.
         let mut inner = vec![0; plan.scopes.len()];
         for (i, scope) in plan.scopes.iter().enumerate().rev() {
-            let (id, own) = (ScopeId(i as u32), own[i]);
+            let id = ScopeId(i as u32);
+            let own = own[i];
             let most = match &scope.kind {
                 ScopeKind::Each(lanes) => counts.of_each(lanes),
                 ScopeKind::Parallel => own + inner[i],
@@ -334,7 +337,8 @@ impl<'p> Outages<'p> {
     }
 
     fn report_each(&self, id: ScopeId, lanes: &Lanes, counts: &Counts<'p>, judge: &mut Judge<'_>) {
-        let (most, allowed) = (counts.of_each(lanes), counts.allowed(lanes));
+        let most = counts.of_each(lanes);
+        let allowed = counts.allowed(lanes);
         let stay = lanes.lanes.iter().any(|lane| counts.left.contains_key(lane));
         let mut nodes = HashSet::new();
         let inside = counts.outages.iter().filter(|outage| {

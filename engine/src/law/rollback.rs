@@ -61,7 +61,8 @@ fn undoable(plan: &Plan) -> Vec<StepId> {
         stages.entry(plan.stage_of(plan.step(id).scope).unwrap_or(ScopeId(0))).or_default().push(id);
     }
     // The stages and `when` branches in which the way back has ended.
-    let (mut closed, mut undoable) = (HashSet::new(), Vec::new());
+    let mut closed = HashSet::new();
+    let mut undoable = Vec::new();
     for vertex in toposort(&plan.graph, None).unwrap_or_default() {
         let Vertex::Open(stage) = plan.graph[vertex] else { continue };
         if !matches!(plan.scope(stage).kind, ScopeKind::Stage(_)) {
@@ -120,7 +121,8 @@ fn undo_line(step: &Step) -> String {
 /// Reports steps of `undo` blocks whose needs may not be met.
 fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepId]) {
     let Judge { plan, inventory, .. } = *judge;
-    let (undoable, drains): (HashSet<StepId>, _) = (undoable.iter().copied().collect(), drains(plan));
+    let undoable: HashSet<StepId> = undoable.iter().copied().collect();
+    let drains = drains(plan);
     let blocks =
         || plan.ids().filter(|id| plan.step(*id).changes() && !plan.step(*id).undo.steps().is_empty());
     // The steps that mention each needed claim, also in their `undo` blocks.
@@ -139,7 +141,8 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
     }
     let has_etcd = inventory.nodes.values().any(|node| node.etcd);
     for id in blocks() {
-        let (step, block) = (plan.step(id), plan.step(id).undo_block());
+        let step = plan.step(id);
+        let block = plan.step(id).undo_block();
         for (i, undo) in block.iter().enumerate() {
             // The undo of a step that needs a drained node needs one, too.
             let inherited = step.needs.iter().filter(|need| {
@@ -147,7 +150,8 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                     && is_unknown(undo.effect, &undo.ensures, &undo.ends)
             });
             for need in undo.needs.iter().chain(inherited) {
-                let (name, of) = (need.name, need.subject());
+                let name = need.name;
+                let of = need.subject();
                 let Some(law) = law_of(name) else { continue };
                 let kubelet = inventory.nodes.get(of).and_then(|node| node.kubelet.as_ref());
                 let is_patch = || {
@@ -229,7 +233,8 @@ impl Need<'_> {
     /// Returns `None` if the claim holds whenever the undo of a step starts. Otherwise returns the step that has ended it, if
     /// there is one.
     fn breach(&self, judge: &Judge<'_>, id: StepId, undoable: &HashSet<StepId>) -> Option<Option<StepId>> {
-        let (plan, order) = (judge.plan, judge.order);
+        let plan = judge.plan;
+        let order = judge.order;
         let own =
             |id: StepId| effect_on(&plan.step(id).ensures, &plan.step(id).ends, &|claim| claim == self.claim);
         let with = |holds: bool| {
@@ -328,7 +333,8 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
                     |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), Absence::Stopped));
                 if let Some(member) = inventory.nodes.values().find(runs) {
                     let text = format!("{} while etcd still runs on {}", can_run(undo), member.name);
-                    let (schedule, fix) = (vec![undo_line(undo)], RESTORE_FIX.to_string());
+                    let schedule = vec![undo_line(undo)];
+                    let fix = RESTORE_FIX.to_string();
                     report(judge, undo, Violation { law: Law::NeedsFirst, step: id, text, schedule, fix });
                 }
             }
@@ -357,7 +363,9 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
 
 /// Judges one step of a rollback. `id` is the step that it undoes, and `out` are the nodes that are out of service.
 fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<Outage<'_>, Cause>) {
-    let (plan, inventory, step) = (judge.plan, judge.inventory, judge.plan.step(id));
+    let plan = judge.plan;
+    let inventory = judge.inventory;
+    let step = judge.plan.step(id);
     let Some(node) = taken_out(undo).or_else(|| interrupted(undo)).and_then(|name| inventory.nodes.get(name))
     else {
         return;
@@ -479,7 +487,8 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
                 if let Some((law, text)) = misfit(inventory, &minors, component, from, to) {
                     let fix = "undo only the change of this step: a rollback brings the kubelets back first, and the API servers \
                                last, by one minor version";
-                    let (schedule, fix) = (vec![line(step), undo_line(undo)], fix.to_string());
+                    let schedule = vec![line(step), undo_line(undo)];
+                    let fix = fix.to_string();
                     report(judge, undo, Violation { law, step: id, text, schedule, fix });
                 }
             }
@@ -516,7 +525,8 @@ fn misfit(
         {
             return None;
         }
-        let (this, other) = (kind.describe(node), other_kind.describe(other));
+        let this = kind.describe(node);
+        let other = other_kind.describe(other);
         Some((Law::NoSkew, format!("{this} can be on v1.{to} while {other} is on v1.{minor}")))
     })
 }

@@ -201,7 +201,8 @@ fn a_snapshot_comes_before_the_control_plane() {
 fn a_node_stays_drained_until_its_pods_are_safe() {
     let behind = cluster(NEW, OLD);
     assert_eq!(broken(&behind, &each("workers", &["reboot always=true"])), ["drain-first 3"]);
-    let (install, restart) = ("install kubelet version=v1.34.2", "restart kubelet");
+    let install = "install kubelet version=v1.34.2";
+    let restart = "restart kubelet";
     assert_eq!(broken(&behind, &each("workers", &["drain", install, restart, "uncordon"])), [""; 0]);
     let early = each("workers", &["drain", install, "uncordon", restart]);
     assert_eq!(broken(&behind, &early), ["drain-first 6"]);
@@ -307,7 +308,8 @@ fn writing_a_manifest_restarts_a_static_pod() {
 
 #[test]
 fn a_fix_fits_the_steps_that_the_playbook_has() {
-    let (old, reboot) = (cluster(OLD, OLD), "reboot always=true");
+    let old = cluster(OLD, OLD);
+    let reboot = "reboot always=true";
     let first = |cluster: &Inventory, stages: &str| fixes(cluster, stages).swap_remove(0);
     let sometimes =
         each("workers", &["let a = read command \"a\"", "when a == \"1\" { drain }", reboot, "uncordon"]);
@@ -347,7 +349,8 @@ fn control_plane_nodes_are_out_of_service_one_after_the_other() {
         format!("stage s {{\n  parallel {{\n    {first}\n    {second}\n  }}\n}}")
     };
     let both = ["one-control-plane-at-a-time 3", "one-control-plane-at-a-time 4"];
-    let (reboot, command) = ("reboot drained NODE always=true", "run command \"a\" on=NODE");
+    let reboot = "reboot drained NODE always=true";
+    let command = "run command \"a\" on=NODE";
     assert_eq!(broken(&cluster, &beside(reboot, reboot)), both);
     assert_eq!(broken(&cluster, &beside(command, command)), both);
     assert_eq!(broken(&cluster, &beside(command, "read command \"a\" on=NODE")), [""; 0]);
@@ -489,7 +492,8 @@ task readmit (node: node = here)
 #[test]
 fn a_task_of_the_user_can_drain_a_node_and_bring_it_back() {
     let behind = cluster(NEW, OLD);
-    let (install, restart) = ("install kubelet version=v1.34.2", "restart kubelet");
+    let install = "install kubelet version=v1.34.2";
+    let restart = "restart kubelet";
     let with_tasks = |steps: &[&str]| format!("{}{OWN_TASKS}", each("workers", steps));
     assert_eq!(broken(&behind, &with_tasks(&["evict", install, restart, "readmit"])), [""; 0]);
     assert_eq!(
@@ -518,7 +522,8 @@ fn a_server_is_out_of_service_until_it_returns() {
 
 #[test]
 fn a_pod_that_is_stopped_already_is_stopped_again_after_its_start() {
-    let (stop, start) = ("stop static pods etcd", "start static pods etcd");
+    let stop = "stop static pods etcd";
+    let start = "start static pods etcd";
     let stages = each("control_plane", &[stop, start, stop, start]);
     let plan = planned(&cluster(OLD, OLD), &stages, &["stop static pods"]);
     let wanted: Vec<bool> = plan.steps.iter().take(4).map(|step| step.work.is_wanted()).collect();

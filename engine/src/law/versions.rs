@@ -62,7 +62,8 @@ impl Kind {
 
     /// Returns by how many minor versions a component is too new or too old for an API server.
     pub(super) fn skew(self, own: u32, server: u32) -> u32 {
-        let (newer, older) = (own.saturating_sub(server), server.saturating_sub(own));
+        let newer = own.saturating_sub(server);
+        let older = server.saturating_sub(own);
         match self {
             Kind::ApiServer => (newer + older).saturating_sub(1),
             Kind::Controllers => newer + older.saturating_sub(1),
@@ -197,7 +198,8 @@ impl<'p> Versions<'p> {
         }
         let installed = installed(judge, &changes);
         for VersionClaim { kind, fact, own } in changes {
-            let (id, step) = (fact.step, plan.step(fact.step));
+            let id = fact.step;
+            let step = plan.step(fact.step);
             let is_installed = fact.name == Name::KubeletInstalled;
             let own = own.map(|version| Change { step: id, version, is_certain: !is_installed });
             for node in versions.targets(kind, fact.of) {
@@ -235,7 +237,9 @@ impl<'p> Versions<'p> {
             let of = inventory.nodes.get(node);
             let is_worker = kind == Kind::Kubelet && of.is_none_or(|node| !node.control_plane);
             let start = first_version(kind, of, inventory).map(|version| version.minor);
-            let (changes, unknown, restarts) = (Vec::new(), Vec::new(), Vec::new());
+            let changes = Vec::new();
+            let unknown = Vec::new();
+            let restarts = Vec::new();
             Component { order, kind, node, is_worker, start, changes, unknown, restarts, is_open: false }
         })
     }
@@ -339,7 +343,8 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
                 continue;
             }
             let goes_back = state.is_none() && server.start.is_some_and(|start| version < start);
-            let (this, other) = (component.describe(), server.describe());
+            let this = component.describe();
+            let other = server.describe();
             let mut fix = fix(component.kind, is_newer, goes_back).to_string();
             let is_own = |step: &Step| is_command(step) && step.node.as_deref() == Some(server.node);
             if is_newer && server.steps().next().is_none() && judge.plan.steps.iter().any(is_own) {
@@ -429,7 +434,8 @@ fn installed<'p>(judge: &Judge<'p>, changes: &[VersionClaim<'p>]) -> Installed<'
 /// Returns the change by a step without a version. It brings the version of the last installation before it, or the one
 /// that a probe has found on the node.
 fn followed(judge: &Judge<'_>, id: StepId, installed: &Installed<'_>) -> Option<Change> {
-    let (step, order) = (judge.plan.step(id), judge.order);
+    let step = judge.plan.step(id);
+    let order = judge.order;
     let change = |version: u32, is_certain: bool| Change { step: id, version, is_certain };
     // The first claim decides: `kubeadm upgrade node` brings the version of `kubeadm upgrade apply`, and not that of the
     // installed kubeadm. If the plan has no `apply`, the probe knows the version. `kup check` has no probes.

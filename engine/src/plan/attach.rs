@@ -161,7 +161,8 @@ impl<'p> Draft<'p> {
         if let Some(stage) = stage {
             locals[Attachment::STAGE as usize] = Value::Text(self.plan.scope(stage).key.clone());
         }
-        let (here, settings) = (node.map(String::from), outer.settings.clone());
+        let here = node.map(String::from);
+        let settings = outer.settings.clone();
         Frame { locals, later: outer.waiting_settings().collect(), here, settings, has_no_points: true }
     }
 

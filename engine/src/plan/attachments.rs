@@ -90,7 +90,8 @@ pub fn unmatched_attachments(
 
 fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inventory) -> Diagnostic {
     const ALLOW: &str = "if this is right for some clusters, add `allow no-match \"reason\"` to its block";
-    let (text, span) = (&planned.text, Some(written.span));
+    let text = &planned.text;
+    let span = Some(written.span);
     if planned.points == 0 {
         return finding(
             "K0901",

@@ -149,7 +149,8 @@ impl Frame {
     pub(super) fn inner(&self, args: Args, slots: u32) -> Frame {
         let Args { known: mut locals, later } = args;
         locals.resize((slots as usize).max(locals.len()), Value::None);
-        let (here, settings) = (self.here.clone(), self.settings.clone());
+        let here = self.here.clone();
+        let settings = self.settings.clone();
         Frame { locals, later, here, settings, has_no_points: self.has_no_points }
     }
 
@@ -324,7 +325,9 @@ impl<'p> Draft<'p> {
     }
 
     fn env<'e>(&'e self, frame: &'e Frame) -> Env<'e> {
-        let (locals, later, here) = (&frame.locals, &frame.later, frame.here.as_deref());
+        let locals = &frame.locals;
+        let later = &frame.later;
+        let here = frame.here.as_deref();
         Env { params: self.settings(frame), locals, later, here, it: None, facts: &self.cluster }
     }
 

@@ -28,8 +28,9 @@ impl Draft<'_> {
             }
             facts
         };
-        let (mut needs, mut follows, ends) =
-            (facts(&header.needs), facts(&header.follows), facts(&header.ends));
+        let mut needs = facts(&header.needs);
+        let mut follows = facts(&header.follows);
+        let ends = facts(&header.ends);
         let mut ensures = facts(&header.ensures);
         needs.retain(|need| !law::is_needless_drain(need, &ensures, self.cluster.inventory));
         if let Some(node) = node.filter(|_| changes_node(header.effect)) {
@@ -40,7 +41,8 @@ impl Draft<'_> {
             }
             add(&mut ensures, changed);
         }
-        let (kind, effect) = (header.kind, header.effect);
+        let kind = header.kind;
+        let effect = header.effect;
         UndoClaims { kind, effect, needs, ensures, follows, ends, allow: Vec::new() }
     }
 

@@ -60,7 +60,8 @@ impl<'p> Draft<'p> {
         let canaries = each.canary.as_ref().map(|_| lanes.canary);
         let has_canaries = lanes.canary > 0;
         let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
-        let (mut ids, mut questions) = (Vec::with_capacity(elements.len()), Vec::new());
+        let mut ids = Vec::with_capacity(elements.len());
+        let mut questions = Vec::new();
         let mut inner = frame.clone();
         for element in elements {
             let is_node = matches!(element, Value::Node(_));
@@ -193,7 +194,8 @@ impl<'p> Draft<'p> {
             Some(expr) => self.eval(expr, frame),
             None => Some(Value::None),
         };
-        let (canary, soak) = (value(&each.canary)?, value(&each.soak)?);
+        let canary = value(&each.canary)?;
+        let soak = value(&each.soak)?;
         let mut batches: Vec<usize> = batch.iter().map(|size| size.of(total)).collect();
         let canary = match canary {
             Value::Number(n) => usize::try_from(n).unwrap_or(0),

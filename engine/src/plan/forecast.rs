@@ -294,7 +294,8 @@ impl<'a> Forecast<'a> {
         let mut sweep = self.sweep(false);
         let mut ended = self.sweep(false);
         for id in self.order.steps.iter().copied() {
-            let (i, step) = (id.0 as usize, self.plan.step(id));
+            let i = id.0 as usize;
+            let step = self.plan.step(id);
             let StepFacts { ensures, follows, ends, .. } = self.facts.of_step(id);
             if !wanted[i] && counts[i] && !step.prepares {
                 let is_undone = self.previous[i].is_some_and(|previous| wanted[previous.0 as usize])
@@ -352,7 +353,8 @@ impl<'p> Facts<'p> {
     fn of(plan: &'p Plan) -> Facts<'p> {
         let mut numbers: HashMap<&Claim, usize> = HashMap::new();
         let mut of_node: HashMap<&str, HashSet<usize>> = HashMap::new();
-        let (mut all, mut first) = (Vec::new(), Vec::with_capacity(plan.steps.len()));
+        let mut all = Vec::new();
+        let mut first = Vec::with_capacity(plan.steps.len());
         for step in &plan.steps {
             first.push(all.len());
             for fact in [&step.needs, &step.ensures, &step.follows, &step.ends].into_iter().flatten() {

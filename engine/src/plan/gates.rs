@@ -118,7 +118,8 @@ impl Plan {
         let mut certain = BTreeSet::new();
         for step in self.steps.iter().filter(|step| !approvals.is_empty() && step.changes()) {
             // `when`: the innermost undecided `when`. `inner`: the scope before this one.
-            let (mut when, mut inner) = (None, None);
+            let mut when = None;
+            let mut inner = None;
             for id in self.around(step.scope) {
                 let is_canary = inner.is_some_and(|lane| self.scope(id).kind.canaries().contains(&lane));
                 let gate = Gate::Scope(id);

@@ -654,7 +654,8 @@ impl Plan {
 
     /// Returns the stages that must end before a stage starts.
     pub(crate) fn stages_before(&self, stage: ScopeId) -> HashSet<ScopeId> {
-        let (mut before, mut next) = (HashSet::new(), vec![stage]);
+        let mut before = HashSet::new();
+        let mut next = vec![stage];
         while let Some(stage) = next.pop() {
             next.extend(self.waits_for(stage).filter(|earlier| before.insert(*earlier)));
         }

@@ -76,7 +76,8 @@ impl Draft<'_> {
 
     /// Expands a call into steps, and returns its result.
     fn answer(&mut self, call: &Call, frame: &Frame, depth: usize, into: &mut Vec<UndoStep>) -> Result<Expr> {
-        let (task, args) = (self.task(call), self.args(call, frame)?);
+        let task = self.task(call);
+        let args = self.args(call, frame)?;
         let TaskBody::Steps { body, gives, slots, .. } = &task.body else {
             let step = self.single_step(call, args, frame);
             if !step.later.is_empty() {

@@ -28,7 +28,9 @@ pub fn show(plan: &Plan, inventory: &Inventory) -> String {
     plan.attachments.iter().for_each(|attachment| line(&mut out, 1, &attached(attachment)));
     nodes(&mut out, plan, inventory);
     let deferred = plan.deferred_approvals().into_values().flatten().collect();
-    let (children, approvals, windows) = (plan.children(), plan.needed_approvals(), plan.needed_windows());
+    let children = plan.children();
+    let approvals = plan.needed_approvals();
+    let windows = plan.needed_windows();
     let stages = Stages { plan, children, approvals, deferred, windows };
     stages.gate(&mut out, Gate::Scope(ScopeId(0)), 0);
     let mut last = BTreeSet::new();
@@ -266,7 +268,9 @@ impl Stages<'_> {
                 let plural = if lanes.lanes.len() == 1 { "lane" } else { "lanes" };
                 line(out, depth, &format!("{} {plural}, {}", lanes.lanes.len(), order(lanes)));
                 for pool in lanes.pools.all.iter().filter(|pool| pool.limits(lanes)) {
-                    let (name, count, sizes) = (&pool.name, pool.lanes.len(), at_a_time(&pool.batches));
+                    let name = &pool.name;
+                    let count = pool.lanes.len();
+                    let sizes = at_a_time(&pool.batches);
                     line(out, depth, &format!("pool {name}: {count} lanes, {sizes}"));
                 }
                 let mut windows = lanes.lanes.iter().filter_map(|lane| self.windows.get(&Gate::Scope(*lane)));

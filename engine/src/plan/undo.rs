@@ -122,7 +122,8 @@ impl Draft<'_> {
                     steps.extend(self.flatten(chosen, frame, depth)?);
                 }
                 Stmt::Each(each) => {
-                    let (mut inner, first) = (frame.clone(), steps.len());
+                    let mut inner = frame.clone();
+                    let first = steps.len();
                     for element in elements(self.eval_in(&each.over, frame)?) {
                         inner.set_element(each.slot, element);
                         steps.extend(self.flatten(&each.body, &inner, depth)?);
@@ -145,7 +146,8 @@ impl Draft<'_> {
         let with_settings = (!matches.is_empty())
             .then(|| Frame { settings: self.settings_at(&matches, frame), ..frame.clone() });
         let frame = with_settings.as_ref().unwrap_or(frame);
-        let (task, args) = (self.task(call), self.args(call, frame)?);
+        let task = self.task(call);
+        let args = self.args(call, frame)?;
         let mut steps = if let TaskBody::Steps { body, slots, policy, .. } = &task.body {
             if depth >= DEEPEST {
                 return Err(too_deep(task, call.span));
@@ -177,7 +179,8 @@ impl Draft<'_> {
         let task = self.task(call);
         let (timeout, retry) =
             Policies::default().with(&call.policy).limits(&task.header.policy, self.settings(frame));
-        let (action, node) = (self.action(task), node_of(task, &args.known));
+        let action = self.action(task);
+        let node = node_of(task, &args.known);
         let text = self.text(task, &args, frame.here.as_deref());
         let (args, later) = args.by_name(task);
         let long = task.header.long || call.policy.long;

@@ -18,7 +18,8 @@ impl Plan {
             let (canaries, others) = within.split_at(scope.kind.canaries().len());
             let groups =
                 if scope.kind.keeps_order() { within.chunks(1).collect() } else { vec![canaries, others] };
-            let (mut found, mut is_over) = (Vec::new(), false);
+            let mut found = Vec::new();
+            let mut is_over = false;
             for group in groups {
                 if is_over {
                     break;

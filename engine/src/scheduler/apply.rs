@@ -249,7 +249,9 @@ impl State {
                 if plan.hooks[fired.hook as usize].holds() {
                     self.scope_mut(fired.scope).blocking_hooks += 1;
                 }
-                let (fired, reason, output) = (*fired, reason.clone(), output.clone());
+                let fired = *fired;
+                let reason = reason.clone();
+                let output = output.clone();
                 let open = OpenHook { fired, reason, output, waits: String::new(), stopped: false };
                 self.hooks.insert(fired.number, open);
             }

@@ -47,7 +47,8 @@ impl Scheduler {
     ) -> Result<Vec<Call>, Failure> {
         // For example, a hook receives the data of its event and no arguments of a step.
         let Some(id) = operation.step() else { return Ok(Vec::new()) };
-        let (step, record) = (self.plan.step(id), self.state.step(id));
+        let step = self.plan.step(id);
+        let record = self.state.step(id);
         let key = with_round(step.key.clone(), record.round);
         let mut actions = vec![(key, &step.action, &step.args, &step.later)];
         if let Undo::Steps(steps) = &step.undo {

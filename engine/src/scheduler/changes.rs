@@ -82,7 +82,8 @@ impl Scheduler {
     /// Returns whether a step waits for the result of a command, a script or a file of the user on a node. An equal step that
     /// has ended since the change has seen this result already.
     pub fn follows_own_change(&self, id: StepId, node: &str) -> bool {
-        let (step, changes) = (self.plan.step(id), &self.state.changes);
+        let step = self.plan.step(id);
+        let changes = &self.state.changes;
         let Some(change) = changes.own.get(node) else { return false };
         let is_new = changes.awaited.get(&step.text).is_none_or(|awaited| awaited < change);
         follows_change_of(step, node) || (follows_change_of(step, ANY) && is_new)

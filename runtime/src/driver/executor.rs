@@ -77,8 +77,10 @@ impl Executor {
     ) -> Executor {
         let nodes = session.inventory.nodes.iter().map(|(name, node)| (name.clone(), Arc::new(node.clone())));
         let servers = session.inventory.nodes.values().filter(|node| node.control_plane || node.etcd);
-        let (nodes, servers) = (nodes.collect(), servers.map(|node| node.name.clone()).collect());
-        let (session, first_polls) = (Arc::new(session), Arc::default());
+        let nodes = nodes.collect();
+        let servers = servers.map(|node| node.name.clone()).collect();
+        let session = Arc::new(session);
+        let first_polls = Arc::default();
         let removed = Arc::new(Mutex::new((Vec::new(), session.clone())));
         Executor { plan, actions, nodes, session, servers, removed, first_polls, results, applications: None }
     }
@@ -384,7 +386,8 @@ impl Executor {
 
     /// Returns the input for a successful attempt. The result must have the type that the verb declares.
     fn done(&self, step: StepId, attempt: u32, returned: Returned) -> Input {
-        let (what, value) = (self.plan.step(step), &returned.value);
+        let what = self.plan.step(step);
+        let value = &returned.value;
         match &what.gives {
             Some(ty) if !ty.holds(value) => {
                 let text =
@@ -650,8 +653,10 @@ impl Executor {
         waiting: OnWait<'_>,
     ) -> Result<Returned, Failure> {
         let Job { action, cx } = job;
-        let (clock, mut last) = (&cx.ports.clock, Reason::default());
-        let (start, mut was_blocked) = (clock.now(), false);
+        let clock = &cx.ports.clock;
+        let mut last = Reason::default();
+        let start = clock.now();
+        let mut was_blocked = false;
         loop {
             match guarded(action.poll(cx, &handle)).await? {
                 Progress::Done(value) => return Ok(value.into()),

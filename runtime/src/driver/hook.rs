@@ -47,7 +47,8 @@ impl Executor {
             ("stage", stage(&self.plan, fired.scope).unwrap_or_default()),
             ("step", &*step_text),
         ];
-        let (mut said, mut broke) = (Vec::new(), Vec::new());
+        let mut said = Vec::new();
+        let mut broke = Vec::new();
         for (i, step) in hook.steps.iter().enumerate() {
             let args = step.args.iter().map(|(name, value)| {
                 let filled = match self.actions.is_line(&step.action, name) {

@@ -102,7 +102,8 @@ pub async fn drive(
     let Run { scheduler, journal, actions, session } = run;
     let clock = session.ports.clock.clone();
     // A resumed run continues its time where the journal ends. The pause does not count.
-    let (base, start) = (Duration::from_millis(journal.last_at()), clock.now());
+    let base = Duration::from_millis(journal.last_at());
+    let start = clock.now();
     let elapsed = || base + clock.now().saturating_sub(start);
     let (sender, mut results) = mpsc::unbounded_channel();
     scheduler.set_inventory(&session.inventory);
@@ -132,12 +133,14 @@ pub async fn drive(
     windows.tell(scheduler, millis(elapsed()), clock.wall());
     let mut now = millis(elapsed());
     let mut has_input = false;
-    let (mut events, mut operations): (_, Vec<Operation>) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut operations: Vec<Operation> = Vec::new();
     loop {
         // A probe changes nothing, so it does not have to wait for the disk. If it needs no I/O, its answer
         // is there at once, and the events that follow share the same sync. All other operations wait for the
         // sync.
-        let (mut room, mut outcome) = (MAX_ROUND, None);
+        let mut room = MAX_ROUND;
+        let mut outcome = None;
         let flood = loop {
             while let Some(event) = scheduler.poll_event() {
                 let ends = matches!(event, Event::RunFinished { outcome: Outcome::Done | Outcome::Paused });
@@ -230,7 +233,8 @@ pub async fn drive(
 
 /// Returns the calls of an operation. Fails if the operation would read a local file that must not change, and has changed.
 fn checked_calls(executor: &Executor, scheduler: &Scheduler, operation: &Operation) -> Calls {
-    let (calls, plan) = (executor.calls(scheduler, operation)?, &executor.plan);
+    let calls = executor.calls(scheduler, operation)?;
+    let plan = &executor.plan;
     let reads_files = match operation {
         Operation::Undo { step, .. } => matches!(plan.step(*step).undo, Undo::Steps(_)),
         operation => matches!(operation, Operation::Probe(..) | Operation::Start { .. }),

@@ -34,7 +34,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Probes all steps of a plan that can be probed before the run. This cannot change anything. A probe without
 /// an answer within the step's timeout counts as failed.
 pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> HashMap<StepId, ProbeResult> {
-    let (secrets, clock) = (&session.secrets, &*session.ports.clock);
+    let secrets = &session.secrets;
+    let clock = &*session.ports.clock;
     secrets.reveal_for_plan(plan).await;
     let results = mpsc::unbounded_channel().0;
     let executor = Executor::new(plan.clone(), actions.clone(), session.for_probes(), results);
@@ -59,7 +60,8 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
         (id, answer.map_err(|failure| secrets.mask_failure(failure)))
     };
     let mut answers = HashMap::with_capacity(asked.len());
-    let (mut asked, mut pending) = (asked.into_iter(), FuturesUnordered::new());
+    let mut asked = asked.into_iter();
+    let mut pending = FuturesUnordered::new();
     loop {
         while pending.len() < MAX_PENDING
             && let Some(id) = asked.next()

@@ -40,7 +40,9 @@ pub async fn rebuild(
     let _watch = executor.watch_applications(&scheduler.state().applications);
     let mut executor = Arc::new(executor);
     let at_once = failed_at_once(events);
-    let (start, mut under_way, mut failed) = (clock.now(), UnderWay::default(), Vec::new());
+    let start = clock.now();
+    let mut under_way = UnderWay::default();
+    let mut failed = Vec::new();
     for (at, event) in events {
         let rest = (start + Duration::from_millis(*at)).saturating_sub(clock.now());
         if !rest.is_zero() {

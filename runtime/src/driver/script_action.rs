@@ -61,7 +61,9 @@ impl Script {
     async fn run(&self, ports: &Ports) -> Result<Verdict, String> {
         let mut answers: Vec<Answer> = Vec::new();
         loop {
-            let (text, variables, given) = (self.text.clone(), self.variables.clone(), answers.clone());
+            let text = self.text.clone();
+            let variables = self.variables.clone();
+            let given = answers.clone();
             let run = move || script::run(&text, &variables, &given);
             // A simulated run must be reproducible, so its scripts do not run on another thread.
             let result = match &ports.http {
@@ -114,7 +116,8 @@ impl Script {
             false => self.get(http, address, headers).await,
         };
         // The server may repeat a secret in its answer, so secrets are masked.
-        let (body, error) = (self.secrets.mask_data(answer.body), self.secrets.mask(answer.error));
+        let body = self.secrets.mask_data(answer.body);
+        let error = self.secrets.mask(answer.error);
         Ok(Answer { body, error, ..answer })
     }
 
@@ -230,7 +233,8 @@ fn allowed(url: &str, hosts: &[String], is_secret: bool) -> Result<(), String> {
 /// Checks that the playbook lists the host of an address.
 fn listed(url: &str, hosts: &[String]) -> Result<(), String> {
     let uri: Uri = url.parse().map_err(|_| format!("`{url}` is not a URL"))?;
-    let (scheme, host) = (uri.scheme_str().unwrap_or_default(), uri.host().unwrap_or_default());
+    let scheme = uri.scheme_str().unwrap_or_default();
+    let host = uri.host().unwrap_or_default();
     let usual = match scheme {
         "http" => 80,
         "https" => 443,

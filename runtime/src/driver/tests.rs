@@ -182,7 +182,8 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         graph.add_edge(open, close, ());
     }
     let scope = Scope { kind: ScopeKind::Playbook, key: String::new(), parent: None, open, close };
-    let (params, origins) = (IndexMap::new(), IndexMap::new());
+    let params = IndexMap::new();
+    let origins = IndexMap::new();
     Plan {
         applications: None,
         attachments: Vec::new(),

@@ -46,7 +46,8 @@ struct Part {
 /// the first line announces, and one more byte.
 pub fn read_packed(path: &Path) -> io::Result<Vec<u8>> {
     const MAX_HEAD: u64 = 1 << 16;
-    let (mut file, mut packed) = (BufReader::new(File::open(path)?), Vec::new());
+    let mut file = BufReader::new(File::open(path)?);
+    let mut packed = Vec::new();
     file.by_ref().take(MAX_HEAD).read_until(b'\n', &mut packed)?;
     let parts = serde_json::from_slice::<Head>(&packed).map(|head| head.files).unwrap_or_default();
     file.take(parts.iter().fold(1, |sum: u64, part| sum.saturating_add(part.bytes as u64)))
@@ -57,7 +58,8 @@ pub fn read_packed(path: &Path) -> io::Result<Vec<u8>> {
 impl RunDir {
     /// Returns the whole run as one file.
     pub fn pack(&self) -> Result<Vec<u8>, JournalError> {
-        let (mut files, mut body) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut body = Vec::new();
         for name in FILES {
             let path = self.path().join(name);
             let bytes = match fs::read(&path) {

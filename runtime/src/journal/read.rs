@@ -65,8 +65,11 @@ impl Records {
         if header.plan != plan {
             return Err(JournalError::OtherRun { found: header.plan, wanted: plan.to_string() });
         }
-        let (mut offset, mut events, mut chain) = (first + 1, Vec::new(), header.chain());
-        let (mut clock, mut times) = (header.clock, Vec::new());
+        let mut offset = first + 1;
+        let mut events = Vec::new();
+        let mut chain = header.chain();
+        let mut clock = header.clock;
+        let mut times = Vec::new();
         while offset < bytes.len() {
             let rest = &bytes[offset..];
             let length = rest.iter().position(|b| *b == b'\n');
@@ -94,7 +97,8 @@ impl Records {
             chain = hash;
             offset += length.map_or(rest.len(), |n| n + 1);
         }
-        let (end, bytes) = (offset as u64, (bytes.len() - offset) as u64);
+        let end = offset as u64;
+        let bytes = (bytes.len() - offset) as u64;
         let incomplete = (bytes > 0).then_some(IncompleteRecord { offset: end, bytes });
         Ok(Records { header, events, times, incomplete, chain, end })
     }

@@ -177,7 +177,8 @@ fn header(plan: &str) -> Header {
 #[test]
 fn the_clock_times_of_records_include_the_time_in_which_the_machine_slept() {
     let root = tempfile::tempdir().unwrap();
-    let (folder, stored) = (Store::new(root.path()).create("r").unwrap(), stored());
+    let folder = Store::new(root.path()).create("r").unwrap();
+    let stored = stored();
     let header = Header { clock: Some(50_000), ..header(&stored.digest) };
     let mut journal = folder.begin(&header, &stored.plan, false).unwrap();
     let times = journal.times();
@@ -190,7 +191,8 @@ fn the_clock_times_of_records_include_the_time_in_which_the_machine_slept() {
 }
 
 fn events() -> Vec<(u64, Event)> {
-    let (cordon, drain) = (StepId(0), StepId(1));
+    let cordon = StepId(0);
+    let drain = StepId(1);
     let finding = Finding {
         kind: "disk-space".into(),
         places: vec!["w1".into(), "w2".into()],
@@ -441,7 +443,8 @@ fn records_that_only_inform_can_wait_for_the_next_sync() {
             Ok(())
         }
     }
-    let (root, original) = (tempfile::tempdir().unwrap(), Original::default());
+    let root = tempfile::tempdir().unwrap();
+    let original = Original::default();
     let folder = Store::new(root.path()).create("r").unwrap();
     let mut journal = folder.begin(&header("d1"), &plan(), false).unwrap();
     journal.keep_in(Box::new(original.clone()));
@@ -463,7 +466,8 @@ fn a_journal_without_a_file_counts_its_records() {
 
 #[test]
 fn a_stored_plan_is_the_plan() {
-    let (one, text) = (stored(), stored().to_json().unwrap());
+    let one = stored();
+    let text = stored().to_json().unwrap();
     let two = StoredPlan::from_json(&text).unwrap();
     assert_eq!((&one.plan.steps, &one.plan.scopes), (&two.plan.steps, &two.plan.scopes));
     assert_eq!((&one.plan.params, &one.plan.on_failure), (&two.plan.params, &two.plan.on_failure));
@@ -637,7 +641,8 @@ fn a_released_run_is_written_as_it_was_read() {
         let recorded = run.read(&stored).unwrap();
         let copy = store.create("copy").unwrap();
         copy.begin(&recorded.header, &stored.plan, false).unwrap().append(&recorded.events).unwrap();
-        let (was, is) = (text(&run, "journal.jsonl"), text(&copy, "journal.jsonl"));
+        let was = text(&run, "journal.jsonl");
+        let is = text(&copy, "journal.jsonl");
         assert!(was == is, "the journal of {}", path.display());
     }
 }

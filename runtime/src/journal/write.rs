@@ -149,7 +149,8 @@ impl Journal {
 
     /// Corrects the clock if it differs from the time source. Returns its new value.
     fn correct_clock(&self, at: u64) -> Option<u64> {
-        let (clock, right) = (self.clock.as_ref()?, self.time_source.as_ref()?(at).saturating_sub(at));
+        let clock = self.clock.as_ref()?;
+        let right = self.time_source.as_ref()?(at).saturating_sub(at);
         let is_wrong = clock.load(Ordering::Relaxed).abs_diff(right) >= MAX_DRIFT;
         is_wrong.then_some(right).inspect(|right| clock.store(*right, Ordering::Relaxed))
     }

@@ -65,7 +65,8 @@ impl Store {
             (&Method::PATCH, body) => {
                 let Some(mut lease) = self.lease.clone() else { return status(404) };
                 for op in body.as_array().unwrap() {
-                    let (path, value) = (op["path"].as_str().unwrap(), &op["value"]);
+                    let path = op["path"].as_str().unwrap();
+                    let value = &op["value"];
                     match op["op"].as_str().unwrap() {
                         "test" if lease.pointer(path) != Some(value) => return status(422),
                         "test" => {}
@@ -156,7 +157,9 @@ async fn an_abandoned_lease_is_watched_for_its_duration_and_then_taken() {
     drop(ask(&cluster, "one", 0).await.unwrap());
     assert!(matches!(ask(&cluster, "two", 0).await, Err(LockError::Held { .. })));
     wait(61).await;
-    let (ports, root, begun) = (cluster.ports(0), tempfile::tempdir().unwrap(), tokio::time::Instant::now());
+    let ports = cluster.ports(0);
+    let root = tempfile::tempdir().unwrap();
+    let begun = tokio::time::Instant::now();
     let mut told = Vec::new();
     let mut tell = |text: &str| told.push(text.to_string());
     let lock = Lock::acquire_with(&ports, root.path(), "u-1", "two", &who("b"), OnConflict::Fail, &mut tell)
@@ -187,9 +190,11 @@ async fn a_run_that_is_resumed_takes_its_own_lease_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_run_on_another_machine_keeps_its_lease_until_it_is_taken_over() {
-    let (cluster, root) = (Cluster::default(), tempfile::tempdir().unwrap());
+    let cluster = Cluster::default();
+    let root = tempfile::tempdir().unwrap();
     let first = ask(&cluster, "one", 0).await.unwrap();
-    let (ports, me) = (cluster.ports(0), who("elsewhere"));
+    let ports = cluster.ports(0);
+    let me = who("elsewhere");
     // A copy of the run's directory does not give access to its lock.
     let copied = Lock::acquire(&ports, root.path(), "u-1", "one", &me).await;
     assert!(matches!(copied, Err(LockError::Held { .. })));
@@ -216,7 +221,8 @@ async fn a_run_on_another_machine_keeps_its_lease_until_it_is_taken_over() {
 async fn the_pod_that_replaces_another_one_has_its_host_name_but_not_its_lock() {
     let cluster = Cluster::default();
     let ask = async |run: &str, pod: &str, on_conflict: OnConflict| {
-        let (ports, root) = (cluster.ports(0), tempfile::tempdir().unwrap());
+        let ports = cluster.ports(0);
+        let root = tempfile::tempdir().unwrap();
         let who = who(&format!("dev-0/{pod}"));
         Lock::acquire_with(&ports, root.path(), "u-1", run, &who, on_conflict, &mut |_: &str| {}).await
     };
@@ -271,7 +277,8 @@ async fn who_lost_the_lease_is_told_who_took_it() {
 
 #[tokio::test(start_paused = true)]
 async fn the_run_that_broke_the_only_api_may_mend_it() {
-    let (cluster, root) = (Cluster::default(), tempfile::tempdir().unwrap());
+    let cluster = Cluster::default();
+    let root = tempfile::tempdir().unwrap();
     let ask = async |run: &str| Lock::acquire(&cluster.ports(0), root.path(), "u-1", run, &who("a")).await;
     drop(ask("one").await.unwrap());
     cluster.down(true);
@@ -287,7 +294,8 @@ async fn the_run_that_broke_the_only_api_may_mend_it() {
 /// Simulates an etcd that was restored from a backup of the run `old`. It contains the lease of that run,
 /// from a minute ago.
 async fn restored(resumed: bool) -> (Cluster, tempfile::TempDir, Lock) {
-    let (cluster, root) = (Cluster::default(), tempfile::tempdir().unwrap());
+    let cluster = Cluster::default();
+    let root = tempfile::tempdir().unwrap();
     let ask = async |run: &str| Lock::acquire(&cluster.ports(0), root.path(), "u-1", run, &who("a")).await;
     let old = ask("old").await.unwrap();
     let saved = cluster.0.lock().unwrap().lease.clone();

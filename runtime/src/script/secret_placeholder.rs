@@ -102,7 +102,8 @@ pub(super) fn with_encoding(text: &str, encoding: Encoding) -> String {
 }
 
 fn replaced(text: &str, with: impl Fn(&Placeholder<'_>) -> Option<String>) -> String {
-    let (mut out, mut from) = (String::with_capacity(text.len()), 0);
+    let mut out = String::with_capacity(text.len());
+    let mut from = 0;
     for placeholder in placeholders(text) {
         if let Some(with) = with(&placeholder) {
             out.push_str(&text[from..placeholder.at.start]);

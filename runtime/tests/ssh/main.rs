@@ -121,7 +121,8 @@ async fn a_command_that_a_file_remembers_runs_once_whoever_asks_for_it() {
     let Some(sshd) = Sshd::start() else { return };
     let (_shells, shell) = sshd.shell();
     let at = |name: &str| sshd.path(name).display().to_string();
-    let (marker, log) = (at("new folder/a b.once"), at("log of it"));
+    let marker = at("new folder/a b.once");
+    let log = at("log of it");
     let command =
         |line: String| Command::change(["sh".to_string(), "-c".into(), line]).with_env("X", "a 'b'");
     let once = async |line: String| shell.once(&command(line), &marker).await.unwrap();

@@ -57,18 +57,22 @@ async fn a_password_reaches_sudo_and_nothing_else() {
     // Commands with a standard input, several at the same time.
     let fed = |text: &str| Command { stdin: text.into(), ..root("id -u; cat") };
     let all = join_all((0..6).map(|n| {
-        let (shell, command) = (shell.clone(), fed(&format!("line {n}")));
+        let shell = shell.clone();
+        let command = fed(&format!("line {n}"));
         async move { shell.run(&command).await.unwrap().stdout }
     }));
     assert_eq!(all.await, (0..6).map(|n| format!("0\nline {n}")).collect::<Vec<_>>());
     // The password is not visible in the arguments and environments of any process.
     let look = "cat /proc/[0-9]*/cmdline /proc/[0-9]*/environ 2> /dev/null | tr '\\0' ' ' | grep -c 'correct hors[e]'";
-    let (seen, fed_seen) = (root(look), Command { stdin: b"x".to_vec(), ..root(look) });
+    let seen = root(look);
+    let fed_seen = Command { stdin: b"x".to_vec(), ..root(look) };
     assert_eq!(shell.run(&seen).await.unwrap().stdout, "0\n");
     assert_eq!(shell.run(&fed_seen).await.unwrap().stdout, "0\n");
     // Files are transferred completely.
-    let (path, copy) = (sshd.path("of root"), sshd.path("copy"));
-    let (name, content) = (path.to_str().unwrap(), b"a\0b\n\n".repeat(50_000));
+    let path = sshd.path("of root");
+    let copy = sshd.path("copy");
+    let name = path.to_str().unwrap();
+    let content = b"a\0b\n\n".repeat(50_000);
     shell.write(name, &content, 0o600).await.unwrap();
     assert_eq!(shell.read(name).await.unwrap().unwrap(), content);
     assert_eq!(shell.fetch(name, &copy, None).await.unwrap(), content.len() as u64);
@@ -99,7 +103,8 @@ async fn a_node_that_needs_no_password_is_sent_none() {
 async fn a_wrong_password_is_tried_once_and_on_one_node() {
     let Some([first, second]) = two((HASH, ASKS), (HASH, ASKS)) else { return };
     let shells = first.shells_with("both", with("wrong"));
-    let (w1, w2) = (shells.on("w1"), shells.on("w2"));
+    let w1 = shells.on("w1");
+    let w2 = shells.on("w2");
     let run = async |shell: &Arc<dyn Shell>| shell.run(&root("true")).await.unwrap();
     let said = run(&w1).await;
     assert_eq!((said.code, &*said.stderr), (1, "sudo: the password was refused on w1"));
@@ -109,7 +114,8 @@ async fn a_wrong_password_is_tried_once_and_on_one_node() {
     assert_eq!((refused(&first), refused(&second)), (1, 0));
     // This also holds if all commands start at the same time.
     let shells = first.shells_with("both", with("wrong"));
-    let (w1, w2) = (shells.on("w1"), shells.on("w2"));
+    let w1 = shells.on("w1");
+    let w2 = shells.on("w2");
     join_all((0..8).map(|n| run(if n % 2 == 0 { &w1 } else { &w2 }))).await;
     assert_eq!(refused(&first) + refused(&second), 2);
 }

@@ -182,7 +182,8 @@ impl Changes {
     pub(super) fn change_pod(&mut self, stored: &mut Version, change: impl FnOnce(&mut Value) -> bool) {
         self.release_trees();
         let mut object = stored.take();
-        let (before, phase) = (Before::same(&object), pod::phase(&object).to_string());
+        let before = Before::same(&object);
+        let phase = pod::phase(&object).to_string();
         *stored = match change(Arc::make_mut(&mut object)) {
             true => self.add(ChangeKind::Modified, "pods", object, Some(before), Some(Old::Phase(phase))),
             false => stored.with_tree(object),

@@ -73,7 +73,8 @@ fn resources(server: &Server, group: &str, version: &str) -> Result<Value, ApiEr
     let kinds: Vec<_> = kinds(server).filter(|kind| kind.group == group && kind.version == version).collect();
     let first = kinds.first().ok_or_else(|| not_served(&format!("/apis/{group}"), server.minor()))?;
     let resource = |kind: &Arc<Kind>| {
-        let (name, singular) = (kind.plural(), kind.name.to_lowercase());
+        let name = kind.plural();
+        let singular = kind.name.to_lowercase();
         object!("api.resource", name, singular, namespaced = kind.namespaced, kind = kind.name)
     };
     let mut resources: Vec<Value> = kinds.iter().map(resource).collect();

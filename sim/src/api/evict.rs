@@ -89,7 +89,8 @@ fn needs_permission(budget: &Value, object: &Value) -> bool {
 
 /// Returns the error of the real server if a budget does not allow an eviction now.
 fn check_allowed(budget: &Value) -> Result<(), ApiError> {
-    let (name, count) = (pod::name(budget), |field: &str| pod::count(budget, field));
+    let name = pod::name(budget);
+    let count = |field: &str| pod::count(budget, field);
     let forbidden = |why: &str| Err(ApiError::forbidden(Kind::built_in("poddisruptionbudgets"), name, why));
     if count("observedGeneration") < budget["metadata"]["generation"].as_i64().unwrap_or(0) {
         let mut refusal = too_many(name, "is still being processed by the server.");
@@ -103,7 +104,8 @@ fn check_allowed(budget: &Value) -> Result<(), ApiError> {
         return forbidden("DisruptedPods map too big - too many evictions not confirmed by PDB controller");
     }
     if count("disruptionsAllowed") == 0 {
-        let (desired, healthy) = (count("desiredHealthy"), count("currentHealthy"));
+        let desired = count("desiredHealthy");
+        let healthy = count("currentHealthy");
         return Err(too_many(name, &format!("needs {desired} healthy pods and has {healthy} currently")));
     }
     Ok(())

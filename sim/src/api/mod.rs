@@ -123,11 +123,13 @@ impl Balancer {
 
 /// Returns why a client refuses the certificate of an apiserver, in the words of rustls (rustls/src/error.rs).
 fn certificate_error(world: &World, node: &str) -> Option<io::Error> {
-    let (now, end) = (world.now(), world.nodes.get(node)?.certificates);
+    let now = world.now();
+    let end = world.nodes.get(node)?.certificates;
     if now < end {
         return None;
     }
-    let (now, end) = (epoch(now), epoch(end));
+    let now = epoch(now);
+    let end = epoch(end);
     let text = text!("api.expired_certificate", now, end, seconds = now - end);
     Some(io::Error::new(io::ErrorKind::InvalidData, text))
 }

@@ -87,7 +87,8 @@ pub(super) fn apply(
     now: &str,
 ) -> Result<Value, ApiError> {
     let schema = Schema { known: !kind.is_custom() };
-    let (name, fields) = (params.manager(), schema.fields(wanted));
+    let name = params.manager();
+    let fields = schema.fields(wanted);
     let mut object = live.cloned().unwrap_or_else(|| json!({}));
     let mut others = live.map(|live| managers(live, schema)).unwrap_or_default();
     let before = others.iter().position(|m| m.name == name && m.applies).map(|index| others.remove(index));
@@ -170,7 +171,8 @@ fn changed_fields(fields: &Fields, before: &Value, after: &Value) -> Fields {
 /// Returns an error if other managers own changed fields. It has the message of apimachinery:
 /// pkg/util/managedfields/internal/conflict.go.
 fn check_conflicts(others: &[Manager], changed: &Fields) -> Result<(), ApiError> {
-    let (mut texts, mut causes) = (Vec::new(), Vec::new());
+    let mut texts = Vec::new();
+    let mut causes = Vec::new();
     for other in others {
         let by = format!("\"{}\" using {}", other.name, other.version);
         let fields: Vec<String> = other.fields.intersection(changed).map(|path| path_text(path)).collect();

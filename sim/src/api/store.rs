@@ -311,7 +311,8 @@ impl Store {
             if now.is_some_and(|now| now.is(wanted)) {
                 continue;
             }
-            let (old, object) = (now.map(Version::awake), Arc::unwrap_or_clone(wanted.read()));
+            let old = now.map(Version::awake);
+            let object = Arc::unwrap_or_clone(wanted.read());
             let mut stored = self.changes.record(&resource, object, old);
             settle(&mut stored, &resource, self.changes.has_many_pods());
             let all = self.objects.entry(resource).or_default();
@@ -500,7 +501,8 @@ mod tests {
             let mut store = Store::new(Clock::start(), 1);
             store.insert("pods", pod("a", "w1"));
             store.insert("pods", pod("b", "w1"));
-            let (snapshot, before) = (store.snapshot(), store.revision());
+            let snapshot = store.snapshot();
+            let before = store.revision();
             store.remove("pods", "shop", "a");
             store.update("pods", "shop", "b", |p| p["spec"]["nodeName"] = json!("w2"));
             store.insert("pods", pod("c", "w2"));
@@ -519,7 +521,8 @@ mod tests {
             for number in 0..=MANY_PODS {
                 store.insert("pods", pod(&number.to_string(), "w1"));
             }
-            let (snapshot, revision) = (store.snapshot(), store.revision());
+            let snapshot = store.snapshot();
+            let revision = store.revision();
             store.restore(&snapshot);
             assert_eq!(store.revision(), revision, "nothing has changed");
             let old = store.remove("pods", "shop", "7").unwrap();

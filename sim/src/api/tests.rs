@@ -282,7 +282,8 @@ fn the_pages_of_a_list_have_each_object_once() {
     story("1+4@v1.33.4", |_, client| async move {
         let pods = Api::<Pod>::namespaced(client, "kube-system");
         let read = async |mut params: ListParams| {
-            let (mut names, mut left) = (Vec::new(), Vec::new());
+            let mut names = Vec::new();
+            let mut left = Vec::new();
             loop {
                 let page = pods.list(&params).await.unwrap();
                 left.push(page.metadata.remaining_item_count);

@@ -26,7 +26,8 @@ const ESTABLISH_TIME: Duration = Duration::from_secs(2);
 
 /// Answers a request for objects.
 pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
-    let (path, minor) = (request.uri.path(), server.minor());
+    let path = request.uri.path();
+    let minor = server.minor();
     let world = &mut *lock(&server.world);
     // The CustomResourceDefinitions are read only if the path names no built-in kind.
     let target = Target::parse(path, &KINDS).or_else(|| Target::parse(path, &kind::custom(world)));
@@ -219,7 +220,8 @@ fn invalid(kind: &str, name: &str, why: &str) -> ApiError {
 
 /// Replaces an object and applies the rules that all updates share.
 fn replace(world: &mut World, target: &Target, params: &Params, mut object: Value) -> Answer {
-    let (kind, before) = (&target.kind, find(world, target)?);
+    let kind = &target.kind;
+    let before = find(world, target)?;
     check_update(target, &before, &mut object)?;
     if target.sub.is_empty() && !params.applies {
         server_side_apply::updated(kind, &before, &mut object, params.manager(), &world.clock.stamp());
@@ -254,7 +256,8 @@ fn restore(object: &mut Value, before: &Value, field: &str) {
 
 /// Checks the new state of an object, and restores the parts that this request cannot change.
 fn check_update(target: &Target, before: &Value, object: &mut Value) -> Result<(), ApiError> {
-    let (kind, name) = (&target.kind, &target.name);
+    let kind = &target.kind;
+    let name = &target.name;
     if !object["metadata"].is_object() {
         return Err(invalid(&kind.name, name, "metadata: Required value"));
     }
@@ -294,7 +297,8 @@ fn apply(world: &mut World, target: &Target, params: &Params, mut wanted: Value)
         return Err(ApiError::bad_request("metadata.managedFields must be nil"));
     }
     wanted["metadata"]["name"] = json!(target.name);
-    let (live, now) = (find(world, target).ok(), world.clock.stamp());
+    let live = find(world, target).ok();
+    let now = world.clock.stamp();
     let object = server_side_apply::apply(&target.kind, live.as_deref(), &wanted, params, &now)?;
     match live {
         Some(_) => replace(world, target, &Params { applies: true, ..params.clone() }, object),
@@ -303,7 +307,8 @@ fn apply(world: &mut World, target: &Target, params: &Params, mut wanted: Value)
 }
 
 fn delete(world: &mut World, target: &Target, options: &DeleteOptions, dry: bool) -> Answer {
-    let (kind, object) = (&target.kind, find(world, target)?);
+    let kind = &target.kind;
+    let object = find(world, target)?;
     preconditions(kind, &object, options)?;
     if dry || asks_for_dry_run(options) {
         return answer_object(world, kind, object);

@@ -64,7 +64,8 @@ pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Par
         watch.ready = versions.map(|version| event("ADDED", text::object(world, kind, version))).collect();
     }
     if params.send_initial_events {
-        let (kind, revision) = (&watch.target.kind, watch.revision.to_string());
+        let kind = &watch.target.kind;
+        let revision = watch.revision.to_string();
         let bookmark = object!("api.bookmark", kind = kind.name, version = kind.api_version(), revision);
         watch.ready.push_back(event("BOOKMARK", bookmark));
     }

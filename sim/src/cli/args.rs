@@ -12,7 +12,8 @@ pub(crate) struct Args<'a> {
 impl<'a> Args<'a> {
     /// Parses arguments. Each option can have a value after `=`. Those in `with_value` otherwise take the next argument.
     pub(crate) fn parse(args: &[&'a str], with_value: &[&str]) -> Args<'a> {
-        let (mut parsed, mut args) = (Args::default(), args.iter().copied());
+        let mut parsed = Args::default();
+        let mut args = args.iter().copied();
         while let Some(arg) = args.next() {
             match arg.split_once('=') {
                 _ if !arg.starts_with('-') => parsed.words.push(arg),

@@ -109,7 +109,8 @@ mod tests {
     /// Returns the key and the names of the arguments, from the code after `text!(`.
     fn call(code: &str) -> (&str, BTreeSet<&str>) {
         let is_name = |c: char| c.is_alphanumeric() || c == '_';
-        let (mut names, mut depth) = (BTreeSet::new(), 0);
+        let mut names = BTreeSet::new();
+        let mut depth = 0;
         for (at, c) in code.char_indices() {
             depth += i32::from(c == '(') - i32::from(c == ')');
             if depth < 0 {

@@ -43,7 +43,8 @@ struct Member {
 impl BudgetIndex {
     /// Applies a change of a pod. If the change matters, adds the budgets that select the pod to `queue`.
     pub(super) fn pod_changed(&mut self, change: &Change, matters: bool, queue: &mut BTreeSet<Key>) {
-        let (object, namespace) = (change.object(), pod::namespace(change.object()));
+        let object = change.object();
+        let namespace = pod::namespace(change.object());
         let has_new_labels = change.before.is_none_or(|before| !before.had_same_labels);
         let Some(budgets) = self.0.get_mut(namespace).filter(|_| matters || has_new_labels) else { return };
         let candidates = match has_new_labels && change.before.is_some() {
@@ -61,7 +62,8 @@ impl BudgetIndex {
 
     /// Applies the creation of a pod, in the same way.
     pub(super) fn pod_created(&mut self, new: &NewPod, queue: &mut BTreeSet<Key>) {
-        let (namespace, owner) = (pod::namespace(&new.owner), pod::name(&new.owner));
+        let namespace = pod::namespace(&new.owner);
+        let owner = pod::name(&new.owner);
         let labels = pod::labels(pod::field_in(&new.owner, "spec", "template"));
         let Some(budgets) = self.0.get_mut(namespace) else { return };
         for index in budgets.candidates(labels) {
@@ -82,7 +84,8 @@ impl BudgetIndex {
         let selector = if exists { &change.object()["spec"]["selector"] } else { &Value::Null };
         let budgets = self.0.entry(namespace.clone()).or_default();
         let entry = budgets.by_name.entry(name);
-        let (index, selected) = (entry.index(), entry.or_default());
+        let index = entry.index();
+        let selected = entry.or_default();
         if selected.selector == *selector {
             return;
         }

@@ -166,7 +166,8 @@ impl Cache {
         let has_moved = old.map(position) != new.map(position);
         old.into_iter().for_each(|old| self.count(old, -1, has_moved));
         new.into_iter().for_each(|new| self.count(new, 1, has_moved));
-        let (old_owner, new_owner) = (old.map(|pod| pod.owner), new.map(|pod| pod.owner));
+        let old_owner = old.map(|pod| pod.owner);
+        let new_owner = new.map(|pod| pod.owner);
         if old_owner != new_owner {
             if let Some(owner) = old_owner {
                 self.owned[owner].pods.remove(name);

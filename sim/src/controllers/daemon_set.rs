@@ -53,7 +53,8 @@ impl DaemonSets {
         let object = change.object();
         let Some(owner) = pod::controller(object) else { return };
         let daemon_set = self.0.entry(pod::text(owner, "uid").to_string()).or_default();
-        let (node, key) = (pod::node(object).to_string(), pod::key(object));
+        let node = pod::node(object).to_string();
+        let key = pod::key(object);
         let pods = daemon_set.pods.entry(node.clone()).or_default();
         if change.kind != ChangeKind::Deleted {
             daemon_set.counts.all += usize::from(!pods.contains_key(&key));
@@ -121,7 +122,8 @@ impl Counts {
 
 /// Creates missing pods, replaces old ones, and updates the status. Returns whether the status is late.
 pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> bool {
-    let (template, revision) = (&owner["spec"]["template"], round.cache.revision(owner));
+    let template = &owner["spec"]["template"];
+    let revision = round.cache.revision(owner);
     let state = round.daemon_sets.0.entry(pod::uid(owner).to_string()).or_default();
     state.refresh(round.cache, template, revision);
     for node in &state.missing {
@@ -133,7 +135,8 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
     }
     let desired = state.desired.len();
     let Counts { all, available, updated, old_available, old_unavailable } = &state.counts;
-    let (available, updated) = (*available, *updated);
+    let available = *available;
+    let updated = *updated;
     let unavailable = desired.saturating_sub(available);
     let strategy = &owner["spec"]["updateStrategy"];
     let allowed = match &strategy["rollingUpdate"]["maxUnavailable"] {

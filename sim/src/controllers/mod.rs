@@ -116,7 +116,8 @@ impl Controllers {
             self.queue.budgets.append(&mut self.late.budgets);
         }
         let before = world.store.revision();
-        let (cache, placements) = (&self.cache, &mut self.placements);
+        let cache = &self.cache;
+        let placements = &mut self.placements;
         let mut round = Round {
             cache,
             created: &mut self.created,

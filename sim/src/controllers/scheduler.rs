@@ -148,7 +148,8 @@ impl<'a> Round<'a> {
 
     /// Binds every unscheduled pod that fits on a node. Sets the reason on the others.
     pub(super) fn bind_all(&mut self, world: &mut World) {
-        let (cache, now) = (self.cache, world.clock.stamp());
+        let cache = self.cache;
+        let now = world.clock.stamp();
         for (namespace, name) in &cache.unbound {
             let Some(object) = world.store.get("pods", namespace, name).cloned() else { continue };
             let Some(summary) = cache.pod(namespace, name) else { continue };
@@ -189,9 +190,12 @@ impl<'a> Round<'a> {
 
     /// Selects a node for a pod, and counts the pod there. `owner` is the index of its owner.
     fn select(&mut self, world: &World, object: &Value, owner: usize, needs: Resources) -> Option<Host<'a>> {
-        let (cache, revision) = (self.cache, self.revision);
+        let cache = self.cache;
+        let revision = self.revision;
         let order = self.order.get_or_insert_with(|| Order::new(cache, &count_pods(world, cache, revision)));
-        let (same, taken, bound) = (&mut self.same, &mut self.taken, &mut self.bound);
+        let same = &mut self.same;
+        let taken = &mut self.taken;
+        let bound = &mut self.bound;
         if self.same_for != Some(owner) {
             self.same_for = Some(owner);
             same.clear();

@@ -141,9 +141,11 @@ fn sum(sets: &[Arc<Value>], field: &str) -> i64 {
 
 /// Scales the new ReplicaSet up, or the old ones down. A quarter of the wanted pods can be added, or be unavailable.
 fn roll(world: &mut World, wanted: i64, sets: &[Arc<Value>], new: &Arc<Value>) {
-    let (surge, unavailable) = ((wanted + 3) / 4, wanted / 4);
+    let surge = (wanted + 3) / 4;
+    let unavailable = wanted / 4;
     let mut scale = |set: &Value, to: i64| {
-        let (namespace, name) = (pod::namespace(set), pod::name(set));
+        let namespace = pod::namespace(set);
+        let name = pod::name(set);
         world.store.update("replicasets", namespace, name, |set| set["spec"]["replicas"] = json!(to));
     };
     let total: i64 = sets.iter().map(|set| replicas(set)).sum();
@@ -166,8 +168,10 @@ fn roll(world: &mut World, wanted: i64, sets: &[Arc<Value>], new: &Arc<Value>) {
 
 /// Updates the status of a Deployment from its ReplicaSets.
 fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets: &[Arc<Value>], new: &Value) {
-    let (key, now) = (pod::key(owner), world.clock.stamp());
-    let (wanted, updated) = (replicas(owner), count(new, "replicas"));
+    let key = pod::key(owner);
+    let now = world.clock.stamp();
+    let wanted = replicas(owner);
+    let updated = count(new, "replicas");
     let [all, ready, available] = ["replicas", "readyReplicas", "availableReplicas"].map(|f| sum(sets, f));
     let is_late = if updated >= wanted && all == updated && available >= wanted {
         rollouts.0.remove(&key);
@@ -206,8 +210,10 @@ fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
     template["metadata"]["labels"]["pod-template-hash"] = json!(hash);
     let mut selector = owner["spec"]["selector"].clone();
     selector["matchLabels"]["pod-template-hash"] = json!(hash);
-    let (name, namespace) = (format!("{}-{hash}", pod::name(owner)), pod::namespace(owner));
-    let (labels, owner) = (pod::labels(&template), pod::owner_reference(owner));
+    let name = format!("{}-{hash}", pod::name(owner));
+    let namespace = pod::namespace(owner);
+    let labels = pod::labels(&template);
+    let owner = pod::owner_reference(owner);
     object!("cluster.replica_set", name, namespace, labels, owner, replicas, selector, template)
 }
 
@@ -275,7 +281,8 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
 
 fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
     let (namespace, name) = pod::key(owner);
-    let (wanted, hash) = (replicas(owner), cache.revision(owner));
+    let wanted = replicas(owner);
+    let hash = cache.revision(owner);
     for index in 0..wanted {
         let pod_name = format!("{name}-{index}");
         if !world.store.has("pods", &namespace, &pod_name) {

@@ -7,7 +7,8 @@ use crate::world::World;
 pub(crate) fn missed(world: &World, is_wanted: impl Fn(&Fault) -> bool) -> Vec<String> {
     let mut missed = Vec::new();
     for fault in world.faults.iter().filter(|fault| is_wanted(fault)) {
-        let (kind, name) = (fault.kind, &fault.node);
+        let kind = fault.kind;
+        let name = &fault.node;
         let Some(node) = world.nodes.get(name) else { continue };
         // A node that was replaced has no faults.
         let Some(active) = node.faults.iter().find(|active| active.kind == kind) else { continue };
@@ -82,7 +83,8 @@ mod tests {
             s.succeeds("cp1", "mkdir /srv/a").await;
             let unchanged = "fault F42@w1 did not occur: kup ran no command that changes w1";
             assert_eq!(s.cluster.missed_faults(), [unchanged]);
-            let (shell, command) = (s.on("w1"), Command::change(["mkdir", "/srv/a"]));
+            let shell = s.on("w1");
+            let command = Command::change(["mkdir", "/srv/a"]);
             // The caller of the command that crashes kup never gets an answer.
             assert!(tokio::time::timeout(Duration::from_secs(60), shell.run(&command)).await.is_err());
             assert!(s.cluster.missed_faults().is_empty());

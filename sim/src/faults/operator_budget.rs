@@ -25,7 +25,8 @@ const ASKED: &str = "kup.dev/asked";
 /// Removes the budget of a pod that is to be evicted, if its operator is ready.
 pub(crate) fn lift(world: &mut World, object: &Value) {
     lift_of_shape(world, object);
-    let (now, name) = (world.now(), pod::node(object));
+    let now = world.now();
+    let name = pod::node(object);
     let budget = format!("{APP}-{name}");
     let Some(node) = world.nodes.get_mut(name).filter(|_| pod::name(object) == format!("{budget}-0")) else {
         return;
@@ -40,7 +41,8 @@ fn lift_of_shape(world: &mut World, object: &Value) {
     if world.shape.budgets.iter().all(|budget| budget.operator.is_none()) {
         return;
     }
-    let (now, namespace) = (world.now().as_secs(), pod::namespace(object));
+    let now = world.now().as_secs();
+    let namespace = pod::namespace(object);
     let blocks = |budget: &Value| {
         pod::fields(pod::labels(budget)).any(|(label, _)| label.ends_with(MANAGED))
             && pod::count(budget, "desiredHealthy") >= pod::count(budget, "expectedPods")

@@ -59,7 +59,9 @@ pub(crate) fn problem(world: &mut World, id: &pod::Id) -> Option<Problem> {
         return None;
     };
     let container = object["spec"]["containers"][0]["name"].as_str().unwrap_or_default();
-    let (name, namespace, uid) = (pod::name(object), pod::namespace(object), pod::uid(object));
+    let name = pod::name(object);
+    let namespace = pod::namespace(object);
+    let uid = pod::uid(object);
     let message = text!("kubelet.crash_loop", container, name, namespace, uid);
     Some(Problem { reason: "CrashLoopBackOff", message, ended: Some(ended) })
 }
@@ -83,7 +85,8 @@ fn attachment(object: &Value) -> String {
 /// Detaches the volume of a pod that has stopped, but only after a while (F30).
 pub(crate) fn detach_later(shared: &Shared, world: &World, object: &Value) {
     if attached_to(world, object) == Some(pod::node(object)) {
-        let (shared, name) = (shared.clone(), attachment(object));
+        let shared = shared.clone();
+        let name = attachment(object);
         tokio::spawn(async move {
             tokio::time::sleep(DETACH_TIMEOUT).await;
             lock(&shared).store.remove("volumeattachments", "", &name);

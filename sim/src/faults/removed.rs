@@ -43,7 +43,8 @@ pub(super) fn add_gate(node: &mut Node) {
     let minor = node.kubelet_minor().map_or(0, u32::from);
     if !node.control_plane {
         if let Some(row) = next_removed(&FLAGS["locked"], minor) {
-            let (gate, value) = (row["names"][0].as_str().unwrap_or_default(), row["value"] == false);
+            let gate = row["names"][0].as_str().unwrap_or_default();
+            let value = row["value"] == false;
             let flags = format!("KUBELET_EXTRA_ARGS=--feature-gates={gate}={value}\n");
             node.files.write("/etc/default/kubelet", flags, 0o644);
         }

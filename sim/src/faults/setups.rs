@@ -36,7 +36,8 @@ const SETUPS: [(FaultKind, Setup); 31] = [
         replace_in_map(world, "coredns", "Corefile", "    ready\n", &plugin);
     }),
     (FaultKind::StaticPodFile, |world, node| {
-        let (files, path) = (&mut world.nodes[node].files, manifest_path("kube-apiserver"));
+        let files = &mut world.nodes[node].files;
+        let path = manifest_path("kube-apiserver");
         if let Some(text) = files.text(&path) {
             files.write(&format!("{path}.bak"), text, 0o600);
         }
@@ -127,7 +128,8 @@ const SETUPS: [(FaultKind, Setup); 31] = [
         let Some(mut old) = world.store.get("nodes", "", node).map(|node| (**node).clone()) else { return };
         old["metadata"]["name"] = json!(format!("old-{node}"));
         old["metadata"]["uid"] = Value::Null;
-        let (message, now) = ("Kubelet stopped posting node status.", world.clock.stamp());
+        let message = "Kubelet stopped posting node status.";
+        let now = world.clock.stamp();
         pod::set_condition(&mut old, ("Ready", "Unknown", "NodeStatusUnknown", message), &now);
         kubelet_sync::taint(&mut old, "node.kubernetes.io/unreachable", true);
         world.store.insert("nodes", old);
@@ -166,7 +168,8 @@ fn create_pod(world: &mut World, node: &str, app: &str, volume: &str) {
 /// Creates the objects of a manifest. `NODE` is replaced by the name of the node, `NOW` by the current time,
 /// and `OWNER` by the UID of the previous object.
 fn create(world: &mut World, node: &str, manifest: &str) {
-    let (now, mut owner) = (world.clock.stamp(), String::new());
+    let now = world.clock.stamp();
+    let mut owner = String::new();
     for document in manifest.split("\n---\n") {
         let text = document.replace("NODE", node).replace("NOW", &now).replace("OWNER", &owner);
         // The manifests are compiled in, and a test creates all of them.

@@ -84,7 +84,8 @@ mod tests {
     fn f67_the_pod_of_a_stopped_member_stays_ready() {
         runtime().block_on(async {
             let cluster = after_return_of("cp1", "F67@cp3").await;
-            let (node, member) = (["nodes", "", "cp3"], ["pods", "kube-system", "etcd-cp3"]);
+            let node = ["nodes", "", "cp3"];
+            let member = ["pods", "kube-system", "etcd-cp3"];
             assert!(!lock(&cluster.world).etcd.is_up("cp3"));
             assert!(is_ready_after(&cluster, 45, node).await);
             assert!(!is_ready_after(&cluster, 10, node).await);

@@ -498,8 +498,8 @@ fn f38_clients_and_kubeadm_fail_until_the_certificates_are_renewed() {
 fn f39_the_clock_of_the_node_is_slow() {
     on_cluster(&["F39@w1"], |s| async move {
         let time = |said: String| said.trim().parse::<f64>().unwrap();
-        let (late, right) =
-            (time(s.succeeds("w1", "date +%s.%N").await), time(s.succeeds("cp1", "date +%s.%N").await));
+        let late = time(s.succeeds("w1", "date +%s.%N").await);
+        let right = time(s.succeeds("cp1", "date +%s.%N").await);
         assert!((299.0..301.0).contains(&(right - late)), "{late} {right}");
     });
 }

@@ -21,7 +21,8 @@ const WITH_VALUE: [&str; 7] =
 pub(super) fn az(world: &mut World, managed: &Managed, all: &[&str]) -> ToolResult {
     let args = Args::parse(all, &WITH_VALUE);
     let of = |names: &[&str]| args.value(names).unwrap_or_default();
-    let (name, to) = (of(&["--name", "-n"]), of(&["--kubernetes-version", "-k"]));
+    let name = of(&["--name", "-n"]);
+    let to = of(&["--kubernetes-version", "-k"]);
     let cluster = if matches!(all, ["aks", "nodepool", ..]) { of(&["--cluster-name"]) } else { name };
     match all {
         _ if cluster != CLUSTER => {
@@ -29,7 +30,8 @@ pub(super) fn az(world: &mut World, managed: &Managed, all: &[&str]) -> ToolResu
         }
         ["aks", "show", ..] => {
             let (version, state) = progress(managed, "", managed.version());
-            let (group, pools) = (RESOURCE_GROUP, pools(managed));
+            let group = RESOURCE_GROUP;
+            let pools = pools(managed);
             Ok(pretty_json(object!("aks.cluster", version, state, group, pools)))
         }
         ["aks", "get-upgrades", ..] => Ok(pretty_json(upgrades(managed))),

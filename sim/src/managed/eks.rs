@@ -72,7 +72,8 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
     let asked =
         |name| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
     let path: Vec<&str> = path.trim_matches('/').split('/').collect();
-    let (groups, addons) = (managed.of_kind(PartKind::Pool), managed.of_kind(PartKind::Addon));
+    let groups = managed.of_kind(PartKind::Pool);
+    let addons = managed.of_kind(PartKind::Addon);
     let missing = |what: &str, name: &str| Err(not_found(format!("No {what} found for name: {name}.")));
     match (method, path.as_slice()) {
         (_, ["clusters", name, ..]) if *name != CLUSTER => missing("cluster", name),
@@ -81,7 +82,8 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
         }
         (_, ["clusters", _, "addons", name, ..]) if !addons.contains_key(name) => missing("addon", name),
         ("GET", ["clusters", _]) => {
-            let (version, status) = (short(managed.version()), status(managed, ""));
+            let version = short(managed.version());
+            let status = status(managed, "");
             Ok(object!("eks.cluster", version, status, authority = encoded_authority()))
         }
         ("POST", ["clusters", _, "updates"]) => update_control_plane(world, managed, body),
@@ -108,7 +110,8 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
             update(world, managed, name, body["addonVersion"].as_str().unwrap_or(""), body)
         }
         ("GET", ["addons", "supported-versions"]) => {
-            let (name, cluster) = (asked("addonName"), asked("kubernetesVersion"));
+            let name = asked("addonName");
+            let cluster = asked("kubernetesVersion");
             let [default, next] = [0, 1].map(|later| addon_version(name, minor(cluster) + later));
             Ok(object!("eks.addon_versions", name, cluster, default, next))
         }
@@ -118,7 +121,8 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
 }
 
 fn update_control_plane(world: &mut World, managed: &Managed, body: &Value) -> Answer {
-    let (now, to) = (minor(managed.version()), body["version"].as_str().unwrap_or(""));
+    let now = minor(managed.version());
+    let to = body["version"].as_str().unwrap_or("");
     let old = version_before(managed, world.now()).filter(|old| minor(old) == minor(to));
     if minor(to) != now + 1 && old.is_none() {
         return invalid(&format!("Unsupported Kubernetes minor version update from 1.{now} to {to}"));
@@ -194,8 +198,10 @@ fn group(world: &World, managed: &Managed, name: &str, version: &str) -> Value {
         Some(pool) if pool.gpu > 0 => "AL2023_x86_64_NVIDIA",
         Some(_) | None => "AL2023_x86_64_STANDARD",
     };
-    let (count, status) = (pool.map_or(0, |pool| pool.count), status(managed, name));
-    let (arn, release) = (format!("{ARN}:nodegroup/{CLUSTER}/{name}/1"), format!("{version}-20260101"));
+    let count = pool.map_or(0, |pool| pool.count);
+    let status = status(managed, name);
+    let arn = format!("{ARN}:nodegroup/{CLUSTER}/{name}/1");
+    let release = format!("{version}-20260101");
     object!("eks.group", name, version = short(version), status, arn, release, image, count, most = count + 1)
 }
 

@@ -98,7 +98,9 @@ fn cluster(managed: &Managed, autopilot: bool) -> Value {
     let pool = |(name, version)| object!("gke.pool", name, version = full(version), status = status(name));
     let pools: Value = managed.of_kind(PartKind::Pool).into_iter().map(pool).collect();
     let emulated = managed.emulated.as_ref().map(|(old, _)| format!("1.{}", minor(old))).unwrap_or_default();
-    let (version, status, authority) = (full(managed.version()), status(""), encoded_authority());
+    let version = full(managed.version());
+    let status = status("");
+    let authority = encoded_authority();
     object!("gke.cluster", emulated, autopilot, link = CLUSTER_URL, status, version, pools, authority)
 }
 

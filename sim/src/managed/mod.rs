@@ -237,7 +237,8 @@ fn upgrade_pool(
     has_taken: impl Fn(u32) -> bool,
 ) -> State {
     let Some(release) = Release::parse(&op.to) else { return State::Running };
-    let (pool, version) = (&op.part, provider.version(&release.to_string()));
+    let pool = &op.part;
+    let version = provider.version(&release.to_string());
     let is_own = |name: &&String| world.shape.pool_of(name).is_some_and(|(of, _)| of.name == *pool);
     let names: Vec<String> = world.nodes.keys().filter(is_own).cloned().collect();
     for (index, name) in (0..).zip(names) {

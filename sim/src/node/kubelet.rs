@@ -171,7 +171,8 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     };
     let Some(text) = text else { return };
     let Some(image) = image_in(&text) else { return };
-    let (now, hash) = (world.now(), hash(&text));
+    let now = world.now();
+    let hash = hash(&text);
     if let Some(node) = world.nodes.get_mut(name).filter(|node| node.self_built) {
         node.units_since.insert(component.to_string(), now);
     }

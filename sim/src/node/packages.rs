@@ -193,7 +193,9 @@ impl Repository {
 
     /// Parses the first Kubernetes repository in a file: a line, stanza or section that is enabled.
     pub(crate) fn named(text: &str) -> Option<Repository> {
-        let (mut id, mut is_off, mut found) = ("", false, None);
+        let mut id = "";
+        let mut is_off = false;
+        let mut found = None;
         for line in text.lines().chain([""]) {
             if line.is_empty() || line.starts_with('[') {
                 if found.is_some() && !is_off {

@@ -90,7 +90,8 @@ pub fn reboot(shared: &Shared, name: &str) {
     };
     type Phase = fn(&mut World, &str);
     let phases: [(Duration, Phase); 2] = [(SSH_DELAY, connect), (KUBELET_DELAY, start_services)];
-    let (shared, name) = (shared.clone(), name.to_string());
+    let shared = shared.clone();
+    let name = name.to_string();
     tokio::spawn(async move {
         for (wait, begin) in phases {
             tokio::time::sleep(wait).await;

@@ -55,8 +55,10 @@ pub(super) fn unit(node: &Node) -> Option<&'static str> {
 /// Returns the image of a component, or `None` on other distributions. k3s runs its components without
 /// images, so these names are only used internally.
 pub(super) fn image(node: &Node, component: &str) -> Option<String> {
-    let (program, version) = (program(node)?, &node.kubelet_running);
-    let (etcd, tag) = (Release::parse(version)?.etcd(), version.replace('+', "-"));
+    let program = program(node)?;
+    let version = &node.kubelet_running;
+    let etcd = Release::parse(version)?.etcd();
+    let tag = version.replace('+', "-");
     Some(match (program, component) {
         ("k3s", "etcd") => format!("k3s/etcd:{etcd}"),
         ("k3s", _) => format!("k3s/{component}:{version}"),
@@ -98,7 +100,8 @@ pub(super) fn download(node: &mut Node, url: &str) -> Option<String> {
     if Distribution::of(&version) != node.distribution() || !binaries::is_released(node, &version) {
         return None;
     }
-    let (binary, other) = (binaries::content(program, &version), "0".repeat(64));
+    let binary = binaries::content(program, &version);
+    let other = "0".repeat(64);
     let checksums = format!("{other}  {program}-airgap-images-amd64.tar\n{}  {asset}\n", sha256(&binary));
     if file == asset { Some(binary) } else { (file == "sha256sum-amd64.txt").then_some(checksums) }
 }
@@ -109,8 +112,8 @@ pub(super) fn save(world: &mut World, name: &str, base: &str) -> Option<String> 
     if !world.etcd.quorum() || !world.etcd.is_up(name) {
         return None;
     }
-    let (revision, file) =
-        (world.store.revision(), format!("{base}-{name}-{}", world.clock.wall().as_secs()));
+    let revision = world.store.revision();
+    let file = format!("{base}-{name}-{}", world.clock.wall().as_secs());
     world.snapshots.insert(revision, world.store.snapshot());
     let mut bytes = format!("etcd snapshot {}\n", json!({"revision": revision})).into_bytes();
     bytes.resize(20 * 4096, 0);

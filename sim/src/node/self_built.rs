@@ -85,8 +85,10 @@ fn running<'w>(world: &'w World, name: &str, unit: &str) -> Option<&'w str> {
 
 /// Returns the systemd properties of a unit, or `None` for other units. The kubelet has its own function.
 pub(super) fn properties(world: &World, name: &str, unit: &str) -> Option<String> {
-    let (node, is_up) = (&world.nodes[name], world.static_pod(name, unit).is_some_and(|process| process.up));
-    let (pid, fails) = (pid(node, unit)?, node.unit_failures.contains_key(unit));
+    let node = &world.nodes[name];
+    let is_up = world.static_pod(name, unit).is_some_and(|process| process.up);
+    let pid = pid(node, unit)?;
+    let fails = node.unit_failures.contains_key(unit);
     let (state, pid) = match (is_up || unit == "kube-proxy", fails) {
         (true, _) => (unit::RUNNING, pid),
         (false, true) => (unit::RESTARTING, 0),

@@ -124,7 +124,8 @@ impl Shell for SshShell {
         if self.disappears(&process) {
             return Err(self.lost("client_loop: send disconnect: Broken pipe"));
         }
-        let (own, changing) = (process.clone(), command.clone());
+        let own = process.clone();
+        let changing = command.clone();
         let mut running = tokio::spawn(async move { run_recorded(&own, &changing).await });
         if self.has_crashed(&process) {
             return std::future::pending().await;

@@ -46,7 +46,8 @@ fn expand(pattern: &str) -> Result<Vec<String>, String> {
         )
     };
     let (range, tail) = rest.split_once(']').ok_or_else(wrong)?;
-    let (items, tails) = (items(range, MAX_HOSTS + 1).ok_or_else(wrong)?, expand(tail)?);
+    let items = items(range, MAX_HOSTS + 1).ok_or_else(wrong)?;
+    let tails = expand(tail)?;
     if !(1..=MAX_HOSTS).contains(&(items.len() * tails.len())) {
         return Err(wrong());
     }

@@ -36,7 +36,8 @@ struct Row {
 /// Prints the versions that a cluster can reach. If kup cannot make plans, for example without ssh, it still prints them all.
 pub(super) fn list(cli: &Cli, args: &RunArgs, options: &Options) -> Result<Exit> {
     let cluster = &read_cluster(cli, args)?;
-    let (console, environment) = (cli.console, Environment::new(cli, args)?);
+    let console = cli.console;
+    let environment = Environment::new(cli, args)?;
     let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
     console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
     console.result_for_people(&format!("version: {} ({})", cluster.version, cluster.kind.name()));
@@ -78,7 +79,8 @@ fn minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
 
 impl Row {
     fn new(cluster: &KnownCluster, minor: Minor, args: &RunArgs, options: &Options) -> Row {
-        let (version, minors) = (minor.to_string(), minor.minor - cluster.version.minor);
+        let version = minor.to_string();
+        let minors = minor.minor - cluster.version.minor;
         let mut row =
             Row { version, minors, playbook: None, verdict: NOT_CHECKED, reasons: Vec::new(), args: None };
         let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {

@@ -74,7 +74,8 @@ fn with_target(args: &RunArgs, target: &Target, options: &Options) -> Result<Run
     let mut set = vec![format!("target={version}")];
     for (param, value) in options {
         if !playbook.has_param(param) {
-            let (option, path) = (param.replace('_', "-"), playbook.path());
+            let option = param.replace('_', "-");
+            let path = playbook.path();
             let message = format!("`--{option}` does not work with std/{name}, the playbook for {version}");
             let hint = format!("leave it out; `kup doc {path}` shows the parameters and the way back");
             return Err(Error::usage(message).hint(hint));

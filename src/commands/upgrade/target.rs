@@ -35,7 +35,8 @@ pub(super) fn parse(text: &str) -> Result<Release> {
 impl Target {
     /// Chooses the target for a cluster.
     pub(super) fn choose(cluster: &KnownCluster, wanted: &Release) -> Result<Target> {
-        let (mut reasons, mut warning) = (Vec::new(), None);
+        let mut reasons = Vec::new();
+        let mut warning = None;
         let mut version = match (wanted, cluster.kind) {
             (Release::Patch(version), _) => version.clone(),
             // EKS chooses the patch itself.

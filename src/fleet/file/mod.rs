@@ -265,7 +265,8 @@ fn name_of(file: &Path) -> Result<Spanned<String>, Mistake> {
     }
     let plain: String =
         stem.to_lowercase().chars().filter(char::is_ascii_alphanumeric).take(MAX_NAME).collect();
-    let (stem, example) = (stem.escape_debug(), if plain.is_empty() { "spring27" } else { &plain });
+    let stem = stem.escape_debug();
+    let example = if plain.is_empty() { "spring27" } else { &plain };
     let hint = format!("write lowercase letters and digits as the first line: `name = \"{example}\"`");
     mistake(0, format!("the fleet needs a name, because the name of its file, `{stem}`, cannot be one"), hint)
 }
@@ -517,9 +518,11 @@ impl File {
             }
         }
         for acceptance in &self.accept {
-            let (at, acceptance) = (acceptance.span().start, acceptance.get_ref());
+            let at = acceptance.span().start;
+            let acceptance = acceptance.get_ref();
             acceptance.clusters.iter().try_for_each(must_exist)?;
-            let (finding, reason) = (acceptance.finding.clone(), acceptance.reason());
+            let finding = acceptance.finding.clone();
+            let reason = acceptance.reason();
             check_text(at, &finding, &finding)?;
             check_text(at, &reason, &reason)?;
             accept::read(&[finding], &[reason]).or_else(|e| mistake(at, e.message, e.hints.concat()))?;
@@ -547,7 +550,8 @@ impl File {
         let mut access = self.cluster.get(name).cloned().unwrap_or_default();
         let shared = wave.window.as_ref().or(self.window.as_ref());
         let window = access.window.take().or(shared.map(|window| window.get_ref().clone()));
-        let (name, wave) = (name.to_string(), wave.name.to_string());
+        let name = name.to_string();
+        let wave = wave.name.to_string();
         let with = std::mem::take(&mut access.with);
         Cluster { name, wave, access, accepted, window, with, ..Cluster::default() }
     }
@@ -569,7 +573,8 @@ fn waves_by_cluster(waves: &[WaveTable]) -> Result<HashMap<String, String>, Mist
     let mut wave_of: HashMap<String, String> = HashMap::new();
     for (i, wave) in waves.iter().enumerate() {
         check_name("wave", &wave.name, MAX_NAME)?;
-        let (name, at) = (wave.name.get_ref(), wave.name.span().start);
+        let name = wave.name.get_ref();
+        let at = wave.name.span().start;
         if waves[..i].iter().any(|earlier| earlier.name == wave.name) {
             return mistake(at, format!("two waves are named `{name}`"), "");
         }

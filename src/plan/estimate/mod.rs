@@ -100,7 +100,8 @@ impl Durations {
         inventory: &Inventory,
         time_of_day: Option<Duration>,
     ) -> Option<Estimate> {
-        let (scheduler, summary) = (new_run(plan), &RunSummary::default());
+        let scheduler = new_run(plan);
+        let summary = &RunSummary::default();
         Estimator { scheduler, summary, inventory, durations: self, now: 0 }.estimate(time_of_day)
     }
 
@@ -320,7 +321,8 @@ fn answer(plan: &Plan, operation: Operation) -> Option<Input> {
     Some(match operation {
         // A change finds its work at once.
         Operation::Probe(step, attempt) if plan.step(step).changes() => {
-            let (current, desired) = (String::new(), String::new());
+            let current = String::new();
+            let desired = String::new();
             Input::Probed(step, attempt, Check::Needs { current, desired, undo_state: Value::None })
         }
         Operation::Probe(step, attempt) => Input::Probed(step, attempt, Check::Done("".into())),

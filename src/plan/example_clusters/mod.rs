@@ -81,7 +81,8 @@ pub(crate) fn judge(program: &Program) -> Vec<Diagnostic> {
         return Vec::new();
     }
     let shapes = shapes(program);
-    let (middle, first) = (shapes.len() / 2, Versions::first());
+    let middle = shapes.len() / 2;
+    let first = Versions::first();
     let plan = plan_without_probes(program, &shapes[middle].inventory(&first), &first.target);
     let versions = match &plan {
         Ok(plan) => Versions::new(program, plan),
@@ -91,7 +92,8 @@ pub(crate) fn judge(program: &Program) -> Vec<Diagnostic> {
     // A playbook without a target version often keeps the first versions. Then this plan is used again.
     let mut known = Some(plan).filter(|_| versions == first);
     let selection = Selection::of(program);
-    let (mut found, mut steps): (Vec<Diagnostic>, usize) = (Vec::new(), 0);
+    let mut found: Vec<Diagnostic> = Vec::new();
+    let mut steps: usize = 0;
     // The lines that also fit hosts outside of Kubernetes.
     let mut on_hosts = HashSet::new();
     let named = (!selection.nodes.is_empty()).then_some((&shapes[middle], true));
@@ -154,7 +156,9 @@ pub(crate) struct Example {
 
 /// Plans a playbook for each example cluster. The first one has all kinds of nodes, and those that the playbook names.
 pub(crate) fn plans(program: &Program) -> Vec<Example> {
-    let (shapes, first, selection) = (shapes(program), Versions::first(), Selection::of(program));
+    let shapes = shapes(program);
+    let first = Versions::first();
+    let selection = Selection::of(program);
     let example = |shape: &Shape, has_named: bool, versions: &Versions| {
         let mut inventory = shape.inventory(versions);
         if has_named {

@@ -296,7 +296,9 @@ mod tests {
 
     fn drain(node: &str, verdict: DrainVerdict, causes: Vec<Cause>) -> DrainForecast {
         let step = format!("workers/{node}/drain");
-        let (node, at, short) = (node.to_string(), 700_000, Vec::new());
+        let node = node.to_string();
+        let at = 700_000;
+        let short = Vec::new();
         let deleted = Vec::new();
         DrainForecast {
             step,

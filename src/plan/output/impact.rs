@@ -12,8 +12,9 @@ use crate::plan::planning::Planned;
 /// Returns one sentence for each kind of interruption. An empty list does not mean that there is none, because kup
 /// does not know what commands do.
 pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
-    let (plan, inventory, empty) =
-        (&planned.plan, &planned.session.inventory, nodes_without_pods(&planned.drains));
+    let plan = &planned.plan;
+    let inventory = &planned.session.inventory;
+    let empty = nodes_without_pods(&planned.drains);
     let nodes = |is_meant: &dyn Fn(&Step, &str) -> bool| {
         let steps = plan.steps.iter().filter(|step| step.work.is_wanted());
         let nodes = steps.filter_map(|step| Some((step, step.node.as_deref()?)));

@@ -25,7 +25,8 @@ pub(crate) fn markdown(
     planned: &Planned,
     verdict: &Verdict,
 ) -> String {
-    let (plan, timetable) = (&planned.plan, Timetable::new(cli, args, planned));
+    let plan = &planned.plan;
+    let timetable = Timetable::new(cli, args, planned);
     let mut out = format!("# {}\n\n", literal(&plan.title));
     if let Some(status) = status(request) {
         out.push_str(&format!("Status: {}\n\n", prose(status)));

@@ -127,7 +127,8 @@ fn way_back(plan: &Plan, timetable: Option<&Timetable>) -> String {
     let wait =
         if timetable.is_some_and(Timetable::has_windows) { " and the wait for the window" } else { "" };
     let at = at.map_or(String::new(), |at| format!(", {} after the start{wait}", about(at)));
-    let (until, why) = (until.join(" or "), plan::one_way_reasons(&ends));
+    let until = until.join(" or ");
+    let why = plan::one_way_reasons(&ends);
     let longer = match plan.params.get("way_back") {
         Some(Value::Duration(0)) => {
             ". With `--set way_back=7d`, a minor upgrade can be rolled back for 7 days: `kup doc way-back`"
@@ -163,7 +164,8 @@ pub(crate) async fn print_findings(
     planned: &Planned,
     command: Entered,
 ) -> Verdict {
-    let (console, plan) = (cli.console, &planned.plan);
+    let console = cli.console;
+    let plan = &planned.plan;
     let unsendable = driver::unsendable(plan, &planned.session.secrets).await;
     let verdict = Verdict::of_plan(planned, &unsendable).with_windows(cli, args, &request.program, planned);
     print_notes(console, request, planned);
@@ -185,7 +187,8 @@ pub(crate) async fn print_findings(
 
 /// Prints the failed checks that block a run, and the commands that help.
 fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunArgs) {
-    let (console, mut last) = (cli.console, "");
+    let console = cli.console;
+    let mut last = "";
     for (id, failure) in &planned.blockers {
         for finding in &failure.findings {
             let name = match finding.never.as_str() {
@@ -255,7 +258,8 @@ fn print_notes(console: Console, request: &RunRequest, planned: &Planned) {
 fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, String)]) {
     print_failures(console, planned, "risk", &planned.risks);
     for lost in &planned.lost {
-        let (node, why) = (one_line(&lost.node), one_line(&verdict::lost_node(lost)));
+        let node = one_line(&lost.node);
+        let why = one_line(&verdict::lost_node(lost));
         console.say(&format!("{YELLOW}warning{RESET}: {node}: {why}"));
     }
     let unasked = stdlib::unasked_servers(&planned.plan, &planned.session.inventory);
@@ -269,7 +273,8 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
         console.warn(&warning);
     }
     for (message, why) in unsendable {
-        let (message, why) = (one_line(message), one_line(why));
+        let message = one_line(message);
+        let why = one_line(why);
         console.say(&format!("{YELLOW}risk{RESET}: {message} will not be sent: {why}"));
     }
 }

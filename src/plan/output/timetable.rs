@@ -76,7 +76,8 @@ impl Timetable {
         let estimate_from = |time_of_day| durations.estimate(plan, &session.inventory, time_of_day);
         let estimate = estimate_from(None)?;
         let ends = plan.needed_windows().into_values().next().and_then(|text| {
-            let (window, now) = (Window::parse(&text).ok()?, session.ports.clock.wall());
+            let window = Window::parse(&text).ok()?;
+            let now = session.ports.clock.wall();
             let end = now + Duration::from_millis(estimate_from(Some(now))?.end);
             Some(window.local_time(i64::try_from(end.as_secs()).ok()?))
         });
@@ -107,7 +108,9 @@ impl Timetable {
 
     /// Returns the duration of the run on real machines, for users of simulated ones.
     pub(crate) fn on_real_machines(&self) -> String {
-        let (whole, source, without) = (self.whole.text(), &self.source, self.not_included());
+        let whole = self.whole.text();
+        let source = &self.source;
+        let without = self.not_included();
         format!("time on real machines, without faults: {whole} (from {source}{without})")
     }
 

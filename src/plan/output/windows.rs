@@ -36,7 +36,8 @@ pub(super) fn seconds(time: Duration) -> i64 {
 
 /// Returns a sentence about each window, which names the stages that do not wait.
 pub(super) fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
-    let (plan, now) = (&*planned.plan, seconds(planned.session.ports.clock.wall()));
+    let plan = &*planned.plan;
+    let now = seconds(planned.session.ports.clock.wall());
     let windows = plan.needed_windows();
     let changes = || plan.ids().filter(|id| plan.step(*id).changes());
     let is_free = |id: &StepId| plan.window_at(Gate::Step(*id)).is_none();
@@ -62,8 +63,8 @@ pub(super) fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
             true => ("closes", "steps that have not started by then wait until it opens again".to_string()),
             false => ("opens", format!("{some} wait until then")),
         };
-        let (until, simulated) =
-            (window.local_time(standing.until), if is_real { "" } else { ", in simulated time" });
+        let until = window.local_time(standing.until);
+        let simulated = if is_real { "" } else { ", in simulated time" };
         notes.push(format!("the window {text} {word} {until}{simulated}: {what}{free}"));
         if saves_early && !standing.open {
             let age = about((standing.until - now).unsigned_abs() * 1000);
@@ -89,7 +90,8 @@ pub(super) fn overrun(cli: &Cli, args: &RunArgs, program: &Program, planned: &Pl
     }
     let mut durations = Durations::of_last_run(cli, args, "");
     durations.add_drains(&planned.plan, &planned.drains);
-    let (forecast, now) = (Forecast { planned, durations }, planned.session.ports.clock.wall());
+    let forecast = Forecast { planned, durations };
+    let now = planned.session.ports.clock.wall();
     let (text, closes) = forecast.closes_early(plan, now)?;
     let window = Window::parse(&text).ok()?;
     let next = Duration::from_secs(window.at(closes).until.unsigned_abs());

@@ -44,7 +44,8 @@ pub(crate) fn hide_names(shape: &mut Shape) {
         pool.zones.iter_mut().for_each(|zone| names.replace("zone#", zone));
         for taint in &mut pool.taints {
             if let Some((key, effect)) = taint.rsplit_once(':') {
-                let (mut key, effect) = (key.to_string(), effect.to_string());
+                let mut key = key.to_string();
+                let effect = effect.to_string();
                 names.replace("taint#", &mut key);
                 *taint = format!("{key}:{effect}");
             }

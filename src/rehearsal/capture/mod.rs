@@ -52,7 +52,8 @@ impl Differences {
 /// Copies a cluster.
 pub(crate) async fn copy(kube: &kube::Client) -> Result<Copied, Failure> {
     let inventory = guess(kube).await?;
-    let (mut nodes, mut budgets) = (BTreeMap::new(), Vec::new());
+    let mut nodes = BTreeMap::new();
+    let mut budgets = Vec::new();
     let mut differences = Differences::default();
     each_object("list the nodes", kube, |mut node: Node| {
         // The copy has no cordoned nodes.

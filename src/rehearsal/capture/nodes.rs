@@ -152,7 +152,8 @@ fn etcd(planes: &[&Node], servers: usize) -> EtcdPlace {
 /// Returns a version as shapes have it: only k3s and RKE2 have their suffix. The tags of their images have a `-` instead of
 /// the `+`, and can end with the date of the build.
 fn text(version: &Version) -> String {
-    let (release, vendor) = (version.release(), version.vendor.trim_start_matches(['+', '-']));
+    let release = version.release();
+    let vendor = version.vendor.trim_start_matches(['+', '-']);
     let vendor = vendor.split('-').next().unwrap_or_default();
     let is_rancher = vendor.starts_with("k3s") || vendor.starts_with("rke2");
     if is_rancher { format!("{release}+{vendor}") } else { release.to_string() }

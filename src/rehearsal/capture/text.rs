@@ -27,7 +27,8 @@ fn tables<T: Serialize + Default>(name: &str, items: &[T]) -> String {
 
 /// Returns a line for each field that differs from the default.
 fn fields<T: Serialize>(item: &T, default: &T) -> String {
-    let (item, default) = (json(item), json(default));
+    let item = json(item);
+    let default = json(default);
     let has_tables = |value: &Json| value.get(0).is_some_and(Json::is_object);
     let fields = item.as_object().into_iter().flatten();
     let fields = fields.filter(|(name, value)| default.get(name) != Some(*value) && !has_tables(value));

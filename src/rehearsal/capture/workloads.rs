@@ -98,7 +98,8 @@ impl Pods {
         differences: &mut Differences,
     ) -> BTreeMap<&Key, Workload> {
         let pool_nodes: Vec<_> = shape.pools.iter().map(|pool| (pool.name.as_str(), pool.names())).collect();
-        let (usual_pools, system) = (usual_pools(shape), shape.system_workloads());
+        let usual_pools = usual_pools(shape);
+        let system = shape.system_workloads();
         let mut workloads: BTreeMap<&Key, Workload> = BTreeMap::new();
         for (key, group) in &self.workloads {
             let (namespace, mut name, kind) = key.clone();
@@ -133,7 +134,8 @@ impl Pods {
 
 /// Returns the copy of a budget that selects these workloads, or `None` if it selects nothing.
 fn copy_budget(budget: &PodDisruptionBudget, selected: Vec<String>) -> Option<Budget> {
-    let (spec, name) = (budget.spec.as_ref().filter(|_| !selected.is_empty())?, budget.name_any());
+    let spec = budget.spec.as_ref().filter(|_| !selected.is_empty())?;
+    let name = budget.name_any();
     // A budget that sets no limit allows no disruption.
     let no_limit = spec.min_available.is_none().then_some(PodCount::Number(0));
     Some(Budget {
@@ -205,7 +207,8 @@ fn workload(pod: &Pod) -> Workload {
     let Some(spec) = &pod.spec else { return Workload::default() };
     let containers = &spec.containers;
     let sum = |resource: &str| containers.iter().map(|container| requested(container, resource)).sum::<u64>();
-    let (cpu, memory) = (sum("cpu"), sum("memory").div_ceil(MIB));
+    let cpu = sum("cpu");
+    let memory = sum("memory").div_ceil(MIB);
     let probes =
         containers.iter().flat_map(|container| [&container.startup_probe, &container.readiness_probe]);
     let delay = probes.flatten().filter_map(|probe| u64::try_from(probe.initial_delay_seconds?).ok()).max();

@@ -53,7 +53,8 @@ fn is_named(fault: &Fault, reason: &str) -> bool {
 
 /// Returns what is wrong with a rehearsal.
 pub(super) fn mistakes(one: &Rehearsal) -> Vec<String> {
-    let (mut found, mut reason) = (one.broken.clone(), one.reason.text.clone());
+    let mut found = one.broken.clone();
+    let mut reason = one.reason.text.clone();
     if !one.reason.node.is_empty() {
         reason.push_str(&format!(" on {}", one.reason.node));
     }

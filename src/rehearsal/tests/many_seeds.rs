@@ -77,7 +77,8 @@ fn every_run_ends_or_stops_because_of_its_faults() {
                 }
             }
         }
-        let (runs, seconds) = (ends.values().sum::<usize>(), start.elapsed().as_secs());
+        let runs = ends.values().sum::<usize>();
+        let seconds = start.elapsed().as_secs();
         let found: usize = wrong.values().map(Vec::len).sum();
         eprintln!("seeds {first} to {last}: {runs} rehearsals in {seconds} s, {found} mistakes");
     }

@@ -42,7 +42,8 @@ impl Axis {
         let mut changes: Vec<u64> = work.iter().flat_map(|(from, to)| [*from, *to]).chain([0, end]).collect();
         changes.sort_unstable();
         // The periods without work: before the first step, between steps, and after the last one.
-        let (mut quiet, mut reached) = (Vec::new(), 0);
+        let mut quiet = Vec::new();
+        let mut reached = 0;
         for (from, to) in work.into_iter().chain([(end, end)]) {
             if from > reached {
                 quiet.push((reached, from));
@@ -60,7 +61,9 @@ impl Axis {
         let shown = end - quiet.iter().map(|(from, to)| to - from).sum::<u64>();
         let narrow = (shown as f64 * NARROW).max(1.0);
         let whole = shown as f64 + narrow * quiet.len() as f64;
-        let (mut pieces, mut at, mut left) = (Vec::with_capacity(2 * quiet.len() + 1), 0, 0.0);
+        let mut pieces = Vec::with_capacity(2 * quiet.len() + 1);
+        let mut at = 0;
+        let mut left = 0.0;
         let mut add = |from: u64, to: u64, is_short: bool| {
             let width = if is_short { narrow } else { (to - from) as f64 } * 100.0 / whole;
             pieces.push(Piece { from, to, left, width, is_short });

@@ -27,13 +27,17 @@ pub(super) struct Pause {
 impl History {
     /// Reads the history of a run.
     pub(super) fn of(saved: &RunRecord) -> History {
-        let (mut summary, mut pauses, start) = (RunSummary::default(), Vec::new(), saved.recorded.time(0));
-        let (mut stopped, mut last_work) = (None, 0);
+        let mut summary = RunSummary::default();
+        let mut pauses = Vec::new();
+        let start = saved.recorded.time(0);
+        let mut stopped = None;
+        let mut last_work = 0;
         for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
             let since_start =
                 saved.recorded.time(index).zip(start).map(|(time, start)| time.saturating_sub(start));
             // The clock of a machine can go back.
-            let (at, decisions) = (since_start.unwrap_or(*at).max(summary.end), summary.decisions.len());
+            let at = since_start.unwrap_or(*at).max(summary.end);
+            let decisions = summary.decisions.len();
             summary.add(saved.plan(), at, event);
             if let Event::RunFinished { outcome } = event {
                 let state = for_people(mode_word(Mode::Finished(*outcome)));

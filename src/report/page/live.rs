@@ -21,9 +21,11 @@ pub(crate) struct Live {
 impl Live {
     /// Writes how many steps are done. The script shows the first paragraph when the server does not answer.
     pub(super) fn progress(&self, out: &mut String, run: &Snapshot<'_>) {
-        let (plan, state) = (run.saved.plan(), run.saved.state());
+        let plan = run.saved.plan();
+        let state = run.saved.state();
         let is_done = |id: &StepId| matches!(state.step(*id).state, StepState::Done | StepState::Skipped);
-        let (done, all) = (plan.ids().filter(is_done).count(), plan.steps.len());
+        let done = plan.ids().filter(is_done).count();
+        let all = plan.steps.len();
         let left = self.left.map_or(String::new(), |left| format!(", {} left", about(left)));
         let _ = writeln!(
             out,
@@ -49,7 +51,8 @@ pub(super) fn activity(out: &mut String, run: &Snapshot<'_>, log: &str) {
     if !active.is_empty() {
         out.push_str("<section>\n<h2>Under way</h2>\n<ul>\n");
         for (id, since) in active.iter().take(SHOWN) {
-            let (step, time) = (run.saved.plan().step(*id), took(run.now.saturating_sub(*since)));
+            let step = run.saved.plan().step(*id);
+            let time = took(run.now.saturating_sub(*since));
             let node = step.node.as_deref().map_or(String::new(), |node| format!("{node}: "));
             let name = line(&format!("{node}{}", step.text));
             let _ = writeln!(out, "<li>{name} <span class=\"hint\">since {time}</span></li>");

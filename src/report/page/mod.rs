@@ -33,8 +33,10 @@ const MIN_WAIT_MS: u64 = 5000;
 /// Renders the page of a run. `next` are the commands to continue it. With `live`, this is the page that `kup watch` serves,
 /// whose script replaces the content when the run changes.
 pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>) -> String {
-    let (saved, history) = (snapshot.saved, &History::of(snapshot.saved));
-    let (plan, log) = (saved.plan(), log(saved, history));
+    let saved = snapshot.saved;
+    let history = &History::of(snapshot.saved);
+    let plan = saved.plan();
+    let log = log(saved, history);
     let mut out = head(snapshot, live.is_some());
     state(&mut out, snapshot, next, live);
     if live.is_some() {
@@ -77,7 +79,8 @@ fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
 
 /// Writes what needs attention: nodes, warnings, the causes of waits and failures, and the next commands.
 fn state(out: &mut String, snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>) {
-    let (why, mut notices) = (snapshot.explain(), node_lines(snapshot.saved, snapshot.alive));
+    let why = snapshot.explain();
+    let mut notices = node_lines(snapshot.saved, snapshot.alive);
     notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
     if live.is_none() && why.causes.is_empty() && next.is_empty() && notices.is_empty() {
         return;
@@ -112,7 +115,9 @@ fn line(of: &str) -> String {
 }
 
 fn facts(out: &mut String, saved: &RunRecord, history: &History) {
-    let (header, plan, run) = (&saved.recorded.header, saved.plan(), saved.summary());
+    let header = &saved.recorded.header;
+    let plan = saved.plan();
+    let run = saved.summary();
     let times = match (history.period(), saved.is_simulated()) {
         (Some(period), true) => format!("{period}, in simulated time"),
         (Some(period), false) => period,
@@ -218,7 +223,8 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
     for (node, bars) in rows.iter_mut().take(MAX_ROWS) {
         let _ = write!(out, "<div class=\"row\"><b>{}</b><div>", line(node));
         for (from, to) in axis.short() {
-            let (place, time) = (axis.style(from, to, 2), took(to - from));
+            let place = axis.style(from, to, 2);
+            let time = took(to - from);
             let _ =
                 write!(out, "<i class=\"quiet\" style=\"{place}\" title=\"{time} without a change\"></i>");
         }
@@ -312,7 +318,8 @@ fn waits(out: &mut String, plan: &Plan, history: &History) {
     let mut rows = Vec::new();
     for (id, step) in &history.summary.steps {
         for wait in step.periods_of(Activity::Waiting).filter(|wait| history.work(wait) >= MIN_WAIT_MS) {
-            let (length, name) = (took(history.work(wait)), line(&plan.step(*id).text));
+            let length = took(history.work(wait));
+            let name = line(&plan.step(*id).text);
             rows.push(vec![history.clock(wait.from), length, node(plan, *id), name, line(&wait.reason)]);
         }
     }
@@ -336,7 +343,8 @@ fn failures(out: &mut String, plan: &Plan, history: &History) {
             Attempt::UndoRetried(attempt) => format!("attempt {attempt} to undo it"),
             Attempt::LastUndo => "the last attempt to undo it".to_string(),
         };
-        let (name, message) = (line(&plan.step(id).text), line(&failed.failure.message));
+        let name = line(&plan.step(id).text);
+        let message = line(&failed.failure.message);
         vec![history.clock(failed.at), node(plan, id), name, which, message]
     };
     let rows = history.summary.failed_attempts().into_iter().map(row).collect();
@@ -355,7 +363,8 @@ fn decisions(out: &mut String, history: &History) {
 
 /// Returns the log of the run, escaped for HTML.
 fn log(saved: &RunRecord, history: &History) -> String {
-    let (mut reporter, mut out) = (Text::log(), String::new());
+    let mut reporter = Text::log();
+    let mut out = String::new();
     for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
         let stamp = saved.recorded.time(index).map_or_else(|| clock(*at), |time| history.time(time));
         let lines = reporter.lines(saved.plan(), *at, &stamp, event);

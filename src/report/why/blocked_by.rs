@@ -43,7 +43,8 @@ impl Snapshot<'_> {
 
     /// Finds the active and failed steps that must complete before a step.
     fn before(&self, id: StepId, around: &[ScopeId]) -> Vec<Cause> {
-        let (mut found, mut seen) = (Vec::new(), HashSet::new());
+        let mut found = Vec::new();
+        let mut seen = HashSet::new();
         let mut stack = vec![Vertex::Step(id)];
         while let Some(vertex) = stack.pop() {
             for before in self.plan().before(vertex) {

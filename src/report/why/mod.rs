@@ -212,7 +212,9 @@ impl Snapshot<'_> {
 
     /// Describes the approvals that the run waits for, and then the maintenance windows.
     fn gates(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
-        let (plan, state, mut all) = (self.plan(), self.saved.state(), Vec::new());
+        let plan = self.plan();
+        let state = self.saved.state();
+        let mut all = Vec::new();
         for gate in state.open_approvals.iter().filter(|gate| wanted(gate)) {
             let question = plan.approvals.get(gate).map_or("", String::as_str);
             let text = format!("{} waits for an answer", plan.gate_key(*gate));

@@ -73,8 +73,12 @@ impl LiveView {
         }
         let Some(terminal) = terminal() else { return };
         let view = Progress::new(run.scheduler().clone(), nodes.clone(), durations());
-        let (at, heard, is_real) = (run.summary().end, Instant::now(), !run.is_simulated());
-        let (drawn, end, next_estimate) = (None, None, heard);
+        let at = run.summary().end;
+        let heard = Instant::now();
+        let is_real = !run.is_simulated();
+        let drawn = None;
+        let end = None;
+        let next_estimate = heard;
         *self.screen() =
             Some(Screen { terminal, view, at, heard, is_real, drawn, end, next_estimate, hidden: false });
         if is_real {
@@ -149,7 +153,8 @@ impl Screen {
         let elapsed = if self.is_real { millis(self.heard.elapsed()) } else { 0 };
         let now = self.at.saturating_add(elapsed);
         self.estimate(now);
-        let (view, end) = (&self.view, self.end);
+        let view = &self.view;
+        let end = self.end;
         // Errors are ignored, because the next frame follows soon.
         let _ = self.terminal.draw(|frame| {
             let area = frame.area();

@@ -114,7 +114,8 @@ impl Progress {
 
     /// Returns the active stages. Each one lists the waiting steps first, and then the running ones.
     fn body(&self, now: u64) -> Vec<Line<'static>> {
-        let (plan, state) = (self.scheduler.plan(), self.scheduler.state());
+        let plan = self.scheduler.plan();
+        let state = self.scheduler.state();
         // `None` has everything outside of stages.
         let mut stages: IndexMap<Option<ScopeId>, Rows> = IndexMap::new();
         let scope_of = |gate: &Gate| match *gate {
@@ -122,13 +123,14 @@ impl Progress {
             Gate::Scope(scope) => scope,
         };
         let mut wait = |scope, mark, text: &str, why, since: Option<&u64>| {
-            let (text, since) = (text.to_string(), *since.unwrap_or(&now));
+            let text = text.to_string();
+            let since = *since.unwrap_or(&now);
             let row = Row { mark, text, why, nodes: Vec::new(), since, pattern: None };
             stages.entry(plan.stage_of(scope)).or_default().waiting.push(row);
         };
         for (gate, opens) in &state.awaited_windows {
-            let (why, since) =
-                (format!("waits for its window, which opens {opens}"), self.summary.windows.get(gate));
+            let why = format!("waits for its window, which opens {opens}");
+            let since = self.summary.windows.get(gate);
             wait(scope_of(gate), '…', plan.gate_key(*gate), why, since);
         }
         for gate in &state.open_approvals {
@@ -139,7 +141,8 @@ impl Progress {
             wait(hook.fired.scope, '…', &plan.hooks[hook.fired.hook as usize].text, hook.waits.clone(), None);
         }
         for id in plan.ids() {
-            let (step, shown) = (plan.step(id), report::step_state(&self.scheduler, id, true));
+            let step = plan.step(id);
+            let shown = report::step_state(&self.scheduler, id, true);
             let Some(mark) = mark(shown) else { continue };
             let began = self.summary.steps.get(&id).and_then(|step| step.active_since).unwrap_or(now);
             let (why, since) = self.waits_for(id).cloned().unwrap_or((String::new(), began));
@@ -174,10 +177,12 @@ impl Progress {
 
     /// Returns the heading of a stage, with the number of completed nodes.
     fn stage(&self, stage: ScopeId) -> Line<'static> {
-        let (plan, state) = (self.scheduler.plan(), self.scheduler.state());
+        let plan = self.scheduler.plan();
+        let state = self.scheduler.state();
         let is_its_lane = |id: &ScopeId| plan.node_of(*id).is_some() && plan.stage_of(*id) == Some(stage);
         let lanes: Vec<ScopeId> = plan.scope_ids().filter(is_its_lane).collect();
-        let (all, done) = (lanes.len(), lanes.iter().filter(|id| state.scope(**id).closed).count());
+        let all = lanes.len();
+        let done = lanes.iter().filter(|id| state.scope(**id).closed).count();
         let name = report::stage(plan, stage).map(one_line).unwrap_or_default();
         let count = if all > 1 { format!("  {done} of {all} nodes done") } else { String::new() };
         Line::from(vec![name.bold(), count.dim()])

@@ -10,7 +10,9 @@ pub(super) fn rows(text: &str, width: u16, colored: bool) -> Vec<Line<'static>> 
 }
 
 fn wrapped(line: &str, width: usize, colored: bool) -> Vec<Line<'static>> {
-    let (mut rows, mut row, mut column) = (Vec::new(), Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut row = Vec::new();
+    let mut column = 0;
     for span in spans(line) {
         let style = if colored { span.style } else { Style::new() };
         let mut part = String::new();

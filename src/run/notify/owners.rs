@@ -223,7 +223,8 @@ mod tests {
             // A slow server does not delay the drain for long.
             let folder = Store::new(root.path()).create("r2").unwrap();
             let addresses = BTreeMap::from([("shop-team".to_string(), "http://hooks/a".to_string())]);
-            let (ports, start) = (Ports { http: Some(Arc::new(Slow)), ..ports }, tokio::time::Instant::now());
+            let ports = Ports { http: Some(Arc::new(Slow)), ..ports };
+            let start = tokio::time::Instant::now();
             Owners::new(addresses, &folder, console).announce(&ports, &plan, drains[0]).await;
             assert!(start.elapsed() < 3 * TIMEOUT, "{:?}", start.elapsed());
         });

@@ -47,7 +47,8 @@ impl Silences {
         ports: &Ports,
         console: Console,
     ) -> Option<Silences> {
-        let (http, clock) = (ports.http.clone()?, ports.clock.clone());
+        let http = ports.http.clone()?;
+        let clock = ports.clock.clone();
         let out = OutOfService::of(run.plan(), &run.recorded.events);
         let (nodes, wanted) = watch::channel(names(&out));
         let server = Server { alertmanager, run: run.folder.run().to_string(), http, clock };
@@ -268,8 +269,8 @@ mod tests {
                 label: "node".to_string(),
                 authorization: None,
             };
-            let (http, clock): (Arc<dyn HttpClient>, Arc<dyn Clock>) =
-                (self.clone(), Arc::new(Leaping(start)));
+            let http: Arc<dyn HttpClient> = self.clone();
+            let clock: Arc<dyn Clock> = Arc::new(Leaping(start));
             Server { alertmanager, run: "r1".to_string(), http, clock }
         }
 
@@ -307,7 +308,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_silence_is_renewed_as_long_as_its_node_is_out_of_service() {
-        let (fake, start) = (Arc::new(Fake::default()), tokio::time::Instant::now());
+        let fake = Arc::new(Fake::default());
+        let start = tokio::time::Instant::now();
         let (wanted, receiver) = watch::channel(nodes(&[]));
         let first = tokio::spawn(keep(fake.server(start), receiver, no_problem));
         tokio::time::sleep(Duration::from_secs(600)).await;
@@ -338,7 +340,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unreachable_alertmanager_is_reported_once() {
-        let (fake, start) = (Arc::new(Fake::default()), tokio::time::Instant::now());
+        let fake = Arc::new(Fake::default());
+        let start = tokio::time::Instant::now();
         *fake.is_down.lock().unwrap() = true;
         let problems = Arc::new(Mutex::new(Vec::new()));
         let told = problems.clone();

@@ -115,7 +115,8 @@ impl History {
         {
             return Err(self.busy());
         }
-        let (turns, cluster) = (self.turns()?, Simulation::load(&self.first)?.start());
+        let turns = self.turns()?;
+        let cluster = Simulation::load(&self.first)?.start();
         let is_own = |turn: &Turn| own.is_some_and(|own| own.id() == turn.run);
         for (index, turn) in turns.iter().enumerate() {
             let saved = match own.filter(|_| is_own(turn)) {
@@ -200,7 +201,8 @@ impl Replay<'_> {
         };
         if earlier.is_empty() {
             // Repeat the planning too, because it took simulated time. The plan has already accepted the lost nodes.
-            let (looking, hosts) = (read_only(self.ports.clone()), self.simulation.hosts());
+            let looking = read_only(self.ports.clone());
+            let hosts = self.simulation.hosts();
             let read = stdlib::inventory::read_with_lost(&looking, Some(&hosts), &stored.inventory.excluded);
             let (inventory, _) = read.await.map_err(|e| Error::environment(e.to_string()).in_run(folder))?;
             let session = Session { inventory: Arc::new(inventory), ..session.clone() };

@@ -69,13 +69,15 @@ impl Exporter {
     pub(super) fn start(settings: Settings, source: Source) -> std::io::Result<Exporter> {
         let (spans, receiver) = sync_channel(MAX_QUEUE);
         let (alive, end) = channel();
-        let (sent, has_metrics) = (Arc::new(Mutex::new(Sent::default())), settings.metrics.is_some());
+        let sent = Arc::new(Mutex::new(Sent::default()));
+        let has_metrics = settings.metrics.is_some();
         let endpoints = [&settings.traces, &settings.metrics].into_iter().flatten();
         let mut servers: Vec<&str> = endpoints.map(Endpoint::server).collect();
         servers.dedup();
         let servers = servers.join(" and ");
         let exporter = Exporter { spans, servers, count: 0, has_metrics, sent: sent.clone(), end };
-        let (http, not_before) = (http_client(), Cell::new(Instant::now()));
+        let http = http_client();
+        let not_before = Cell::new(Instant::now());
         thread::Builder::new().name("telemetry".to_string()).spawn(move || {
             match Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => Worker { settings, source, sent, runtime, http, not_before }.work(&receiver),
@@ -123,7 +125,8 @@ struct Worker {
 impl Worker {
     /// Sends batches of spans, and the metrics at regular times, until the queue is closed.
     fn work(&self, spans: &Receiver<Span>) {
-        let (mut batch, mut next_batch) = (Vec::new(), Instant::now() + BATCH_DELAY);
+        let mut batch = Vec::new();
+        let mut next_batch = Instant::now() + BATCH_DELAY;
         let mut next_metrics = Instant::now() + METRICS_INTERVAL;
         loop {
             let rest = next_batch.min(next_metrics).saturating_duration_since(Instant::now());

@@ -280,7 +280,8 @@ mod tests {
             value: Value::None,
             warnings: None,
         };
-        let (by, why) = (String::new(), String::new());
+        let by = String::new();
+        let why = String::new();
         let finished = |outcome| Event::RunFinished { outcome };
         let aborted = Event::RunAborted { by: by.clone(), why: why.clone() };
         // The values of `kup.nodes.left` and `kup.run.waits_for_person`, with which the alerts are raised.

@@ -45,8 +45,10 @@ impl Telemetry {
     /// Starts to follow a run. Returns `None` if the user wants no telemetry, and the reason if it does not work.
     pub(crate) fn start(run: &RunRecord) -> Result<Option<Telemetry>, String> {
         let Some(mut settings) = Settings::read(&variable)? else { return Ok(None) };
-        let (folder, plan, earlier, start) =
-            (&run.folder, run.plan(), &run.recorded.events, run.summary().end);
+        let folder = &run.folder;
+        let plan = run.plan();
+        let earlier = &run.recorded.events;
+        let start = run.summary().end;
         let cluster = run.stored.inventory.cluster.as_str();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let begin = u64::try_from(now.as_millis()).unwrap_or_default().saturating_sub(start);

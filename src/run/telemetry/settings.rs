@@ -137,8 +137,8 @@ mod tests {
     #[test]
     fn telemetry_is_off_unless_the_user_names_a_server() {
         const ALL: (&str, &str) = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://c:4318/");
-        let (traces, metrics) =
-            ("http://c:4318/v1/traces".to_string(), "http://c:4318/v1/metrics".to_string());
+        let traces = "http://c:4318/v1/traces".to_string();
+        let metrics = "http://c:4318/v1/metrics".to_string();
         assert_eq!(urls(&[]), [None, None]);
         assert_eq!(urls(&[("OTEL_SERVICE_NAME", "x"), ("OTEL_EXPORTER_OTLP_ENDPOINT", "")]), [None, None]);
         assert_eq!(urls(&[ALL]), [Some(traces.clone()), Some(metrics)]);
@@ -191,7 +191,8 @@ mod tests {
 
     #[test]
     fn only_a_valid_parent_is_used() {
-        let (trace, span) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
+        let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
+        let span = "00f067aa0ba902b7";
         let parent = |flags: &str| TraceParent::parse(&format!("00-{trace}-{span}-{flags}"));
         let is_sampled = true;
         let expected = TraceParent { trace: trace.to_string(), span: span.to_string(), is_sampled };

@@ -306,7 +306,8 @@ mod tests {
     #[test]
     fn a_resumed_rollback_has_spans_with_its_errors() {
         let (plan, ..) = planned("playbook \"p\"\nstage s { run command \"true\" on=local }\n", 1);
-        let (step, at) = (StepId(0), 100);
+        let step = StepId(0);
+        let at = 100;
         let earlier = [(50, Event::ScopeClosed { scope: ScopeId(1) })];
         let mut spans = Spans::new(&plan, "r1", None, "seed".to_string(), false, (at, &earlier));
         let mut ended: Vec<Json> = Vec::new();

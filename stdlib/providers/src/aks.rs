@@ -43,9 +43,11 @@ async fn show(cx: &Context) -> Result<Json> {
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (to, _) = target(cx)?;
     let cluster = show(cx).await?;
-    let (name, state) = (text(&cluster, "/name"), text(&cluster, "/provisioningState"));
+    let name = text(&cluster, "/name");
+    let state = text(&cluster, "/provisioningState");
     let now: Version = cluster_version(name, text(&cluster, "/currentKubernetesVersion"))?;
-    let (mut findings, power) = (Findings::default(), text(&cluster, "/powerState/code"));
+    let mut findings = Findings::default();
+    let power = text(&cluster, "/powerState/code");
     if is_failed(state) && now == to {
         findings.note(repeated("cluster", name, &to, state));
     } else if is_failed(state) || matches!(state, "Creating" | "Deleting" | "Stopping") || power == "Stopped"
@@ -85,7 +87,8 @@ async fn check_control_plane_alone(
     (now, to): (&Version, &Version),
     findings: &mut Findings,
 ) {
-    let (name, wanted) = (text(cluster, "/name"), to.bare());
+    let name = text(cluster, "/name");
+    let wanted = to.bare();
     let whole = format!("az aks upgrade {options} --kubernetes-version");
     // `az aks upgrade` has this rule: azure-cli, acs/custom.py, aks_upgrade.
     if cluster["maxAgentPools"].as_u64().is_some_and(|most| most < 8)
@@ -116,7 +119,8 @@ async fn check_control_plane_alone(
 
 /// Checks the step from one version to the other, for the control plane and for each node pool.
 fn check_versions(cluster: &Json, now: &Version, to: &Version, findings: &mut Findings) {
-    let (step, skips) = (format!("{now} to {to}"), to.minor > now.minor + 1);
+    let step = format!("{now} to {to}");
+    let skips = to.minor > now.minor + 1;
     if to < now {
         findings.refuse_for_certain(format!(
             "{step} is a downgrade, which AKS does not allow for a control plane"
@@ -130,7 +134,8 @@ fn check_versions(cluster: &Json, now: &Version, to: &Version, findings: &mut Fi
         findings.refuse_for_certain(format!("{step} skips a minor, which AKS does not allow"));
     }
     for pool in items(cluster, "/agentPoolProfiles") {
-        let (name, state) = (text(pool, "/name"), text(pool, "/provisioningState"));
+        let name = text(pool, "/name");
+        let state = text(pool, "/provisioningState");
         let version = version(text(pool, POOL_VERSION));
         if is_failed(state) && version.as_ref() == Some(to) {
             findings.note(repeated(Part::WHAT, name, to, state));
@@ -281,7 +286,8 @@ async fn protected_pod(cx: &Context, node: &str) -> Option<String> {
         let mut pods =
             pods.iter().map(|pod| &pod.metadata).filter(|pod| pod.namespace == budget.metadata.namespace);
         let pod = pods.find(|pod| selects(selector, pod.labels.as_ref()))?;
-        let (budget, pod) = (api::full_name(&budget.metadata), api::full_name(pod));
+        let budget = api::full_name(&budget.metadata);
+        let pod = api::full_name(pod);
         Some(format!(": the disruption budget {budget} protects its pod {pod}"))
     })
 }
@@ -315,7 +321,8 @@ impl NodeGroups for Part {
     }
 
     async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
-        let (cluster, (_, wanted)) = (show(cx).await?, target(cx)?);
+        let cluster = show(cx).await?;
+        let (_, wanted) = target(cx)?;
         let seen = |pool| (text(pool, "/name").to_string(), seen(pool, POOL_VERSION, wanted.clone()));
         Ok(items(&cluster, "/agentPoolProfiles").map(seen).collect())
     }

@@ -63,7 +63,8 @@ async fn group(cx: &Context, name: &str) -> Result<Json> {
 
 /// `check eks`: checks that the cluster and its node groups are healthy and can be upgraded to a minor release.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
-    let (name, (to, wanted)) = (args::text(cx, "cluster")?, target(cx)?);
+    let name = args::text(cx, "cluster")?;
+    let (to, wanted) = target(cx)?;
     let answer = describe(cx).await?;
     let mut findings = Findings::default();
     let status = text(&answer, "/cluster/status");
@@ -165,7 +166,8 @@ async fn explain_refusal(cx: &Context, failure: Failure) -> Failure {
 
 /// Checks a node group. A left-out group must still be compatible with the new control plane.
 fn judge_group(name: &str, group: &Json, to: Minor, is_left: bool, findings: &mut Findings) {
-    let (status, version) = (text(group, "/status"), text(group, "/version"));
+    let status = text(group, "/status");
+    let version = text(group, "/version");
     if !matches!(status, "ACTIVE" | "UPDATING") {
         let issues: Vec<&str> = items(group, "/health/issues").map(|issue| text(issue, "/code")).collect();
         findings.refuse_text(format!("node group {name} is {status} ({})", issues.join(", ")));
@@ -280,7 +282,8 @@ impl Managed for Part {
         let version = match self {
             Part::ControlPlane => to,
             Part::NodeGroup => {
-                let (cluster, name) = (args::text(cx, "cluster")?, args::text(cx, "group")?);
+                let cluster = args::text(cx, "cluster")?;
+                let name = args::text(cx, "group")?;
                 if has_custom_image(&group(cx, name).await?) {
                     return Err(Failure::last(custom_image(name, minor))
                         .with_hint(format!("then: aws eks update-nodegroup-version --cluster-name {cluster} --nodegroup-name {name} --launch-template name=TEMPLATE,version=NUMBER")));
@@ -588,7 +591,8 @@ mod tests {
             judge_way_back(&cx, "prod", &cluster, &mut findings);
             findings.conclude(String::new(), "").unwrap()
         };
-        let (karpenter, kind) = (("karpenter.sh/nodepool", "default"), "eks.amazonaws.com/compute-type");
+        let karpenter = ("karpenter.sh/nodepool", "default");
+        let kind = "eks.amazonaws.com/compute-type";
         for label in [karpenter, (kind, "fargate")] {
             assert!(warning(&[label], "EXTENDED").contains("warning: Karpenter or Fargate can replace n1"));
         }

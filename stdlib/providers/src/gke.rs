@@ -33,7 +33,8 @@ fn target(cx: &Context) -> Result<(Version, String)> {
     if version.vendor.starts_with("-gke.") {
         return Ok((version, text));
     }
-    let (release, location) = (version.release(), args::text(cx, "location")?);
+    let release = version.release();
+    let location = args::text(cx, "location")?;
     let hint = format!(
         "its versions look like {release}-gke.1036000; list them with `gcloud container get-server-config --location {location}`"
     );
@@ -82,7 +83,8 @@ fn pool<'a>(cluster: &'a Json, name: &str) -> Result<&'a Json> {
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (to, _) = target(cx)?;
     let cluster = describe(cx).await?;
-    let (name, status) = (text(&cluster, "/name"), text(&cluster, "/status"));
+    let name = text(&cluster, "/name");
+    let status = text(&cluster, "/status");
     let now: Version = cluster_version(name, text(&cluster, "/currentMasterVersion"))?;
     let mut findings = Findings::default();
     if !matches!(status, "RUNNING" | "RECONCILING") {
@@ -126,7 +128,8 @@ fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut Findin
         false => note_nodes_without_group::<Part>(cx, "not in a node pool of GKE", findings),
     }
     for pool in items(cluster, "/nodePools") {
-        let (name, status) = (text(pool, "/name"), text(pool, "/status"));
+        let name = text(pool, "/name");
+        let status = text(pool, "/status");
         if matches!(status, "ERROR" | "RUNNING_WITH_ERROR" | "STOPPING") {
             findings.refuse_text(format!("node pool {name} is {status}"));
         }
@@ -146,7 +149,8 @@ fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut Findin
 async fn running(cx: &Context, pool: Option<&str>) -> Result<Option<String>> {
     const LINE: &str =
         "gcloud container operations list --location {location} --filter=status!=DONE --format=json";
-    let (name, operations) = (args::text(cx, "cluster")?, ask(cx, LINE, &[]).await?);
+    let name = args::text(cx, "cluster")?;
+    let operations = ask(cx, LINE, &[]).await?;
     let (kind, end) = match pool {
         None => ("UPGRADE_MASTER", format!("/clusters/{name}")),
         Some(pool) => ("UPGRADE_NODES", format!("/clusters/{name}/nodePools/{pool}")),
@@ -214,7 +218,8 @@ impl Managed for Part {
             None => (&cluster, "/currentMasterVersion"),
             Some(name) => (pool(&cluster, name)?, "/version"),
         };
-        let (now, status) = (text(shown, field), text(shown, "/status"));
+        let now = text(shown, field);
+        let status = text(shown, "/status");
         let (_, wanted) = target(cx)?;
         if let Some(old) = emulated(&cluster).filter(|_| part.is_none() && !emulates(cx)) {
             return Ok(PartVersions::new(now, &wanted, &format!("behaves like {old}")));
@@ -229,7 +234,8 @@ impl Managed for Part {
     }
 
     async fn begin(&self, cx: &Context) -> Result<String> {
-        let (pool, emulate) = (self.pool(cx)?, emulates(cx));
+        let pool = self.pool(cx)?;
+        let emulate = emulates(cx);
         if pool.is_none() && !emulate && emulated(&describe(cx).await?).is_some() {
             return finish(cx).await;
         }
@@ -270,7 +276,8 @@ impl NodeGroups for Part {
     const LABEL: &'static str = "cloud.google.com/gke-nodepool";
 
     async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
-        let (cluster, (_, wanted)) = (describe(cx).await?, target(cx)?);
+        let cluster = describe(cx).await?;
+        let (_, wanted) = target(cx)?;
         if is_autopilot(&cluster) {
             return Ok(Vec::new());
         }

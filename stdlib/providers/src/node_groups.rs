@@ -130,7 +130,8 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
 
 /// Checks that every group has the target version, including groups without nodes, and that the nodes report this version.
 pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> {
-    let (left, mut groups) = (left_out::<G>(cx).await?, part.list(cx).await?);
+    let left = left_out::<G>(cx).await?;
+    let mut groups = part.list(cx).await?;
     groups.retain(|(name, _)| !left.contains(name));
     let mut findings = Findings::default();
     for (name, seen) in groups.iter().filter(|(_, seen)| seen.done().is_none()) {
@@ -139,7 +140,8 @@ pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> 
     for name in &left {
         findings.note(format!("{} {name} was left out", G::WHAT));
     }
-    let (mut late, mut others) = (Vec::new(), Vec::new());
+    let mut late = Vec::new();
+    let mut others = Vec::new();
     for node in api::nodes(&api::client(&cx.ports)?).await? {
         let name = node.metadata.name.clone().unwrap_or_default();
         let Ok(kubelet) = api::kubelet_version(&node).parse::<Version>() else { continue };

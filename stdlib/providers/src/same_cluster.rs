@@ -44,7 +44,8 @@ pub(crate) async fn compare(
     findings: &mut Findings,
 ) -> Result<String> {
     let Some(kube) = &cx.ports.kube else { return Ok(String::new()) };
-    let (ProviderCluster { name, login, .. }, known) = (provided, host(&cx.ports.server));
+    let ProviderCluster { name, login, .. } = provided;
+    let known = host(&cx.ports.server);
     let at = if known.is_empty() { String::new() } else { format!(" at {known}") };
     match (evidence(cx, kube, provided).await?, provided.hosts().next()) {
         (Evidence::Same, _) => {}

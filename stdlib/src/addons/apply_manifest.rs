@@ -45,8 +45,10 @@ impl Action for ApplyManifest {
         let mut objects = of_file(cx).await?;
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);
         let all = objects.clone();
-        let (mut made, mut changed, mut secrets, mut titles) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut made = Vec::new();
+        let mut changed = Vec::new();
+        let mut secrets = Vec::new();
+        let mut titles = Vec::new();
         for object in &mut objects {
             let seen = compare(cx, &mut lookup, object, &all).await?;
             let key = Value::Text(object.name.key());
@@ -156,7 +158,8 @@ async fn compare(
         }
         return Ok(Comparison::Missing);
     };
-    let (would, live) = (applier.preview(&live).await?, plain(&live));
+    let would = applier.preview(&live).await?;
+    let live = plain(&live);
     let changes = changes(&live, &would);
     Ok(match merge_patch(&would, &live) {
         // Without changes, only the annotation of `kubectl apply` differs.
@@ -209,7 +212,8 @@ impl<'o> Applier<'o> {
     /// Returns the object as it will be after the apply. A dry run cannot take over fields first. kup
     /// therefore removes the fields that the file has dropped itself, and lets the API add the defaults.
     async fn preview(&self, live: &DynamicObject) -> Result<Json> {
-        let (name, body) = (&self.object.name, ownership::annotated(self.object, Some(live)));
+        let name = &self.object.name;
+        let body = ownership::annotated(self.object, Some(live));
         let dry_run = self.params().dry_run();
         let Some(takeover) = self.plan_takeover(live).await? else {
             return Ok(plain(&self.apply(&body, dry_run).await?));
@@ -294,7 +298,8 @@ fn conflict(name: &ObjectName, error: &kube::Error, takeover: Option<&Takeover>)
     if fields.is_empty() {
         return None;
     }
-    let (title, fields) = (name.title(), fields.join(", "));
+    let title = name.title();
+    let fields = fields.join(", ");
     let message = format!("other managers own fields of {title} and set them to other values: {fields}");
     Some(Failure::last(message).with_hint(
         "remove these fields from the file to leave them to the other manager, or give the step `conflicts=take` to set them from the file",

@@ -15,7 +15,8 @@ impl Action for HelmUpgrade {
     }
 
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let (release, wanted) = (args::text(cx, "release")?, wanted(cx).await?);
+        let release = args::text(cx, "release")?;
+        let wanted = wanted(cx).await?;
         // The values are read even if the chart changes anyway, so that errors in the files appear when the plan is made.
         let values = values(cx).await?;
         let history = settled_history(cx).await?;
@@ -49,7 +50,8 @@ impl Action for HelmUpgrade {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let (release, version) = (args::text(cx, "release")?, args::text(cx, "version")?);
+        let release = args::text(cx, "release")?;
+        let version = args::text(cx, "version")?;
         let chart = chart(cx)?;
         let files = files(cx)?;
         let mut words = vec!["upgrade", release, &chart, "--install", "--version", version];
@@ -81,7 +83,8 @@ impl Action for HelmUpgrade {
 
 /// Uninstalls a release, if it was not installed before the step. `last` is its newest revision.
 async fn uninstall(cx: &Context, last: &Revision, before: &Value) -> Result<()> {
-    let (release, namespace) = (args::text(cx, "release")?, args::text(cx, "namespace")?);
+    let release = args::text(cx, "release")?;
+    let namespace = args::text(cx, "namespace")?;
     if last.status == "uninstalled" {
         return Ok(());
     }
@@ -103,7 +106,8 @@ async fn settled_history(cx: &Context) -> Result<Vec<Revision>> {
     let Some(last) = history.last().filter(|last| last.status.starts_with("pending-")) else {
         return Ok(history);
     };
-    let (release, namespace) = (args::text(cx, "release")?, args::text(cx, "namespace")?);
+    let release = args::text(cx, "release")?;
+    let namespace = args::text(cx, "namespace")?;
     let back = match history.iter().rfind(|revision| revision.status == "deployed") {
         Some(good) => format!("helm rollback {release} {} --namespace {namespace}", good.revision),
         None => format!("helm uninstall {release} --namespace {namespace}"),
@@ -131,7 +135,8 @@ impl<'a> ChartVersion<'a> {
     /// is build metadata that was not requested. <https://helm.sh/docs/chart_best_practices/conventions/#version-numbers>
     fn is(self, found: ChartVersion<'_>) -> bool {
         let plain = |exact: ChartVersion<'_>| exact.0.trim_start_matches('v').to_string();
-        let (wanted, found) = (plain(self), plain(found));
+        let wanted = plain(self);
+        let found = plain(found);
         let without_build = found.split('+').next().unwrap_or_default();
         wanted == found || wanted == without_build
     }
@@ -377,7 +382,8 @@ mod tests {
     #[test]
     fn ignores_a_leading_v_and_build_metadata() {
         let is = |wanted: &str, chart: &str| {
-            let (wanted, found) = (ChartVersion::read(wanted).unwrap(), of_chart(chart).unwrap());
+            let wanted = ChartVersion::read(wanted).unwrap();
+            let found = of_chart(chart).unwrap();
             wanted.is(found)
         };
         assert!(is("1.19.1", "cert-manager-v1.19.1") && is("v1.19.1", "cert-manager-1.19.1"));

@@ -118,7 +118,8 @@ fn read<T: Listed>(
             return Ok((known.clone(), next_page(list.metadata)));
         }
         let list: ObjectList<T> = serde_json::from_str(answer)?;
-        let (new, token) = (Arc::new(list.items), next_page(list.metadata));
+        let new = Arc::new(list.items);
+        let token = next_page(list.metadata);
         // The token can also follow the objects. Such an answer is not kept, because the next one may have another token.
         let is_complete = || without_objects().is_ok_and(|list| next_page(list.metadata) == token);
         if objects.len() <= KEPT_SIZE && is_complete() {
@@ -172,7 +173,8 @@ mod tests {
             let answer = json!({ "items": [{ "metadata": { "name": name } }] });
             read(&answer.to_string(), &PODS_OF_A_NODE).unwrap().0
         };
-        let (short, name) = (list("web"), "x".repeat(KEPT_SIZE));
+        let short = list("web");
+        let name = "x".repeat(KEPT_SIZE);
         let long = list(&name);
         assert_eq!(long[0].metadata.name.as_ref(), Some(&name));
         assert_eq!(Arc::strong_count(&long), 1);

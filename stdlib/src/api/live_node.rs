@@ -208,7 +208,8 @@ struct Info {
 
 impl From<Object> for LiveNode {
     fn from(Object { metadata, spec, status }: Object) -> LiveNode {
-        let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
+        let spec = spec.unwrap_or_default();
+        let status = status.unwrap_or_default();
         let info = status.node_info.unwrap_or_default();
         let Conditions { ready, problems } = status.conditions.unwrap_or_default();
         let Annotations { cordoned_by, cri_socket, own_marks, no_scale_down, no_disruption } =

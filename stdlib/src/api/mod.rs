@@ -160,7 +160,8 @@ pub(crate) async fn pages_unless<K: Resource + Clone, T: Listed>(
     params: ListParams,
     mut each: impl FnMut(T),
 ) -> Result<bool> {
-    let (kube, mut params) = (api.clone().into_client(), params.limit(PAGE));
+    let kube = api.clone().into_client();
+    let mut params = params.limit(PAGE);
     loop {
         let answer = unless(codes, what, page(&kube, api.resource_url(), &params)).await?;
         let Some(answer) = answer else { return Ok(false) };
@@ -203,7 +204,8 @@ pub(crate) async fn objects(
     path: &str,
     params: ListParams,
 ) -> Result<Option<Vec<Json>>> {
-    let (mut params, mut objects) = (params.limit(PAGE), Vec::new());
+    let mut params = params.limit(PAGE);
+    let mut objects = Vec::new();
     loop {
         let answer = match raw(page(kube, path, &params)).await.ok_or_else(|| silent(what))? {
             Err(kube::Error::Api(status)) if status.code == 403 => return Ok(None),

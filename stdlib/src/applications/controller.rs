@@ -26,7 +26,8 @@ pub(crate) struct Controller {
 impl Controller {
     /// Reads a controller from its object.
     pub(crate) fn new(object: &Json) -> Controller {
-        let (metadata, spec) = (&object["metadata"], &object["spec"]);
+        let metadata = &object["metadata"];
+        let spec = &object["spec"];
         let number = |field: &str| spec[field].as_u64().and_then(|number| u32::try_from(number).ok());
         let most = &spec["strategy"]["rollingUpdate"]["maxSurge"];
         Controller {
@@ -77,7 +78,8 @@ pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str)
         }
     };
     let Some(plural) = plural else { return Ok(Found::UnknownKind) };
-    let (path, params) = (format!("{root}/namespaces/{namespace}/{plural}"), ListParams::default());
+    let path = format!("{root}/namespaces/{namespace}/{plural}");
+    let params = ListParams::default();
     let list = api::objects(&what, kube, &path, params.fields(&format!("metadata.name={name}"))).await?;
     Ok(match list {
         Some(objects) => objects.into_iter().next().map_or(Found::Missing, Found::Object),

@@ -112,7 +112,8 @@ impl Watch {
 
     /// Keeps the pods up to date, unless kup may not list them.
     pub(super) async fn follow_pods(&self) {
-        let (mut version, mut may_watch) = (None, true);
+        let mut version = None;
+        let mut may_watch = true;
         loop {
             self.await_work().await;
             let began = self.now();
@@ -168,7 +169,8 @@ impl Watch {
     /// Lists all pods. Returns the version of the list, or `None` if kup may not read it.
     async fn list_pods(&self) -> Result<Option<String>> {
         const WHAT: &str = "list the pods";
-        let (mut params, mut listed) = (ListParams::default().limit(api::PAGE), HashSet::new());
+        let mut params = ListParams::default().limit(api::PAGE);
+        let mut listed = HashSet::new();
         loop {
             let Some(answer) = api::unless(&[403], WHAT, api::page(&self.kube, PATH, &params)).await? else {
                 return Ok(None);

@@ -284,7 +284,8 @@ impl Watch {
         let back_for = self.now() - self.state().back_since.get(node).copied().unwrap_or(self.now());
         let returned = timestamp(self.session.ports.clock.wall().saturating_sub(back_for));
         let objects = self.read_objects(Wanted::Noted(node, note, returned)).await?;
-        let (mut state, now) = (self.state(), self.now());
+        let mut state = self.state();
+        let now = self.now();
         let worse = state.worse_object(&objects);
         let accepted = state.objects_to_note(&objects);
         if !accepted.is_empty() {

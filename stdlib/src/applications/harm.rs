@@ -44,7 +44,9 @@ impl Watch {
         let (setting, budget) =
             if subject == API { ("api_harm", self.settings.api_harm) } else { ("harm", self.settings.harm) };
         let mut budget = budget.map(Duration::from_millis);
-        let (mut last, mut spent, mut has_failed) = (None, Duration::ZERO, false);
+        let mut last = None;
+        let mut spent = Duration::ZERO;
+        let mut has_failed = false;
         let mut record = |reading, ago| {
             if last.replace(reading) != Some(reading) {
                 self.record_reading(subject, reading, ago);
@@ -74,8 +76,8 @@ impl Watch {
             if reading == Reading::Failed {
                 spent += INTERVAL.max(self.now() - sent);
                 if let Some(budget) = budget.take_if(|budget| spent >= *budget) {
-                    let (name, budget) =
-                        (if subject == API { "the API" } else { subject }, duration_value(budget));
+                    let name = if subject == API { "the API" } else { subject };
+                    let budget = duration_value(budget);
                     let reason = format!(
                         "{name} has failed for {budget}, which is all that `{setting}` allows; a resumed run gets this time again"
                     );
@@ -134,7 +136,8 @@ impl Watch {
             if state.pods.workloads[index].role != Role::Moves {
                 continue;
             }
-            let (need, count) = (state.need(index), state.count(index));
+            let need = state.need(index);
+            let count = state.count(index);
             let workload = &mut state.pods.workloads[index];
             if workload.available() >= need && workload.reserved == 0 {
                 // The pods of earlier drains are back, so they excuse nothing any more.

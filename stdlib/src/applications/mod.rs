@@ -75,7 +75,8 @@ struct State {
 /// Creates the watch of a run, unless an older version has made its plan, or it changes nothing in a cluster.
 pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
     let WatchedRun { plan, session, notes, measures, send } = run;
-    let (settings, kube) = (plan.applications.clone()?, session.ports.kube.clone()?);
+    let settings = plan.applications.clone()?;
+    let kube = session.ports.kube.clone()?;
     let drains = plan.drain_starts();
     let measures = measures && plan.steps.iter().any(|step| step.changes() && step.touches_cluster());
     if drains.is_empty() && !measures {

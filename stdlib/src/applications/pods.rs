@@ -274,7 +274,8 @@ impl Pods {
     }
 
     fn insert(&mut self, uid: Arc<str>, pod: Pod) {
-        let (node, workload) = (&mut self.nodes[pod.node], &mut self.workloads[pod.workload]);
+        let node = &mut self.nodes[pod.node];
+        let workload = &mut self.workloads[pod.workload];
         node.uids.insert(uid.clone());
         *if pod.is_ending { &mut workload.ending } else { &mut workload.living } += 1;
         match pod.ready_since {
@@ -292,7 +293,8 @@ impl Pods {
 
     fn remove(&mut self, uid: &str) -> Option<Pod> {
         let pod = self.by_uid.remove(uid)?;
-        let (node, workload) = (&mut self.nodes[pod.node], &mut self.workloads[pod.workload]);
+        let node = &mut self.nodes[pod.node];
+        let workload = &mut self.workloads[pod.workload];
         node.uids.remove(uid);
         *if pod.is_ending { &mut workload.ending } else { &mut workload.living } -= 1;
         match pod.ready_since {

@@ -40,7 +40,8 @@ impl State {
     fn decide(&mut self, uid: &str, surges: bool, now: Duration) -> Decision {
         self.pods.set_leaving(uid, false);
         let Some(pod) = self.pods.get(uid).cloned() else { return Decision::Evict };
-        let (index, workload) = (pod.workload, &self.pods.workloads[pod.workload]);
+        let index = pod.workload;
+        let workload = &self.pods.workloads[pod.workload];
         let Some(since) = pod.ready_since.filter(|_| workload.role == Role::Moves) else {
             return Decision::Evict;
         };
@@ -54,7 +55,8 @@ impl State {
         if (self.need(index) < 2 && !pod.is_replaced) || others >= self.floor(index) {
             return Decision::Evict;
         }
-        let (is_last, quiet) = (workload.available() == 1, now.saturating_sub(workload.changed_at));
+        let is_last = workload.available() == 1;
+        let quiet = now.saturating_sub(workload.changed_at);
         if workload.ending > 0 || workload.available() < workload.ready {
             return Decision::Delay("another pod of its workload must be replaced first".into());
         }
@@ -104,7 +106,8 @@ impl Watch {
             self.read_controllers(&[index], false).await?;
         }
         let decision = {
-            let (mut state, now) = (self.state(), self.now());
+            let mut state = self.state();
+            let now = self.now();
             self.count_accepted(&mut state, node);
             let is_replaced = state.pods.get(uid).is_some_and(|pod| pod.is_replaced);
             match state.decide(uid, surges, now) {
@@ -132,7 +135,8 @@ impl Watch {
 
     /// Records that a drain evicts a pod.
     pub(crate) fn evict(&self, uid: &str) {
-        let (mut state, now) = (self.state(), self.now());
+        let mut state = self.state();
+        let now = self.now();
         state.pods.set_leaving(uid, true);
         if let Some(index) = state.pods.get(uid).map(|pod| pod.workload) {
             let workload = &mut state.pods.workloads[index];

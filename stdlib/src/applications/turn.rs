@@ -32,7 +32,8 @@ pub(super) struct Shared {
 impl State {
     /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
     fn can_spare(&self, index: usize, node: &str, own: OwnPods, soon: u32, now: Duration) -> bool {
-        let (workload, need) = (&self.pods.workloads[index], self.need(index));
+        let workload = &self.pods.workloads[index];
+        let need = self.need(index);
         if need == 0 || workload.has_budget {
             return true;
         }
@@ -100,8 +101,9 @@ impl State {
     fn note_pods(&self, node: &str, note: &mut NodeNote, now: Duration) -> BTreeMap<String, Count> {
         let mut counts = BTreeMap::new();
         for (index, own) in self.workloads_on(node, now) {
-            let (name, workload, mut count) =
-                (self.pods.name(index), &self.pods.workloads[index], self.count(index));
+            let name = self.pods.name(index);
+            let workload = &self.pods.workloads[index];
+            let mut count = self.count(index);
             // A workload that was broken or accepted may have healed since.
             count.ready = count.ready.max(workload.available().min(count.wanted));
             if self.notes.counts.get(name) != Some(&count) {
@@ -119,7 +121,8 @@ impl State {
             note.takes.insert(name.to_string(), own.ready);
         }
         for pod in self.pods.on(node) {
-            let (name, workload) = (self.pods.name(pod.workload), &self.pods.workloads[pod.workload]);
+            let name = self.pods.name(pod.workload);
+            let workload = &self.pods.workloads[pod.workload];
             match workload.role {
                 Role::Stays if pod.ready_since.is_some() && workload.is_awaited() => {
                     _ = note.stay.insert(name.to_string())
@@ -149,7 +152,8 @@ impl Watch {
             return Ok(Look::Blocked(obstacle));
         }
         let Some(live) = api::find_live_node(&self.kube, node).await? else { return Ok(Look::Ready) };
-        let (marks, objects) = (self.marks_for(&live, step).await?, self.objects_of(node).await?);
+        let marks = self.marks_for(&live, step).await?;
+        let objects = self.objects_of(node).await?;
         // Other lanes may have reserved pods in the meantime.
         let mut state = self.state();
         let of_operators = || state.obstacle_of_objects(node, &objects, self.now());

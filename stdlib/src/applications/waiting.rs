@@ -60,7 +60,8 @@ pub(super) enum Subject {
 impl Obstacle {
     /// Creates an obstacle that is not a workload.
     pub(super) fn other(place: &str, reason: impl Into<Reason>) -> Obstacle {
-        let (place, reason) = (place.to_string(), reason.into());
+        let place = place.to_string();
+        let reason = reason.into();
         Obstacle {
             subject: Subject::Other,
             place,
@@ -141,7 +142,8 @@ impl Watch {
 
     /// Returns the reason for an obstacle, with its causes. Fails if its time limit is over.
     pub(super) async fn explain(&self, node: &str, obstacle: Obstacle) -> Result<Reason> {
-        let (wait, now) = (self.wait_of(node), self.now());
+        let wait = self.wait_of(node);
+        let now = self.now();
         let stalled = now.saturating_sub(obstacle.since.max(wait.began));
         let has_gpus = self.session.inventory.nodes.get(node).is_some_and(|node| node.gpu > 0);
         let usual = Duration::from_millis(self.settings.recovery_timeout);

@@ -67,7 +67,8 @@ impl State {
 
     /// Returns how many ready pods a workload must have. Pods that were not Ready before are excused, and so is a scale-down.
     pub(super) fn need(&self, index: usize) -> u32 {
-        let (workload, count) = (&self.pods.workloads[index], self.count(index));
+        let workload = &self.pods.workloads[index];
+        let count = self.count(index);
         if !workload.is_awaited()
             || workload.controller.as_ref().is_some_and(|(controller, _)| controller.is_deleted)
         {
@@ -98,13 +99,17 @@ impl State {
 
     /// Describes a workload that lacks pods, and records its progress.
     pub(super) fn shortage(&mut self, index: usize, now: Duration) -> Obstacle {
-        let (name, need) = (self.pods.name(index).to_string(), self.need(index));
+        let name = self.pods.name(index).to_string();
+        let need = self.need(index);
         let workload = &mut self.pods.workloads[index];
-        let (steady, available, settle) = (workload.steady(now), workload.available(), workload.settle());
+        let steady = workload.steady(now);
+        let available = workload.available();
+        let settle = workload.settle();
         if steady > workload.progress.0 {
             workload.progress = (steady, now);
         }
-        let (since, has_all_pods) = (workload.progress.1, workload.living >= need);
+        let since = workload.progress.1;
+        let has_all_pods = workload.living >= need;
         let is_ending = workload.ending > 0;
         // A pod that is Ready for a moment after each crash must not hide its cause.
         let unready = self.pods.unready(index).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
@@ -127,7 +132,8 @@ impl State {
         let lowered = |name: &String| {
             let (index, _, workload) =
                 self.pods.workloads.get_full(name).filter(|(.., found)| found.role == Role::Moves)?;
-            let (count, missing) = (self.count(index), self.need(index).saturating_sub(workload.available()));
+            let count = self.count(index);
+            let missing = self.need(index).saturating_sub(workload.available());
             Some((name.clone(), Count { ready: count.ready - missing, ..count }))
         };
         self.notes.accepted.iter().filter_map(lowered).collect()
@@ -154,7 +160,8 @@ impl Watch {
     /// Reads the controllers of those of some workloads that kup has not read. With `again`, also those that may have changed.
     pub(super) async fn read_controllers(&self, workloads: &[usize], again: bool) -> Result<()> {
         let due = || {
-            let (state, now) = (self.state(), self.now());
+            let state = self.state();
+            let now = self.now();
             let is_due = |index: &&usize| {
                 let workload = &state.pods.workloads[**index];
                 let age = if workload.living < state.need(**index) { FEWER_PODS } else { UNREADY_PODS };

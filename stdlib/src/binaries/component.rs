@@ -85,8 +85,9 @@ pub(crate) async fn path_of(host: &Host, name: &str) -> Result<String> {
 
 /// Returns the binary to install, according to the step's arguments.
 pub(crate) fn release(cx: &Context, host: &Host, name: &str, path: String) -> Result<Binary> {
-    let (version, from, hash) =
-        (args::version(cx, "version")?, args::text(cx, "from")?, args::text(cx, "hash")?);
+    let version = args::version(cx, "version")?;
+    let from = args::text(cx, "from")?;
+    let hash = args::text(cx, "hash")?;
     Ok(Binary::of_release(host, name, path, version, from, hash))
 }
 
@@ -115,7 +116,8 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> 
     let wanted = "ActiveState,SubState,NRestarts,MainPID,ExecStart";
     let shown = host.shell.run(&systemd::show(host.unit(name), wanted)).await?;
     let of = |name: &str| systemd::property(&shown.stdout, name);
-    let (argv, pid) = (of("ExecStart"), of("MainPID"));
+    let argv = of("ExecStart");
+    let pid = of("MainPID");
     let path = exec_path(argv).unwrap_or_default();
     let mut current = false;
     if pid.parse::<u32>().is_ok_and(|pid| pid > 0) && !path.is_empty() {
@@ -132,7 +134,8 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> 
 
 /// Returns the flags of a unit, from the output of `systemctl show`. If its command has variables, only its process knows them.
 pub(crate) async fn flags_of(host: &Host, shown: &str) -> Result<Flags, ShellError> {
-    let (start, pid) = (systemd::property(shown, "ExecStart"), systemd::property(shown, "MainPID"));
+    let start = systemd::property(shown, "ExecStart");
+    let pid = systemd::property(shown, "MainPID");
     if start.contains('$') {
         let process = host.shell.run(&Command::read(["cat", &format!("/proc/{pid}/cmdline")])).await?;
         if process.ok() {
@@ -173,7 +176,8 @@ pub(crate) async fn http_status(host: &Host, url: &str) -> Result<Output, ShellE
 
 /// Queries the health endpoint of a component on its host. Returns `None` if the component is healthy.
 pub(crate) async fn health_problem(host: &Host, component: &Component, flags: &Flags) -> Option<Reason> {
-    let (name, url) = (component.name, format!("{}{}", component.address(flags), component.path));
+    let name = component.name;
+    let url = format!("{}{}", component.address(flags), component.path);
     let problem = match http_status(host, &url).await {
         Ok(output) => match output.stdout.trim() {
             // A component that refuses the request with 401 or 403 is up.

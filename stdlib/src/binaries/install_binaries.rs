@@ -19,7 +19,9 @@ impl Action for InstallBinaries {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let wanted = args::version(cx, "version")?;
-        let (names, mut before, mut now) = (names(cx, &host)?, IndexMap::new(), Vec::new());
+        let names = names(cx, &host)?;
+        let mut before = IndexMap::new();
+        let mut now = Vec::new();
         for name in &names {
             let version = version_of(&host, &path_of(&host, name).await?).await?;
             if version != wanted {

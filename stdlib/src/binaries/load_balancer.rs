@@ -103,8 +103,8 @@ mod tests {
         let mut cx = bench.step(&[]);
         let server = |number: usize| (format!("cp{number}"), Node { control_plane: true, ..Node::default() });
         Arc::make_mut(&mut Arc::make_mut(&mut cx.session).inventory).nodes.extend((0..servers).map(server));
-        let (host, state) =
-            (Host::of(&cx).unwrap(), State { flags: flags::of_line(line), ..State::default() });
+        let host = Host::of(&cx).unwrap();
+        let state = State { flags: flags::of_line(line), ..State::default() };
         leave(&cx, &host, SERVER, &state).await.unwrap();
         (bench.sent(), warning(&cx, &host, SERVER, &state).await)
     }

@@ -25,7 +25,8 @@ impl Action for RunScript {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let mut argv = bring(cx, &host, "file").await?;
-        let (file, path) = (args::path(cx, "file")?.display().to_string(), argv.last().cloned());
+        let file = args::path(cx, "file")?.display().to_string();
+        let path = argv.last().cloned();
         // A run of an older version of kup has no such argument.
         if cx.args.contains_key("args") {
             argv.extend(args::words(cx, "args")?);

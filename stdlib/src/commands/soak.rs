@@ -15,7 +15,8 @@ impl Action for Soak {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let time = args::duration(cx, "time")?;
         if cx.timeout <= time {
-            let (timeout, time) = (duration_value(cx.timeout), duration_value(time));
+            let timeout = duration_value(cx.timeout);
+            let time = duration_value(time);
             return Err(Failure::last(format!("the timeout of {timeout} ends before the soak of {time}"))
                 .with_hint(format!("give the step a longer timeout: `soak {time} {{ timeout ... }}`"))
                 .for_certain());

@@ -15,7 +15,9 @@ pub(super) fn fill(text: &str, values: &[String]) -> Result<String, String> {
             return Err(format!("`{name}` has two values"));
         }
     }
-    let (mut filled, mut rest, mut used) = (String::with_capacity(text.len()), text, BTreeSet::new());
+    let mut filled = String::with_capacity(text.len());
+    let mut rest = text;
+    let mut used = BTreeSet::new();
     while let Some((before, after)) = rest.split_once("${") {
         if let Some(before) = before.strip_suffix('$') {
             filled.extend([before, "${"]);

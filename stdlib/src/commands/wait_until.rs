@@ -32,7 +32,8 @@ impl Action for WaitUntil {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let (host, every) = (Host::of(cx)?, args::duration(cx, "every")?);
+        let host = Host::of(cx)?;
+        let every = args::duration(cx, "every")?;
         let line = reading_line(&host, args::text(cx, "line")?);
         let answer = host.answered(host.shell.run(&line).await)?;
         Ok(match answer.map(|output| cx.secrets.mask_output(output)) {

@@ -19,7 +19,8 @@ impl Action for WriteFile {
             Err(failure) if is_secret(cx) && !failure.certain => None,
             content => Some(content?),
         };
-        let (old, owner) = (file.attributes().await?, owner(cx)?);
+        let old = file.attributes().await?;
+        let owner = owner(cx)?;
         let mode = mode(cx, old.as_ref())?;
         let Some(old) = old else {
             return Ok(needs_with("no file", "", record([("new", Value::Bool(true))])));
@@ -38,7 +39,8 @@ impl Action for WriteFile {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let (file, content) = (File::of(cx)?, content(cx).await?);
+        let file = File::of(cx)?;
+        let content = content(cx).await?;
         let old = file.attributes().await?;
         let mode = format!("{:o}", mode(cx, old.as_ref())?);
         let same = format!("--reference={}", file.path);
@@ -120,7 +122,8 @@ impl<'c> File<'c> {
             let text = format!("{} on {} is a {kind}", self.path, self.host.name);
             return Err(Failure::last(text).with_hint("write the path of the file itself").for_certain());
         }
-        let (user, group) = ([uid, user].map(str::to_string), [gid, group].map(str::to_string));
+        let user = [uid, user].map(str::to_string);
+        let group = [gid, group].map(str::to_string);
         Ok(Some(Attributes { mode, user, group }))
     }
 
@@ -164,7 +167,8 @@ impl<'c> File<'c> {
 
     /// Keeps a copy of the old file. It gets its name at the end, so no copy with this name is incomplete.
     async fn keep(&self, cx: &Context) -> Result<()> {
-        let (kept, part) = (self.kept(cx), self.part("new"));
+        let kept = self.kept(cx);
+        let part = self.part("new");
         if self.is("-e", &kept).await? {
             // An earlier attempt may have replaced the file.
             return Ok(());
@@ -207,7 +211,8 @@ fn is_secret(cx: &Context) -> bool {
 
 /// Returns the content that the file should have.
 async fn content(cx: &Context) -> Result<Vec<u8>> {
-    let (from, text) = (args::optional_text(cx, "from"), args::optional_text(cx, "text"));
+    let from = args::optional_text(cx, "from");
+    let text = args::optional_text(cx, "text");
     let values = args::words(cx, "values")?;
     match (from, text, is_secret(cx)) {
         (Some(_), None, false) => {}

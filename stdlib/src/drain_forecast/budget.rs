@@ -157,7 +157,8 @@ impl BudgetState {
 
     /// Returns why it never releases its pods. `waiting` is why a new pod cannot start.
     pub(super) fn block(&self, waiting: Option<String>) -> String {
-        let (needed, healthy) = (self.needed, self.healthy);
+        let needed = self.needed;
+        let healthy = self.healthy;
         let (has, why) = match (&self.never, waiting, &self.sick) {
             (Some(why), ..) => {
                 let lacks = self.manager.map(|manager| match manager.webhook.as_str() {

@@ -167,7 +167,8 @@ impl Cluster {
     /// Adds a pod. A finished pod needs nothing, and can always be evicted.
     pub(super) fn add(&mut self, pod: Pod) {
         let Some(spec) = pod.spec.as_ref().filter(|_| !api::is_finished(&pod)) else { return };
-        let (name, namespace) = (api::full_name(&pod.metadata), api::namespace(&pod.metadata).to_string());
+        let name = api::full_name(&pod.metadata);
+        let namespace = api::namespace(&pod.metadata).to_string();
         let owner = api::controller(&pod.metadata);
         let is_ending = pod.metadata.deletion_timestamp.is_some();
         let app = self.app(&name, &pod.metadata, owner);

@@ -146,7 +146,8 @@ impl Progress {
         if self.active.is_empty() {
             self.evicted.clear();
         }
-        let (forecast, options) = (self.drains.len() - 1, options.clone());
+        let forecast = self.drains.len() - 1;
+        let options = options.clone();
         self.active.push(ActiveDrain {
             forecast,
             options,
@@ -159,8 +160,8 @@ impl Progress {
     /// Cordons the node of a drain whose turn has come.
     pub(super) fn cordon(&mut self, at: usize) {
         let active = &mut self.active[at];
-        let (state, forecast) =
-            (&mut self.cluster.placement.nodes[active.node], &mut self.drains[active.forecast]);
+        let state = &mut self.cluster.placement.nodes[active.node];
+        let forecast = &mut self.drains[active.forecast];
         state.is_out = true;
         active.pods = state.pods.iter().copied().filter(|pod| !self.cluster.pods[*pod].stays).collect();
         forecast.waits_ms = self.now - active.waits_since.take().unwrap_or(self.now);
@@ -297,7 +298,8 @@ impl Progress {
             }
         }
         let answering_now = self.cluster.answering();
-        let (mut seconds, mut waiting) = (RETRY, Vec::new());
+        let mut seconds = RETRY;
+        let mut waiting = Vec::new();
         // If there is too little room, it is uncertain who gets it. So the pods of budgets come last.
         let mut evicted = evicted.to_vec();
         evicted.sort_by_key(|(_, pod)| !self.cluster.pods[*pod].budgets.is_empty());
@@ -370,8 +372,11 @@ impl Progress {
         let app = &self.cluster.apps[self.cluster.pods[pod].app];
         let short = &mut self.drains[forecast].short;
         let Some(known) = short.iter_mut().find(|shortage| shortage.application == app.name) else {
-            let (application, ms) = (app.name.clone(), app.start.unwrap_or_default() * 1000);
-            let (ready, wanted, cordoned) = (app.ready, app.pods, String::new());
+            let application = app.name.clone();
+            let ms = app.start.unwrap_or_default() * 1000;
+            let ready = app.ready;
+            let wanted = app.pods;
+            let cordoned = String::new();
             return short.push(Shortage { application, ready, wanted, why, ms, lasts_ms: ms, cordoned });
         };
         known.ready = known.ready.min(app.ready);
@@ -507,7 +512,8 @@ impl Progress {
         for pod in &drain.pods {
             by_budgets.entry(all[*pod].budgets.as_slice()).or_default().push(*pod);
         }
-        let (answering, answered) = (self.cluster.answering(), self.cluster.answered());
+        let answering = self.cluster.answering();
+        let answered = self.cluster.answered();
         let blocked = by_budgets.into_iter().map(|(budgets, pods)| {
             let is_own = |pod: &&usize| all[**pod].budgets.iter().any(|budget| budgets.contains(budget));
             let mut refused = self.refused.iter().filter(is_own);

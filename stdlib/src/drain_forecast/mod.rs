@@ -281,7 +281,8 @@ async fn read_with_new_nodes(ports: &Ports, replaced: &HashSet<&str>) -> Result<
     let webhooks = async { required_webhooks(&kube, all?).await }.await;
     let unread = [volumes.as_ref().err(), webhooks.as_ref().err()].into_iter().flatten();
     let unread = unread.map(|failure| failure.message.clone()).collect();
-    let (volumes, webhooks) = (volumes.unwrap_or_default(), webhooks.unwrap_or_default());
+    let volumes = volumes.unwrap_or_default();
+    let webhooks = webhooks.unwrap_or_default();
     let mut cluster = Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names });
     api::each("list the pods", &kube, |pod: Pod| cluster.add(pod)).await?;
     Ok((cluster, unread))

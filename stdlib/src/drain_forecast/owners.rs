@@ -49,7 +49,8 @@ pub async fn moved_namespaces(
             *counts.entry(pod.target.namespace.clone()).or_default() += 1;
         }
     }
-    let (namespaces, mut moved) = (Api::<Namespace>::all(kube), Vec::new());
+    let namespaces = Api::<Namespace>::all(kube);
+    let mut moved = Vec::new();
     for (name, pods) in counts.into_iter().filter(|(name, _)| !known.contains(name)) {
         let namespace = api::find(&format!("read namespace {name}"), namespaces.get(&name)).await?;
         let owners = namespace.and_then(|found| api::annotation(&found.metadata, OWNERS).map(str::to_string));
@@ -102,7 +103,8 @@ mod tests {
             owners: owners.map(str::to_string),
             pods,
         };
-        let (pay, shop) = (moved("pay", None, 1), moved("shop", Some("shop-team"), 2));
+        let pay = moved("pay", None, 1);
+        let shop = moved("shop", Some("shop-team"), 2);
         let found = moved_namespaces(&ports, "w1", &BTreeSet::new()).await.unwrap();
         assert_eq!(found, [pay.clone(), shop]);
         let known = BTreeSet::from(["shop".to_string()]);

@@ -229,7 +229,8 @@ impl Placement {
     pub(super) fn movable(&mut self, pods: &[(usize, &Demand, Option<usize>)]) -> Vec<usize> {
         let placed = pods.iter().filter_map(|(pod, demand, node)| Some((*pod, *demand, (*node)?)));
         placed.clone().for_each(|(pod, demand, node)| self.take(pod, demand, node));
-        let (mut moved, mut full) = (Vec::new(), HashSet::new());
+        let mut moved = Vec::new();
+        let mut full = HashSet::new();
         for (pod, demand, _) in pods {
             // The next pods of the same application get no node either.
             let kind = (demand.app, demand.node_set);

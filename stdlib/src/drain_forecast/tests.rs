@@ -65,7 +65,9 @@ impl Table {
     }
 
     fn cluster(&self) -> Cluster {
-        let (nodes, budgets, volumes) = (read(&self.nodes), read(&self.budgets), read(&self.volumes));
+        let nodes = read(&self.nodes);
+        let budgets = read(&self.budgets);
+        let volumes = read(&self.volumes);
         let mut cluster = Cluster::new(Objects { nodes, budgets, volumes, ..Objects::default() });
         read(&self.pods).into_iter().for_each(|pod| cluster.add(pod));
         cluster
@@ -373,7 +375,8 @@ fn a_sick_pod_uses_up_the_budget() {
 
 /// Returns a shortage of the application with three pods.
 fn web(ready: usize, why: &str, cordoned: &str) -> Shortage {
-    let (why, cordoned) = (why.to_string(), cordoned.to_string());
+    let why = why.to_string();
+    let cordoned = cordoned.to_string();
     Shortage { application: "shop/web".to_string(), ready, wanted: 3, why, ms: 0, lasts_ms: 0, cordoned }
 }
 
@@ -612,7 +615,8 @@ fn time_of_a_forecast(size: usize) -> f64 {
     for first in (0..size * 30).step_by(size) {
         // The test creates the pods, so this time does not count.
         let pods = (first..first + size).map(|index| {
-            let (app, mut pod) = (index % size, template.clone());
+            let app = index % size;
+            let mut pod = template.clone();
             let labels = pod.metadata.labels.as_mut().unwrap();
             labels.insert("app".to_string(), format!("a{app}"));
             pod.metadata.owner_references.as_mut().unwrap()[0].uid = format!("a{app}");

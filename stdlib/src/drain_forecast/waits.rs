@@ -69,7 +69,8 @@ impl Progress {
                 .cluster
                 .ready_by_app(self.cluster.placement.nodes[self.active[at].node].pods.iter().copied());
             let must_wait = |(app, own): &(&usize, &usize)| {
-                let (reserved, app) = (reserved.get(*app).copied().unwrap_or(0), &self.cluster.apps[**app]);
+                let reserved = reserved.get(*app).copied().unwrap_or(0);
+                let app = &self.cluster.apps[**app];
                 let can_spare =
                     |floor| (reserved == 0 && app.ready >= app.need) || app.ready >= floor + reserved + **own;
                 !app.has_budget && !app.floor().is_none_or(can_spare)
@@ -94,7 +95,8 @@ impl Progress {
     /// Records how long the applications of a node need after its return, and how long they were down.
     pub(super) fn note_recovery(&mut self, node: usize) {
         let Some((forecast, pods)) = self.moved.remove(&node) else { return };
-        let (forecast, pods) = (&mut self.drains[forecast], pods.into_iter());
+        let forecast = &mut self.drains[forecast];
+        let pods = pods.into_iter();
         let mut steady = self.now;
         for (pod, evicted) in pods {
             let Some(ready) = self.ready_at.get(&pod).copied().filter(|ready| *ready >= evicted) else {

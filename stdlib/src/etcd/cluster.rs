@@ -155,7 +155,8 @@ impl Etcd {
     /// consent of most members. The others may be down.
     pub(crate) async fn healthy_member(&self) -> Result<Status> {
         self.must_have_no_alarm().await?;
-        let (members, own) = (self.members().await?, self.status().await?);
+        let members = self.members().await?;
+        let own = self.status().await?;
         let member = members.iter().find(|member| member.id == own.id());
         if let Some(ListedMember { name, is_learner: true, .. }) = member {
             let text = format!("etcd member {name} is still a learner");
@@ -273,7 +274,8 @@ impl Health {
 
     /// Returns the failure for a member that is not healthy.
     fn failure(&self) -> Failure {
-        let (name, at) = (&self.name, failure::printable(&self.endpoint));
+        let name = &self.name;
+        let at = failure::printable(&self.endpoint);
         let who =
             if name.is_empty() { format!("etcd at {at}") } else { format!("etcd member {name} at {at}") };
         Failure::transient(format!("{who} is not healthy"))
@@ -297,7 +299,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Problem> {
         // A member that is just starting does not answer yet. The other members report if one is missing.
         match Etcd::on(&Host::named(cx, node)).await {
             Ok(etcd) => {
-                let (members, hosts) = (etcd.healthy().await?.members.len(), known.len());
+                let members = etcd.healthy().await?.members.len();
+                let hosts = known.len();
                 // More members than hosts are no problem: a node that the run has removed can join again.
                 return Ok((members < hosts).then(|| format!("etcd has {members} of {hosts} members").into()));
             }

@@ -20,7 +20,8 @@ impl Action for EtcdDefrag {
             return Err(Failure::last("the argument `waste` is not a share"));
         };
         let status = Etcd::of(cx).await?.status().await?;
-        let (size, free) = (Value::Size(status.db_size), Value::Share(status.free()));
+        let size = Value::Size(status.db_size);
+        let free = Value::Share(status.free());
         Ok(match status.free() < waste {
             true => done(format!("{free} of {size} is free")),
             false => needs(size.to_string(), Value::Size(status.db_size_in_use).to_string()),

@@ -82,7 +82,8 @@ impl Action for EtcdRestore {
         let host = Host::of(cx)?;
         let Some(data) = before.as_text() else { return Ok(()) };
         static_pods::hold_stopped(&host, &["etcd"]).await?;
-        let (member, aside) = (member(data), aside(cx, data));
+        let member = member(data);
+        let aside = aside(cx, data);
         if host.exists(&aside).await? {
             if host.exists(&member).await? {
                 // Keep the restored data, because the user may want to inspect it.
@@ -219,7 +220,8 @@ impl Peer {
     async fn restore(&self, cx: &Context, host: &Host, peers: &[Peer]) -> Result<Vec<String>> {
         let members: Vec<String> = peers.iter().map(|peer| format!("{}={}", peer.name, peer.url)).collect();
         let (mut argv, version) = self.tool(host, cx).await?;
-        let (file, into) = (copy(&self.data), restored(&self.data));
+        let file = copy(&self.data);
+        let into = restored(&self.data);
         argv.extend(["snapshot", "restore", &file, "--data-dir", &into].map(str::to_string));
         argv.extend(["--name", &self.name, "--initial-advertise-peer-urls", &self.url].map(str::to_string));
         argv.extend(["--initial-cluster", &members.join(",")].map(str::to_string));

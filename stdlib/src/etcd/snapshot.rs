@@ -119,7 +119,8 @@ async fn status(etcd: &Etcd, tool: SnapshotTool, file: &str) -> Result<Status> {
 async fn verify(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, revision: u64) -> Result<Status> {
     let status = status(etcd, tool, paths.seen_by(tool)).await?;
     if status.total_key == 0 || status.revision < revision {
-        let (keys, saved) = (status.total_key, status.revision);
+        let keys = status.total_key;
+        let saved = status.revision;
         let text = format!("the snapshot has {keys} keys at revision {saved}; etcd was at {revision} before");
         return Err(Failure::last(text).with_hint(BAD_SNAPSHOT));
     }
@@ -150,7 +151,9 @@ fn scratch(file: &str) -> String {
 /// Restores the snapshot to a separate folder on the node, and compares the result with the snapshot. This does
 /// not change the member. It requires enough free space, because a full disk could destroy the only good copy.
 async fn test(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status) -> Result<()> {
-    let (host, folder, inside) = (&etcd.host, scratch(paths.file), scratch(paths.seen_by(tool)));
+    let host = &etcd.host;
+    let folder = scratch(paths.file);
+    let inside = scratch(paths.seen_by(tool));
     let needs = saved.total_size + LOG_SIZE;
     let free = host.ask(Command::read(["df", "--output=avail", "-B1", paths.folder])).await?;
     let free: u64 = free.lines().last().and_then(|line| line.trim().parse().ok()).unwrap_or_default();
@@ -172,7 +175,8 @@ async fn test(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status
         return Ok(());
     }
     let found = format!("{} keys at revision {}", restored.total_key, restored.revision);
-    let (keys, revision) = (saved.total_key, saved.revision);
+    let keys = saved.total_key;
+    let revision = saved.revision;
     let text = format!("after a test restore, the snapshot has {found}, not {keys} at {revision}");
     Err(Failure::last(text).with_hint(BAD_SNAPSHOT))
 }

@@ -64,7 +64,8 @@ impl Rollouts {
     }
 
     fn note(&mut self, sets: &[DaemonSet]) {
-        let (mut changes, mut updated) = (0, 0);
+        let mut changes = 0;
+        let mut updated = 0;
         self.old = 0;
         for set in sets.iter().filter(|set| is_system(set)) {
             changes += set.metadata.generation.unwrap_or_default();

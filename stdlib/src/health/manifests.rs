@@ -70,7 +70,8 @@ fn check_pod(cx: &Context, node: &Node, all: &[Manifest], pod: &Pod) -> Problem 
     if let Some(Manifest { path, pod: Some(wanted) }) = manifest_of(all, name)
         && let Some(setting) = difference(wanted, pod)
     {
-        let (path, setting) = (printable(path), printable(&setting));
+        let path = printable(path);
+        let setting = printable(&setting);
         return Some(format!("{path} on {} has {setting}, but the running pod does not", node.name).into());
     }
     // The other checks know when a component may still be starting.
@@ -115,7 +116,9 @@ fn missing(node: &Node, folder: &str, manifests: &[Manifest]) -> Problem {
 
 /// Returns the problem of a component whose container does not run, or is another one than at the last check.
 async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Problem> {
-    let (mut found, mut has_any, on) = (None, false, &node.name);
+    let mut found = None;
+    let mut has_any = false;
+    let on = &node.name;
     for name in control_plane::components(node) {
         let search = containers::find(&*host.shell, name).await.map_err(|error| failure::shell(&error))?;
         let problem = match search {

@@ -83,8 +83,8 @@ fn last_warning(events: &[Event]) -> Vec<String> {
     let Some(last) = last.filter(|event| event.type_.as_deref() == Some("Warning")) else {
         return Vec::new();
     };
-    let (reason, message) =
-        (last.reason.as_deref().unwrap_or_default(), last.message.as_deref().unwrap_or_default());
+    let reason = last.reason.as_deref().unwrap_or_default();
+    let message = last.message.as_deref().unwrap_or_default();
     // The error of the plugin comes after the ID of the sandbox, which is very long.
     let error = message.split_once(" network ").and_then(|(_, rest)| rest.split_once(": "));
     match error.filter(|_| NO_SANDBOX.contains(&reason)) {

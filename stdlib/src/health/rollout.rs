@@ -32,7 +32,8 @@ pub(crate) fn daemon_set(set: &DaemonSet, left_out: usize) -> Option<String> {
 /// until the node is back or its Node object is deleted (kubernetes/kubernetes: pkg/controller/daemon/update.go).
 pub(crate) fn held_up(set: &DaemonSet, left_out: &[String]) -> Option<String> {
     let status = set.status.as_ref().filter(|s| s.observed_generation >= set.metadata.generation)?;
-    let (wanted, updated) = (status.desired_number_scheduled, status.updated_number_scheduled.unwrap_or(0));
+    let wanted = status.desired_number_scheduled;
+    let updated = status.updated_number_scheduled.unwrap_or(0);
     let unavailable = wanted - status.number_available.unwrap_or_default();
     let rolling = set.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
     let most =

@@ -46,7 +46,8 @@ impl Binary {
     ) -> Binary {
         let address = format!("{}/{version}/bin/linux/{}/{name}", from.trim_end_matches('/'), arch(host));
         let hasher = if hash == "sha512" { "sha512sum" } else { "sha256sum" };
-        let (hashes, asset) = (format!("{address}.{hash}"), name.to_string());
+        let hashes = format!("{address}.{hash}");
+        let asset = name.to_string();
         Binary { path, version, address, hashes, asset, hasher }
     }
 }

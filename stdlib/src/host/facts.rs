@@ -145,7 +145,8 @@ mod tests {
 
     #[test]
     fn compares_the_clock_with_the_middle_of_the_round_trip() {
-        let (sent, came) = (Duration::from_secs(100), Duration::from_secs(102));
+        let sent = Duration::from_secs(100);
+        let came = Duration::from_secs(102);
         assert_eq!(clock_offset(161.0, sent, came), Some((60.0, 1.0)));
     }
 

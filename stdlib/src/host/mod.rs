@@ -193,7 +193,9 @@ impl Host {
         let output = self.run(Command::read(df)).await?;
         let left = output.stdout.lines().filter_map(|line| line.trim().parse::<u64>().ok()).min();
         let Some(left) = left.filter(|left| *left < needs) else { return Ok(()) };
-        let (name, left, needs) = (&self.name, Value::Size(left), Value::Size(needs));
+        let name = &self.name;
+        let left = Value::Size(left);
+        let needs = Value::Size(needs);
         let text = format!("{name} has {left} left for {what}, which need about {needs}");
         Err(Failure::last(text).with_hint(format!("free some space on {name}: {}", folders.join(", "))))
     }

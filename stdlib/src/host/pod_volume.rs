@@ -32,7 +32,8 @@ fn is_lost(mounts: &str, folder: &Path) -> bool {
     let mount = |line: &str| {
         let (fields, system) = line.split_once(" - ")?;
         let mut fields = fields.split(' ').skip(3);
-        let (root, point) = (fields.next()?, fields.next()?.replace("\\040", " "));
+        let root = fields.next()?;
+        let point = fields.next()?.replace("\\040", " ");
         let is_empty_dir = root.contains("/kubernetes.io~empty-dir/") || system.starts_with("tmpfs ");
         folder.starts_with(&point).then(|| (point.len(), is_empty_dir || point == "/"))
     };

@@ -74,7 +74,8 @@ pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
     if file.host.is_empty() {
         return Err(Hinted::new("the hosts file names no host", FORMAT));
     }
-    let (mut names, mut ways) = (HashSet::new(), HashMap::new());
+    let mut names = HashSet::new();
+    let mut ways = HashMap::new();
     let mut hosts: Vec<Host> = Vec::with_capacity(file.host.len());
     for Entry { name, ssh, roles, sudo_password, labels, units } in file.host {
         check_name(&name)?;

@@ -133,7 +133,8 @@ pub async fn cluster_id(ports: &Ports) -> Option<String> {
 /// must match the pattern of the API. All other values are free text from the kubelet, so unusual characters become `?`.
 fn sanitize(node: &mut Node) -> Result<(), String> {
     if let Some((key, value)) = node.labels.iter().find(|(key, value)| !hosts::is_label(key, value)) {
-        let (key, value) = (key.escape_debug(), value.escape_debug());
+        let key = key.escape_debug();
+        let value = value.escape_debug();
         return Err(format!("node {} has a label `{key}={value}`, which no API server accepts", node.name));
     }
     let known = |c: char| c.is_ascii_alphanumeric() || " ._:/+~()=,@-".contains(c);
@@ -196,11 +197,15 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
         api::call("read namespace kube-system", namespaces.get(api::SYSTEM)),
         roles::addresses(kube),
     )?;
-    let (mut serving, mut stacked, mut machines) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
-    let (cluster, releases) = (system.metadata.uid.unwrap_or_default(), RELEASES.upgrade_releases());
+    let mut serving = BTreeSet::new();
+    let mut stacked = BTreeSet::new();
+    let mut machines = BTreeMap::new();
+    let cluster = system.metadata.uid.unwrap_or_default();
+    let releases = RELEASES.upgrade_releases();
     let mut inventory = Inventory { cluster, releases, ..Inventory::default() };
     for node in nodes {
-        let (seen, node) = (HostIdentity::of(&node), from_api(node));
+        let seen = HostIdentity::of(&node);
+        let node = from_api(node);
         serving.extend(seen.has_address(&addresses).then(|| node.name.clone()));
         machines.insert(node.name.clone(), seen);
         inventory.nodes.insert(node.name.clone(), node);
@@ -320,7 +325,8 @@ fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError>
     let strays: Vec<&String> = hosts.iter().filter(is_stray).map(|host| &host.name).collect();
     error::expect_nodes("host", &strays, inventory)?;
     for host in hosts {
-        let (name, control_plane) = (&host.name, host.roles.contains(&Role::ControlPlane));
+        let name = &host.name;
+        let control_plane = host.roles.contains(&Role::ControlPlane);
         let outside = || Node { name: name.clone(), control_plane, outside_cluster: true, ..Node::default() };
         let node = inventory.nodes.entry(name.clone()).or_insert_with(outside);
         node.ssh.clone_from(&host.ssh);
@@ -579,7 +585,8 @@ mod tests {
         };
         let nodes = look(&cluster, &bench, Some(file)).await.unwrap();
         assert_eq!(labels(nodes), "node-role.kubernetes.io/control-plane= group=web port=8080");
-        let (ports, hosts) = (bench.ports(None), hosts::parse(file).unwrap());
+        let ports = bench.ports(None);
+        let hosts = hosts::parse(file).unwrap();
         assert_eq!(labels(read(&ports, Some(&hosts), &[]).await.unwrap()), "group=web port=8080");
     }
 

@@ -92,7 +92,8 @@ pub(crate) async fn ask_all(
 ) -> Result<Vec<UnreachableNode>, InventoryError> {
     let answers = join_all(inventory.nodes.values().map(|node| ask(ports, node))).await;
     let owners = owners(seen);
-    let (mut silent, mut wrong) = (Vec::new(), Vec::new());
+    let mut silent = Vec::new();
+    let mut wrong = Vec::new();
     for (node, answer) in inventory.nodes.values_mut().zip(answers) {
         let machine = match answer {
             Ok(machine) => machine,
@@ -142,7 +143,8 @@ fn owners(seen: &Machines) -> BTreeMap<&str, Vec<&str>> {
 
 /// Returns a note for a node that does not answer if another node has the same machine ID: the node may have been renamed.
 fn former(node: &Node, owners: &BTreeMap<&str, Vec<&str>>) -> String {
-    let (name, same) = (&node.name, owners.get(node.machine_id.as_str()));
+    let name = &node.name;
+    let same = owners.get(node.machine_id.as_str());
     let Some(other) = same.into_iter().flatten().find(|other| **other != name) else { return String::new() };
     format!(
         "; its machine has the same id as {other}: if {other} is its new name, `kubectl delete node {name}`"
@@ -164,7 +166,8 @@ async fn tell_apart(
     for node in named {
         by_id.entry(&node.machine_id).or_default().push(node);
     }
-    let (owners, mut against) = (owners(seen), Vec::new());
+    let owners = owners(seen);
+    let mut against = Vec::new();
     for (id, nodes) in by_id {
         let all = owners.get(id).into_iter().flatten().copied();
         let others: Vec<&str> = all.filter(|name| !has_answered(name)).collect();
@@ -269,7 +272,8 @@ fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<
         (boot, shown) => boot == shown,
     };
     let (node, _) = nodes.iter().find(|one| !is_clear(one))?;
-    let (name, ssh) = (&node.name, &node.ssh);
+    let name = &node.name;
+    let ssh = &node.ssh;
     let twin = nodes.iter().map(|(twin, _)| *twin).find(|twin| twin.name != *name);
     let other = twin.map(|twin| twin.name.as_str()).or(others.first().copied())?;
     let (what, renew) = match node.windows {
@@ -290,7 +294,8 @@ fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<
 fn one_machine(node: &Node, twin: &Node) -> Hinted {
     let (one, other) = (&node.name, &twin.name);
     let with_role = |node: &str, host: &Node| {
-        let (name, role) = (&host.name, if host.control_plane { "control-plane" } else { "etcd" });
+        let name = &host.name;
+        let role = if host.control_plane { "control-plane" } else { "etcd" };
         format!("remove host `{name}` from the hosts file, and give host `{node}` the role `{role}` too")
     };
     let hint = match (node.outside_cluster, twin.outside_cluster) {

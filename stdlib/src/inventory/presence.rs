@@ -56,7 +56,8 @@ impl NodePresence for ApiPresence {
         ports: &Ports,
         is_ensured: &Ensured<'_>,
     ) -> Vec<String> {
-        let (seen, mut gone) = (node_identity::listed(ports).await, Vec::new());
+        let seen = node_identity::listed(ports).await;
+        let mut gone = Vec::new();
         if seen.is_empty() {
             return gone;
         }

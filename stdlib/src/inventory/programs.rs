@@ -34,7 +34,8 @@ pub(super) async fn read(
         is_linux && node.has_kubernetes() && !node.kubelet.as_ref().is_some_and(is_combined)
     };
     let reads = inventory.nodes.values_mut().filter(has_programs).map(|node| {
-        let (units, name) = (units.get(node.name.as_str()).copied().unwrap_or(&none), node.name.clone());
+        let units = units.get(node.name.as_str()).copied().unwrap_or(&none);
+        let name = node.name.clone();
         async move {
             let read = read_node(ports, node, units).await;
             read.err().map(|failure| Hinted::new(failure.message, &failure.hint).about(&name))

@@ -73,7 +73,8 @@ pub(crate) fn weigh(
 ) -> Result<Claims, InventoryError> {
     let said: BTreeMap<&str, &[Role]> =
         hosts.iter().map(|host| (host.name.as_str(), host.roles.as_slice())).collect();
-    let (mut claims, mut against) = (Claims::default(), Vec::new());
+    let mut claims = Claims::default();
+    let mut against = Vec::new();
     for node in inventory.nodes.values_mut().filter(|node| !node.outside_cluster) {
         let hosts = match said.get(node.name.as_str()) {
             // Every node can be an etcd host, so the role etcd alone does not decide.

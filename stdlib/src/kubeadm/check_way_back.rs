@@ -99,7 +99,8 @@ fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String> {
         return refuse(text, NO_WAY_BACK);
     }
     if let Some(server) = now.servers.iter().find(|server| server.behaves_like() != old) {
-        let (node, other) = (&server.node, server.behaves_like());
+        let node = &server.node;
+        let other = server.behaves_like();
         let text =
             format!("the kube-apiserver of {node} behaves like {other}, and {to} would behave like {old}");
         return refuse(text, &format!("upgrade the cluster to {old} first"));
@@ -146,7 +147,9 @@ fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<St
 
 /// Returns the failure for a control plane on which another run keeps a way back open, with the next commands.
 fn belongs_to_another(server: &Server, run: Option<&str>) -> Failure {
-    let (node, version, old) = (&server.node, &server.version, server.behaves_like());
+    let node = &server.node;
+    let version = &server.version;
+    let old = server.behaves_like();
     let finish =
         format!("to finish that upgrade instead: `kup run std/kubeadm-minor --set target={version}`");
     let (whose, back) = match run {

@@ -88,7 +88,8 @@ impl ConfigurationKind {
         let what = format!("read ConfigMap {}", self.map);
         let Some(map) = api::find(&what, self.maps(kube).get(self.map)).await? else { return Ok(None) };
         let annotated = |key: &str| api::annotation(&map.metadata, key).map(str::to_string);
-        let (annotation, way_back) = (annotated(REFLECTED), annotated(WAY_BACK));
+        let annotation = annotated(REFLECTED);
+        let way_back = annotated(WAY_BACK);
         let text = map.data.unwrap_or_default().remove(self.key).unwrap_or_default();
         let documents = document::configuration(&text).unwrap_or_default();
         let Some(value) = documents.into_iter().find(|document| document["kind"] == self.name) else {

@@ -192,7 +192,8 @@ mod tests {
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": NOW } }),
         );
         let text = || bench.cluster.get(MAP)["data"]["ClusterConfiguration"].as_str().unwrap().to_string();
-        let (kube, patch) = (bench.cluster.client(), format!("PATCH {MAP}"));
+        let kube = bench.cluster.client();
+        let patch = format!("PATCH {MAP}");
         configure(&kube, None, "r1").await.unwrap();
         assert_eq!((text().as_str(), bench.cluster.sent(&patch).len()), (NOW, 0));
         for run in ["r1", "r2", "r2"] {
@@ -213,7 +214,8 @@ mod tests {
         let kube = bench.cluster.client();
         let path = "/api/v1/namespaces/kube-system/pods/kube-apiserver-n1";
         let version = |text: &str| text.parse::<Version>().unwrap();
-        let (next, same) = (version("v1.35.1"), version("v1.34.4"));
+        let next = version("v1.35.1");
+        let same = version("v1.34.4");
         check_servers(&kube, &next, before(&next)).await.unwrap();
         let mut pod = bench.cluster.get(path);
         pod["spec"]["containers"][0]["command"] = json!(["kube-apiserver", "--emulated-version=kube=1.33"]);

@@ -45,7 +45,8 @@ async fn leaving(etcd: &Etcd, node: &str) -> Result<Option<(u64, usize)>> {
     let healthy = etcd.healthy_endpoints().await?;
     let answer =
         left.iter().filter(|other| !other.is_learner && other.urls.iter().any(|u| healthy.contains(u)));
-    let (answer, quorum) = (answer.count(), voters / 2 + 1);
+    let answer = answer.count();
+    let quorum = voters / 2 + 1;
     if answer < quorum {
         return Err(Failure::transient(format!(
             "without {node} etcd would have no quorum: {answer} of {voters} others are well, and {quorum} are needed"

@@ -122,7 +122,8 @@ impl Action for UpdateEtcdServers {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let (host, kube) = (Host::of(cx)?, api::client(&cx.ports)?);
+        let host = Host::of(cx)?;
+        let kube = api::client(&cx.ports)?;
         let Some(stale) = StaleLists::of(cx, &host).await? else { return Ok(Progress::Done(Value::None)) };
         if stale.configuration {
             let mut kept = CLUSTER.read(&kube).await?;

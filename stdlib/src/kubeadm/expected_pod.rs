@@ -303,7 +303,8 @@ mod tests {
     /// Returns the changes of an upgrade: `-` for removed settings, `+` for new ones.
     fn changes(pod: &str, cluster: &str) -> Vec<String> {
         let read = |text: &str| documents(text).unwrap().pop().unwrap_or_default();
-        let (pod, cluster) = (read(pod), read(cluster));
+        let pod = read(pod);
+        let cluster = read(cluster);
         let now = settings("kube-apiserver", &pod);
         let then = after_upgrade("kube-apiserver", &pod, &cluster, &Patches::default()).unwrap();
         let of = |mark: char, one: &Settings, other: &Settings| {

@@ -52,7 +52,8 @@ pub(crate) async fn check(
     // A file with several users is only wrong if its best certificate is.
     let best = texts.filter_map(|pem| read(&pem)).max_by_key(|(user, end)| (*user == own, *end));
     let Some((user, end)) = best else { return Ok(findings) };
-    let (now, day) = (cx.ports.clock.wall(), end.strftime("%Y-%m-%d"));
+    let now = cx.ports.clock.wall();
+    let day = end.strftime("%Y-%m-%d");
     let current = format!("{}/{CURRENT}", kubelet.flag("cert-dir").unwrap_or("/var/lib/kubelet/pki"));
     if user != own {
         let text =
@@ -90,7 +91,8 @@ fn read(pem: &str) -> Option<(String, Timestamp)> {
     let (_, signed) = elements(certificate).next()?;
     // The serial number, the algorithm and the issuer come first.
     let mut fields = elements(signed).filter(|(tag, _)| *tag != VERSION).skip(3);
-    let (validity, subject) = (fields.next()?.1, fields.next()?.1);
+    let validity = fields.next()?.1;
+    let subject = fields.next()?.1;
     let (tag, end) = elements(validity).nth(1)?;
     let end = str::from_utf8(end).ok()?;
     let century = match tag {

@@ -68,7 +68,8 @@ impl<'a> Change<'a> {
 
     /// Returns the effect if it is dangerous that a setting changes.
     pub(crate) fn danger(&self, name: &str) -> Option<String> {
-        let (now, then) = (self.now.get(name).map(String::as_str), self.then.get(name).map(String::as_str));
+        let now = self.now.get(name).map(String::as_str);
+        let then = self.then.get(name).map(String::as_str);
         if name == "--etcd-servers" && self.is_same_etcd(now.unwrap_or_default(), then.unwrap_or_default()) {
             return None;
         }

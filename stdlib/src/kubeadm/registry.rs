@@ -59,7 +59,8 @@ fn images(cluster: &Json, to: &Version) -> Vec<Image> {
         // Only the Kubernetes registry has CoreDNS in a subfolder.
         let deeper = if name == "coredns" && from == DEFAULT { "coredns/" } else { "" };
         let pinned = text(cluster, &format!("{place}/imageTag"));
-        let (name, certain) = (format!("{from}/{deeper}{name}"), pinned.is_some());
+        let name = format!("{from}/{deeper}{name}");
+        let certain = pinned.is_some();
         all.extend(pinned.or(tag).map(|tag| Image { name, tag: tag.to_string(), certain }));
     };
     if cluster["dns"]["disabled"] != true {

@@ -70,7 +70,8 @@ pub(crate) async fn go_back(cx: &Context, host: &Host, saved: &Value) -> Result<
     let servers = emulation::servers(&kube).await?;
     let is_newer = |server: &&Server| old.as_ref().is_some_and(|old| server.behaves_like() > old.minor());
     if let Some(server) = servers.iter().find(is_newer) {
-        let (node, minor) = (&server.node, server.behaves_like());
+        let node = &server.node;
+        let minor = server.behaves_like();
         return Err(Failure::last(format!(
             "the kube-apiserver of {node} already behaves like {minor}, so the old version may not read what is stored now"
         ))

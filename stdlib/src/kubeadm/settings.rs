@@ -120,7 +120,8 @@ impl Kubelet {
         facts.add(cx, more).await?;
         let sources = flag_sources(&facts);
         let mut kubelet = Kubelet { facts, sources, files: Vec::new(), configuration: Json::Null };
-        let (file, folder) = (kubelet.path(Holds::Configuration), kubelet.path(Holds::DropIns));
+        let file = kubelet.path(Holds::Configuration);
+        let folder = kubelet.path(Holds::DropIns);
         let mut more = vec![facts::file(&file)];
         more.extend((!folder.is_empty()).then(|| facts::folder(&folder)));
         kubelet.facts.add(cx, more).await?;

@@ -214,7 +214,8 @@ impl Upgrade {
     /// Polls kubeadm. Only the exit code decides whether it failed; its output determines the kind of failure. `result` is the
     /// result of the step.
     pub(crate) async fn follow(self, cx: &Context, handle: &Value, result: Value) -> Result<Progress> {
-        let (host, what) = (&Host::of(cx)?, &format!("`{}`", self.words()));
+        let host = &Host::of(cx)?;
+        let what = &format!("`{}`", self.words());
         match background::poll(cx, host, handle, what).await {
             Ok(Unit::Ended(output)) if output.ok() => finish(cx, host).await.map(|()| Progress::Done(result)),
             Ok(Unit::Ended(output)) => {

@@ -100,7 +100,8 @@ fn hash_of(pods: &[Component], name: &str) -> String {
 
 /// Returns the static pods whose manifests do not match the configuration.
 fn outdated(host: &Host, kept: &StoredConfiguration, mark: Option<&str>) -> Vec<&'static str> {
-    let (now, reflected) = (kept.reflection(), kept.reflected_by(mark));
+    let now = kept.reflection();
+    let reflected = kept.reflected_by(mark);
     let stacked = host.node.as_ref().is_some_and(|node| node.etcd && !node.etcd_service);
     let is_outdated = |name: &str| match name {
         "etcd" => stacked && now.etcd != reflected.etcd,

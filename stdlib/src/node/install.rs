@@ -41,7 +41,8 @@ impl Action for Install {
         if lower && !args::is(cx, "down", "allow") {
             return Err(newer(&host, "packages", &version));
         }
-        let (lower, packages) = (Value::Bool(lower), to_value(&installed));
+        let lower = Value::Bool(lower);
+        let packages = to_value(&installed);
         let before = record([("lower", lower), ("packages", packages), ("held", texts(&held))]);
         Ok(needs_with(now.join(", "), version.to_string(), before))
     }
@@ -129,7 +130,8 @@ impl Action for Install {
             installed?;
         }
         let Some(kubelet) = old.iter().find(|package| package.name == "kubelet") else { return Ok(()) };
-        let (back_to, new) = (kubernetes(&kubelet.version), args::version(cx, "version")?);
+        let back_to = kubernetes(&kubelet.version);
+        let new = args::version(cx, "version")?;
         // After an interrupted undo, the packages are the old ones, but the new kubelet may still be running.
         if is_old
             && (back_to.as_ref() == Some(&new) || !restart_kubelet::reports_version(cx, &host, &new).await)
@@ -324,7 +326,8 @@ mod tests {
 
     #[tokio::test]
     async fn undo_uses_the_old_repository_and_restarts_the_kubelet() {
-        let (path, copy) = ("/etc/apt/sources.list.d/kubernetes.list", "/var/cache/kup/kubernetes.list");
+        let path = "/etc/apt/sources.list.d/kubernetes.list";
+        let copy = "/var/cache/kup/kubernetes.list";
         let other = format!(
             " -o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList={copy} \
              -o APT::Get::List-Cleanup=0 -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache="

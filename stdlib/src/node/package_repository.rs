@@ -49,7 +49,8 @@ impl Action for PackageRepository {
 
 /// Writes the repository that the step wants instead of the old one, and checks that it has packages.
 async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Result<()> {
-    let (host, minor) = (packages.host, args::minor(cx, "minor")?);
+    let host = packages.host;
+    let minor = args::minor(cx, "minor")?;
     let new = old.pointed_at(minor, base(cx)?);
     if fetches(cx)
         && let Some(key) = TrustedKey::find(host, packages.manager, &new).await?

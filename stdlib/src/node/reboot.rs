@@ -211,7 +211,8 @@ mod tests {
 
     #[tokio::test]
     async fn with_dnf_the_exit_code_alone_does_not_ask_for_a_reboot() {
-        let (program, command) = ("needs-restarting -r", "dnf needs-restarting -r");
+        let program = "needs-restarting -r";
+        let command = "dnf needs-restarting -r";
         let required = "Reboot is required to fully utilize these updates.\n";
         let missing = || bench().ends(program, 1, "", "sudo: needs-restarting: command not found\n");
         assert_eq!(with_dnf(bench().says(program, "")).await, Ok(false));

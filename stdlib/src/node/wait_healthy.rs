@@ -190,7 +190,8 @@ async fn check_host(cx: &Context) -> Result<Problem> {
 /// state of a process that has ended. If the service has a problem, `is_down` becomes true, and the next check begins with the
 /// service, because the API shows the problem only after 40 seconds, and without its cause.
 async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem> {
-    let (name, host) = (cordon::node_of(cx)?, Host::of_any(cx)?);
+    let name = cordon::node_of(cx)?;
+    let host = Host::of_any(cx)?;
     let unit = rancher::kubelet_unit(&host);
     if history.is_down
         && let Some(problem) = Service::of(&host, unit).await?.problem

@@ -22,7 +22,8 @@ enum Obstacle {
 
 /// Implements `check containerd`.
 pub(super) async fn check(cx: &Context) -> Result<Note> {
-    let (release, package) = (args::text(cx, "release")?, args::text(cx, "package")?);
+    let release = args::text(cx, "release")?;
+    let package = args::text(cx, "package")?;
     let wanted = format!("containerd://{release}");
     let mut old: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.runtime != wanted).collect();
     old.retain(|node| !node.windows && !node.outside_cluster && cx.inventory.is_chosen(&node.name));
@@ -76,7 +77,8 @@ fn release_of(package: &Package) -> &str {
 }
 
 async fn obstacle(host: Host, package: &str, release: &str) -> Result<Option<Obstacle>> {
-    let (mut packages, names) = (Packages::of(&host).await?, [package.to_string()]);
+    let mut packages = Packages::of(&host).await?;
+    let names = [package.to_string()];
     let Some(installed) = packages.installed(&names).await?.pop() else {
         return Ok(Some(Obstacle::NoPackage));
     };

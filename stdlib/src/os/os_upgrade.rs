@@ -90,7 +90,8 @@ async fn ended(packages: &Packages<'_>, before: &Value, output: &Output) -> Resu
 /// Returns the failure for Kubernetes packages that are not held. An unplanned update of a kubelet
 /// may violate the version skew policy and break the node.
 fn unheld(host: &Host, manager: PackageManager, loose: &[String]) -> Failure {
-    let (names, list) = (loose.join(" "), loose.join(", "));
+    let names = loose.join(" ");
+    let list = loose.join(", ");
     let hint = match manager {
         PackageManager::Apt => format!("hold them on {}: apt-mark hold {names}", host.name),
         PackageManager::Dnf => {
@@ -270,7 +271,8 @@ mod tests {
             (node.packages, node.os) = (Some(PackageManager::Dnf), os.to_string());
             perform(&OsUpgrade, &cx).await.unwrap().to_string()
         };
-        let (amazon, latest) = ("Amazon Linux 2023.8.20250915", [("release", Value::Text("latest".into()))]);
+        let amazon = "Amazon Linux 2023.8.20250915";
+        let latest = [("release", Value::Text("latest".into()))];
         let text = upgraded(amazon, &[]).await;
         assert!(
             text.contains("warning: n1 is locked") && text.ends_with("release=2023.12.20261012"),

@@ -169,7 +169,8 @@ pub(crate) struct Download;
 #[async_trait]
 impl Action for Download {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let (host, version) = (Host::of(cx)?, args::version(cx, "version")?);
+        let host = Host::of(cx)?;
+        let version = args::version(cx, "version")?;
         Ok(match missing(cx, &host).await?.is_empty() {
             true => done(format!("{} has the programs of {version}", host.name)),
             false => needs("", version.to_string()),
@@ -207,7 +208,8 @@ pub(crate) struct Install;
 #[async_trait]
 impl Action for Install {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let (host, version) = (Host::of(cx)?, args::version(cx, "version")?);
+        let host = Host::of(cx)?;
+        let version = args::version(cx, "version")?;
         let outdated = outdated(cx, &host).await?;
         let Some(newest) = outdated.iter().map(|(_, now)| now).max() else {
             return Ok(done(format!("{} has {version}", host.name)));

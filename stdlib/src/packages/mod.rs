@@ -206,7 +206,8 @@ impl<'a> Packages<'a> {
 
     /// Returns the failure for packages that the repository does not have in a version.
     pub(crate) fn lacks(&self, names: &[String], version: &Version) -> Failure {
-        let (host, names) = (&self.host.name, names.join(", "));
+        let host = &self.host.name;
+        let names = names.join(", ");
         Failure::last(format!("the repository of {host} does not have {names} {version}"))
     }
 

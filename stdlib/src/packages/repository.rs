@@ -25,7 +25,8 @@ impl Repository {
         let places = |wanted: fn(&Entry) -> bool| -> Vec<String> {
             files.iter().flat_map(|file| file.places(wanted)).collect()
         };
-        let (used, off) = (places(|entry| entry.is_used && entry.is_binary), places(|entry| !entry.is_used));
+        let used = places(|entry| entry.is_used && entry.is_binary);
+        let off = places(|entry| !entry.is_used);
         let (problem, hint) = match used.len() {
             0 if off.is_empty() => return Ok(None),
             0 => (

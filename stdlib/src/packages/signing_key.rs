@@ -161,7 +161,9 @@ fn self_signature(body: &[u8]) -> Option<(u32, Option<u32>)> {
         return None;
     }
     let mut parts = body.get(6..6 + usize::from(u16::from_be_bytes([*high, *low])))?;
-    let (mut when, mut lasts, mut own) = (0, None, false);
+    let mut when = 0;
+    let mut lasts = None;
+    let mut own = false;
     while !parts.is_empty() {
         let (skip, length) = match *parts.first()? {
             // Unlike in packet headers, the first bytes from 224 to 254 also start a two-byte length.

@@ -119,7 +119,8 @@ pub(crate) fn reboots(set: &DaemonSet) -> Option<Finding> {
     if !images_of(&set.spec.template).any(program) || is_held() {
         return None;
     }
-    let (namespace, name) = (api::namespace(&set.metadata), api::name(&set.metadata));
+    let namespace = api::namespace(&set.metadata);
+    let name = api::name(&set.metadata);
     let annotate = format!("kubectl -n {namespace} annotate daemonset {name} {LOCK}");
     let text = "kured may reboot a node while another one is upgraded";
     let hint = format!(

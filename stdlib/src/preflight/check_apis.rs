@@ -33,12 +33,15 @@ pub struct Manifest {
 
 /// Implements `check apis`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
-    let (path, to) = (args::path(cx, "manifests")?, args::minor(cx, "to")?);
+    let path = args::path(cx, "manifests")?;
+    let to = args::minor(cx, "to")?;
     let unreadable = |path: &Path, error| Failure::last(format!("cannot read {}: {error}", path.display()));
-    let (mut findings, mut objects) = (Findings::default(), 0);
+    let mut findings = Findings::default();
+    let mut objects = 0;
     for path in files(&path).map_err(|error| unreadable(&path, error))? {
         let text = read(&path).map_err(|error| unreadable(&path, error))?;
-        let (manifest, name) = (Manifest::of(&text, to), path.display().to_string());
+        let manifest = Manifest::of(&text, to);
+        let name = path.display().to_string();
         let place = |at: usize| format!("{name}:{}", text[..at].matches('\n').count() + 1);
         objects += manifest.objects;
         for (at, text) in manifest.removed {
@@ -77,7 +80,9 @@ pub fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !path.metadata()?.is_dir() {
         return Ok(vec![path.to_path_buf()]);
     }
-    let (mut files, mut folders, mut seen) = (Vec::new(), vec![path.to_path_buf()], BTreeSet::new());
+    let mut files = Vec::new();
+    let mut folders = vec![path.to_path_buf()];
+    let mut seen = BTreeSet::new();
     while let Some(folder) = folders.pop() {
         // Links can form a cycle.
         if !seen.insert(folder.canonicalize()?) {
@@ -193,7 +198,8 @@ impl Manifest {
 
 /// Adds its offset to each `apiVersion` in a text, because parsed values have no positions.
 fn with_positions(text: &str) -> String {
-    let (mut marked, mut rest) = (String::with_capacity(text.len()), 0);
+    let mut marked = String::with_capacity(text.len());
+    let mut rest = 0;
     for (at, _) in text.match_indices(VERSION) {
         // The name of an anchor must stay the same.
         if !text[..at].ends_with(['&', '*']) {

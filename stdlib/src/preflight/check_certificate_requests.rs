@@ -18,7 +18,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
         let created = request.metadata.creation_timestamp.as_ref().map(|time| time.0);
         if is_pending(&request) && created.is_none_or(|created| created + APPROVAL_TIME < now) {
             let who = request.spec.username.as_deref().unwrap_or("an unknown user");
-            let (name, signer) = (api::name(&request.metadata), &request.spec.signer_name);
+            let name = api::name(&request.metadata);
+            let signer = &request.spec.signer_name;
             let text = format!("certificate request {name} of {who} ({signer}) waits for approval");
             waiting.push(CERTIFICATE_REQUEST.at(name, text));
         }

@@ -28,7 +28,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     let mut short = Vec::new();
     let mut first: Option<(String, Certificate)> = None;
-    let (mut authority, mut others) = (false, false);
+    let mut authority = false;
+    let mut others = false;
     for (Host { name: node, .. }, found) in hosts.iter().zip(answers) {
         let all = found.certificates.iter().chain(&found.certificate_authorities);
         if let Some(next) = Certificates::first(all.clone())

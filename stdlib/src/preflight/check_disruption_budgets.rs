@@ -35,7 +35,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         .into_iter()
         .map(|(namespace, budgets)| check_namespace(cx, kube.clone(), &nodes, namespace, budgets));
     let mut results = futures::stream::iter(reads).buffered(AT_ONCE);
-    let (mut findings, mut short) = (Findings::default(), Vec::new());
+    let mut findings = Findings::default();
+    let mut short = Vec::new();
     while let Some(result) = results.next().await {
         let (found, now) = result?;
         findings.extend(found);
@@ -84,7 +85,8 @@ async fn check_namespace(
     namespace: String,
     budgets: Vec<PodDisruptionBudget>,
 ) -> Result<(Findings, Vec<String>)> {
-    let (mut findings, mut short) = (Findings::default(), Vec::new());
+    let mut findings = Findings::default();
+    let mut short = Vec::new();
     let mut pods = vec![Pods::default(); budgets.len()];
     let mut shared = Vec::new();
     let mut siblings: BTreeMap<String, usize> = BTreeMap::new();
@@ -246,7 +248,8 @@ fn exhausted(budget: &PodDisruptionBudget) -> Option<String> {
         return Some(format!("{name} allows no eviction until its pods are counted"));
     }
     let status = budget.status.as_ref()?;
-    let (needs, has) = (status.desired_healthy.unwrap_or(0), status.current_healthy.unwrap_or(0));
+    let needs = status.desired_healthy.unwrap_or(0);
+    let has = status.current_healthy.unwrap_or(0);
     let is_exhausted = status.disruptions_allowed.unwrap_or(0) <= 0;
     is_exhausted.then(|| format!("{name} needs {needs} healthy, has {has}"))
 }

@@ -26,9 +26,12 @@ const GPU_TIMEOUT: u64 = 3 * 3_600_000;
 /// Implements `check evictions`.
 pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
-    let (nodes, own) = (drained(cx), runtime::pod::uid());
+    let nodes = drained(cx);
+    let own = runtime::pod::uid();
     let sort = |node: &&Node| {
-        let (kube, name, own) = (kube.clone(), node.name.clone(), own.clone());
+        let kube = kube.clone();
+        let name = node.name.clone();
+        let own = own.clone();
         async move { drain::sort_pods(&kube, &name, api::Source::Cache, drain::allow(cx), own.as_deref()).await }
     };
     let reads: Vec<_> = nodes.iter().map(sort).collect();
@@ -69,7 +72,8 @@ pub(crate) async fn drains(cx: &Context) -> Result<Note> {
 
 /// Returns the nodes that the step is about. An upgrade does not drain a node whose kubelet has the version already.
 fn drained(cx: &Context) -> Vec<&Node> {
-    let (to, only_workers) = (args::version(cx, "to").ok(), args::is(cx, "among", "linux_workers"));
+    let to = args::version(cx, "to").ok();
+    let only_workers = args::is(cx, "among", "linux_workers");
     let nodes = cx.inventory.nodes.values();
     nodes
         .filter(|node| !node.outside_cluster && cx.inventory.is_chosen(&node.name))
@@ -104,11 +108,13 @@ fn batches<'n>(inventory: &Inventory, mut workers: Vec<&'n Node>, sizes: &[Batch
     let mut pools: BTreeMap<String, usize> = BTreeMap::new();
     let all = inventory.nodes.values().filter(|node| node.is_worker());
     all.for_each(|node| *pools.entry(node.batch_pool()).or_default() += 1);
-    let (total, last) = (workers.len(), sizes.last().copied().unwrap_or(BatchSize::Count(1)));
+    let total = workers.len();
+    let last = sizes.last().copied().unwrap_or(BatchSize::Count(1));
     let mut sizes = [BatchSize::Count(1)].into_iter().chain(sizes.iter().copied());
     let mut batches = Vec::new();
     while !workers.is_empty() {
-        let (size, mut batch) = (sizes.next().unwrap_or(last), Vec::new());
+        let size = sizes.next().unwrap_or(last);
+        let mut batch = Vec::new();
         let limit = |nodes: usize| size.of(nodes).min(nodes - 1).max(1);
         let mut room: BTreeMap<String, usize> =
             pools.iter().map(|(name, nodes)| (name.clone(), limit(*nodes))).collect();
@@ -145,7 +151,8 @@ fn warn_of_blocked(drains: &[DrainForecast], findings: &mut Findings) {
         }
     }
     for ((text, fix), (nodes, pods)) in causes {
-        let (nodes, pods) = (plan::names(&nodes), first_of(&pods, MOST_NAMED));
+        let nodes = plan::names(&nodes);
+        let pods = first_of(&pods, MOST_NAMED);
         findings.warn(nameless(format!("the drain of {nodes} is blocked: {text}: {pods}")).with_hint(fix));
     }
 }

@@ -75,7 +75,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut findings = Findings::default();
     let mut in_manifests = Vec::new();
     for kubelet in &all {
-        let (node, texts) = (&kubelet.facts.node.name, of_static_pods(&kubelet.facts, to));
+        let node = &kubelet.facts.node.name;
+        let texts = of_static_pods(&kubelet.facts, to);
         for text in texts.iter().cloned().chain(of_kubelet(kubelet, to)) {
             findings.refuse(REMOVED_FLAG.on(node, text));
         }

@@ -136,7 +136,8 @@ fn judge(
 ) -> Result<Note> {
     // Up to v1.32.0 kubeadm did not read `disabled`: https://github.com/kubernetes/kubeadm/issues/3137
     let release = (to.major, to.minor, to.patch);
-    let (can_skip, reads_disabled) = (release >= (1, 32, 0), release > (1, 32, 0));
+    let can_skip = release >= (1, 32, 0);
+    let reads_disabled = release > (1, 32, 0);
     for Addon { name, part, is_there, patch: (patch, since), lost } in addons {
         let is_disabled = reads_disabled && cluster[part]["disabled"] == true;
         if is_disabled || options.skips(&format!("addon/{name}")) {
@@ -284,7 +285,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_right_to_list_an_addon_is_enough() {
-        let (bench, path) = (Bench::default(), "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy");
+        let bench = Bench::default();
+        let path = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
         bench.cluster.put(path, json!({ "metadata": { "name": "kube-proxy" } }));
         bench.cluster.answer(&format!("GET {path}"), 403, json!({ "kind": "Status", "code": 403 }));
         let found =

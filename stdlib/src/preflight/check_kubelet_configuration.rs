@@ -60,7 +60,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 /// Reports the settings that a kubelet would lose.
 fn compare(kubelet: &Kubelet, wanted: &Json, before: Option<&Json>, refuse: bool, findings: &mut Findings) {
     let file = settings::usual("kubelet", Holds::Configuration);
-    let (node, used) = (&kubelet.facts.node.name, kubelet.path(Holds::Configuration));
+    let node = &kubelet.facts.node.name;
+    let used = kubelet.path(Holds::Configuration);
     if used != file {
         let text = format!(
             "the kubelet reads {used}, so it does not get the configuration that kubeadm writes to {file}"

@@ -120,7 +120,8 @@ pub(crate) static TABLE: DatedTable<Table> = table!("machines.toml");
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let nodes = cx.inventory.nodes.values().filter(|node| !node.outside_cluster && !node.windows);
-    let (mut all, mut findings) = (Vec::new(), Findings::default());
+    let mut all = Vec::new();
+    let mut findings = Findings::default();
     for (kubelet, folders, certificate) in try_together(nodes.map(|node| read(cx, node)).collect()).await? {
         disks(&kubelet, &folders, &mut findings);
         unreadable_thresholds(&kubelet, &mut findings);
@@ -178,7 +179,8 @@ fn parse_df(text: &str) -> Option<(f64, f64)> {
 }
 
 fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
-    let (node, own) = (&kubelet.facts.node.name, &folders.kubelet);
+    let node = &kubelet.facts.node.name;
+    let own = &folders.kubelet;
     let said = |command: &str, folder: &str| kubelet.facts.of(&measure(command, folder).0);
     let of = |command: &str, folder: &str| parse_df(said(command, folder));
     // `unreadable_thresholds` warns of a threshold that is unknown here.
@@ -208,7 +210,8 @@ fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
     let size = |folder: &String| said(SIZE, folder).split_whitespace().next()?.parse::<f64>().ok();
     let copy = folders.etcd.as_ref().and_then(size).zip(of(SPACE, KUBEADM));
     if let Some((size, (_, left))) = copy.filter(|(size, (_, left))| *left < 1.2 * size) {
-        let (size, left) = (size / GIB, left / GIB);
+        let size = size / GIB;
+        let left = left / GIB;
         let text =
             format!("kubeadm will copy etcd's {size:.1} GiB to {KUBEADM}/tmp, where {left:.1} GiB are left");
         findings.refuse(ETCD_COPY.on(node, text));
@@ -233,7 +236,8 @@ fn unreadable_thresholds(kubelet: &Kubelet, findings: &mut Findings) {
 
 /// Returns the eviction threshold of a signal, as the user wrote it. If the user sets any threshold, the others default to zero.
 fn threshold(kubelet: &Kubelet, signal: &str) -> Json {
-    let (flag, set) = (kubelet.flag("eviction-hard"), kubelet.configuration["evictionHard"].as_object());
+    let flag = kubelet.flag("eviction-hard");
+    let set = kubelet.configuration["evictionHard"].as_object();
     let own = match flag {
         Some(list) => {
             let rule = flags::listed(list).find_map(|rule| rule.strip_prefix(signal));

@@ -158,7 +158,8 @@ impl Report<'_> {
             return Vec::new();
         };
         let written = |cluster, patches| expected_pod::after_upgrade(component, &pod, cluster, patches);
-        let (target, no_patches) = (self.next.as_ref().unwrap_or(&self.kept), Patches::default());
+        let target = self.next.as_ref().unwrap_or(&self.kept);
+        let no_patches = Patches::default();
         let then = match written(target, patches) {
             Ok(then) => then,
             Err(why) => {
@@ -416,8 +417,8 @@ mod tests {
     async fn reports_only_settings_that_the_old_configuration_does_not_have() {
         let encrypted = WELL.replace("    name:", ENCRYPTED);
         let next = |apiserver: &str, file: &str| {
-            let (bench, apiserver) =
-                (Bench::default().file("/playbooks/c.yaml", file), apiserver.to_string());
+            let bench = Bench::default().file("/playbooks/c.yaml", file);
+            let apiserver = apiserver.to_string();
             async move { judge(bench, &apiserver, &[("from", Value::Path("c.yaml".into()))]).await }
         };
         let arg = |name: &str, value: &str| format!("  - name: {name}\n    value: {value}\n");
@@ -505,8 +506,8 @@ mod tests {
             let etcd = manifest("etcd", &[flag], &[mount]);
             async move { allowed(Bench::default(), config, &[("etcd.yaml", &etcd)]).await }
         };
-        let (old, new) =
-            ("etcd: { local: { dataDir: /var/lib/etcd } }", "etcd: { local: { dataDir: /restored/ } }");
+        let old = "etcd: { local: { dataDir: /var/lib/etcd } }";
+        let new = "etcd: { local: { dataDir: /restored/ } }";
         for (flag, mount) in [
             ("--data-dir=/var/lib/etcd", ["etcd-data", "/var/lib/etcd", "/restored"]),
             ("--data-dir=/restored", ["etcd-data", "/restored", "/restored"]),
@@ -551,7 +552,8 @@ mod tests {
             (APISERVER, "--etcd-servers=https://localhost:2379", "", ""),
             (APISERVER, "--profiling=false", "", ""),
         ] {
-            let (file, text) = (format!("{component}.yaml"), manifest(component, &[flag], &[]));
+            let file = format!("{component}.yaml");
+            let text = manifest(component, &[flag], &[]);
             match allowed(Bench::default(), config, &[(&file, &text)]).await {
                 Ok(_) => assert_eq!(effect, "", "{flag}"),
                 Err(failure) => {

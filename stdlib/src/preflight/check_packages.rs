@@ -36,7 +36,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let answers = together(nodes.iter().map(|node| ask(cx, node, &version, base)).collect()).await;
     let mut findings = Findings::default();
     // The result is only transient if all that prevents the upgrade is a transient failure.
-    let (mut is_transient, mut busy) = (true, true);
+    let mut is_transient = true;
+    let mut busy = true;
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
             Ok(None) => {}
@@ -453,7 +454,8 @@ mod tests {
     #[test]
     fn names_the_playbook_for_a_cluster_without_kubeadm() {
         let hint = |kubelet: &str, apiserver: &str| {
-            let (kubelet, apiserver) = (kubelet.parse().ok(), apiserver.parse().ok());
+            let kubelet = kubelet.parse().ok();
+            let apiserver = apiserver.parse().ok();
             let node = Node { control_plane: true, kubelet, apiserver, ..Node::default() };
             let mut cluster = Inventory::default();
             cluster.nodes.insert("cp1".into(), node);

@@ -11,7 +11,9 @@ use crate::verb::*;
 
 /// Implements `check requests`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
-    let (mut total, mut lacking, mut workloads) = (0, 0, BTreeSet::new());
+    let mut total = 0;
+    let mut lacking = 0;
+    let mut workloads = BTreeSet::new();
     api::each("list the pods", &api::client(&cx.ports)?, |pod: Pod| {
         total += usize::from(evictable(&pod));
         if evictable(&pod) && !has_requests(&pod) {

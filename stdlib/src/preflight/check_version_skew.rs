@@ -25,7 +25,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         same_minor(&cluster, &target).map_err(unacceptable)?;
     }
     let judged = judge(&cluster, &target, candidates, Some(today))?;
-    let (mut text, mut warnings) = (judged.text().to_string(), judged.warnings().to_vec());
+    let mut text = judged.text().to_string();
+    let mut warnings = judged.warnings().to_vec();
     // A patch must not end the way back of an upgrade that is still on its way.
     let oldest = if is_patch { target.minor() } else { emulation::before(&target) };
     emulation::check_servers(&kube, &target, oldest).await?;
@@ -82,7 +83,8 @@ fn same_minor(cluster: &Inventory, target: &Version) -> Result<()> {
 fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<Date>) -> Result<Note> {
     // Vendor suffixes do not count in comparisons.
     let to = target.release();
-    let (apiservers, kubelets) = (apiservers(cluster), versions(cluster, |node| node.kubelet.as_ref()));
+    let apiservers = apiservers(cluster);
+    let kubelets = versions(cluster, |node| node.kubelet.as_ref());
     let low = apiservers.iter().min_by_key(|(_, version)| version).ok_or_else(unknown_apiserver)?;
     let high = apiservers.iter().max_by_key(|(_, version)| version).ok_or_else(unknown_apiserver)?;
     let unfinished = unfinished(&apiservers, &high.1);

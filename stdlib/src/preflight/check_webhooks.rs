@@ -137,7 +137,8 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize)> {
     let mut findings = Findings::default();
     for webhook in webhooks.iter().filter(|webhook| webhook.must_answer) {
         let Some(service) = &webhook.service else { continue };
-        let (name, at) = (&webhook.name, format!("{}/{}", service.namespace, service.name));
+        let name = &webhook.name;
+        let at = format!("{}/{}", service.namespace, service.name);
         if ready_endpoints(kube, service).await?.is_empty() {
             let text =
                 format!("webhook {name} is required (failurePolicy: Fail), and {at} has no ready endpoint");

@@ -70,7 +70,8 @@ impl Table {
     pub(crate) fn upgrade_releases(&self) -> ReleaseTable {
         let stop = |release: &Release| {
             let Minor { major, minor } = release.minor;
-            let (pre, vendor) = (String::new(), String::new());
+            let pre = String::new();
+            let vendor = String::new();
             Version { major, minor, patch: release.newest, pre, vendor }
         };
         ReleaseTable {

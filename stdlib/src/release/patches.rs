@@ -67,7 +67,8 @@ impl Patches {
                 left_out.push(format!("{version} of {released} is younger than {days}d"));
             } else {
                 left_out.insert(0, format!("the newest good patch of {minor}, released on {released}"));
-                let (reason, warning) = (left_out.join("; "), self.warning(minor, today));
+                let reason = left_out.join("; ");
+                let warning = self.warning(minor, today);
                 return Ok(Choice { version: version.clone(), released: *released, reason, warning });
             }
         }

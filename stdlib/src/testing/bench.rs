@@ -193,7 +193,8 @@ impl Bench {
 
     /// Returns ports with the hosts and the clock of this bench, and with the API of a cluster.
     pub(crate) fn ports(&self, cluster: Option<&Cluster>) -> Ports {
-        let (shells, clock) = (Arc::new(self.clone()), Arc::new(self.clone()));
+        let shells = Arc::new(self.clone());
+        let clock = Arc::new(self.clone());
         Ports { kube: cluster.map(Cluster::client), server: String::new(), shells, clock, http: None }
     }
 

@@ -41,7 +41,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             false => Ok(Some((host.name.clone(), ask(&host, server, query).await?))),
         }
     });
-    let (mut findings, mut asked) = (Findings::default(), 0);
+    let mut findings = Findings::default();
+    let mut asked = 0;
     for (node, answer) in answers.await?.into_iter().flatten() {
         match answer {
             Answer::Address => asked += 1,

@@ -49,8 +49,8 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
         }
     };
     let listed = async {
-        let (events, warnings) =
-            (Api::<Event>::all(api::client(&cx.ports)?), ListParams::default().fields("type=Warning"));
+        let events = Api::<Event>::all(api::client(&cx.ports)?);
+        let warnings = ListParams::default().fields("type=Warning");
         api::pages("list the events", &events, warnings, add).await
     };
     if let Err(failure) = listed.await {

@@ -16,7 +16,8 @@ const PRESENT: &str = "nvidia.com/gpu.present";
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let nodes = api::nodes(&kube).await?;
-    let (mut findings, mut offered) = (Findings::default(), 0);
+    let mut findings = Findings::default();
+    let mut offered = 0;
     for node in &nodes {
         let name = api::name(&node.metadata);
         if cx.inventory.excluded.iter().any(|left_out| left_out == name) {

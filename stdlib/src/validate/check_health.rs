@@ -7,7 +7,8 @@ use crate::verb::*;
 
 /// Implements `check health`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {
-    let (mut starts, mut rollouts) = (PodStarts::new(), health::cluster::Rollouts::default());
+    let mut starts = PodStarts::new();
+    let mut rollouts = health::cluster::Rollouts::default();
     let problem = match health::cluster::check(cx, &mut starts, &mut rollouts).await? {
         None => health::cluster::confirm(cx).await?,
         found => found,

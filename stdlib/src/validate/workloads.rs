@@ -66,7 +66,8 @@ struct Workload {
 
 impl Workload {
     fn new(kind: &str, metadata: &ObjectMeta, selector: &LabelSelector, wanted: i32, ready: i32) -> Workload {
-        let (kind, name) = (kind.to_string(), api::full_name(metadata));
+        let kind = kind.to_string();
+        let name = api::full_name(metadata);
         Workload { kind, name, wanted, ready, selector: selector.clone() }
     }
 
@@ -110,7 +111,8 @@ impl Action for SaveWorkloads {
             ("unready", number(unready)),
         ]);
         let at = timestamp(cx.ports.clock.wall()).to_string();
-        let (cluster, run) = (cx.inventory.cluster.clone(), cx.run_id.to_string());
+        let cluster = cx.inventory.cluster.clone();
+        let run = cx.run_id.to_string();
         let text = serde_json::to_string_pretty(&Baseline { cluster, run, at, workloads });
         let text = text.map_err(|error| Failure::last(format!("cannot write what was seen: {error}")))?;
         here.write(&path.display().to_string(), &format!("{text}\n"), 0o600).await?;
@@ -257,7 +259,8 @@ async fn list(kube: &kube::Client) -> Result<Vec<Workload>> {
 /// then does not count as worse. The pods of a DaemonSet may be missing on left-out nodes.
 fn compare<'w>(before: &Baseline, now: &'w [Workload], left_out: usize) -> (Findings, Option<&'w Workload>) {
     let left_out = i32::try_from(left_out).unwrap_or(i32::MAX);
-    let (mut findings, mut first) = (Findings::default(), None);
+    let mut findings = Findings::default();
+    let mut first = None;
     let mut gone: BTreeMap<(&str, &str), &Workload> =
         before.workloads.iter().map(|row| ((row.kind.as_str(), row.name.as_str()), row)).collect();
     let missing = |row: &Workload| if row.kind == "DaemonSet" { left_out } else { 0 };
@@ -374,7 +377,8 @@ mod tests {
         };
         assert_eq!(reason, "DaemonSet kube-system/cni: 3 of 5 pods are ready, 5 of 5 before");
         assert_eq!(handle, Value::Number(0));
-        let (mut with_cordon, mut inventory) = (step(&bench, "noted"), Inventory::clone(&cx.inventory));
+        let mut with_cordon = step(&bench, "noted");
+        let mut inventory = Inventory::clone(&cx.inventory);
         inventory.nodes["n1"].unschedulable = true;
         with_cordon.inventory = Arc::new(inventory);
         let Ok(Progress::Pending { reason, .. }) = WaitWorkloads.poll(&with_cordon, &Value::Number(1)).await

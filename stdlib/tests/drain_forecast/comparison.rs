@@ -62,7 +62,8 @@ impl Comparison {
     /// Fails if a drain was blocked that was forecast to be ok, or if too many forecasts of blocked drains were wrong.
     #[track_caller]
     pub(crate) fn check(&self) {
-        let (report, [_, surprises]) = (self.wrong.join("\n"), self.of(DrainVerdict::Ok));
+        let report = self.wrong.join("\n");
+        let [_, surprises] = self.of(DrainVerdict::Ok);
         assert_eq!(surprises, 0, "drains were blocked that were forecast to be ok:\n{report}");
         let [finished, blocked] = self.of(DrainVerdict::Blocked);
         assert!(
@@ -143,7 +144,8 @@ impl Case {
 
     /// Drains nodes at the same time, and returns each to service as soon as it is empty. Returns which drains have finished.
     async fn drain(&self, nodes: &[String]) -> Vec<bool> {
-        let (actions, clock) = (stdlib::actions(), &self.ports.clock);
+        let actions = stdlib::actions();
+        let clock = &self.ports.clock;
         let drain = actions.get("drain").unwrap();
         let mut steps = Vec::new();
         for node in nodes {
@@ -151,7 +153,8 @@ impl Case {
             let progress = drain.start(&cx, &Value::None).await;
             steps.push((cx, progress, false));
         }
-        let (mut last, mut changed) = (Vec::new(), clock.now());
+        let mut last = Vec::new();
+        let mut changed = clock.now();
         loop {
             for (cx, progress, has_finished) in &mut steps {
                 if let Ok(Progress::Pending { handle, .. }) = progress {
@@ -201,7 +204,8 @@ impl Case {
 
     /// Forecasts the drains, and performs them until one is blocked. Then makes the proposed changes, which must help.
     pub(crate) async fn compare(mut self) -> Comparison {
-        let (seed, mut comparison) = (self.seed, Comparison::default());
+        let seed = self.seed;
+        let mut comparison = Comparison::default();
         let forecasts = self.forecast().await;
         let mut rest = forecasts.as_slice();
         for batch in self.batches.clone() {

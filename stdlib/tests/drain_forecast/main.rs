@@ -53,7 +53,8 @@ async fn simulated(seed: u64, random: RandomCluster) -> (Cluster, Case) {
 
 #[test]
 fn no_drain_is_blocked_that_is_forecast_to_be_ok() {
-    let (seeds, mut all) = (seeds(FEW), Comparison::default());
+    let seeds = seeds(FEW);
+    let mut all = Comparison::default();
     for seed in seeds.clone() {
         all.add(sim::runtime().block_on(async {
             let (_cluster, case) = simulated(seed, RandomCluster::new(seed)).await;

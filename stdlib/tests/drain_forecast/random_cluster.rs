@@ -79,7 +79,8 @@ fn workload(random: &mut Random, name: &str) -> Vec<Json> {
         let probe = json!({ "exec": { "command": ["false"] }, "initialDelaySeconds": 10_000_000 });
         pod["containers"][0]["startupProbe"] = probe;
     }
-    let (kind, labels) = (one_of(random, &["Deployment", "StatefulSet"]), json!({ "app": name }));
+    let kind = one_of(random, &["Deployment", "StatefulSet"]);
+    let labels = json!({ "app": name });
     let mut objects = vec![json!({
         "apiVersion": "apps/v1", "kind": kind, "metadata": { "name": name, "namespace": "default" },
         "spec": {

@@ -35,7 +35,9 @@ impl Choices<'_> {
 
 /// Changes the white space, the indentation, the empty lines and the comments between the tokens of a text.
 pub(super) fn shuffled(text: &str, choices: &mut Choices<'_>) -> String {
-    let (mut out, mut rest, mut brackets) = (String::new(), text, 0);
+    let mut out = String::new();
+    let mut rest = text;
+    let mut brackets = 0;
     while let Some(c) = rest.chars().next() {
         let blanks = rest.len() - rest.trim_start_matches([' ', '\n']).len();
         if c == '"' {

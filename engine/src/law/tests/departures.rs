@@ -22,7 +22,8 @@ fn with_servers(count: usize) -> Inventory {
 
 #[test]
 fn a_worker_must_stay_for_the_pods() {
-    let (mut cluster, all) = (with_servers(3), each("workers", &["drain", "delete node"]));
+    let mut cluster = with_servers(3);
+    let all = each("workers", &["drain", "delete node"]);
     assert_eq!(broken(&cluster, &all), ["budget 3"]);
     let pool = each("workers where pool == \"a\"", &["drain", "delete node"]);
     assert_eq!(broken(&cluster, &pool), NONE);

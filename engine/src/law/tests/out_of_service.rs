@@ -33,7 +33,8 @@ fn a_node_is_out_of_service_from_its_drain_until_its_uncordon() {
     let plan = reboots();
     let step = |verb: &str, node: &str| find(&plan, verb, node);
     let found = |step| {
-        let (now, then) = (String::new(), String::new());
+        let now = String::new();
+        let then = String::new();
         Event::WorkFound { step, attempt: 1, now, then, before: Value::None }
     };
     let done = |step| Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: None };
@@ -50,7 +51,9 @@ fn a_node_is_out_of_service_from_its_drain_until_its_uncordon() {
     assert_eq!(after(8, found(step("reboot", "w2"))), "w2 8", "a reboot without a drain");
     assert_eq!(after(9, done(step("reboot", "w2"))), "");
     after(10, found(step("drain", "w1")));
-    let (node, by, why) = ("w1".to_string(), String::new(), String::new());
+    let node = "w1".to_string();
+    let by = String::new();
+    let why = String::new();
     assert_eq!(after(11, Event::NodeLeftOut { node, by, why }), "");
 }
 

@@ -330,7 +330,8 @@ struct Enumeration<'p> {
 
 impl<'p> Enumeration<'p> {
     fn new(plan: &'p Plan, inventory: &Inventory) -> Enumeration<'p> {
-        let (before, start) = (predecessors(plan), start(plan, inventory));
+        let before = predecessors(plan);
+        let start = start(plan, inventory);
         let actions: Vec<Action<'p>> = plan.steps.iter().map(|step| Action::new(step, inventory)).collect();
         let mut outages = 0;
         for (i, (step, action)) in plan.steps.iter().zip(&actions).enumerate() {
@@ -358,14 +359,16 @@ impl<'p> Enumeration<'p> {
         let outside = !all.iter().fold(0, |all, steps| all | steps);
         let minor = |node: &Node| node.kubelet.as_ref().map_or(0, |version| version.minor as u8);
         let first_kubelets = inventory.nodes.values().map(minor).collect();
-        let (broken, gaps) = (BTreeSet::new(), BTreeSet::new());
+        let broken = BTreeSet::new();
+        let gaps = BTreeSet::new();
         Enumeration { plan, actions, before, outages, loops, first_kubelets, outside, start, broken, gaps }
     }
 
     /// Returns the laws that at least one schedule breaks, whatever the conditions of the `when` blocks are.
     fn broken(mut self) -> BTreeSet<Broken> {
         let plan = self.plan;
-        let (mut results, mut all) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut all = Vec::new();
         for step in &plan.steps {
             let branches: Vec<&Branch> = plan.whens(step.scope).map(|(_, branch)| branch).collect();
             branches.iter().for_each(|branch| collect_results(&branch.cond, &mut results));
@@ -393,7 +396,8 @@ impl<'p> Enumeration<'p> {
 
     /// Tries all schedules. `works` has the steps with work, as bits.
     fn try_all(&mut self, works: u16) {
-        let (mut seen, mut open) = (HashSet::from([self.start]), vec![self.start]);
+        let mut seen = HashSet::from([self.start]);
+        let mut open = vec![self.start];
         while let Some(state) = open.pop() {
             let is_ready = |step: &usize| !has(state.done, *step) && self.before[*step] & !state.done == 0;
             let ready = (0..self.actions.len()).filter(is_ready).fold(0, |steps, step| steps | 1 << step);

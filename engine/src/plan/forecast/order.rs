@@ -87,7 +87,8 @@ pub(super) struct Sweep<'a> {
 impl<'a> Sweep<'a> {
     /// Starts a sweep for the facts with the numbers below `facts`.
     pub(super) fn new(plan: &'a Plan, order: &'a Order, backward: bool, facts: usize) -> Sweep<'a> {
-        let (noted, ended) = (vec![Vec::new(); facts], vec![Vec::new(); facts]);
+        let noted = vec![Vec::new(); facts];
+        let ended = vec![Vec::new(); facts];
         Sweep { plan, order, backward, noted, ended, reached: HashMap::new() }
     }
 
@@ -135,7 +136,8 @@ impl<'a> Sweep<'a> {
         if self.noted[fact].is_empty() {
             return false;
         }
-        let (plan, mut mine) = (self.plan, self.place(id));
+        let plan = self.plan;
+        let mut mine = self.place(id);
         for scope in plan.around(plan.step(id).scope) {
             let kind = &plan.scope(scope).kind;
             if kind.keeps_order()
@@ -173,7 +175,8 @@ impl<'a> Sweep<'a> {
         if let Some(known) = self.reached.get(&(limit, stage)) {
             return *known;
         }
-        let (plan, direction) = (self.plan, if self.backward { Outgoing } else { Incoming });
+        let plan = self.plan;
+        let direction = if self.backward { Outgoing } else { Incoming };
         let mut visited = HashSet::from([stage]);
         let mut next: Vec<ScopeId> = neighbors(plan, stage, direction).collect();
         while let Some(other) = next.pop() {

@@ -37,7 +37,8 @@ pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
     let things = steps.map(|(step, is_repeated)| is_repeated.then(|| number(&mut numbers, thing(step))));
     let things: Vec<Option<usize>> = things.collect();
     let mut previous = vec![None; plan.steps.len()];
-    let (mut sweep, mut last) = (Sweep::new(plan, order, false, numbers.len()), vec![None; numbers.len()]);
+    let mut sweep = Sweep::new(plan, order, false, numbers.len());
+    let mut last = vec![None; numbers.len()];
     for id in order.steps.iter().copied() {
         let Some(thing) = things[id.0 as usize] else { continue };
         let is_later = sweep.holds(id, thing);
@@ -177,9 +178,11 @@ pub(super) fn checks_after_changes(plan: &Plan, order: &Order, wanted: &[bool]) 
     const CHANGED: usize = 0;
     const UPGRADED: usize = 1;
     let mut sweep = Sweep::new(plan, order, false, 2);
-    let (mut later, mut too_early) = (vec![false; plan.steps.len()], vec![false; plan.steps.len()]);
+    let mut later = vec![false; plan.steps.len()];
+    let mut too_early = vec![false; plan.steps.len()];
     for id in order.steps.iter().copied() {
-        let (i, step) = (id.0 as usize, plan.step(id));
+        let i = id.0 as usize;
+        let step = plan.step(id);
         if step.preflight {
             later[i] = sweep.holds(id, CHANGED);
             too_early[i] = step.args.values().any(is_version) && sweep.holds(id, UPGRADED);

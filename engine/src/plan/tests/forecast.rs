@@ -81,7 +81,8 @@ fn a_run_over_several_versions_does_not_go_back_to_one_of_them() {
     let done = || -> ProbeResult { Ok(Check::Done("".into())) };
     let refused = || -> ProbeResult { Err(Failure::last("w1 has newer packages")) };
     let at = |current: &str| -> ProbeResult {
-        let (current, desired) = (current.to_string(), String::new());
+        let current = current.to_string();
+        let desired = String::new();
         Ok(Check::Needs { current, desired, undo_state: Value::None })
     };
     // The answers for both versions, and whether their steps have work.
@@ -464,7 +465,8 @@ fn a_kubelet_restarts_after_a_step_that_may_change_its_settings() {
         wanted(lane, &["install", "restart kubelet", "uncordon"])
     };
     let file = "write file \"/etc/default/kubelet\" text=\"a\"";
-    let (command, install) = ("run command \"mv a b\"", "install kubelet version=v1.34.2");
+    let command = "run command \"mv a b\"";
+    let install = "install kubelet version=v1.34.2";
     let drained = |action: &str| ["drain", action, "restart kubelet", "uncordon"].map(String::from);
     assert_eq!(after(&format!("drain\n{file}")), drained("write file"));
     assert_eq!(after(&format!("drain\n{command}")), drained("run command"));

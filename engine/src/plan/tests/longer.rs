@@ -92,7 +92,8 @@ fn a_longer_verb_leaves_the_plan_as_it_was_or_is_an_error_that_names_both() {
     let tasks = shipped.program.expect("the book is sound").tasks;
     // A module may hide a verb of another one by its own verb with the same name.
     let hides = |name: &str| tasks.iter().any(|task| task.name == name && task.module != "std/kubeadm");
-    let (mut same, mut told) = (0, 0);
+    let mut same = 0;
+    let mut told = 0;
     for head in longer() {
         if hides(head.split(" (").next().unwrap_or_default()) {
             continue;

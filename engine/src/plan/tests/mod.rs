@@ -259,7 +259,8 @@ pub(crate) fn of_todo(field: &str, ty: Type) -> Expr {
 }
 
 pub(crate) fn when(cond: Expr, then: Vec<Stmt>, other: Vec<Stmt>) -> Stmt {
-    let (text, span) = ("todo.wanted".into(), span(0));
+    let text = "todo.wanted".into();
+    let span = span(0);
     Stmt::When(Box::new(If { cond, text, then: Block(then), other: Block(other), span }))
 }
 

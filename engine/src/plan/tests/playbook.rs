@@ -43,7 +43,8 @@ fn values(program: &Program, inventory: &Inventory) -> Vec<Value> {
 
 #[test]
 fn the_shipped_playbook_becomes_the_official_order() {
-    let (program, inventory) = (shipped(), inventory(2, 3));
+    let program = shipped();
+    let inventory = inventory(2, 3);
     let plan = crate::plan::build(&program, &inventory, &values(&program, &inventory)).expect("a plan");
     expect![[r#"
         Upgrade a kubeadm cluster by one minor version, control plane first

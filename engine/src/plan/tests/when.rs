@@ -161,7 +161,8 @@ fn a_drain_is_wanted_by_any_change_of_its_node_up_to_the_uncordon() {
         forecast(&mut plan, &probes);
         plan.step(id(&plan, "s/w1/drain")).work.is_wanted()
     };
-    let (drain, uncordon) = (|| call(DRAIN, vec![here()]), || call(UNCORDON, vec![here()]));
+    let drain = || call(DRAIN, vec![here()]);
+    let uncordon = || call(UNCORDON, vec![here()]);
     assert!(of(vec![drain(), command("patch"), uncordon()]));
     // No step between them has work, and the step after the uncordon does not need the drain.
     assert!(!of(vec![drain(), call(RESTART, vec![here()]), uncordon()]));

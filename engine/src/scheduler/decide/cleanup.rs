@@ -40,7 +40,8 @@ impl Scheduler {
     }
 
     fn cleanup_of(&self, id: StepId, is_undone: bool) -> Option<Operation> {
-        let (step, record) = (self.plan.step(id), self.state.step(id));
+        let step = self.plan.step(id);
+        let record = self.state.step(id);
         let attempt = if step.long { record.attempt } else { 0 };
         let undo_is_long = is_undone && step.undo.steps().iter().any(|undo| undo.long);
         let undo = if undo_is_long { record.undo_attempt } else { 0 };

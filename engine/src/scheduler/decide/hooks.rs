@@ -27,7 +27,8 @@ pub(super) struct Trigger {
 
 impl Trigger {
     fn of_scope(when: HookEvent, subject: HookSubject, scope: ScopeId) -> Trigger {
-        let (reason, output) = (String::new(), String::new());
+        let reason = String::new();
+        let output = String::new();
         Trigger { when, about: vec![(subject, scope)], step: None, attempt: 0, reason, output }
     }
 }
@@ -45,7 +46,9 @@ impl Scheduler {
             let own = [(Attempt, scope), (Step, scope)];
             let around = self.plan.around(scope).filter_map(|id| Some((subject_of(&self.plan, id)?, id)));
             let about = own.into_iter().chain(around).filter(|(subject, _)| subjects.contains(subject));
-            let (about, reason, output) = (about.collect(), reason.to_string(), String::new());
+            let about = about.collect();
+            let reason = reason.to_string();
+            let output = String::new();
             Trigger { when, about, step: Some(*step), attempt: *attempt, reason, output }
         };
         let of_scope = |when, id: &ScopeId| {
@@ -93,9 +96,11 @@ impl Scheduler {
                 hook.on == subject && hook.when == trigger.when && hook.scope.is_none_or(|of| of == scope)
             };
             for (hook, _) in (0..).zip(&plan.hooks).filter(|(_, hook)| is_meant(hook)) {
-                let (step, attempt) = (trigger.step, trigger.attempt);
+                let step = trigger.step;
+                let attempt = trigger.attempt;
                 let fired = Fired { number: self.state.last_hook + 1, hook, scope, step, attempt };
-                let (reason, output) = (trigger.reason.clone(), trigger.output.clone());
+                let reason = trigger.reason.clone();
+                let output = trigger.output.clone();
                 self.emit(Event::HookStarted { fired, reason: reason.clone(), output: output.clone() });
                 self.operations.push_back(Operation::Hook { fired, reason, output });
             }
@@ -106,7 +111,9 @@ impl Scheduler {
     pub(super) fn repeat_hooks(&mut self, also_holding: bool) {
         for open in self.state.hooks.values() {
             if also_holding || !self.plan.hooks[open.fired.hook as usize].holds() {
-                let (fired, reason, output) = (open.fired, open.reason.clone(), open.output.clone());
+                let fired = open.fired;
+                let reason = open.reason.clone();
+                let output = open.output.clone();
                 self.operations.push_back(Operation::Hook { fired, reason, output });
             }
         }

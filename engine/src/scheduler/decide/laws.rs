@@ -161,7 +161,8 @@ impl Scheduler {
 
     /// Gives up the undos that wait because of a law. A resumed run starts them again.
     pub(super) fn abandon_held_undos(&mut self) {
-        let (held, undos) = (&mut self.run.cluster.held_undos, &mut self.run.undos);
+        let held = &mut self.run.cluster.held_undos;
+        let undos = &mut self.run.undos;
         held.retain(|id, (_, conflict)| conflict.is_none() || undos.remove(id).is_none());
     }
 
@@ -205,7 +206,8 @@ impl Scheduler {
 
     /// Starts the steps that break no law, and holds the others. The run pauses if one of them has waited long enough.
     fn judge(&mut self, steps: impl IntoIterator<Item = (StepId, HeldStep)>) {
-        let (mut needs_state, mut pause) = (false, None);
+        let mut needs_state = false;
+        let mut pause = None;
         for (id, step) in steps {
             match self.verdict(id, &step) {
                 // The step may have waited for hours, so it is probed again.
@@ -290,7 +292,8 @@ impl Scheduler {
         };
         let found = (held.work.current.as_str(), held.work.desired.as_str());
         let conflict = self.conflict(id, found, cluster).or_else(|| {
-            let (guard, step) = (self.guard.as_ref()?, self.plan.step(id));
+            let guard = self.guard.as_ref()?;
+            let step = self.plan.step(id);
             let is_out = |node: &str| self.state.out_of_service.contains(node);
             let command = guard.command(id, step, cluster);
             command.or_else(|| guard.last_worker(step, cluster, is_newer, &is_out))
@@ -355,7 +358,8 @@ impl Scheduler {
     /// Returns the places for a step that takes a worker out of service. Returns `None` if no other worker of the run has
     /// failed. The step can always start if its own worker is already out of service, or has failed: the run may repair it.
     fn places<'a>(&self, id: StepId, cluster: &'a LiveCluster) -> Option<Places<'a>> {
-        let (step, out) = (self.plan.step(id), &self.state.out_of_service);
+        let step = self.plan.step(id);
+        let out = &self.state.out_of_service;
         let LiveCluster { workers, failed_workers, .. } = cluster;
         let node = law::taken_out(step).filter(|_| !failed_workers.is_empty())?;
         // A person or another tool may have uncordoned the node.

@@ -139,7 +139,8 @@ impl Scheduler {
     /// Queues the scopes within a scope that can open or close.
     fn queue_scopes(&mut self, within: ScopeId) {
         for id in self.plan.within(within) {
-            let (scope, record) = (self.plan.scope(id), self.state.scope(id));
+            let scope = self.plan.scope(id);
+            let record = self.state.scope(id);
             if !record.opened && self.state.is_free(scope.open) {
                 self.run.ready.push_back(Vertex::Open(id));
             } else if record.opened && !record.closed && self.state.is_free(scope.close) {

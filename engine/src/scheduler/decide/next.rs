@@ -100,7 +100,8 @@ impl Scheduler {
     }
 
     fn start_step(&mut self, id: StepId) {
-        let (step, record) = (self.plan.step(id), self.state.step(id));
+        let step = self.plan.step(id);
+        let record = self.state.step(id);
         // A step in backoff is only queued here if a user asked for it.
         if !record.state.may_start() || self.is_out_of_service(step.scope) {
             return;
@@ -226,7 +227,8 @@ impl Scheduler {
         let contains_failed = |lane: &ScopeId| failed.iter().any(|id| self.plan.is_in(*id, *lane));
         let around = failed.iter().flat_map(|id| self.plan.around(*id));
         around.filter_map(|lane| self.plan.each_of(lane)).find_map(|each| {
-            let (lanes, record) = (self.plan.lanes(each)?, self.state.scope(each));
+            let lanes = self.plan.lanes(each)?;
+            let record = self.state.scope(each);
             if record.lanes_opened == lanes.lanes.len()
                 || record.awaits_canaries(lanes)
                 || self.is_out_of_service(each)

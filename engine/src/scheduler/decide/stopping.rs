@@ -178,7 +178,8 @@ impl Scheduler {
         if self.run.finishing.take().is_none() || action != StopAction::Pause {
             self.run.after_stop = then;
         }
-        let (undos, holds_undos) = (&self.run.undos, self.holds_undos());
+        let undos = &self.run.undos;
+        let holds_undos = self.holds_undos();
         self.run.timers.retain(|timer| match timer {
             Timer::Slow(_) | Timer::Timeout(_) => true,
             Timer::Backoff(step) => undos.contains_key(&step),

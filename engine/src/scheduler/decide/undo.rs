@@ -139,7 +139,8 @@ impl Scheduler {
         if self.state.left_out_node(&self.plan, failed).is_some() {
             return;
         }
-        let (plan, out) = (&self.plan, &self.state.out_of_service);
+        let plan = &self.plan;
+        let out = &self.state.out_of_service;
         let around_failed: Vec<ScopeId> = plan.around(plan.step(failed).scope).collect();
         // The largest scope around a step that does not contain the failed one.
         let lane = |id: StepId| {
@@ -191,7 +192,8 @@ impl Scheduler {
 
     /// Returns the operation of the last attempt to undo a step.
     pub fn undo_operation(&self, step: StepId) -> Operation {
-        let (record, node) = (self.state.step(step), self.plan.step(step).node.as_deref());
+        let record = self.state.step(step);
+        let node = self.plan.step(step).node.as_deref();
         Operation::Undo {
             step,
             attempt: record.undo_attempt,
@@ -245,7 +247,8 @@ impl Scheduler {
     /// Handles an undo attempt that reached its timeout.
     pub(super) fn undo_timed_out(&mut self, step: StepId) {
         let record = self.state.step(step);
-        let (attempt, failure) = (record.undo_attempt, timeout(self.undo_timeout(step), &record.reason));
+        let attempt = record.undo_attempt;
+        let failure = timeout(self.undo_timeout(step), &record.reason);
         // A drain has waited for its whole time, so another attempt would take too long again. A `retry` in the playbook
         // still counts, because users may rely on it.
         let is_last = !record.reason.is_empty() && !self.plan.step(step).own_retry;

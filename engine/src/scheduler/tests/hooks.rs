@@ -36,7 +36,8 @@ fn fail_b_with(mut driver: TestDriver) -> TestDriver {
 
 /// Checks that kup rolls back after a failure only if all hooks of the failure have ended, and no hook has said stop.
 pub(super) fn check_rollback(plan: &Plan, journal: &[(u64, Event)], by: &str) {
-    let (mut open, mut has_stopped) = (BTreeSet::new(), false);
+    let mut open = BTreeSet::new();
+    let mut has_stopped = false;
     for (_, event) in journal {
         match event {
             Event::HookStarted { fired, .. } if plan.hooks[fired.hook as usize].when == HookEvent::Failed => {

@@ -126,7 +126,8 @@ impl Builder {
                 (vertex, vertex)
             }
             Element::Each(lanes, batches, canary, soak) => {
-                let (batches, questions) = (batches.clone(), vec![]);
+                let batches = batches.clone();
+                let questions = vec![];
                 let none = Lanes {
                     lanes: vec![],
                     batches,
@@ -166,7 +167,8 @@ impl Builder {
 
 /// Lets the run find out the order of some lanes.
 pub(super) fn ask_about_lanes(plan: &mut Plan, mut about: impl FnMut(&Lanes) -> bool) {
-    let (kind, span) = (ExprKind::Literal(Value::Bool(true)), Span { file: FileId(0), start: 0, end: 0 });
+    let kind = ExprKind::Literal(Value::Bool(true));
+    let span = Span { file: FileId(0), start: 0, end: 0 };
     let answer = Expr { kind, ty: Type::Bool, span };
     let question = Question { task: "leads".into(), steps: vec![], answer };
     for scope in &mut plan.scopes {

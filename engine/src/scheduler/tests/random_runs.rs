@@ -479,7 +479,8 @@ impl World {
 
     /// Returns a random decision of a user about a step, whether or not it makes sense.
     fn random_decision(&mut self) -> Input {
-        let (by, why) = ("ana".to_string(), "because".to_string());
+        let by = "ana".to_string();
+        let why = "because".to_string();
         if self.plan.steps.is_empty() {
             return Input::LockTaken { by, from: "cy".into(), why };
         }
@@ -521,7 +522,8 @@ impl World {
         let closed = count(&|e| matches!(e, Event::ScopeClosed { scope: id } if lanes.lanes.contains(id)));
         assert!(!lanes.questions.is_empty() || lanes.lanes[opened] == lane, "lanes open in order");
         let counted = self.counted_lanes(each);
-        let (mut left, mut window) = (counted.len(), 0);
+        let mut left = counted.len();
+        let mut window = 0;
         while window + 1 < lanes.batches.len() && left >= lanes.batches[window] {
             left -= lanes.batches[window];
             window += 1;
@@ -578,7 +580,8 @@ impl World {
             }
             if trouble && self.dice.chance(1) {
                 self.disturbed = true;
-                let (by, why) = ("ana".to_string(), String::new());
+                let by = "ana".to_string();
+                let why = String::new();
                 input = match self.dice.chance(50) {
                     true => Input::Interrupt { by, why },
                     false => Input::Rollback { by, why },
@@ -649,7 +652,8 @@ impl World {
         assert_eq!(replayed.state(), self.scheduler.state(), "state is the fold of its events");
         let Mode::Finished(outcome) = self.scheduler.state().mode else { panic!("it is over") };
         for id in self.plan.ids() {
-            let (step, record) = (self.plan.step(id), self.scheduler.state().step(id));
+            let step = self.plan.step(id);
+            let record = self.scheduler.state().step(id);
             let is_left = self.done[id.0 as usize] && !self.is_undone_by_user(id);
             if record.state == StepState::Undone {
                 assert!(!is_left, "`{}` counts as undone, but its change remains", step.key);

@@ -129,7 +129,9 @@ async fn nothing_that_changes_begins_before_its_intent_is_on_disk() {
     for in_order in [true, false] {
         let bench = Bench::new(&keys, in_order, OnFailure::Rollback);
         on_a_disk(&bench, None).await.0.unwrap();
-        let (calls, mut safe, mut operations) = (bench.calls(), Vec::new(), 0);
+        let calls = bench.calls();
+        let mut safe = Vec::new();
+        let mut operations = 0;
         for call in &calls {
             if let Some(records) = call.strip_prefix("sync: ") {
                 safe.extend(records.split(", "));

@@ -266,7 +266,8 @@ impl RunSecrets {
         for part in self.pack(files)?.chunks(MAX_PART) {
             names.push(self.add_part(part, &mut retries, true).await?);
         }
-        let (run, writer) = (run.to_string(), me.to_string());
+        let run = run.to_string();
+        let writer = me.to_string();
         let head =
             Head { v: VERSION, run, writer, writes: 1, at: seconds(), files: names, journal: Vec::new() };
         let secret = self.head(&head, journal, None)?;
@@ -309,7 +310,8 @@ impl RunSecrets {
     /// Waits until no process works on the run, and returns its head.
     async fn free(&self, ended: &str, report: &Report) -> Result<Option<Found>, SecretsError> {
         let Some(mut found) = self.read_head().await? else { return Ok(None) };
-        let (begun, mut since) = (Instant::now(), Instant::now());
+        let begun = Instant::now();
+        let mut since = Instant::now();
         let is_free = |found: &Found| found.head.writer.is_empty() || found.head.writer == ended;
         if !is_free(&found) {
             report(&format!("waiting until `{}` no longer works on this run", found.head.writer));
@@ -333,7 +335,8 @@ impl RunSecrets {
     /// Leaves an answer for the kup that works on the run. Fails if it has not taken the last one.
     pub async fn leave_answer(&self, answer: &str) -> Result<(), SecretsError> {
         let secret = self.secret("answer", [("answer", answer.as_bytes().to_vec())]);
-        let (namespace, name) = (self.namespace.clone(), self.name_of("answer"));
+        let namespace = self.namespace.clone();
+        let name = self.name_of("answer");
         match ask(self.api.create(&PostParams::default(), &secret)).await {
             Ok(_) => Ok(()),
             Err(Refusal { code: 409, .. }) => Err(SecretsError::Unanswered { namespace, name }),
@@ -390,7 +393,8 @@ impl RunSecrets {
 
     /// Reads all parts of a run.
     async fn copy(&self, found: &Found) -> Result<RunCopy, SecretsError> {
-        let (mut files, mut journal) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut journal = Vec::new();
         for name in &found.head.files {
             files.extend(self.part(name).await?);
         }
@@ -465,12 +469,14 @@ impl RunSecrets {
     }
 
     fn busy(&self, writer: String) -> SecretsError {
-        let (key, namespace) = (self.key.clone(), self.namespace.clone());
+        let key = self.key.clone();
+        let namespace = self.namespace.clone();
         SecretsError::Busy { key, namespace, writer: named(writer) }
     }
 
     fn taken_over(&self, writer: String) -> SecretsError {
-        let (key, namespace) = (self.key.clone(), self.namespace.clone());
+        let key = self.key.clone();
+        let namespace = self.namespace.clone();
         SecretsError::TakenOver { key, namespace, writer: named(writer) }
     }
 

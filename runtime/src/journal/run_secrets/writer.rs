@@ -81,7 +81,8 @@ impl Writer {
         if let Some(lost) = &state.lost {
             return Err(lost.clone());
         }
-        let (secrets, found) = (&self.secrets, &mut state.found);
+        let secrets = &self.secrets;
+        let found = &mut state.found;
         let pending = std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
         found.end.extend(pending);
         while found.end.len() > MAX_END {

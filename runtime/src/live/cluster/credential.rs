@@ -55,7 +55,8 @@ impl Credential {
         if let Some((token, until)) = token(user)? {
             return with(bearer(&token)?, until);
         }
-        let (name, password) = (text(user, "username"), text(user, "password"));
+        let name = text(user, "username");
+        let password = text(user, "password");
         if !name.is_empty() || !password.is_empty() {
             return with(basic(name, password), None);
         }
@@ -94,7 +95,8 @@ pub(super) type ExpiringToken = (String, Option<Timestamp>);
 
 /// Returns the token of a user. The file has precedence, because its content may be renewed.
 fn token(user: &Json) -> Result<Option<ExpiringToken>, String> {
-    let (written, file) = (text(user, "token"), text(user, "tokenFile"));
+    let written = text(user, "token");
+    let file = text(user, "tokenFile");
     let fallback = Some((written.to_string(), None)).filter(|_| !written.is_empty());
     if file.is_empty() {
         return Ok(fallback);
@@ -119,7 +121,8 @@ fn identity(user: &Json) -> Result<Option<Identity>, String> {
 
 /// Reads a PEM field, which contains either base64 data (`NAME-data`) or the path of a file.
 pub(super) fn pem(map: &Json, field: &str) -> Result<Option<Vec<u8>>, String> {
-    let (data, file) = (text(map, &format!("{field}-data")), text(map, field));
+    let data = text(map, &format!("{field}-data"));
+    let file = text(map, field);
     if !data.is_empty() {
         let bare: String = data.split_whitespace().collect();
         return STANDARD.decode(bare).map(Some).map_err(|_| format!("its `{field}-data` is not base64"));
@@ -173,7 +176,8 @@ fn parse_credential(printed: &[u8], plugin: &str) -> Result<Credential, String> 
     let printed: Json =
         serde_saphyr::from_slice(printed).map_err(|_| about("did not print an ExecCredential"))?;
     let status = &printed["status"];
-    let (certificate, key) = (text(status, "clientCertificateData"), text(status, "clientKeyData"));
+    let certificate = text(status, "clientCertificateData");
+    let key = text(status, "clientKeyData");
     let header = optional(status, "token").map(|token| bearer(&token)).transpose()?;
     if certificate.is_empty() != key.is_empty() {
         return Err(about("returned a certificate without its key, or a key without its certificate"));

@@ -118,7 +118,8 @@ impl Kubeconfig {
             "" => unusable(name, format!("it has no {what}")),
             named => unusable(name, format!("the kubeconfig has no {what} `{named}`")),
         };
-        let (cluster, user) = (text(context, "cluster"), text(context, "user"));
+        let cluster = text(context, "cluster");
+        let user = text(context, "user");
         let (user, file) = match (user, self.users.get(user)) {
             // A context without a user means anonymous access.
             ("", _) => (json!({}), PathBuf::new()),

@@ -255,7 +255,8 @@ impl Source {
 impl Target {
     fn of(selected: SelectedContext) -> Result<Target, ConnectError> {
         let unusable = |reason: String| unusable(&selected.context, reason);
-        let (cluster, user) = (&selected.cluster, &selected.user);
+        let cluster = &selected.cluster;
+        let user = &selected.user;
         let server = match text(cluster, "server") {
             "" => return Err(unusable("its cluster has no `server`".to_string())),
             server if server.contains("://") => server.to_string(),
@@ -291,7 +292,8 @@ impl Target {
     /// Returns the cluster in which kup runs, with the service account of its pod.
     fn inside(mut config: kube::Config) -> Target {
         let file = std::mem::take(&mut config.auth_info).token_file;
-        let (namespace, user) = (config.default_namespace.clone(), json!({ "tokenFile": file }));
+        let namespace = config.default_namespace.clone();
+        let user = json!({ "tokenFile": file });
         let selected = SelectedContext { namespace, user, ..SelectedContext::default() };
         Target { selected, proxy: None, config }
     }

@@ -64,7 +64,8 @@ async fn exchange(config: &Json, refresh: &str) -> Result<Json, String> {
     let found = Request::get(format!("{issuer}/.well-known/openid-configuration")).body(String::new());
     let found = json(ask(config, found).await?)?;
     let endpoint = text(&found, "token_endpoint");
-    let (id, secret) = (text(config, "client-id"), text(config, "client-secret"));
+    let id = text(config, "client-id");
+    let secret = text(config, "client-secret");
     let form = |fields: &[(&str, &str)]| {
         let fields = fields.iter().map(|(name, value)| format!("{name}={}", url_encoded(value)));
         fields.collect::<Vec<_>>().join("&")

@@ -57,7 +57,8 @@ impl Connector {
         let Some(proxy) = &self.proxy else {
             return Ok(Stream::new(self.with_tls(http).oneshot(target).await?));
         };
-        let (address, to_proxy) = (proxy.uri().clone(), Connector { name: None, ..self.clone() });
+        let address = proxy.uri().clone();
+        let to_proxy = Connector { name: None, ..self.clone() };
         match address.scheme_str().unwrap_or_default() {
             "socks5" | "socks5h" => {
                 let mut socks = SocksV5::new(address, http);

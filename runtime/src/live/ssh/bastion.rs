@@ -122,7 +122,8 @@ impl Bastions {
         let jump = setting(&settings, "proxyjump");
         let proxy = jump.or_else(|| setting(&settings, "proxycommand"))?;
         let new = || {
-            let (logins, jump) = (Semaphore::new(MAX_LOGINS), jump.map(str::to_string));
+            let logins = Semaphore::new(MAX_LOGINS);
+            let jump = jump.map(str::to_string);
             Arc::new(Bastion { gate: LoginGate::default(), logins, jump, shared: OnceCell::new() })
         };
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);

@@ -196,7 +196,9 @@ impl Connection {
 /// Sends the input of a program, and reads its output to the end, or copies it to `file`. `errors` is the part of its
 /// stderr that was already read.
 async fn finish(mut child: Channel, stdin: &[u8], mut errors: Vec<u8>, file: Option<&mut Part>) -> SshResult {
-    let (input, stdout, stderr) = (child.stdin().take(), child.stdout().take(), child.stderr().take());
+    let input = child.stdin().take();
+    let stdout = child.stdout().take();
+    let stderr = child.stderr().take();
     let mut output = Vec::new();
     let feed = async {
         if let Some(mut input) = input {

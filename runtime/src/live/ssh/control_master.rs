@@ -71,7 +71,8 @@ impl SshTarget<'_> {
         let failed = |e: io::Error| format!("cannot start ssh: {e}");
         let dir = TemporaryDir(self.folder.join(MADE.fetch_add(1, Ordering::Relaxed).to_string()));
         fs::create_dir(&dir.0).map_err(|e| format!("cannot create a control socket: {e}"))?;
-        let (socket, log) = (dir.0.join("master"), dir.0.join("log"));
+        let socket = dir.0.join("master");
+        let log = dir.0.join("log");
         let mut ssh = Command::new("ssh");
         // A proxy command, or the ssh that `ProxyJump` starts, writes its errors to stderr. ssh itself writes
         // them to the file of `-E`.

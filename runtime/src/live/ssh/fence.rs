@@ -86,7 +86,8 @@ mod tests {
     #[test]
     fn a_file_that_cannot_be_used_stops_no_command() {
         let root = tempfile::tempdir().unwrap();
-        let (damaged, no_folder) = (root.path().join("damaged"), root.path().join("file"));
+        let damaged = root.path().join("damaged");
+        let no_folder = root.path().join("file");
         std::fs::write(&damaged, "").unwrap();
         std::fs::write(&no_folder, "").unwrap();
         for file in [damaged, no_folder.join(".run")] {

@@ -60,7 +60,8 @@ impl PersistentShell {
 
     /// Uses a shell that was already started in a channel.
     pub(super) async fn within(mut shell: Channel) -> SshResult<PersistentShell> {
-        let (stdin, stdout) = (shell.stdin().take(), shell.stdout().take());
+        let stdin = shell.stdin().take();
+        let stdout = shell.stdout().take();
         Ok(PersistentShell::greeted(stdin, stdout, Some(shell), None).await?.shell)
     }
 

@@ -77,7 +77,8 @@ pub(super) fn is_path(path: &str) -> bool {
 
 /// Returns a command line that works in every login shell.
 pub(super) fn line(command: &Command) -> Result<String, ShellError> {
-    let (program, args) = (program_of(command)?, &command.argv[1..]);
+    let program = program_of(command)?;
+    let args = &command.argv[1..];
     let Some(kind) = kind(program) else {
         return refuse(format!("`{}` is not a Windows command", program.escape_debug()));
     };
@@ -93,7 +94,8 @@ pub(super) fn line(command: &Command) -> Result<String, ShellError> {
     let call = match kind {
         Kind::Cmdlet => {
             let words: Vec<String> = args.iter().map(|word| parameter(word)).collect();
-            let (words, width) = (words.join(" "), 4096); // by default it wraps lines at the width of a screen
+            let words = words.join(" ");
+            let width = 4096; // by default it wraps lines at the width of a screen
             format!("[Console]::Out.Write(({program} {words}|Format-List|Out-String -Width {width}));$c=0")
         }
         Kind::Method => format!("{program}({});$c=0", joined(",")),
@@ -102,7 +104,8 @@ pub(super) fn line(command: &Command) -> Result<String, ShellError> {
                 let word = word.escape_debug();
                 return refuse(format!("PowerShell cannot pass `{word}` to a program unchanged"));
             }
-            let (program, words) = (text(program), joined(" "));
+            let program = text(program);
+            let words = joined(" ");
             format!("& {program} {words}|ForEach-Object{{[Console]::Out.WriteLine($_)}};$c=$LASTEXITCODE")
         }
     };
@@ -121,12 +124,14 @@ pub(super) fn read(path: &str) -> Result<String, ShellError> {
 /// Returns the command lines that replace a file, to be run in order. They collect the content in a temporary
 /// file, and rename it when it is complete. The file inherits its access rights from its directory.
 pub(super) fn write(path: &str, content: &[u8]) -> Result<Vec<String>, ShellError> {
-    let (to, part) = (text(path), text(&format!("{path}.kup-new")));
+    let to = text(path);
+    let part = text(&format!("{path}.kup-new"));
     let parts: Vec<&[u8]> = if content.is_empty() { vec![&[]] } else { content.chunks(CHUNK).collect() };
     let last = parts.len() - 1;
     let lines = parts.into_iter().enumerate().map(|(at, bytes)| {
         let mode = if at == 0 { "Create" } else { "Append" };
-        let (bytes, whole) = (STANDARD.encode(bytes), content.len());
+        let bytes = STANDARD.encode(bytes);
+        let whole = content.len();
         let rename = match at == last {
             true => format!(
                 "$p={to};if(([IO.FileInfo]$n).Length -ne {whole}){{throw 'the file is incomplete'}};\

@@ -268,7 +268,8 @@ mod tests {
 
     #[test]
     fn a_shell_that_stays_gives_a_command_streams_of_its_own_and_tells_how_it_ended() {
-        let (echo, cat) = (Command::read(["echo", "a b"]), Command::read(["cat", "/a b", "/c"]));
+        let echo = Command::read(["echo", "a b"]);
+        let cat = Command::read(["cat", "/a b", "/c"]);
         let fed = |run: Invocation| run.persistent_line("MARK").unwrap();
         expect![[r#"
             errors=$({ kup_run echo 'a b'; printf '%s\nMARK %d\n' "$said" $? >&4; } 2>&1 < /dev/null); printf '\nMARK errors\n%s\nMARK end\n' "$errors"; said=

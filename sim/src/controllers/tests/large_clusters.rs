@@ -136,7 +136,8 @@ fn evictions_in_a_large_cluster_break_no_budget() {
         // The budget must also know soon what no eviction has reported.
         delete(&cluster, 4);
         tokio::time::sleep(Duration::from_millis(200)).await;
-        let (mut evicted, mut fewest) = (0, 40);
+        let mut evicted = 0;
+        let mut fewest = 40;
         for _ in 0..300 {
             let ready = ready_pods(&cluster);
             fewest = fewest.min(ready.len());

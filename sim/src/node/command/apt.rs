@@ -88,7 +88,8 @@ async fn update(process: &Process, args: &Args<'_>) -> ToolResult {
 /// Waits for the dpkg lock up to the requested timeout. Returns the messages about the wait.
 async fn wait_for_lock(process: &Process, args: &Args<'_>) -> Printed {
     let seconds = args.setting(&["-o"], "DPkg::Lock::Timeout").and_then(|seconds| seconds.parse().ok());
-    let (mut timeout, mut text) = (Duration::from_secs(seconds.unwrap_or(0)), String::new());
+    let mut timeout = Duration::from_secs(seconds.unwrap_or(0));
+    let mut text = String::new();
     while let Some(installation::Lock { pid, name, left }) = locks(process).next() {
         process.sleep(left.min(timeout)).await?;
         if left > timeout {
@@ -132,7 +133,8 @@ fn resolve(node: &Node, args: &Args<'_>, word: &str) -> Result<Change, String> {
     let known = NAMES.into_iter().find(|known| *known == name);
     let name = known.ok_or_else(|| format!("E: Unable to locate package {name}\n"))?;
     // An installed version is also known from the status of dpkg.
-    let (from, (_, offered)) = (node.packages.version(name), offered(node, args));
+    let from = node.packages.version(name);
+    let (_, offered) = offered(node, args);
     let to = offered.into_iter().chain(from).find(|release| fits(version, &release.deb()));
     let to = to.ok_or_else(|| format!("E: Version '{version}' for '{name}' was not found\n"))?;
     Ok(Change { name, from, to })
@@ -159,7 +161,8 @@ async fn install(process: &Process, wanted: &[&str], args: &Args<'_>) -> ToolRes
     let url =
         process.on(|n| Repository::of(PackageManager::Apt, &n.files)).map(|r| r.url).unwrap_or_default();
     for (number, Change { name, from, to }) in (1..).zip(&changes) {
-        let (to, over) = (to.deb(), from.map(|from| format!(" over ({})", from.deb())).unwrap_or_default());
+        let to = to.deb();
+        let over = from.map(|from| format!(" over ({})", from.deb())).unwrap_or_default();
         text += &format!("Get:{number} {url}  {name} {to} [11.6 MB]\nUnpacking {name} ({to}){over} ...\n");
         // apt removes the hold of a held package that it was allowed to change.
         process.on(|node| node.packages.held.remove(*name));
@@ -174,7 +177,8 @@ fn announce(packages: &Packages, changes: &[Change], args: &Args<'_>, mut text: 
     if !held.is_empty() {
         text += &format!("The following held packages will be changed:\n{held}");
     }
-    let (is_downgrade, count) = (changes.iter().any(Change::is_downgrade), changes.len());
+    let is_downgrade = changes.iter().any(Change::is_downgrade);
+    let count = changes.len();
     let (verb, summary) = match is_downgrade {
         true => ("DOWNGRADED", text!("apt.downgrade_summary", count)),
         false => ("upgraded", text!("apt.summary", upgraded = count, held = 0)),

@@ -122,7 +122,8 @@ pub(super) async fn run(machine: Machine<'_>, argv: &[&str], command: &Command) 
                 Some((index, Process::begin(machine.shared(), arg.rsplit('@').next()?)?))
             };
             let Some((index, process)) = args.iter().enumerate().find_map(host) else { return Ok(None) };
-            let (line, command) = (args[index + 1..].join(" "), command.clone().as_root());
+            let line = args[index + 1..].join(" ");
+            let command = command.clone().as_root();
             // If the other node goes down, only the connection ends.
             return Ok(sh::run(Machine::Node(&process), &line, &[], &command).await.ok());
         }

@@ -142,7 +142,8 @@ fn each(files: &Files, program: &str, paths: &[&str], print: fn(&str, &[u8]) -> 
 
 /// Runs `df`. Every disk has 100 GB and six million inodes.
 pub(super) fn df(args: &[&str], available: u64) -> Output {
-    let (args, used) = (Args::parse(args, &[]), 100_000_000_000 - available);
+    let args = Args::parse(args, &[]);
+    let used = 100_000_000_000 - available;
     let (head, row) = if args.has(&["-Pi"]) {
         (text!("df.inodes_head"), text!("df.inodes_row"))
     } else if args.values(&["--output"]).any(|columns| columns.starts_with("avail")) {

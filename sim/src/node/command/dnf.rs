@@ -212,7 +212,8 @@ impl Dnf<'_> {
     async fn list(&self, names: &[&str]) -> ToolResult {
         self.process.busy(600, 1500).await?;
         let offered = self.refresh()?;
-        let (mut installed, mut available) = (String::new(), String::new());
+        let mut installed = String::new();
+        let mut available = String::new();
         for name in names {
             let package = format!("{name}.x86_64");
             let line = |release: Release, from: &str| format!("{package:<24} {:<24} {from}\n", release.rpm());
@@ -264,7 +265,8 @@ impl Dnf<'_> {
     }
 
     async fn install(&self, wanted: &[&str]) -> ToolResult {
-        let (process, text) = (self.process, self.wait_for_lock().await?);
+        let process = self.process;
+        let text = self.wait_for_lock().await?;
         let all = self
             .refresh()
             .and_then(|offered| wanted.iter().map(|word| self.resolve(&offered, word)).collect());

@@ -56,7 +56,8 @@ fn responds(world: &World, node: &str, server: &str) -> bool {
 
 /// Creates the response to a query: the address of a Service, or the error that the name does not exist.
 fn response(world: &World, query: &[u8]) -> Option<Vec<u8>> {
-    let (mut labels, mut at) = (Vec::new(), 12);
+    let mut labels = Vec::new();
+    let mut at = 12;
     while let length @ 1.. = usize::from(*query.get(at)?) {
         labels.push(String::from_utf8_lossy(query.get(at + 1..at + 1 + length)?).into_owned());
         at += 1 + length;

@@ -73,7 +73,8 @@ fn minor(version: &str) -> &str {
 }
 
 async fn etcdctl(process: &Process, args: Args<'_>) -> ToolResult {
-    let (node, is_for_all) = (&process.node, args.has(&["--cluster"]));
+    let node = &process.node;
+    let is_for_all = args.has(&["--cluster"]);
     let words: Vec<&str> = args.words.iter().copied().filter(|word| *word != "json").collect();
     let is_for_own = !is_for_all && words.first() == Some(&"endpoint");
     let endpoint = args.value(&["--endpoints"]).unwrap_or("127.0.0.1:2379");
@@ -149,7 +150,8 @@ async fn save(process: &Process, path: &str) -> ToolResult {
 
 /// Returns the properties of a database, as `snapshot status` prints them.
 fn properties(random: &mut Random, revision: u64, version: &str) -> Value {
-    let (hash, keys) = (random.bits() >> 32, 400 + revision / 2);
+    let hash = random.bits() >> 32;
+    let keys = 400 + revision / 2;
     json!({"hash": hash, "revision": revision, "totalKey": keys, "totalSize": SIZE, "version": version})
 }
 

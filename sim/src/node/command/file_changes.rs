@@ -354,7 +354,8 @@ mod tests {
 
     /// Runs commands one after the other, and returns the error of the last one.
     fn after(lines: &[&str]) -> (Files, String) {
-        let (mut files, mut error) = (Files::default(), String::new());
+        let mut files = Files::default();
+        let mut error = String::new();
         files.write("/etc/app.conf", "a", 0o640);
         for line in lines {
             let argv: Vec<&str> = line.split(' ').collect();

@@ -225,8 +225,11 @@ impl Shell<'_> {
 
     /// Runs all parts of a text. Returns `None` for a probe with an unknown command.
     async fn run_parts(&mut self, parts: &[Part], text: &str) -> KnownResult {
-        let (mut all, mut blocks) = (success(""), Vec::<Block>::new());
-        let (mut is_skipped, mut ends_on_error, mut answered) = (false, false, None);
+        let mut all = success("");
+        let mut blocks = Vec::<Block>::new();
+        let mut is_skipped = false;
+        let mut ends_on_error = false;
+        let mut answered = None;
         // The output of the last command for a pipe. `None` if that command is unknown.
         let mut piped = Some(String::new());
         // The parts after the last command that has run.

@@ -73,7 +73,8 @@ struct Parser {
 
 /// Returns the commands and keywords of a text, in order.
 pub(super) fn parse(text: &str) -> Vec<Part> {
-    let (mut parser, mut chars) = (Parser::default(), text.chars().peekable());
+    let mut parser = Parser::default();
+    let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         parser.read(c, &mut chars);
     }
@@ -92,7 +93,8 @@ impl Parser {
             '&' => self.end_part(Link::Next),
             '|' => self.end_part(if follows('|') { Link::Or } else { Link::Pipe }),
             '>' => {
-                let (appends, is_stream) = (follows('>'), follows('&'));
+                let appends = follows('>');
+                let is_stream = follows('&');
                 let is_error =
                     self.word.take_if(|word| word == "1" || word == "2").is_some_and(|fd| fd == "2");
                 self.redirect(if is_error || is_stream { Role::Ignored } else { Role::File { appends } });

@@ -99,7 +99,8 @@ async fn user_services(process: &Process, args: &Args<'_>) -> KnownResult {
 /// Runs `systemctl show UNIT -p PROPERTIES`.
 pub(super) fn show(process: &Process, args: &[&str]) -> Output {
     let args = Args::parse(args, &PROPERTY);
-    let (unit, wanted) = (args.words.last().map_or("", |unit| name(unit)), args.list(&PROPERTY));
+    let unit = args.words.last().map_or("", |unit| name(unit));
+    let wanted = args.list(&PROPERTY);
     let is_wanted = |line: &&str| {
         args.options.is_empty() || line.split_once('=').is_some_and(|(key, _)| wanted.contains(&key))
     };

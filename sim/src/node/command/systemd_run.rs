@@ -94,7 +94,8 @@ fn expanded(argv: &[&str], env: &[(String, String)]) -> Vec<String> {
 
 /// Replaces `${X}` and `$$` in an argument. Keeps any other `$`, also in `${X:-y}`, which systemd does not support.
 fn replaced<'e>(word: &str, value: impl Fn(&str) -> &'e str) -> String {
-    let (mut out, mut rest) = (String::new(), word);
+    let mut out = String::new();
+    let mut rest = word;
     while let Some((before, after)) = rest.split_once('$') {
         let variable = after.strip_prefix('{').and_then(|inside| inside.split_once('}'));
         let (text, next) = match variable.filter(|(name, _)| !name.contains(':')) {

@@ -55,7 +55,8 @@ async fn in_use(host: &Host, unit: &str) -> Result<Option<&'static str>> {
 /// Finds units of k3s and RKE2 that a node uses besides its own. They need the same ports and files.
 /// <https://github.com/k3s-io/k3s-ansible/issues/476>
 async fn other_units(host: &Host, distribution: &Distribution) -> Result<Vec<Finding>> {
-    let (name, own) = (&host.name, distribution.unit(host));
+    let name = &host.name;
+    let own = distribution.unit(host);
     let mut found = Vec::new();
     for unit in [K3S.server, K3S.agent, RKE2.server, RKE2.agent].into_iter().filter(|unit| *unit != own) {
         let Some(state) = in_use(host, unit).await? else { continue };

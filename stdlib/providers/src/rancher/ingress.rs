@@ -67,7 +67,8 @@ async fn selected(host: &Host) -> Result<(Vec<String>, String)> {
     let mut names = host.files("-A", &format!("{CONFIG}.d")).await?;
     names.retain(|name| name.ends_with(".yaml") || name.ends_with(".yml"));
     names.sort();
-    let (mut selected, mut last_file) = (Vec::new(), String::new());
+    let mut selected = Vec::new();
+    let mut last_file = String::new();
     for file in [CONFIG.to_string()].into_iter().chain(names.iter().map(|name| format!("{CONFIG}.d/{name}")))
     {
         let text = host.read(&file).await?.unwrap_or_default();

@@ -63,10 +63,8 @@ mod tests {
 
     #[tokio::test]
     async fn copies_the_newest_snapshot_and_the_token() {
-        let (file, copy) = (
-            format!("{FOLDER}/kup-r1-n1-1800000009"),
-            "/playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.db",
-        );
+        let file = format!("{FOLDER}/kup-r1-n1-1800000009");
+        let copy = "/playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.db";
         let bench = Bench::default()
             .says(
                 "systemctl show rke2-agent -p ExecStart",

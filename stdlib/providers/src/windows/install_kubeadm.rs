@@ -14,7 +14,8 @@ impl Action for InstallKubeadm {
         if now == program.version {
             return Ok(done(format!("kubeadm.exe at {now}")));
         }
-        let (text, then) = (now.to_string(), program.version.to_string());
+        let text = now.to_string();
+        let then = program.version.to_string();
         Ok(needs_with(text, then, Value::Version(now)))
     }
 

@@ -20,7 +20,8 @@ fn forecast(table: &Table, servers: &[&str]) -> DrainForecast {
         objects: None,
     };
     let webhooks = vec![(webhook, servers.iter().map(|server| server.to_string()).collect())];
-    let (nodes, budgets) = (read(&table.nodes), read(&table.budgets));
+    let nodes = read(&table.nodes);
+    let budgets = read(&table.budgets);
     let mut cluster = Cluster::new(Objects { nodes, budgets, webhooks, ..Objects::default() });
     read(&table.pods).into_iter().for_each(|pod| cluster.add(pod));
     let drain = DrainStep { timeout: u64::MAX, ..DrainStep::default() };

@@ -109,7 +109,8 @@ pub(crate) fn verdict(
     daemon_sets: &BTreeSet<String>,
     allow: AllowedEvictions,
 ) -> PodAction {
-    let (owner, finished) = (pod.owner.as_ref(), pod.is_finished);
+    let owner = pod.owner.as_ref();
+    let finished = pod.is_finished;
     // This only applies to DaemonSets in the API group `apps`, because other operators have kinds with the same name.
     let daemon_set =
         owner.filter(|owner| owner.kind == "DaemonSet" && owner.api_version.starts_with("apps/"));

@@ -171,10 +171,12 @@ async fn step(
     if let Some(pod) = pods.iter().find(|pod| own == Some(pod.target.uid.as_str())) {
         delay_own_pod(kube, node, work, &pods, pod, now).await?;
     }
-    let (grace, waits) = (grace(&cx.args), waits_for_others(work, &pods, own));
+    let grace = grace(&cx.args);
+    let waits = waits_for_others(work, &pods, own);
     let is_due = |victim: &PodToEvict| victim.is_kept(&pods) && victim.retry <= now && !waits(victim);
     let due: Vec<usize> = (0..work.pods.len()).filter(|at| is_due(&work.pods[*at])).collect();
-    let (mut in_round, mut blocked_by) = (Vec::new(), Vec::new());
+    let mut in_round = Vec::new();
+    let mut blocked_by = Vec::new();
     for at in due {
         match rounds::turn(cx, kube, node, &work.pods[at], &pods).await? {
             Turn::Now => in_round.push(at),
@@ -245,7 +247,8 @@ async fn note_answers(
     if first.is_none_or(|first| answers.iter().any(|(at, _)| *at == first)) {
         work.blocked_by.clear();
     }
-    let (mut gone, mut held) = (Vec::new(), None);
+    let mut gone = Vec::new();
+    let mut held = None;
     for (at, answer) in answers {
         let victim = &mut work.pods[at];
         match answer {
@@ -455,7 +458,9 @@ fn slow(cx: &Context, pods: &[DrainedPod]) -> Option<String> {
         Duration::from_secs(grace(&cx.args).or(own).unwrap_or(30))
     };
     let pod = pods.iter().max_by_key(|pod| ends(pod)).filter(|pod| ends(pod) > cx.timeout)?;
-    let (name, needs, waits) = (&pod.target, duration_value(ends(pod)), duration_value(cx.timeout));
+    let name = &pod.target;
+    let needs = duration_value(ends(pod));
+    let waits = duration_value(cx.timeout);
     Some(format!(
         "pod {name} may take {needs} to end, and the drain waits {waits}: a shorter `grace` ends it earlier"
     ))

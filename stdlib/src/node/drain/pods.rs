@@ -76,7 +76,8 @@ struct Name {
 
 impl From<&Pod> for DrainedPod {
     fn from(pod: &Pod) -> DrainedPod {
-        let (meta, spec) = (&pod.metadata, pod.spec.as_ref());
+        let meta = &pod.metadata;
+        let spec = pod.spec.as_ref();
         DrainedPod {
             target: Target {
                 namespace: meta.namespace.clone().unwrap_or_default(),

@@ -28,7 +28,8 @@ impl DrainCheck for RemainingPods {
         let pods = pods.iter().map(DrainedPod::from).filter(|pod| !pod.is_finished && !pod.tolerates_cordon);
         let left = SortedPods::new(pods.collect(), &sets, AllowedEvictions::ALL).evict;
         let names: Vec<String> = left.iter().map(|pod| pod.target.to_string()).collect();
-        let (number, names) = (count(left.len(), "pod"), first_of(&names, 3));
+        let number = count(left.len(), "pod");
+        let names = first_of(&names, 3);
         if left.is_empty() {
             Ok(())
         } else if left.iter().all(|pod| pod.end.is_some()) {

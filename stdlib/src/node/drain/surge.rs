@@ -46,7 +46,8 @@ pub(super) async fn undo(kube: &kube::Client, node: &str) -> Result<()> {
 async fn patch(kube: &kube::Client, pod: &DrainedPod, revision: Json, set: Json) -> Result<()> {
     let target = &pod.target;
     let patch = json!({ "metadata": { "labels": { REVISION: revision }, "annotations": { REPLACED: set } } });
-    let (pods, params) = (Api::<Pod>::namespaced(kube.clone(), &target.namespace), PatchParams::default());
+    let pods = Api::<Pod>::namespaced(kube.clone(), &target.namespace);
+    let params = PatchParams::default();
     api::find(&format!("patch pod {target}"), pods.patch(&target.name, &params, &Patch::Merge(patch)))
         .await
         .map(drop)

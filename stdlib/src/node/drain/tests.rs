@@ -411,7 +411,8 @@ async fn the_pod_of_kup_is_evicted_last() {
         pod["metadata"]["uid"] = json!("uid-kup");
         pod["spec"]["volumes"] = json!([{ "name": "state", "emptyDir": {} }]);
     });
-    let (cx, own) = (context(&cluster, "w1", &[]).await, Some("uid-kup"));
+    let cx = context(&cluster, "w1", &[]).await;
+    let own = Some("uid-kup");
     let kube = api::client(&cx.ports).unwrap();
     let refused = sort_pods(&kube, "w1", Source::Etcd, allow(&cx), None).await.unwrap().whole();
     assert!(refused.is_err_and(|failure| failure.message.contains("local storage")));

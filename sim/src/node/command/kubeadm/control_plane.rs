@@ -79,8 +79,9 @@ impl Phase<'_, '_> {
 
     /// Writes the new manifest of a component. Returns whether it differs from the old one.
     async fn replace_manifest(&mut self, component: &'static str, to: Release) -> Result<bool, Output> {
-        let (process, path, backup) =
-            (self.run.process, manifest_path(component), self.backup_path(component));
+        let process = self.run.process;
+        let path = manifest_path(component);
+        let backup = self.backup_path(component);
         self.run.say(format!("[upgrade/staticpods] Preparing for \"{component}\" upgrade"));
         process.busy(500, 1200).await?;
         let new = process.on(|node| new_manifest(&self.configuration, node, component, to));

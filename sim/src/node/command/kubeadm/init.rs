@@ -94,7 +94,8 @@ mod tests {
         on_cluster(&[], |s| async move {
             s.on("cp2").write("/etc/kubernetes/c.yaml", FILE.as_bytes(), 0o600).await.unwrap();
             let of = |component: &str| ("cp2".to_string(), component.to_string());
-            let (before, key) = (s.world(|w| w.static_pods.clone()), of("kube-scheduler"));
+            let before = s.world(|w| w.static_pods.clone());
+            let key = of("kube-scheduler");
             s.succeeds("cp2", "kubeadm init phase control-plane apiserver --config /etc/kubernetes/c.yaml")
                 .await;
             s.succeeds("cp2", "kubeadm init phase control-plane scheduler --config /etc/kubernetes/c.yaml")

@@ -142,7 +142,9 @@ fn patch(run: &Run<'_>) -> Result<(), Output> {
 
 /// Writes the files of the new node, and adds its etcd member.
 fn write_node_files(world: &mut World, name: &str, to: Release, is_control_plane: bool) {
-    let (configuration, now, data) = (cluster_configuration(world), world.now(), world.etcd.data());
+    let configuration = cluster_configuration(world);
+    let now = world.now();
+    let data = world.etcd.data();
     let Some(node) = world.nodes.get_mut(name) else { return };
     node.etcd = is_control_plane && world.shape.has_stacked_etcd();
     (node.kubelet_since, node.kubelet_failure) = (now, None);

@@ -157,7 +157,8 @@ fn refusal(world: &mut World, name: &str) -> Option<String> {
     let now = world.now();
     let node = world.nodes.get_mut(name).filter(|node| node.control_plane)?;
     if node.certificates <= now {
-        let (now, end) = (crate::clock::stamp(now), crate::clock::stamp(node.certificates));
+        let now = crate::clock::stamp(now);
+        let end = crate::clock::stamp(node.certificates);
         return Some(text!("kubeadm.expired", now, end));
     }
     node.fault_occurs(FaultKind::AdminRights).then(|| text!("kubeadm.admin_forbidden"))

@@ -30,7 +30,8 @@ pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
     // `plan` has no phases, so its error message is different.
     cluster_health(run, "[upgrade/health] FATAL:")?;
     run.process.busy(2000, 4000).await?;
-    let (is_json, target) = (run.args.value(&["-o"]) == Some("json"), format!("v{to}"));
+    let is_json = run.args.value(&["-o"]) == Some("json");
+    let target = format!("v{to}");
     run.process.world(|world| {
         let rows = rows(world, run.version, to, &target);
         if is_json {

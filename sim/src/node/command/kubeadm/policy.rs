@@ -18,7 +18,8 @@ impl Versions {
     /// Checks the target version. `force` ignores errors that are not mandatory.
     pub(super) fn check(&self, to: Release, force: bool) -> Result<(), Output> {
         let Versions { cluster, kubeadm, kubelets, allows_candidates } = self;
-        let (minor, own) = (to.minor, kubeadm.minor);
+        let minor = to.minor;
+        let own = kubeadm.minor;
         let old: Vec<_> = kubelets.iter().filter(|k| k.minor + 3 < minor).map(|k| format!("v{k}")).collect();
         let mandatory = list([
             (minor > cluster.minor + 1).then(|| text!("kubeadm.too_high", to)),

@@ -66,7 +66,8 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
     let to = run.configured().await?;
     run.say("[upgrade/preflight] Running pre-flight checks");
     verify_system(run)?;
-    let (minor, own) = (to.minor, run.version.minor);
+    let minor = to.minor;
+    let own = run.version.minor;
     if minor > own {
         return Err(fail_in_phase("preflight", text!("kubeadm.higher_minor", to, minor, own)));
     }
