@@ -45,7 +45,7 @@ pub(crate) fn problem(name: &str) -> String {
     format!("node {name} still looks Ready, but its kubelet does not answer")
 }
 
-/// Finds the silent ones among some Ready nodes. A node is suspect if it does not show a running kubelet, or if kup does not ask it
+/// Finds the silent ones among some Ready nodes. A node is suspect if it does not show a running kubelet, or if its state is unknown
 /// and its lease is overdue. It is silent if its lease then stays the same, because ssh can fail and clocks can be wrong.
 pub(crate) async fn silent_nodes(
     ports: &Ports,
@@ -53,26 +53,33 @@ pub(crate) async fn silent_nodes(
     names: &[&str],
 ) -> Result<SilentNodes> {
     let mut asks = Vec::new();
-    let mut unasked = Vec::new();
+    let mut unknown = Vec::new();
     for name in names.iter().copied() {
         let known = inventory.nodes.get(name).filter(|_| names.len() <= FEW_NODES);
         match known.map(|node| Host::on(ports, node)).filter(Host::has_systemd) {
-            Some(host) => asks.push(async move { (!runs_kubelet(&host).await).then_some(name) }),
-            None => unasked.push(name),
+            Some(host) => asks.push(async move { (name, ask_for_kubelet(&host).await) }),
+            None => unknown.push(name),
         }
     }
-    let mut suspects: Vec<&str> = futures::future::join_all(asks).await.into_iter().flatten().collect();
-    if suspects.is_empty() && unasked.is_empty() {
+    let mut suspects = Vec::new();
+    for (name, kubelet) in futures::future::join_all(asks).await {
+        match kubelet {
+            Kubelet::Running => {}
+            Kubelet::Absent => suspects.push(name),
+            Kubelet::Unknown => unknown.push(name),
+        }
+    }
+    if suspects.is_empty() && unknown.is_empty() {
         return Ok(SilentNodes::default());
     }
     let kube = api::client(ports)?;
     let ((_, now), first) = futures::try_join!(super::ready(ports, &kube), leases(&kube))?;
     let Some(first) = first else {
         let names = suspects.into_iter().map(String::from).collect();
-        return Ok(SilentNodes { names, lacks_right: !unasked.is_empty() });
+        return Ok(SilentNodes { names, lacks_right: !unknown.is_empty() });
     };
     suspects.extend(
-        unasked.into_iter().filter(|name| first.get(*name).is_some_and(|lease| is_overdue(lease, now))),
+        unknown.into_iter().filter(|name| first.get(*name).is_some_and(|lease| is_overdue(lease, now))),
     );
     for pause in READ_PAUSES {
         if suspects.is_empty() {
@@ -131,14 +138,29 @@ pub(crate) async fn is_silent(ports: &Ports, name: &str) -> Result<bool> {
     Ok(true)
 }
 
-/// Returns whether a host answers, and its kubelet runs. This needs no root.
-async fn runs_kubelet(host: &Host) -> bool {
+/// What a host says about its kubelet.
+enum Kubelet {
+    Running,
+    /// The kubelet has stopped, or the host does not answer.
+    Absent,
+    /// systemctl succeeds but shows no state, as it does in a chroot. The lease decides, as for a node without a login.
+    Unknown,
+}
+
+/// Asks systemd for the state of the kubelet. This needs no root.
+async fn ask_for_kubelet(host: &Host) -> Kubelet {
     let unit = host.unit(rancher::kubelet_unit(host));
     let show = host.run(systemd::show(unit, "LoadState,ActiveState"));
-    let Ok(Ok(shown)) = tokio::time::timeout(TIMEOUT, show).await else { return false };
+    let Ok(Ok(shown)) = tokio::time::timeout(TIMEOUT, show).await else { return Kubelet::Absent };
     // If the kubelet has a unit that kup does not know, a running host is all that kup can see.
-    systemd::property(&shown.stdout, "ActiveState") == "active"
-        || systemd::property(&shown.stdout, "LoadState") == "not-found"
+    if systemd::property(&shown.stdout, "LoadState") == "not-found" {
+        return Kubelet::Running;
+    }
+    match systemd::property(&shown.stdout, "ActiveState") {
+        "active" => Kubelet::Running,
+        "" if shown.ok() => Kubelet::Unknown,
+        _ => Kubelet::Absent,
+    }
 }
 
 /// The parts of a lease that kup reads.
@@ -204,6 +226,15 @@ mod tests {
         assert_eq!(silent(&cluster(), &only_w1(), "v2").await, (vec!["w2".to_string()], false));
         let stopped = only_w1().on("w2").says(SHOW, "LoadState=loaded\nActiveState=inactive\n");
         assert_eq!(silent(&cluster(), &stopped, "v2").await.0, ["w2"]);
+    }
+
+    #[tokio::test]
+    async fn if_systemctl_shows_no_state_the_lease_decides() {
+        let cluster = cluster();
+        let nodes = only_w1().on("w2").says(SHOW, "");
+        assert_eq!(silent(&cluster, &nodes, "v2").await, (Vec::new(), false));
+        cluster.lease(LEASES, "w2", "2026-11-21T11:59:40.000000Z");
+        assert_eq!(silent(&cluster, &nodes, "v2").await.0, ["w2"]);
     }
 
     #[tokio::test]
