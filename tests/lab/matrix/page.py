@@ -38,7 +38,7 @@ def upgrades(passed: list[dict]) -> list[str]:
                 rows[key] = f"yes: `{command}`"
     for old in range(32, 37):
         rows.setdefault((0, old, old + 1), "no")
-    lines = ["| cluster | upgrade | nodes | proven, with this command of `tests/lab` |", "| --- | --- | --- | --- |"]
+    lines = ["| cluster | upgrade | nodes | passed, with this command of `tests/lab` |", "| --- | --- | --- | --- |"]
     for (layout, old, new), proof in sorted(rows.items()):
         upgrade = f"a patch of v1.{old}" if old == new else f"v1.{old} to v1.{new}"
         lines.append(f"| {list(LAYOUTS.values())[layout]} | {upgrade} | {systems_of(runs[layout, old, new], True)} | {proof} |")
@@ -51,26 +51,57 @@ def upper_bound(failed: int, runs: int) -> int:
     return next((percent for percent in range(100) if chance(percent / 100) < 0.05), 100)
 
 
-def numbers(results: list[dict]) -> str:
-    """Returns the sums of all upgrades that the matrix has counted, with their meaning."""
+def fault_of(run: dict) -> str:
+    """Returns the row of a run in the table of faults."""
+    if "fault" in run:
+        return run["fault"]["kind"]
+    if run["row"] == "kills":
+        return "killed kup, ten times"
+    return "none, but a very slow worker" if "OWN_KERNEL" in run["command"] else "none"
+
+
+def share(runs: list[dict], part: str, whole: str) -> str:
+    total = sum(run.get(whole, 0) for run in runs)
+    return f"{sum(run.get(part, 0) for run in runs):,} of {total:,}" if total else "not measured"
+
+
+def faults(results: list[dict]) -> list[str]:
+    """Returns the sums of all upgrades that the matrix has counted, for each kind of fault."""
     runs = [result for result in results if result.get("row") in ("hop", "hops", "etcd", "kills")]
-    if not runs:
-        return "The matrix has counted no upgrade yet."
-    total = lambda key: sum(run.get(key, 0) for run in runs)
-    faults = collections.Counter(run["fault"]["kind"] for run in runs if "fault" in run)
-    kinds = " (" + ", ".join(f"{kind}: {count}" for kind, count in sorted(faults.items())) + ")" if faults else ""
-    failed, paused = len(runs) - total("passed"), sum(bool(run["pauses"]) for run in runs)
-    text = f"The matrix has counted {len(runs)} real upgrades by a minor version, {faults.total()} of them with a fault at a random moment{kinds}. "
-    text += f"{failed} failed, and {paused} needed a person for `kup resume`. "
-    plain, faulty, slow = "Without a fault", "With a fault", "With a slow worker, whose kernel runs as a program"
-    kind = lambda run: faulty if "fault" in run else slow if "OWN_KERNEL" in run["command"] else plain
-    for words in [plain, faulty, slow]:
+    lines = [
+        "### Upgrades with faults",
+        "",
+        "Each run upgrades a new cluster to a later minor version. A fault begins at a random moment, and lasts 45 seconds.",
+        "",
+        "| fault | upgrades | failed | needed `kup resume` | failed web requests | lost objects |",
+        "| --- | --- | --- | --- | --- | --- |",
+    ]
+    for fault in sorted({fault_of(run) for run in runs}, key=lambda fault: (not fault.startswith("none"), fault)):
+        own = [run for run in runs if fault_of(run) == fault]
         # The drain of the only worker stops every service.
-        served = [run for run in runs if kind(run) == words and not run["nodes"].endswith(("+0", "+1"))]
-        requests, unanswered = (sum(run.get(key, 0) for run in served) for key in ("requests", "failed_requests"))
-        text += f"{words}, {unanswered:,} of {requests:,} requests to a web service on several workers failed. " if served else ""
-    text += f"Of {total('objects'):,} objects that were written during the upgrades, {total('lost_objects')} were lost."
-    return text + f" With 95% certainty, this means only that less than {upper_bound(failed, len(runs))}% of such upgrades fail."
+        served = [run for run in own if not run["nodes"].endswith(("+0", "+1"))]
+        counts = f"{len(own)} | {sum(not run['passed'] for run in own)} | {sum(bool(run['pauses']) for run in own)}"
+        lines.append(f"| {fault} | {counts} | {share(served, 'failed_requests', 'requests')} | {share(own, 'lost_objects', 'objects')} |")
+    failed = sum(not run["passed"] for run in runs)
+    return [
+        *lines,
+        "",
+        "Web requests count only on clusters with several workers. A request also counts as failed if it takes more than two seconds. "
+        "An object is lost if the API has confirmed it during the upgrade, and does not have it afterwards.",
+        "",
+        f"{failed} of {len(runs)} upgrades failed. With 95% certainty, this means only that less than {upper_bound(failed, len(runs))}% of such upgrades fail.",
+        "",
+    ]
+
+
+def failures(results: list[dict]) -> list[str]:
+    """Returns each run that has failed. The field `cause` is added by hand."""
+    lines = ["### Runs that failed", "", "| command | fault | cause |", "| --- | --- | --- |"]
+    for run in results:
+        if not run["passed"]:
+            fault = run["fault"]["kind"] if "fault" in run else "none"
+            lines.append(f"| `{run['command']}` | {fault} | {run.get('cause') or 'not known yet: ' + run['problem']} |")
+    return [*lines, ""]
 
 
 def applications(passed: list[dict]) -> list[str]:
@@ -83,6 +114,8 @@ def applications(passed: list[dict]) -> list[str]:
     both = lambda text: f"| {text.format(**upgrade)} | {text.format(**reboot)} |"
     seconds = lambda name: "| {kup} s and {clients} s | |".format(**upgrade["failed_seconds"][name])
     return [
+        "### What applications saw",
+        "",
         f"Clients of real applications saw this on {run['nodes']} nodes, with `{run['command']}`:",
         "",
         "| | `std/kubeadm-minor` | `std/node-reboot` |",
@@ -112,6 +145,8 @@ def control_plane(passed: list[dict]) -> list[str]:
     median = lambda runs: statistics.median(run["control_plane_seconds"] for run in runs)
     by_hand = median(next(iter(ways.values())))
     lines = [
+        "### What clients of the API saw",
+        "",
         f"Three control plane nodes were upgraded from {old} to {new}, while clients read and wrote through the API without retries:",
         "",
         "| upgrade | seconds for the control plane, in each run | median, as a share of by hand | failed requests | longest request |",
@@ -149,9 +184,9 @@ def way(run: dict) -> str:
 def measured(results: list[dict]) -> str:
     passed = [result for result in results if result["passed"]]
     playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
-    lines = [f"kup is proven on real clusters with {systems_of(passed, False)}, for these upgrades:", "", *upgrades(passed), ""]
-    lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", "", numbers(results), ""]
-    lines += control_plane(passed) + applications(passed)
+    lines = [f"These upgrades have passed on nodes with {systems_of(passed, False)}:", "", *upgrades(passed), ""]
+    lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", ""]
+    lines += control_plane(passed) + applications(passed) + faults(results) + failures(results)
     return "\n".join(lines)
 
 
