@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""api_clients.py CLIENTS KUBECONFIG LOG STOP_FILE: reads and writes ConfigMaps without retries, until STOP_FILE exists.
+"""api_clients.py CLIENTS RATE KUBECONFIG LOG STOP_FILE: reads and writes ConfigMaps without retries, until STOP_FILE exists.
 
-Each client sends four requests a second, and every second one is a write. Every fourth client opens a new connection for
+Each client sends RATE requests a second, and every second one is a write. Every fourth client opens a new connection for
 each request, and the others keep theirs. LOG gets the requests that fail or are slow. The totals are printed as JSON."""
 
 import base64
@@ -17,7 +17,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-INTERVAL, SLOW, TIMEOUT = 0.25, 1, 10
+SLOW, TIMEOUT = 1, 10
 
 
 def setting(kubeconfig: str, name: str) -> str:
@@ -56,7 +56,7 @@ def send(connection: http.client.HTTPSConnection, name: str, turn: int) -> str |
     return f"{answer.status} {text[:200]}" if answer.status >= 300 else None
 
 
-def client(number: int, kubeconfig: str, log: Path, stop: Path) -> list[tuple[float, bool]]:
+def client(number: int, rate: int, kubeconfig: str, log: Path, stop: Path) -> list[tuple[float, bool]]:
     """Returns the duration of each request, and whether it has failed."""
     server = setting(kubeconfig, "server").removeprefix("https://")
     connection = http.client.HTTPSConnection(server, context=tls(kubeconfig), timeout=TIMEOUT)
@@ -72,15 +72,16 @@ def client(number: int, kubeconfig: str, log: Path, stop: Path) -> list[tuple[fl
                 print(json.dumps(entry), file=file)
         if kind == "new":
             connection.close()
-        time.sleep(max(0, INTERVAL - took))
+        time.sleep(max(0, 1 / rate - took))
     return requests
 
 
 def main() -> None:
     clients = int(sys.argv[1])
-    kubeconfig, log, stop = (Path(word) for word in sys.argv[2:])
+    rate = int(sys.argv[2])
+    kubeconfig, log, stop = (Path(word) for word in sys.argv[3:])
     with ThreadPoolExecutor(clients) as pool:
-        results = pool.map(lambda number: client(number, kubeconfig.read_text(), log, stop), range(clients))
+        results = pool.map(lambda number: client(number, rate, kubeconfig.read_text(), log, stop), range(clients))
         times, failures = zip(*itertools.chain.from_iterable(results), strict=True)
     print(json.dumps({"api_requests": len(times), "failed_api_requests": sum(failures), "longest_api_request": round(max(times), 1)}))
 

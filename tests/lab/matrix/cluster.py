@@ -72,12 +72,12 @@ class Cluster:
 class Probes:
     """Sends 20 requests a second to the web service, reads and writes through the API, and creates an object every two seconds."""
 
-    def __init__(self, cluster: Cluster, api_clients: int) -> None:
+    def __init__(self, cluster: Cluster, api_clients: int, rate: int) -> None:
         self.cluster, self.created, self.stop = cluster, [], threading.Event()
         Path(cluster.vars["PROBE_STOP"]).unlink(missing_ok=True)
         web = [HERE / "probe.sh", "web", "10000", cluster.folder / "web.json"]
         self.web = subprocess.Popen(web, env=cluster.env, stdout=subprocess.PIPE) if cluster.workers else None
-        clients = [HERE / "matrix/api_clients.py", str(api_clients), cluster.vars["ADMIN_CONF"], cluster.folder / "api.jsonl", cluster.vars["PROBE_STOP"]]
+        clients = [HERE / "matrix/api_clients.py", str(api_clients), str(rate), cluster.vars["ADMIN_CONF"], cluster.folder / "api.jsonl", cluster.vars["PROBE_STOP"]]
         self.api = subprocess.Popen([HERE / "op", *clients], env=cluster.env, stdout=subprocess.PIPE)
         self.writer = threading.Thread(target=self.write, daemon=True)
         self.writer.start()
