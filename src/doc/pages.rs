@@ -35,9 +35,9 @@ macro_rules! docs {
 
 /// All pages in the folder `docs`, except its table of pages. Add new pages here and to that table.
 static PAGES: &[Page] = docs![
-    "access" "compatibility" "findings" "guides/applications" "guides/control-plane" "guides/customise" "guides/fleets"
-    "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back" "guides/run-in-a-job" "guides/upgrade-kubeadm"
-    "guides/write-a-playbook" "install" "json" "security" "troubleshooting" "tutorial"
+    "access" "compatibility" "concepts" "findings" "guides/applications" "guides/control-plane" "guides/customise"
+    "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back" "guides/run-in-a-job"
+    "guides/upgrade-kubeadm" "guides/write-a-playbook" "install" "json" "security" "troubleshooting" "tutorial"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.

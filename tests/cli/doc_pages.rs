@@ -82,11 +82,21 @@ fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
 }
 
 #[test]
+fn a_word_of_the_output_leads_to_the_page_that_defines_it() {
+    let kup = Kup::new();
+    let page = kup.run("doc concepts --source").exits(0).stdout;
+    assert!(page.starts_with("# Concepts\n"), "{page}");
+    for word in ["law", "lane", "forecast"] {
+        assert_eq!(kup.run(&format!("doc {word} --source")).exits(0).stdout, page, "{word}");
+        assert!(page.contains(&format!("**{word}**")), "the page does not define `{word}`");
+    }
+}
+
+#[test]
 fn the_old_name_of_a_page_leads_to_the_page_with_its_subject() {
     let kup = Kup::new();
     for (old, heading) in [
         ("approvals-and-windows", "Approvals and windows"),
-        ("concepts", "What you can rely on"),
         ("etcd-backup", "Restore etcd"),
         ("follow-a-run", "Follow and monitor a run"),
         ("docs/hosts.md", "The hosts file"),
