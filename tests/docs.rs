@@ -48,6 +48,22 @@ fn every_playbook_in_the_documents_is_valid() {
 }
 
 #[test]
+fn the_playbook_in_the_readme_is_an_excerpt_of_the_shipped_one() {
+    let blocks = blocks_of(&repository().join("README.md"));
+    let (.., excerpt) = blocks.iter().find(|(_, language, _)| language == "kup").expect("a playbook");
+    let playbook = fs::read_to_string(repository().join("playbooks/kubeadm-minor.kup")).unwrap();
+    let mut rest = words_of_code(&playbook).into_iter();
+    for word in words_of_code(excerpt) {
+        assert!(rest.any(|other| other == word), "the playbook does not have `{word}` at this place");
+    }
+}
+
+/// Returns the words of a playbook, without its comments.
+fn words_of_code(text: &str) -> Vec<&str> {
+    text.lines().filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace).collect()
+}
+
+#[test]
 fn every_hosts_file_in_the_documents_is_valid() {
     let blocks =
         blocks().into_iter().filter(|(_, language, text)| language == "toml" && text.contains("[[host]]"));
