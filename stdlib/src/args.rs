@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use engine::local_path;
 
-use crate::verb::*;
+use crate::basics::*;
 
 fn wrong(name: &str, wanted: &str) -> Failure {
     Failure::last(format!("the argument `{name}` is not {wanted}"))
@@ -88,4 +88,10 @@ pub fn words(cx: &Context, name: &str) -> Result<Vec<String>> {
         Some(Value::Word(word)) => Ok(vec![word.clone()]),
         _ => Err(wrong(name, "a list of words")),
     }
+}
+
+/// Returns the node of a step: its argument `node`, or the node of its lane.
+pub(crate) fn node_of(cx: &Context) -> Result<&str> {
+    let named = node(cx, "node").or(cx.node.as_ref().map(|node| node.name.as_str()));
+    named.ok_or_else(|| Failure::last("the step has no node").with_hint("give it `node=NAME`"))
 }

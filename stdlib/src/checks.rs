@@ -2,8 +2,8 @@
 
 use futures::future::BoxFuture;
 
+use crate::basics::*;
 use crate::finding;
-use crate::verb::*;
 
 /// The maximum number of pods or workloads that a message names.
 pub(crate) const MOST_NAMED: usize = 5;

@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 use runtime::file;
 use runtime::yaml::{self, Dialect};
 
-use crate::verb::*;
+use crate::basics::*;
+use crate::host::{Host, failure};
 
 /// The maximum size of a file in bytes. The largest manifest that a project publishes is a fifth of this.
 const SIZE: usize = 64 << 20;

@@ -7,33 +7,45 @@ use runtime::action::Actions;
 
 pub use health::servers::unasked as unasked_servers;
 
-// Verbs.
+// The layers of the crate, from the top. A module uses nothing from a layer above its own.
+
+// The list of all dated tables.
+pub mod tables;
+
+// Verbs, and the forecast of what `drain` will do.
 mod addons;
 mod binaries;
 mod commands;
+pub mod drain_forecast;
 pub mod etcd;
-pub mod kubeadm;
+mod kubeadm;
 pub mod node;
 mod os;
 pub mod preflight;
 pub mod validate;
 
-// Shared code.
-pub mod api;
+// The state of a cluster.
 pub mod applications;
-pub mod args;
-pub mod checks;
-pub mod document;
-pub mod drain_forecast;
-pub mod finding;
-mod health;
-pub mod host;
-pub mod hosts;
+pub mod health;
 pub mod inventory;
+pub mod sudo;
+
+// Knowledge that verbs share.
+mod components;
 pub mod packages;
 pub mod release;
-pub mod sudo;
-pub mod tables;
+mod scheduling;
+
+// Access to the API, to hosts and to the arguments of a step.
+pub mod api;
+pub mod args;
+mod basics;
+pub mod checks;
+mod dated_table;
+pub mod document;
+pub mod finding;
+pub mod host;
+pub mod hosts;
 pub mod verb;
 
 #[cfg(test)]

@@ -2,17 +2,16 @@
 //! in, and a file with the same name and a newer date can replace it for this process.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use jiff::civil::Date;
 use runtime::hinted::Hinted;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
-use crate::{api, applications, etcd, host, kubeadm, preflight, release};
+use crate::dated_table::{AnyTable, lock};
+use crate::{api, applications, components, etcd, host, kubeadm, preflight, release, scheduling};
 
 /// All tables. A test fails if one is missing.
 static ALL: &[&dyn AnyTable] = &[
@@ -22,14 +21,14 @@ static ALL: &[&dyn AnyTable] = &[
     &host::failure::TABLE,
     &kubeadm::emulation::TABLE,
     &kubeadm::expected_pod::TABLE,
-    &kubeadm::installer::TABLE,
+    &components::installers::TABLE,
     &kubeadm::losses::TABLE,
     &kubeadm::options::TABLE,
-    &kubeadm::settings::TABLE,
-    &preflight::budget_operators::TABLE,
+    &components::settings::TABLE,
+    &scheduling::budget_operators::TABLE,
     &preflight::check_addons::TABLE,
-    &preflight::check_bad_releases::TABLE,
-    &preflight::check_flags::TABLE,
+    &release::bad_releases::TABLE,
+    &release::removed_flags::TABLE,
     &preflight::check_images::TABLE,
     &preflight::check_machines::TABLE,
     &preflight::removed_apis::TABLE,
@@ -40,66 +39,6 @@ static ALL: &[&dyn AnyTable] = &[
 const EXAMPLES: &str = "`kup tables --write DIR` writes the built-in tables, as examples";
 
 static IN_USE: Mutex<Tables> = Mutex::new(Tables { newer: BTreeMap::new(), unused: Vec::new() });
-
-/// Declares the table of a file in the folder of the caller. Add it to [`ALL`].
-macro_rules! table {
-    ($name:literal) => {
-        $crate::tables::DatedTable::new($name, include_str!($name))
-    };
-}
-pub(crate) use table;
-
-/// A table that is parsed on its first use.
-pub(crate) struct DatedTable<T: 'static> {
-    name: &'static str,
-    built_in: &'static str,
-    parsed: Mutex<Option<&'static T>>,
-}
-
-impl<T> DatedTable<T> {
-    pub(crate) const fn new(name: &'static str, built_in: &'static str) -> DatedTable<T> {
-        DatedTable { name, built_in, parsed: Mutex::new(None) }
-    }
-}
-
-impl<T: DeserializeOwned> Deref for DatedTable<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        lock(&self.parsed).get_or_insert_with(|| {
-            let in_use = lock(&IN_USE);
-            let text = in_use.newer.get(self.name).map_or(self.built_in, |file| &file.text);
-            // Callers keep references to rows, so a table is never freed.
-            Box::leak(Box::new(toml::from_str(text).expect("a table is checked before it is used")))
-        })
-    }
-}
-
-/// A table without the type of its rows.
-trait AnyTable: Sync {
-    /// Returns the name of the file, and the text that is built in.
-    fn built_in(&self) -> (&'static str, &'static str);
-    fn check(&self, text: &str) -> Result<(), toml::de::Error>;
-    fn forget(&self);
-}
-
-impl<T: DeserializeOwned + Sync> AnyTable for DatedTable<T> {
-    fn built_in(&self) -> (&'static str, &'static str) {
-        (self.name, self.built_in)
-    }
-
-    fn check(&self, text: &str) -> Result<(), toml::de::Error> {
-        toml::from_str::<T>(text).map(drop)
-    }
-
-    fn forget(&self) {
-        *lock(&self.parsed) = None;
-    }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The checked text of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -220,10 +159,14 @@ impl Tables {
 
     /// Lets all verbs of this process read these tables from now on.
     pub fn activate(self) {
-        let before = std::mem::replace(&mut *lock(&IN_USE), self.clone());
-        if before.newer != self.newer {
-            ALL.iter().for_each(|table| table.forget());
+        let mut in_use = lock(&IN_USE);
+        if in_use.newer != self.newer {
+            for table in ALL {
+                let (name, _) = table.built_in();
+                table.set_text(self.newer.get(name).map(|file| file.text.clone()));
+            }
         }
+        *in_use = self;
     }
 
     /// Returns each table, whether it is built in or not.

@@ -9,7 +9,7 @@ use dsl::value::{Minor, Version};
 use runtime::port::{Command, Output};
 use serde::Deserialize;
 use sim::{Cluster, Shape};
-use stdlib::preflight::check_flags::of_component;
+use stdlib::release::removed_flags::of_component;
 
 use super::kubernetes;
 use crate::support::{Kup, repository, tool};

@@ -13,8 +13,8 @@ use crate::managed::{
 };
 use crate::node_groups::{NodeGroups, note_nodes_without_group};
 use crate::same_cluster::{self, ProviderCluster};
-use stdlib::preflight::check_version_skew::lag;
 use stdlib::preflight::selects;
+use stdlib::release::skew::lag;
 use stdlib::verb::*;
 
 /// `aks upgrade control plane` and `aks upgrade node pool`: the part of the cluster that a step upgrades.

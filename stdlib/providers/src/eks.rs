@@ -12,7 +12,7 @@ use crate::managed::{
 use crate::node_groups::{NodeGroups, left_out, note_nodes_without_group};
 use crate::same_cluster::{self, ProviderCluster};
 use stdlib::packages::numbers;
-use stdlib::preflight::check_version_skew::lag;
+use stdlib::release::skew::lag;
 use stdlib::verb::*;
 
 /// The part of the cluster that a step upgrades.

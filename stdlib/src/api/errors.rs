@@ -4,7 +4,7 @@
 use engine::event::Class;
 use serde::Deserialize;
 
-use crate::tables::{DatedTable, table};
+use crate::dated_table::{DatedTable, table};
 
 /// An error response that the API is known to send.
 #[derive(Debug, Deserialize)]

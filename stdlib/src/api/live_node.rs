@@ -13,8 +13,17 @@ use serde::Deserializer;
 use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
 
 use super::{Last, PAGE, call, find, list_again, part};
-use crate::applications::marks::{NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
-use crate::verb::*;
+use crate::basics::*;
+
+/// The label with which the service controller and MetalLB send no traffic to a node. MetalLB ignores its value.
+/// kubernetes/cloud-provider: controllers/service/controller.go; metallb/metallb: speaker/layer2_controller.go
+pub(crate) const NO_TRAFFIC: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+
+/// The annotation with which Cluster Autoscaler keeps a node. kubernetes/autoscaler: cluster-autoscaler/FAQ.md
+pub(crate) const NO_SCALE_DOWN: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
+
+/// The annotation with which Karpenter keeps a node. <https://karpenter.sh/docs/concepts/disruption/>
+pub(crate) const NO_DISRUPTION: &str = "karpenter.sh/do-not-disrupt";
 
 thread_local! {
     static NODES: Last<LiveNode> = RefCell::default();

@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, PodCondition};
+use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, PodCondition, PodTemplateSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -15,7 +15,7 @@ use kube::core::{ListMeta, ObjectList, Request};
 use runtime::port::Ports;
 use serde::de::DeserializeOwned;
 
-use crate::verb::*;
+use crate::basics::*;
 
 pub(crate) mod errors;
 mod lists;
@@ -24,7 +24,7 @@ mod live_node;
 pub use lists::daemon_sets;
 pub(crate) use lists::{Last, Source, list_again, list_pods, other_system_pods, pods_of, static_pods};
 pub use live_node::{LiveNode, live_node};
-pub(crate) use live_node::{find_live_node, live_nodes};
+pub(crate) use live_node::{NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC, find_live_node, live_nodes};
 
 /// The timeout of one call. The client itself has no read timeout, so an API server that hangs would block the step forever.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -484,6 +484,16 @@ pub(crate) fn tag(image: &str) -> Option<&str> {
     let image = image.split('@').next().unwrap_or(image);
     let name = image.rsplit('/').next().unwrap_or(image);
     name.split_once(':').map(|(_, tag)| tag)
+}
+
+/// Returns the name of an image without its tag and its digest.
+pub(crate) fn without_tag(image: &str) -> &str {
+    let tagged = image.split('@').next().unwrap_or(image);
+    tag(tagged).map_or(tagged, |tag| &tagged[..tagged.len() - tag.len() - 1])
+}
+
+pub(crate) fn images_of(template: &PodTemplateSpec) -> impl Iterator<Item = &String> {
+    template.spec.iter().flat_map(|spec| &spec.containers).flat_map(|container| &container.image)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use runtime::applications::Observation;
 
 use super::pods::Role;
 use super::{State, Watch};
-use crate::validate::check_addresses;
+use crate::health::address;
 use crate::verb::*;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ impl Watch {
         if !self.measures {
             return;
         }
-        let urls = self.settings.urls.iter().filter(|url| check_addresses::mistake(url).is_none());
+        let urls = self.settings.urls.iter().filter(|url| address::mistake(url).is_none());
         let subjects: Vec<&str> = [API].into_iter().chain(urls.map(String::as_str)).collect();
         let working = AtomicUsize::new(subjects.len());
         futures::future::join_all(subjects.iter().map(|subject| self.measure_one(subject, &working))).await;
@@ -91,7 +91,7 @@ impl Watch {
     /// Returns whether the API or an address answers.
     async fn answers(&self, subject: &str) -> bool {
         if let Some(http) = self.session.ports.http.as_deref().filter(|_| subject != API) {
-            return check_addresses::ask(http, subject).await.is_ok();
+            return address::ask(http, subject).await.is_ok();
         }
         let ask = async |connection: &str| {
             let request = http::Request::get(OBJECT)

@@ -1,5 +1,5 @@
-//! The marks of a drained node. A cordon takes a node out of no load balancer, and an autoscaler removes a node that looks unused.
-//! The annotation [`MARKS`] lists what kup has added, so that it removes nothing else: kubeadm itself labels control plane nodes.
+//! Decides which marks a drained node needs. A cordon takes a node out of no load balancer, and an autoscaler removes a node
+//! that looks unused.
 
 use std::collections::BTreeSet;
 
@@ -9,22 +9,9 @@ use kube::api::ListParams;
 
 use super::Watch;
 use super::controller::parts;
-use crate::api::LiveNode;
-use crate::node::cordon;
+use crate::api::{LiveNode, NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
+use crate::scheduling::cordon;
 use crate::verb::*;
-
-/// The annotation with the keys that kup has added, separated by commas.
-const MARKS: &str = "kup.dev/marks";
-
-/// The label with which the service controller and MetalLB send no traffic to a node. MetalLB ignores its value.
-/// kubernetes/cloud-provider: controllers/service/controller.go; metallb/metallb: speaker/layer2_controller.go
-pub(crate) const NO_TRAFFIC: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-
-/// The annotation with which Cluster Autoscaler keeps a node. kubernetes/autoscaler: cluster-autoscaler/FAQ.md
-pub(crate) const NO_SCALE_DOWN: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
-
-/// The annotation with which Karpenter keeps a node. <https://karpenter.sh/docs/concepts/disruption/>
-pub(crate) const NO_DISRUPTION: &str = "karpenter.sh/do-not-disrupt";
 
 /// What kup has read about the cluster.
 #[derive(Default)]
@@ -125,39 +112,4 @@ impl Watch {
         }
         Ok(has_other)
     }
-}
-
-/// Adds marks to a node that kup has cordoned. Returns whether the node has just left the load balancers.
-pub(crate) async fn add(kube: &kube::Client, node: &str, marks: &BTreeSet<String>) -> Result<bool> {
-    if marks.is_empty() {
-        return Ok(false);
-    }
-    let has_changed = cordon::change(kube, node, |node| {
-        let new: Vec<&String> =
-            marks.iter().filter(|mark| !node.has_marks.contains(&mark.as_str())).collect();
-        let mut patch = json!({});
-        new.iter().for_each(|mark| set(&mut patch, mark, json!("true")));
-        let all: BTreeSet<&str> = own(node).chain(new.iter().map(|mark| mark.as_str())).collect();
-        patch["metadata"]["annotations"][MARKS] = json!(Vec::from_iter(all).join(","));
-        (node.cordoned_by.is_some() && !new.is_empty()).then_some(patch)
-    });
-    Ok(has_changed.await? && marks.contains(NO_TRAFFIC))
-}
-
-/// Adds the removal of kup's marks to a patch of a node.
-pub(crate) fn remove(node: &LiveNode, patch: &mut Json) {
-    own(node).for_each(|mark| set(patch, mark, Json::Null));
-    if node.own_marks.is_some() {
-        patch["metadata"]["annotations"][MARKS] = Json::Null;
-    }
-}
-
-/// Returns the marks that kup has added to a node.
-fn own(node: &LiveNode) -> impl Iterator<Item = &str> {
-    let listed = node.own_marks.iter().flat_map(|marks| marks.split(','));
-    listed.filter(|mark| [NO_TRAFFIC, NO_SCALE_DOWN, NO_DISRUPTION].contains(mark))
-}
-
-fn set(patch: &mut Json, mark: &str, value: Json) {
-    patch["metadata"][if mark == NO_TRAFFIC { "labels" } else { "annotations" }][mark] = value;
 }

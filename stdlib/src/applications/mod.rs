@@ -11,7 +11,7 @@ mod controller;
 mod follow;
 pub mod gates;
 mod harm;
-pub(crate) mod marks;
+mod marks;
 mod node;
 mod pods;
 pub(crate) mod recovery;

@@ -9,7 +9,7 @@ use super::pods::{Pod, SETTLE};
 use super::waiting::Obstacle;
 use crate::api::LiveNode;
 use crate::health;
-use crate::node::cordon::UNSCHEDULABLE;
+use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::verb::*;
 
 /// Returns whether a condition is good if it is `True`. Those of the kubelet and of the node problem detector name problems,

@@ -4,7 +4,6 @@
 use super::controller::title;
 use super::waiting::{Look, Obstacle};
 use super::{State, Watch};
-use crate::node::cordon;
 use crate::verb::*;
 
 /// The maximum number of Jobs and pods that the result names.
@@ -20,13 +19,13 @@ impl Action for WaitApplications {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         if let Some(watch) = Watch::of(cx) {
-            watch.begin_wait(cordon::node_of(cx)?);
+            watch.begin_wait(args::node_of(cx)?);
         }
         self.poll(cx, &Value::None).await
     }
 
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let node = cordon::node_of(cx)?;
+        let node = args::node_of(cx)?;
         let Some(watch) = Watch::of(cx) else { return Ok(Progress::Noted("kup has taken no pods".into())) };
         Ok(match watch.judge(node, watch.look_at_recovery(node).await).await? {
             Some((reason, again)) => pending(&Value::None, reason, again),

@@ -13,8 +13,8 @@ use super::pods::Role;
 use super::waiting::{Look, Obstacle};
 use super::workloads::OwnPods;
 use super::{State, Watch, marks};
-use crate::drain_forecast::BudgetIndex;
-use crate::preflight::scheduling::selects;
+use crate::scheduling::budget_index::BudgetIndex;
+use crate::scheduling::selects;
 use crate::verb::*;
 
 /// How long kup uses its list of the disruption budgets.

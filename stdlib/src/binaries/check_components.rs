@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::binaries::component::{SERVER, others, path_of, release, state, units};
 use crate::binaries::load_balancer;
+use crate::components::component::{SERVER, others, path_of, release, state, units};
 use crate::finding::REMOVED_FLAG;
 use crate::host::{binary, try_together};
 use crate::inventory::server_addresses;
-use crate::preflight::check_flags;
+use crate::release::removed_flags;
 use crate::verb::*;
 
 const SERVERS: &str = "give each host of an API server of this cluster, and no other, `roles = [\"control-plane\"]` in a \
@@ -43,7 +43,7 @@ async fn check_host(cx: &Context, host: Host) -> Result<Findings> {
             continue;
         }
         let state = state(&host, name).await.map_err(|error| failure::shell(&error))?;
-        for text in check_flags::of_component(name, &state.flags, false, binary.version.minor()) {
+        for text in removed_flags::of_component(name, &state.flags, false, binary.version.minor()) {
             let hint =
                 format!("remove it from the unit {}, then run `systemctl daemon-reload`", host.unit(name));
             findings.refuse(REMOVED_FLAG.on(&host.name, text).with_hint(hint));

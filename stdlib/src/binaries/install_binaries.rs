@@ -3,8 +3,8 @@
 
 use indexmap::IndexMap;
 
-use crate::binaries::component::{TOOL, health_problem, named, path_of, release, state};
 use crate::binaries::load_balancer;
+use crate::components::component::{TOOL, health_problem, named, path_of, release, state};
 use crate::host::binary::{self, Binary, version_of};
 use crate::verb::*;
 

@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use crate::binaries::component::{SERVER, State};
+use crate::components::component::{SERVER, State};
 use crate::verb::*;
 
 const UNIT: &str = "kup-closed-port";
@@ -94,7 +94,7 @@ mod tests {
     use engine::inventory::Node;
 
     use super::*;
-    use crate::kubeadm::flags;
+    use crate::host::flags;
     use crate::testing::bench::Bench;
 
     /// Returns the first command before a restart, and the warning, on a host without iptables.

@@ -5,7 +5,6 @@ use runtime::action::{Verb, verb};
 use crate::checks::check;
 
 mod check_components;
-pub(crate) mod component;
 mod install_binaries;
 mod load_balancer;
 mod restart_component;

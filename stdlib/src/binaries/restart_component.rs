@@ -1,8 +1,8 @@
 //! `restart component`: restarts the systemd unit of a component, and waits until its process runs
 //! the installed binary and its health endpoint reports success.
 
-use crate::binaries::component::{health_problem, named, path_of, state};
 use crate::binaries::load_balancer;
+use crate::components::component::{health_problem, named, path_of, state};
 use crate::host::binary::version_of;
 use crate::host::{freshness, systemd};
 use crate::verb::*;

@@ -7,9 +7,9 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use serde_json::{Map, Value, json};
 
-use crate::preflight::budget_operators::{self, Operator};
-use crate::preflight::check_disruption_budgets::{expected, never, sync_failure, uncounted};
-use crate::preflight::scheduling::selects;
+use crate::scheduling::budget_operators::{self, Operator};
+use crate::scheduling::budgets::{expected, never, sync_failure, uncounted};
+use crate::scheduling::selects;
 use crate::{api, health};
 
 /// The annotation of a budget with the number of times that its pods had to be counted again.

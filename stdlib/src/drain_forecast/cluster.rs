@@ -12,14 +12,14 @@ use kube::api::ObjectMeta;
 use serde::Deserialize;
 
 use super::budget::BudgetState;
-use super::budget_index::BudgetIndex;
 use super::placement::{Demand, Placement};
 use crate::api;
 use crate::applications::IGNORED;
 use crate::node::drain::claims;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::DrainedPod;
-use crate::preflight::check_webhooks::Webhook;
+use crate::scheduling::budget_index::BudgetIndex;
+use crate::scheduling::webhooks::Webhook;
 
 /// The longest start of a pod that is believed, in seconds.
 const LONGEST_START: u64 = 7200;

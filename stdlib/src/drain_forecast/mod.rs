@@ -10,7 +10,6 @@
 
 mod batches;
 mod budget;
-mod budget_index;
 mod changes;
 mod cluster;
 mod drains;
@@ -36,15 +35,15 @@ use serde::Serialize;
 use self::cluster::Objects;
 use crate::applications::Controller;
 use crate::node::drain;
-use crate::preflight::budget_operators;
-use crate::preflight::check_webhooks::{self, Webhook};
+use crate::scheduling::budget_operators;
+use crate::scheduling::webhooks::{self, Webhook};
 use crate::verb::*;
 
 pub(crate) use self::batches::stopped_by_batches;
-pub use self::budget_index::BudgetIndex;
 pub use self::cluster::Cluster;
 pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
+pub use crate::scheduling::budget_index::BudgetIndex;
 
 /// The parameter of the playbooks that names the first workers.
 const EARLY: &str = "early";
@@ -276,7 +275,7 @@ async fn read_with_new_nodes(ports: &Ports, replaced: &HashSet<&str>) -> Result<
     let new: Vec<Node> = old.map(successor).collect();
     nodes.extend(new);
     let volumes = api::parts::<PersistentVolume, _>("list the persistent volumes", &kube).await;
-    let all = check_webhooks::all(&kube).await;
+    let all = webhooks::all(&kube).await;
     let webhook_names = all.as_ref().ok().map(|all| all.iter().map(|webhook| webhook.name.clone()).collect());
     let webhooks = async { required_webhooks(&kube, all?).await }.await;
     let unread = [volumes.as_ref().err(), webhooks.as_ref().err()].into_iter().flatten();
@@ -316,7 +315,7 @@ async fn required_webhooks(kube: &kube::Client, all: Vec<Webhook>) -> Result<Vec
     for webhook in all {
         let is_required = webhook.must_answer && webhook.is_for_pods;
         let Some(service) = webhook.service.as_ref().filter(|_| is_required) else { continue };
-        let endpoints = check_webhooks::ready_endpoints(kube, service).await?;
+        let endpoints = webhooks::ready_endpoints(kube, service).await?;
         let pods = endpoints.iter().filter_map(|endpoint| endpoint.target_ref.as_ref());
         let names =
             pods.filter_map(|pod| Some(format!("{}/{}", pod.namespace.as_ref()?, pod.name.as_ref()?)));

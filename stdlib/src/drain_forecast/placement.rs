@@ -10,8 +10,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::api;
 use crate::document::thousandths;
-use crate::node::cordon::{CORDONED, CordonOwner};
-use crate::preflight::scheduling::{is_selected, is_tolerated, matches_any, node_affinity, selects};
+use crate::scheduling::cordon::{CORDONED, CordonOwner};
+use crate::scheduling::{is_selected, is_tolerated, matches_any, node_affinity, selects};
 
 /// The maximum number of fitting nodes among which the best one is chosen. The scheduler of a large cluster does not compare
 /// all nodes either.

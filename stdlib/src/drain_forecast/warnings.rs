@@ -8,7 +8,7 @@ use kube::api::ListParams;
 use super::DrainForecast;
 use super::cluster::Cluster;
 use crate::applications::gates::Operators;
-use crate::preflight::{check_addons, check_webhooks};
+use crate::scheduling::{kured, webhooks};
 use crate::verb::*;
 
 /// The maximum number of names in a warning.
@@ -31,13 +31,11 @@ pub(super) async fn all(
     let has_check = |verb: &str| plan.steps.iter().any(|step| step.action == verb);
     let mut findings = Vec::new();
     if !has_check("check addons") {
-        findings.extend(
-            api::daemon_sets(kube).await.unwrap_or_default().iter().filter_map(check_addons::reboots),
-        );
+        findings.extend(api::daemon_sets(kube).await.unwrap_or_default().iter().filter_map(kured::reboots));
     }
     if !has_check("check webhooks") {
         // The forecast itself says if it cannot read them.
-        let found = check_webhooks::findings(kube).await.map(|(found, _)| found).unwrap_or_default();
+        let found = webhooks::findings(kube).await.map(|(found, _)| found).unwrap_or_default();
         findings.extend(found.named.into_iter().chain(found.warnings));
     }
     let with_hint =

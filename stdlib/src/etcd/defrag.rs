@@ -1,7 +1,7 @@
 //! `etcd defrag`: returns the free space of a member's database to the disk. The member answers no requests during this
 //! time, which takes minutes for a large database. kup therefore does not defragment the leader if there are other members.
 
-use crate::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::Etcd;
 use crate::verb::*;
 
 /// The timeout for one member. The default of etcdctl is five seconds.

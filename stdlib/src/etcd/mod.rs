@@ -2,10 +2,8 @@
 
 use runtime::action::{Verb, verb};
 
-pub(crate) mod cluster;
 mod defrag;
 mod encrypt;
-pub(crate) mod member;
 pub(crate) mod move_leader;
 mod read_member;
 mod read_snapshot;
@@ -13,7 +11,7 @@ pub mod releases;
 mod restore;
 pub mod snapshot;
 pub(crate) mod snapshot_tool;
-pub(crate) mod static_pods;
+mod static_pods;
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {

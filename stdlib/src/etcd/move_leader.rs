@@ -1,6 +1,6 @@
 //! `etcd move leader`: if the node's member is the leader, makes another healthy member the leader.
 
-use crate::etcd::cluster::{Etcd, Status};
+use crate::components::etcd::cluster::{Etcd, Status};
 use crate::verb::*;
 
 /// How often kup checks whether there is a new leader.

@@ -1,6 +1,6 @@
 //! `read etcd member`: returns the status of a node's etcd member.
 
-use crate::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::Etcd;
 use crate::verb::*;
 
 pub(crate) struct ReadEtcdMember;

@@ -2,9 +2,9 @@
 
 use jiff::civil::Date;
 
+use crate::dated_table::{DatedTable, table};
 use crate::finding::ETCD_RELEASE;
 use crate::release::{self, Weight, numbers};
-use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]

@@ -11,11 +11,11 @@
 //! kup-restored/member -> member
 //! ```
 
-use crate::etcd::member::{self, EtcdFlags};
+use crate::components::etcd::member::{self, EtcdFlags};
+use crate::components::settings;
 use crate::etcd::{read_snapshot, snapshot_tool, static_pods};
 use crate::host::hash;
 use crate::host::rancher::embedded_etcd;
-use crate::kubeadm::settings;
 use crate::release::numbers;
 use crate::verb::*;
 

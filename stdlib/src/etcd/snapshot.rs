@@ -8,9 +8,9 @@ use std::path::PathBuf;
 
 use runtime::port::Encryption;
 
-use crate::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::member::Member;
 use crate::etcd::encrypt::{ENDING, Recipients};
-use crate::etcd::member::Member;
 use crate::etcd::snapshot_tool::SnapshotTool;
 use crate::host::hash;
 use crate::host::pod_volume::must_outlive_pod;

@@ -3,7 +3,7 @@
 
 use serde::de::DeserializeOwned;
 
-use crate::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::Etcd;
 use crate::release::numbers;
 use crate::verb::*;
 

@@ -3,8 +3,8 @@
 //! not use the Kubernetes API, because it may not be available. If etcd is a systemd service, kup stops and starts
 //! the service.
 
-use crate::etcd::member::{self, MANIFESTS, STOPPED};
-use crate::host::containers::{self, Container, ContainerSearch};
+use crate::components::etcd::member::{self, MANIFESTS, STOPPED};
+use crate::host::containers::container;
 use crate::verb::*;
 
 /// The component that may be a systemd service instead of a static pod.
@@ -161,26 +161,6 @@ async fn service(host: &Host, pods: &[String]) -> Result<Option<bool>> {
     }
     let unit = member::unit(&*host.shell).await.map_err(|error| failure::shell(&error))?;
     Ok(unit.map(|(runs, _)| runs))
-}
-
-/// Returns the running container of a static pod, if there is one.
-pub(crate) async fn container(host: &Host, pod: &str) -> Result<Option<Container>> {
-    match containers::find(&*host.shell, pod).await.map_err(|error| failure::shell(&error))? {
-        ContainerSearch::Running(container) => Ok(Some(container)),
-        ContainerSearch::Nothing => Ok(None),
-        ContainerSearch::NoClient => Err(no_client(host)),
-        ContainerSearch::Failed(output) => Err(failure::classify("crictl ps", &output)),
-    }
-}
-
-/// Returns the failure for a missing container client, with the package to install.
-pub(crate) fn no_client(host: &Host) -> Failure {
-    let install = match host.packages() {
-        Some(PackageManager::Dnf) => "dnf install --disableexcludes=kubernetes cri-tools",
-        Some(PackageManager::Apt) | None => "apt-get install cri-tools",
-    };
-    Failure::last(format!("{} has neither `crictl` nor `ctr`: kup cannot see its containers", host.name))
-        .with_hint(format!("run `{install}` there: the repository of kubeadm has it"))
 }
 
 fn has(files: &[String], pod: &str) -> bool {

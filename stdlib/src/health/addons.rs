@@ -5,7 +5,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::pod::{find_not_ready, not_ready_anywhere};
-use super::{Problem, cluster, is_left_out, rollout};
+use super::{cluster, is_left_out, rollout};
 use crate::verb::*;
 
 /// The names of the Deployment of CoreDNS: in kubeadm and k3s, and in RKE2.

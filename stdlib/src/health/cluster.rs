@@ -12,7 +12,7 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::{Api, ListParams};
 
 use super::pod::{causes, not_ready, not_ready_anywhere, waiting};
-use super::{PodStarts, Problem, control_plane, heartbeat, is_left_out, node, ready, rollout, servers};
+use super::{PodStarts, control_plane, heartbeat, is_left_out, node, ready, rollout, servers};
 use crate::api::LiveNode;
 use crate::verb::*;
 

@@ -6,7 +6,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::pod::{not_ready, runs};
-use super::{PodStarts, Problem, is_left_out, node, ready, renewed, restarted, servers};
+use super::{PodStarts, is_left_out, node, ready, renewed, restarted, servers};
 use crate::verb::*;
 
 /// The static pods of a control plane node. etcd is only one of them if it is stacked.

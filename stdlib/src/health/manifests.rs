@@ -5,13 +5,13 @@
 use k8s_openapi::api::core::v1::Pod;
 
 use super::pod::not_ready;
-use super::{PodStarts, Problem, cluster, control_plane, node, note_start, servers};
+use super::{PodStarts, cluster, control_plane, node, note_start, servers};
 use crate::api::Source;
-use crate::etcd::member::MANIFESTS;
+use crate::components::etcd::member::MANIFESTS;
+use crate::health::kubelet_service::Service;
 use crate::host::containers::{self, ContainerSearch};
 use crate::host::failure::printable;
 use crate::host::rancher;
-use crate::node::restart_kubelet::Service;
 use crate::verb::*;
 
 /// How long the node must stay healthy.

@@ -12,18 +12,18 @@ use runtime::port::Ports;
 use crate::verb::*;
 
 pub(crate) mod addons;
+pub(crate) mod address;
 pub(crate) mod cluster;
 pub(crate) mod control_plane;
+pub mod etcd;
 pub(crate) mod heartbeat;
+pub(crate) mod kubelet_service;
 pub(crate) mod manifests;
 pub(crate) mod node;
 pub(crate) mod pod;
 pub(crate) mod probe;
 pub(crate) mod rollout;
 pub(crate) mod servers;
-
-/// A problem that a check found, with its causes; `None` if everything is healthy.
-pub type Problem = Option<Reason>;
 
 /// An identifier for the current start of each static pod, by pod name. If it changes between two
 /// checks, the pod has restarted, even if it is Ready again.

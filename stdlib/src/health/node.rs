@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kube::api::ObjectMeta;
 
 use super::pod::not_ready;
-use super::{PodStarts, Problem, control_plane, ready, renewed};
+use super::{PodStarts, control_plane, ready, renewed};
 use crate::api::{LiveNode, Source};
 use crate::host::rancher;
 use crate::verb::*;

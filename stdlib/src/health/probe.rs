@@ -3,12 +3,10 @@
 use engine::inventory::Node;
 use runtime::port::ShellError;
 
-use crate::binaries::component::{self, SERVER};
-use crate::etcd::cluster::Etcd;
-use crate::etcd::member::{self, MANIFESTS, MemberSearch};
-use crate::etcd::static_pods;
-use crate::host::{is_away, rancher};
-use crate::kubeadm::flags;
+use crate::components::component::{self, SERVER};
+use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::member::{self, MANIFESTS, MemberSearch};
+use crate::host::{containers, flags, is_away, rancher};
 use crate::verb::*;
 
 /// The timeout for one component. The tools themselves wait for five seconds.
@@ -46,7 +44,7 @@ pub(super) async fn member(host: Host) -> Result<Etcd, Symptom> {
             MemberSearch::Nothing => {
                 return Err(Symptom::Silent(format!("no etcd runs on {}", host.name).into()));
             }
-            MemberSearch::NoClient => return Err(unknown(&static_pods::no_client(&host))),
+            MemberSearch::NoClient => return Err(unknown(&containers::no_client(&host))),
             MemberSearch::Failed(output) => return Err(unknown(&failure::classify("crictl ps", &output))),
         };
         let etcd = Etcd { host: host.clone(), member };

@@ -8,8 +8,8 @@ use indexmap::IndexMap;
 use runtime::port::Ports;
 
 use super::probe::{self, Symptom};
-use crate::binaries::component::SERVER;
-use crate::etcd::cluster::Etcd;
+use crate::components::component::SERVER;
+use crate::components::etcd::cluster::Etcd;
 use crate::host::rancher;
 use crate::verb::*;
 

@@ -17,9 +17,9 @@
 use runtime::action::BackgroundWork;
 use runtime::port::ShellError;
 
+use crate::basics::*;
 use crate::host::systemd::{self, property};
-use crate::host::{hash, is_away};
-use crate::verb::*;
+use crate::host::{Host, failure, hash, is_away};
 
 /// The folder for the output of the units.
 pub(crate) const FOLDER: &str = "/run/kup";

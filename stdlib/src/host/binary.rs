@@ -7,9 +7,9 @@
 //!
 //! The file of a running binary cannot be overwritten, but another file can take its name.
 
-use crate::host::background::Unit;
-use crate::host::systemd;
-use crate::verb::*;
+use crate::basics::*;
+use crate::host::background::{self, Unit};
+use crate::host::{Host, failure, systemd};
 
 const WHAT: &str = "the download";
 

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use runtime::port::{Command, Output, Shell, ShellError};
 
-use crate::host::failure::is_missing;
+use crate::basics::*;
+use crate::host::Host;
+use crate::host::failure::{self, is_missing};
 
 /// The namespace of the components. An application may also have a container named `etcd`.
 const NAMESPACE: &str = "kube-system";
@@ -128,6 +130,26 @@ impl Container {
             Client::Ctr => vec![self.stop(grace), wait.into(), self.kill()],
         }
     }
+}
+
+/// Returns the running container of a static pod, if there is one.
+pub(crate) async fn container(host: &Host, pod: &str) -> Result<Option<Container>> {
+    match find(&*host.shell, pod).await.map_err(|error| failure::shell(&error))? {
+        ContainerSearch::Running(container) => Ok(Some(container)),
+        ContainerSearch::Nothing => Ok(None),
+        ContainerSearch::NoClient => Err(no_client(host)),
+        ContainerSearch::Failed(output) => Err(failure::classify("crictl ps", &output)),
+    }
+}
+
+/// Returns the failure for a missing container client, with the package to install.
+pub(crate) fn no_client(host: &Host) -> Failure {
+    let install = match host.packages() {
+        Some(PackageManager::Dnf) => "dnf install --disableexcludes=kubernetes cri-tools",
+        Some(PackageManager::Apt) | None => "apt-get install cri-tools",
+    };
+    Failure::last(format!("{} has neither `crictl` nor `ctr`: kup cannot see its containers", host.name))
+        .with_hint(format!("run `{install}` there: the repository of kubeadm has it"))
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::verb::*;
+use crate::basics::*;
+use crate::host::Host;
 
 /// The prefix of a line that starts the output of a command.
 const MARK: &str = "== ";

@@ -3,8 +3,8 @@
 
 use runtime::port::{Obstacle, ShellError};
 
-use crate::tables::{DatedTable, table};
-use crate::verb::*;
+use crate::basics::*;
+use crate::dated_table::{DatedTable, table};
 
 /// A known failure of a tool.
 #[derive(Debug, Deserialize)]

@@ -1,10 +1,10 @@
 //! Decides whether a service that runs the installed version must restart. It need not if the run has not changed its node, and
 //! its process is newer than its program and its files. kup cannot know every file that a service reads, so any change counts.
 
-use crate::binaries::component::flags_of;
+use crate::basics::*;
 use crate::host::binary::exec_path;
-use crate::host::systemd;
-use crate::verb::*;
+use crate::host::systemd::{self, flags_of};
+use crate::host::{Host, failure};
 
 /// The properties of a unit that give its start and its files.
 const PROPERTIES: &str =

@@ -8,13 +8,15 @@ use engine::reason::Awaited;
 use futures::StreamExt;
 use runtime::port::{Ports, Shell, ShellError};
 
-use crate::verb::*;
+use crate::args;
+use crate::basics::*;
 
 pub mod background;
 pub mod binary;
 pub(crate) mod containers;
 pub(crate) mod facts;
 pub mod failure;
+pub mod flags;
 pub mod freshness;
 pub(crate) mod hash;
 pub(crate) mod pod_volume;

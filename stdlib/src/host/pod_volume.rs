@@ -5,7 +5,8 @@ use std::path::Path;
 
 use runtime::pod;
 
-use crate::verb::*;
+use crate::basics::*;
+use crate::host::Host;
 
 /// The mounted file systems of a process (proc_pid_mountinfo(5)).
 const MOUNTS: &str = "/proc/self/mountinfo";

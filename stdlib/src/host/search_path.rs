@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use runtime::port::{Encryption, OnceOutput, Shell, ShellError};
 
-use crate::verb::*;
+use crate::basics::*;
 
 /// The programs that get the search path. `systemd-run` looks for the program that it starts.
 const TOOLS: [&str; 6] = ["kubeadm", "crictl", "ctr", "etcdctl", "etcdutl", "systemd-run"];
@@ -55,6 +55,7 @@ impl Shell for SearchPath {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::Host;
     use crate::testing::bench::Bench;
 
     #[tokio::test]

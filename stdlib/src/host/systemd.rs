@@ -1,6 +1,11 @@
 //! Reads and restarts the systemd units of a host.
 
-use crate::verb::*;
+use runtime::port::ShellError;
+
+use crate::basics::*;
+use crate::host::binary::exec_words;
+use crate::host::flags::{self, Flags};
+use crate::host::{Host, failure};
 
 /// Returns the command that prints properties of a unit. Commas separate their names.
 pub(crate) fn show(unit: &str, properties: &str) -> Command {
@@ -61,4 +66,17 @@ pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> F
         _ => failure.with_hint(format!("see `journalctl -u {unit}` on {}", host.name)),
     };
     failure.with_output(failure::tail(&journal))
+}
+
+/// Returns the flags of a unit, from the output of `systemctl show`. If its command has variables, only its process knows them.
+pub(crate) async fn flags_of(host: &Host, shown: &str) -> Result<Flags, ShellError> {
+    let start = property(shown, "ExecStart");
+    let pid = property(shown, "MainPID");
+    if start.contains('$') {
+        let process = host.shell.run(&Command::read(["cat", &format!("/proc/{pid}/cmdline")])).await?;
+        if process.ok() {
+            return Ok(flags::of_words(process.stdout.split('\0').map(str::to_string)));
+        }
+    }
+    Ok(flags::of_words(exec_words(start).map(str::to_string)))
 }

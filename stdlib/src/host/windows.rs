@@ -1,7 +1,7 @@
 //! Hosts with Windows. kubeadm and the kubelet are files in a folder on the PATH, and the kubelet runs as a service.
 
-use crate::host::binary;
-use crate::verb::*;
+use crate::basics::*;
+use crate::host::{Host, binary, failure};
 
 /// The name of the kubelet's service.
 pub const KUBELET: &str = "kubelet";

@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use runtime::hinted::Hinted;
 use thiserror::Error;
 
-use crate::binaries::component::SERVER;
+use crate::components::component::SERVER;
 
 /// The number of unknown names that are compared with all nodes. A hosts file of another cluster may have thousands of hosts.
 const COMPARED: usize = 20;

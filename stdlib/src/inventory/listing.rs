@@ -7,9 +7,9 @@ use engine::inventory::GROUPS;
 use k8s_openapi::api::core::v1 as core;
 
 use super::{cluster, order, roles};
+use crate::components::configuration::CLUSTER;
+use crate::components::installers::Installer;
 use crate::hosts::Role;
-use crate::kubeadm::configuration::CLUSTER;
-use crate::kubeadm::installer::Installer;
 use crate::verb::*;
 
 /// A cluster, as its API shows it.

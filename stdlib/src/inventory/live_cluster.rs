@@ -11,10 +11,10 @@ use runtime::port::Ports;
 
 use super::presence::{LEFT, is_deleted};
 use crate::api::LiveNode;
-use crate::binaries::component;
+use crate::components::component;
 use crate::health::heartbeat::{self, SilentNodes};
 use crate::health::servers::{self, ApiView, Problems};
-use crate::node::cordon::{CordonOwner, cordon_owner};
+use crate::scheduling::cordon::{CordonOwner, cordon_owner};
 use crate::verb::*;
 
 /// How long the API may take to list the nodes and the static pods, and a host to show the version of its API server.

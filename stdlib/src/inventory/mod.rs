@@ -11,8 +11,8 @@ use kube::api::Api;
 use runtime::action::Ensured;
 use runtime::port::Ports;
 
-use crate::binaries::component::SERVER;
-use crate::etcd::member;
+use crate::components::component::SERVER;
+use crate::components::etcd::member;
 use crate::health;
 use crate::hosts::{self, Host, Role};
 use crate::inventory::presence::is_deleted;

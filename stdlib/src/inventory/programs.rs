@@ -9,9 +9,9 @@ use runtime::hinted::Hinted;
 use runtime::port::Ports;
 
 use super::error::{self, InventoryError};
-use crate::binaries::component::{self, CONTROL_PLANE, SERVER};
+use crate::components::component::{self, CONTROL_PLANE, SERVER};
+use crate::components::installers::Installer;
 use crate::host::{binary, systemd, together};
-use crate::kubeadm::installer::Installer;
 use crate::packages::Packages;
 use crate::verb::*;
 

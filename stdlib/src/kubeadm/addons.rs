@@ -47,7 +47,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::kubeadm::configuration::merge;
+    use crate::components::configuration::merge;
 
     fn changed(at: usize, container: Json, pod: Json) -> Vec<String> {
         let mut pods = TEMPLATES[at]["spec"]["template"].clone();

@@ -4,10 +4,10 @@
 //! opens a port (kubernetes/kubernetes: cmd/kubelet/app/server.go, `NewKubeletCommand`). So it does not check its
 //! configuration or the names of feature gates; `check flags` does this.
 
+use crate::components::settings::Kubelet;
 use crate::finding::REMOVED_FLAG;
-use crate::kubeadm::settings::Kubelet;
 use crate::packages::downloaded::{Answer, Downloaded};
-use crate::preflight::check_flags;
+use crate::release::removed_flags;
 use crate::verb::*;
 
 /// A download that ends with the question to the kubelet.
@@ -103,7 +103,7 @@ fn flags_after_upgrade(kubelet: &Kubelet) -> Vec<Flag<'_>> {
     let mut flags = Vec::new();
     for source in &kubelet.sources {
         for (name, value) in &source.flags {
-            let is_taken_out = source.is_kubeadms && check_flags::taken_out_by(name).is_some();
+            let is_taken_out = source.is_kubeadms && removed_flags::taken_out_by(name).is_some();
             if !is_taken_out && !name.is_empty() {
                 flags.push(Flag { name, value, place: &source.place });
             }

@@ -4,11 +4,11 @@
 //! A file on the node marks that the renewal has started. kup deletes it when the last pod has
 //! restarted. Until then, the certificates on disk are new, but the pods may still use the old ones.
 
-use crate::etcd::static_pods;
+use crate::components::installers::is_kubeadm;
+use crate::host::containers;
 use crate::kubeadm::certificates::Certificates;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::upgrade;
-use crate::preflight::check_version_skew::is_kubeadm;
 use crate::verb::*;
 
 const STARTED_MARK: &str = "/var/lib/kup/certs-renew";
@@ -63,7 +63,7 @@ impl Action for CertsRenew {
             .ok_or_else(|| Failure::unknown("the journal's record of this renewal cannot be read"))?;
         let component = COMPONENTS[at];
         // If the container runtime does not answer for a moment, this is not a failure.
-        let now = static_pods::container(&host, component).await?;
+        let now = containers::container(&host, component).await?;
         if now.is_none_or(|now| now.id == was) {
             let reason = format!("waiting for the kubelet to start {component} again");
             return Ok(pending(handle, reason, POLL_INTERVAL));
@@ -96,7 +96,7 @@ fn with_other_tool(cx: &Context, failure: Failure) -> Failure {
 async fn restart(host: &Host, from: usize) -> Result<Progress> {
     for (at, component) in COMPONENTS.into_iter().enumerate().skip(from) {
         // With an external etcd, this node runs no etcd container.
-        let Some(container) = static_pods::container(host, component).await? else { continue };
+        let Some(container) = containers::container(host, component).await? else { continue };
         host.ask(Command::change(container.stop(GRACE))).await?;
         let handle = record([("at", number(at)), ("was", Value::Text(container.id))]);
         return Ok(pending(&handle, format!("{component} restarts"), POLL_INTERVAL));

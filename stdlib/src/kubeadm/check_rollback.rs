@@ -4,7 +4,7 @@
 
 use crate::inventory;
 use crate::kubeadm::{installer, restore_static_pods};
-use crate::preflight::check_version_skew::{apiservers, lag, unknown_apiserver};
+use crate::release::skew::{apiservers, lag, unknown_apiserver};
 use crate::verb::*;
 
 /// Implements `check rollback`.

@@ -2,11 +2,11 @@
 //! one. The run repeats this check after each pause, so it also passes while the upgrade is on its way. But it refuses to
 //! continue the upgrade of another run, because a rollback only undoes the changes of its own run.
 
+use crate::components::configuration::CLUSTER;
 use crate::finding::VERSION_SKEW;
-use crate::kubeadm::configuration::CLUSTER;
+use crate::host::flags::{self, Flags};
 use crate::kubeadm::emulation::{self, Server, TABLE};
 use crate::kubeadm::expected_pod;
-use crate::kubeadm::flags::{self, Flags};
 use crate::release::{RELEASES, numbers};
 use crate::verb::*;
 

@@ -1,9 +1,10 @@
 //! `download images`: pulls the images of a version to a node before the upgrade changes anything. For a control plane
 //! node, these are the images that `kubeadm upgrade` pulls in its preflight. For a worker, it is the image of kube-proxy.
 
+use crate::api::without_tag;
+use crate::components::configuration::CLUSTER;
 use crate::kubeadm::ask_kubeadm;
-use crate::kubeadm::configuration::CLUSTER;
-use crate::kubeadm::registry::{component, of_control_plane, without_tag};
+use crate::kubeadm::registry::{component, of_control_plane};
 use crate::verb::*;
 
 const WHAT: &str = "the download";

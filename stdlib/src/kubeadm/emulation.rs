@@ -7,12 +7,13 @@
 
 use k8s_openapi::api::core::v1::Pod;
 
+use crate::components::configuration::{CLUSTER, set_flag, yaml};
+use crate::dated_table::{DatedTable, table};
 use crate::finding::VERSION_SKEW;
-use crate::kubeadm::configuration::{CLUSTER, set_flag, yaml};
+use crate::host::flags;
+use crate::kubeadm::expected_pod;
 use crate::kubeadm::upgrade::{self, Component};
-use crate::kubeadm::{expected_pod, flags};
 use crate::release::Dated;
-use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 /// The name of the flag.
@@ -180,7 +181,7 @@ mod tests {
             let given = expected_pod::given("kube-apiserver", &new);
             assert_eq!((given["v"].as_str(), given[FLAG].as_str()), ("2", "kube=1.33"));
             let again = with(&new, None);
-            assert_eq!(crate::kubeadm::configuration::differences(&now, &again), [""; 0], "{again}");
+            assert_eq!(crate::components::configuration::differences(&now, &again), [""; 0], "{again}");
         }
     }
 

@@ -4,7 +4,7 @@
 //!
 //! Between the two commands, the node looks upgraded. So a file on the node says that etcd is still missing.
 
-use crate::binaries::component::SERVER;
+use crate::components::component::SERVER;
 use crate::host::in_one_shell;
 use crate::kubeadm::options::{KEEP_ETCD, Options};
 use crate::kubeadm::smooth::ServerChange;

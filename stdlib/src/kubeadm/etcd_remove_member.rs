@@ -1,8 +1,7 @@
 //! `etcd remove member`: removes the member of a node from the etcd cluster, before the node is removed or after it was lost.
 //! A member that is only stopped still counts for the quorum. https://etcd.io/docs/v3.6/op-guide/runtime-configuration/
 
-use crate::etcd::cluster::{Etcd, ListedMember};
-use crate::node::cordon;
+use crate::components::etcd::cluster::{Etcd, ListedMember};
 use crate::verb::*;
 
 pub(crate) struct EtcdRemoveMember;
@@ -10,7 +9,7 @@ pub(crate) struct EtcdRemoveMember;
 #[async_trait]
 impl Action for EtcdRemoveMember {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let node = cordon::node_of(cx)?;
+        let node = args::node_of(cx)?;
         let etcd = Etcd::on(&other(cx, node)?).await?;
         let Some((_, left)) = leaving(&etcd, node).await? else {
             return Ok(done(format!("etcd has no member {node}")));
@@ -19,7 +18,7 @@ impl Action for EtcdRemoveMember {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let node = cordon::node_of(cx)?;
+        let node = args::node_of(cx)?;
         let etcd = Etcd::on(&other(cx, node)?).await?;
         if let Some((id, _)) = leaving(&etcd, node).await? {
             // etcdctl expects the member ID in hexadecimal.

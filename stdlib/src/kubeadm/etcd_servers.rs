@@ -6,13 +6,15 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::binaries::component::SERVER;
-use crate::etcd::cluster::{Etcd, ListedMember};
+use crate::components::component::SERVER;
+use crate::components::configuration::{CLUSTER, set_flag, yaml};
+use crate::components::etcd::cluster::{Etcd, ListedMember};
+use crate::components::settings;
 use crate::finding::ETCD_SERVERS;
-use crate::kubeadm::configuration::{CLUSTER, set_flag, yaml};
+use crate::host::flags;
+use crate::kubeadm::expected_pod;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::upgrade::{self, Component};
-use crate::kubeadm::{expected_pod, flags, settings};
 use crate::verb::*;
 
 /// The name of the flag.

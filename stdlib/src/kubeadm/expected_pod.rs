@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 
-use crate::kubeadm::configuration::merge;
+use crate::components::configuration::merge;
+use crate::components::settings::{Holds, of_pod, usual};
+use crate::dated_table::{DatedTable, table};
+use crate::host::flags;
+use crate::kubeadm::emulation;
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::settings::{Holds, of_pod, usual};
-use crate::kubeadm::{emulation, flags};
 use crate::release::Dated;
-use crate::tables::{DatedTable, table};
 
 /// The settings of a pod by name. Flags start with `--`. Other settings have names such as `the variable HTTP_PROXY`.
 pub(crate) type Settings = BTreeMap<String, String>;

@@ -1,68 +1,12 @@
 //! What the tool that has set up a cluster expects after an upgrade: its copy of the configuration has the new version,
-//! its add-ons are unchanged, and the user changes its variable. `installers.toml` has the facts.
+//! its add-ons are unchanged, and the user changes its variable. `components/installers.toml` has the facts.
 
-use std::collections::BTreeMap;
-
-use jiff::civil::Date;
 use k8s_openapi::api::core::v1::ConfigMap;
 
-use crate::kubeadm::{options, settings};
-use crate::tables::{DatedTable, table};
+use crate::components::installers::Installer;
+use crate::components::settings;
+use crate::kubeadm::options;
 use crate::verb::*;
-
-#[derive(Deserialize)]
-pub(crate) struct Table {
-    known_until: Date,
-    installer: Vec<Installer>,
-}
-
-/// A tool that sets up clusters with kubeadm.
-#[derive(Deserialize)]
-pub(crate) struct Installer {
-    pub(crate) name: String,
-    kubelet_settings: String,
-    certificates: String,
-    configuration: String,
-    /// The phases of kubeadm whose work the tool does itself.
-    pub(crate) own_phases: Vec<String>,
-    variable: String,
-    place: String,
-    risk: String,
-    followers: Vec<String>,
-    releases: BTreeMap<String, Vec<Version>>,
-}
-
-pub(crate) static TABLE: DatedTable<Table> = table!("installers.toml");
-
-impl Installer {
-    /// Returns the tool that has written the unit of a kubelet, from the output of `systemctl show`.
-    pub(crate) fn of_unit(shown: &str) -> Option<&'static Installer> {
-        TABLE.installer.iter().find(|installer| shown.contains(&installer.kubelet_settings))
-    }
-
-    /// Returns the tool that keeps certificates in this folder.
-    pub(crate) fn of_certificates(folder: &str) -> Option<&'static Installer> {
-        TABLE.installer.iter().find(|installer| installer.certificates == folder)
-    }
-
-    /// Returns the tool that has set up a cluster.
-    pub(crate) fn of(cluster: &Inventory) -> Option<&'static Installer> {
-        let name = cluster.nodes.values().find_map(|node| node.installer.as_ref())?;
-        TABLE.installer.iter().find(|installer| installer.name == *name)
-    }
-
-    /// Returns which releases of the tool know a version.
-    fn support(&self, to: &Version) -> String {
-        let knows = |newest: &Version| newest.minor() == to.minor() && newest >= to;
-        let releases = self.releases.iter().filter(|(_, newest)| newest.iter().any(knows));
-        let known = match releases.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ") {
-            none if none.is_empty() => format!("No release until {} knows it", TABLE.known_until),
-            some => format!("These releases know it: {some}"),
-        };
-        let other = "A newer release also changes containerd and the network plugin";
-        format!("{} refuses to run if it does not know {to}. {known}. {other}", self.name)
-    }
-}
 
 /// Returns what the user must change in the installer when the cluster has a version.
 pub(crate) fn reminder(cluster: &Inventory, to: &Version) -> Option<String> {

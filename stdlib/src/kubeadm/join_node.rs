@@ -4,9 +4,9 @@
 
 use k8s_openapi::api::core::v1 as core;
 
-use crate::kubeadm::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters, yaml};
+use crate::components::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters, yaml};
+use crate::components::settings::RUNTIMES;
 use crate::kubeadm::{options, patches, write_static_pods};
-use crate::preflight::check_kubeadm_options::RUNTIMES;
 use crate::verb::*;
 
 /// The file with the join configuration. It is in /run, so that a reboot deletes it if kup cannot.

@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
+use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::KUBELET_CERTIFICATE;
 use crate::host::facts::{self, Query};
-use crate::kubeadm::settings::{self, Holds, Kubelet};
 use crate::verb::*;
 
 /// The file in which a kubelet keeps the certificate that it renews itself.

@@ -2,7 +2,8 @@
 //! from the flags to another file, and deletes it from the Node. An older kubelet would then use the socket of containerd, and an
 //! older kubeadm needs the annotation. kubernetes/kubernetes: cmd/kubeadm/app/phases/upgrade/postupgrade.go, kubeletconfig.go.
 
-use crate::kubeadm::{flags, settings};
+use crate::components::settings;
+use crate::host::flags;
 use crate::verb::*;
 
 const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";

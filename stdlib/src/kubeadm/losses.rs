@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::components::settings::{self, Holds};
+use crate::dated_table::{DatedTable, table};
 use crate::host::facts::Facts;
+use crate::host::flags;
 use crate::kubeadm::expected_pod::{self, Settings};
-use crate::kubeadm::flags;
-use crate::kubeadm::settings::{self, Holds};
-use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]

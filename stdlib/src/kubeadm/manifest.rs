@@ -1,6 +1,6 @@
 //! Replaces the manifest of a static pod, and waits until the kubelet runs the pod with the new manifest.
 
-use crate::etcd::member::MANIFESTS;
+use crate::components::etcd::member::MANIFESTS;
 use crate::health;
 use crate::kubeadm::upgrade::{self, Component};
 use crate::verb::*;

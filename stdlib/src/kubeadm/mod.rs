@@ -4,6 +4,7 @@
 use runtime::action::{Verb, verb};
 
 use crate::checks::check;
+use crate::components::configuration;
 use crate::packages::files::{self, BySource};
 
 pub(crate) mod addons;
@@ -13,7 +14,6 @@ pub(crate) mod certificates;
 mod certs_renew;
 mod check_rollback;
 mod check_way_back;
-pub(crate) mod configuration;
 mod download_images;
 mod download_packages;
 pub(crate) mod emulation;
@@ -21,7 +21,6 @@ mod etcd_last;
 mod etcd_remove_member;
 pub(crate) mod etcd_servers;
 pub(crate) mod expected_pod;
-pub mod flags;
 pub(crate) mod installer;
 mod join_node;
 pub(crate) mod kubelet_certificate;
@@ -35,7 +34,6 @@ mod remove_node;
 mod restore_kubelet_configuration;
 mod restore_static_pods;
 mod set_version;
-pub(crate) mod settings;
 pub(crate) mod smooth;
 pub(crate) mod upgrade;
 mod upgrade_apply;

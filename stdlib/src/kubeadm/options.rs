@@ -1,9 +1,9 @@
 //! The options of `kubeadm upgrade` that a playbook can set: `--patches`, `--skip-phases` and `--ignore-preflight-errors`.
 //! With `emulate=true`, kup adds those that keep everything but the control plane as it is.
 
-use crate::kubeadm::installer::Installer;
+use crate::components::installers::Installer;
+use crate::dated_table::{DatedTable, table};
 use crate::release::Dated;
-use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]

@@ -3,8 +3,8 @@
 
 use runtime::merge_patch::strategic;
 
+use crate::components::configuration;
 use crate::document::documents;
-use crate::kubeadm::configuration;
 use crate::verb::*;
 
 /// The targets that kubeadm can patch: static pods, since v1.25 the kubelet's configuration, and since v1.32 add-ons.

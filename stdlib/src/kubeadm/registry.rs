@@ -31,12 +31,6 @@ pub(crate) fn text<'a>(cluster: &'a Json, place: &str) -> Option<&'a str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// Returns the name of an image without its tag and its digest.
-pub(crate) fn without_tag(image: &str) -> &str {
-    let tagged = image.split('@').next().unwrap_or(image);
-    api::tag(tagged).map_or(tagged, |tag| &tagged[..tagged.len() - tag.len() - 1])
-}
-
 /// Returns an image that has the version of Kubernetes as its tag.
 pub(crate) fn component(cluster: &Json, name: &str, version: &Version) -> Image {
     let name = format!("{}/{name}", text(cluster, "/imageRepository").unwrap_or(DEFAULT));

@@ -4,7 +4,6 @@ use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, DeleteParams};
 
 use crate::kubeadm::join_node::KUBELET;
-use crate::node::cordon;
 use crate::verb::*;
 
 const WHAT: &str = "`kubeadm reset`";
@@ -46,7 +45,7 @@ impl Action for ResetNode {
 #[async_trait]
 impl Action for DeleteNode {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let name = cordon::node_of(cx)?;
+        let name = args::node_of(cx)?;
         if api::find_node(&api::client(&cx.ports)?, name).await?.is_none() {
             return Ok(done(format!("the cluster has no node {name}")));
         }
@@ -55,7 +54,7 @@ impl Action for DeleteNode {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let name = cordon::node_of(cx)?;
+        let name = args::node_of(cx)?;
         let nodes = Api::<Node>::all(api::client(&cx.ports)?);
         api::find(&format!("delete node {name}"), nodes.delete(name, &DeleteParams::default())).await?;
         Ok(Progress::Done(Value::None))

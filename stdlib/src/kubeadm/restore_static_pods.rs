@@ -3,7 +3,7 @@
 //! of etcd stays, because an older minor release cannot read its data.
 //! https://kubernetes.io/releases/version-skew-policy/
 
-use crate::kubeadm::configuration::CLUSTER;
+use crate::components::configuration::CLUSTER;
 use crate::kubeadm::emulation::{self, Server};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL, START_TIMEOUT};
 use crate::kubeadm::upgrade::{self, Component};
@@ -182,7 +182,7 @@ fn image(manifest: &str) -> Option<Version> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::member::MANIFESTS;
+    use crate::components::etcd::member::MANIFESTS;
     use crate::testing::bench::Bench;
 
     fn manifest(name: &str, version: &str) -> String {

@@ -4,9 +4,9 @@
 use k8s_openapi::api::apps::v1::DaemonSet;
 use kube::api::{Api, Patch, PatchParams};
 
+use crate::components::configuration::CLUSTER;
 use crate::host::facts;
-use crate::kubeadm::configuration::CLUSTER;
-use crate::kubeadm::{installer, registry, upgrade};
+use crate::kubeadm::{installer, upgrade};
 use crate::verb::*;
 
 const PROXY: &str = "kube-proxy";
@@ -66,7 +66,7 @@ impl Action for SetClusterVersion {
 /// Sets the version of kube-proxy, if the cluster has it.
 pub(super) async fn set_proxy(kube: &kube::Client, to: &Version) -> Result<()> {
     let Some(image) = api::proxy_image(kube).await? else { return Ok(()) };
-    write(kube, &format!("{}:{to}", registry::without_tag(&image))).await
+    write(kube, &format!("{}:{to}", api::without_tag(&image))).await
 }
 
 /// Sets the version in the ClusterConfiguration and in its copies, without changing anything else.

@@ -4,22 +4,16 @@
 //! `--shutdown-send-retry-after` is not among them, because it answers 429 on open connections.
 //! kubernetes/apiserver: pkg/server/genericapiserver.go, `RunWithContext`.
 
-use crate::binaries::component::SERVER;
-use crate::host::facts;
-use crate::kubeadm::configuration::{CLUSTER, set_flag, yaml};
+use crate::components::component::SERVER;
+use crate::components::configuration::{CLUSTER, set_flag, yaml};
+use crate::components::shutdown::{DELAY, WATCHES};
+use crate::host::{facts, flags};
 use crate::kubeadm::etcd_servers::{self, FLAG as MEMBERS};
 use crate::kubeadm::expected_pod::{self, Settings};
-use crate::kubeadm::flags::{self, Flags};
 use crate::kubeadm::manifest;
 use crate::kubeadm::options::Options;
 use crate::kubeadm::patches::Patches;
 use crate::verb::*;
-
-/// The server fails its health check and still answers for this time. HAProxy needs six seconds with its defaults.
-const DELAY: (&str, &str) = ("shutdown-delay-duration", "7s");
-
-/// The server ends its watches within this time. Otherwise it waits for them until it is killed.
-const WATCHES: (&str, &str) = ("shutdown-watch-termination-grace-period", "2s");
 
 const NAMES: [&str; 3] = [MEMBERS, DELAY.0, WATCHES.0];
 
@@ -130,33 +124,4 @@ impl ServerChange {
 pub(crate) async fn is_missing(cx: &Context, host: &Host, options: &Options, cluster: &Json) -> Result<bool> {
     Ok(!to_add(cx, options, cluster).await?.is_empty()
         || !ServerChange::of(host, options, cluster).await?.has_flags())
-}
-
-/// Returns whether an API server with these flags ends its watches when it stops.
-pub(crate) fn ends_watches(flags: &Flags) -> bool {
-    !duration(flags, WATCHES.0).is_zero()
-}
-
-/// Returns how long an API server with these flags continues to work after the signal to stop.
-pub(crate) fn shutdown_time(flags: &Flags) -> Duration {
-    duration(flags, DELAY.0) + duration(flags, WATCHES.0)
-}
-
-fn duration(flags: &Flags, name: &str) -> Duration {
-    let value = flags.get(name).and_then(|value| value.parse::<jiff::SignedDuration>().ok());
-    value.map_or(Duration::ZERO, |value| value.unsigned_abs())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reads_the_durations_of_go() {
-        let flags = |line: &str| flags::of_words(line.split(' ').map(String::from));
-        let own = flags("--shutdown-delay-duration=1m10s --shutdown-watch-termination-grace-period=1500ms");
-        assert_eq!((shutdown_time(&own), ends_watches(&own)), (Duration::from_millis(71_500), true));
-        let off = flags("--shutdown-watch-termination-grace-period=0");
-        assert_eq!((shutdown_time(&off), ends_watches(&off)), (Duration::ZERO, false));
-    }
 }

@@ -2,9 +2,10 @@
 
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::etcd::cluster::Etcd;
+use crate::components::configuration::CLUSTER;
+use crate::components::etcd::cluster::Etcd;
+use crate::components::installers;
 use crate::host::background::Unit;
-use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::{emulation, etcd_last, installer, set_version, smooth};
 use crate::node::service::old_server::{self, OldServer};
@@ -157,7 +158,7 @@ async fn finish(cx: &Context, host: &Host) -> Result<()> {
         return Ok(());
     }
     etcd_last::finish(host).await?;
-    if installer::Installer::of(&cx.inventory).is_none() {
+    if installers::Installer::of(&cx.inventory).is_none() {
         return Ok(());
     }
     let kube = api::client(&cx.ports)?;

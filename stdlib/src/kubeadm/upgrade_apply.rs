@@ -1,7 +1,7 @@
 //! `kubeadm upgrade apply`: upgrades the first control plane node and the ClusterConfiguration. With `emulate=true`, the
 //! undo restores the manifests and the ClusterConfiguration, because the cluster has stored nothing new.
 
-use crate::kubeadm::configuration::CLUSTER;
+use crate::components::configuration::CLUSTER;
 use crate::kubeadm::options::{Options, Upgrade};
 use crate::kubeadm::{restore_static_pods, upgrade};
 use crate::verb::*;

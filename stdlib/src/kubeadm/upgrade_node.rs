@@ -2,13 +2,13 @@
 //! the static pods of a control plane node, and the kubelet configuration of every node. With `emulate=true`, the undo
 //! restores the static pods.
 
+use crate::components::settings::Kubelet;
 use crate::host::windows;
 use crate::kubeadm::kubelet_files::KubeletFiles;
 use crate::kubeadm::options::{Options, Upgrade};
-use crate::kubeadm::settings::Kubelet;
 use crate::kubeadm::write_kubelet_configuration::CONFIG;
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
-use crate::preflight::check_flags;
+use crate::release::removed_flags;
 use crate::verb::*;
 
 /// The configuration of the kubelet on Windows, where kubeadm writes to the system drive.
@@ -114,7 +114,7 @@ async fn refuse_left_flags(cx: &Context, host: &Host, target: &Version) -> Resul
     let kubelet = Kubelet::read(cx, node, Vec::new()).await?;
     for source in kubelet.sources.iter().filter(|source| source.is_kubeadms) {
         for name in source.flags.keys() {
-            if let Some(minor) = check_flags::taken_out_by(name).filter(|minor| *minor < target.minor()) {
+            if let Some(minor) = removed_flags::taken_out_by(name).filter(|minor| *minor < target.minor()) {
                 let text = format!(
                     "the kubelet {target} does not know --{name}, and only kubeadm {minor} removes it"
                 );

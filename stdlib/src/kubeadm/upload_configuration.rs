@@ -1,10 +1,10 @@
 //! `upload cluster configuration` and `upload kubelet configuration`: change the configuration in
 //! kubeadm's ConfigMap. This has no immediate effect on the nodes. Separate steps apply it to each node.
 
-use crate::kubeadm::configuration::{
+use crate::components::configuration::{
     CLUSTER, ConfigurationKind, KUBELET, StoredConfiguration, differences, merge, yaml,
 };
-use crate::preflight::check_flags;
+use crate::release::removed_flags;
 use crate::verb::*;
 
 /// The fields of a ClusterConfiguration that only affect the manifests of static pods.
@@ -95,7 +95,7 @@ async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfigurati
     let Some(patch) = documents.into_iter().find(|d| d["kind"] == kind.name) else { return Ok(None) };
     let mut wanted = kept.value.clone();
     merge(&mut wanted, &patch);
-    if let Some(text) = kept.version().and_then(|now| check_flags::of_kubeadm(&wanted, now.minor()).pop()) {
+    if let Some(text) = kept.version().and_then(|now| removed_flags::of_kubeadm(&wanted, now.minor()).pop()) {
         let hint =
             format!("set it to `null` under `featureGates` in {path}: kubeadm writes no static pod with it");
         return Err(Failure::last(text).with_hint(hint).for_certain());
@@ -142,8 +142,8 @@ fn refusal(kind: &ConfigurationKind, path: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::components::configuration::REFLECTED;
     use crate::document::documents;
-    use crate::kubeadm::configuration::REFLECTED;
     use crate::testing::bench::{Bench, perform};
 
     const UPLOAD: Upload = Upload(&CLUSTER);

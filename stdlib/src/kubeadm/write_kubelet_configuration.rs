@@ -1,7 +1,7 @@
 //! `write kubelet configuration`: lets kubeadm write a node's kubelet configuration from the one in
 //! the cluster, and restarts the kubelet, because it only reads the file when it starts.
 
-use crate::kubeadm::configuration::KUBELET;
+use crate::components::configuration::KUBELET;
 use crate::kubeadm::{options, patches};
 use crate::node::restart_kubelet::RestartKubelet;
 use crate::verb::*;
@@ -66,7 +66,7 @@ impl Action for WriteKubeletConfiguration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubeadm::configuration::REFLECTED;
+    use crate::components::configuration::REFLECTED;
     use crate::testing::bench::Bench;
 
     const MARK: &str = "/var/lib/kup/reflects-kubelet-config";

@@ -5,7 +5,7 @@
 
 use indexmap::IndexMap;
 
-use crate::kubeadm::configuration::{CLUSTER, StoredConfiguration};
+use crate::components::configuration::{CLUSTER, StoredConfiguration};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL, START_TIMEOUT};
 use crate::kubeadm::options;
 use crate::kubeadm::upgrade::{self, Component};
@@ -169,7 +169,7 @@ async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) ->
     if let Some(folder) = options::patches(cx)? {
         own["patches"] = json!({ "directory": folder });
     }
-    Ok(format!("{}---\n{}", crate::kubeadm::configuration::yaml(&own), kept.text))
+    Ok(format!("{}---\n{}", crate::components::configuration::yaml(&own), kept.text))
 }
 
 fn now(cx: &Context) -> u64 {
@@ -179,7 +179,7 @@ fn now(cx: &Context) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubeadm::configuration::{ConfigurationHash, REFLECTED};
+    use crate::components::configuration::{ConfigurationHash, REFLECTED};
     use crate::testing::bench::{self, Bench};
 
     const TEXT: &str = "apiVersion: kubeadm.k8s.io/v1beta4\netcd:\n  local:\n    dataDir: /var/lib/etcd\nkind: ClusterConfiguration\nkubernetesVersion: v1.33.4\n";

@@ -8,6 +8,7 @@ use crate::packages::files::{self, BySource};
 pub(crate) mod cordon;
 pub(crate) mod drain;
 pub(crate) mod install;
+mod install_files;
 pub(crate) mod old_workers;
 pub(crate) mod package_repository;
 pub(crate) mod reboot;
@@ -30,7 +31,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
             "package repository",
             BySource { packages: package_repository::PackageRepository, files: files::SetSource },
         ),
-        verb("install", BySource { packages: install::Install, files: files::Install }),
+        verb("install", BySource { packages: install::Install, files: install_files::Install }),
         verb("restart kubelet", restart_kubelet::RestartKubelet),
         verb("wait healthy", wait_healthy::WaitHealthy),
         verb("wait applications", WaitApplications),

@@ -4,15 +4,11 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
-use k8s_openapi::api::core::v1::Taint;
 use runtime::port::Ports;
 
 use crate::api::LiveNode;
-use crate::node::cordon::{self, CordonOwner, cordon_owner};
+use crate::scheduling::cordon::{self, CordonOwner, OLD, cordon_owner, other_taints};
 use crate::verb::*;
-
-/// The key of the taint.
-const OLD: &str = "kup.dev/old";
 
 /// How many nodes are patched at the same time.
 const AT_ONCE: usize = 8;
@@ -23,12 +19,6 @@ type PatchOf = fn(&LiveNode) -> Option<Json>;
 pub(crate) struct MarkOldWorkers;
 
 pub(crate) struct UnmarkWorkers;
-
-/// Returns the taints that a node has besides the mark, or `None` if it has no mark.
-pub(crate) fn other_taints(node: &LiveNode) -> Option<Vec<&Taint>> {
-    let all = &node.taints;
-    all.iter().any(|taint| taint.key == OLD).then(|| all.iter().filter(|taint| taint.key != OLD).collect())
-}
 
 /// Returns the patch that marks a node. A cordoned node takes no pods, so it needs no mark.
 fn mark(node: &LiveNode) -> Option<Json> {

@@ -32,8 +32,6 @@ const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(30);
 const STOPPING: &str = "stopping";
 /// The number of restarts by systemd after which the step fails.
 const MOST_RESTARTS: u64 = 5;
-/// How many seconds a kubelet must run after systemd has restarted it. With some errors, it first reports that its node is Ready.
-const STABLE: i64 = 10;
 
 pub(crate) struct RestartKubelet;
 
@@ -258,53 +256,6 @@ async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Problem>
     Ok((!node.is_ready()).then(|| "the node is not Ready".into()))
 }
 
-/// The service of a kubelet, as its node reports it.
-pub(crate) struct Service {
-    /// Why the kubelet does not work, if the service shows it.
-    pub(crate) problem: Problem,
-    /// When the process started, in seconds. The time comes from the node's clock.
-    started: Option<i64>,
-}
-
-impl Service {
-    /// Reads the state of a unit that runs a kubelet.
-    pub(crate) async fn of(host: &Host, unit: &str) -> Result<Service> {
-        let look = format!(
-            "date +%s; cat /proc/uptime; systemctl show {unit} -p \
-             LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic"
-        );
-        let said = host.run(Command::read(["sh", "-c", &look])).await?;
-        Ok(Service::read(&said.stdout, &host.name, unit))
-    }
-
-    fn read(said: &str, host: &str, unit: &str) -> Service {
-        let times = systemd::times(said);
-        let of = |name: &str| systemd::property(said, name);
-        let is_restarted = of("NRestarts").parse::<u64>().is_ok_and(|restarts| restarts > 0);
-        let is_new = times.is_some_and(|(now, started)| now - started < STABLE);
-        // This text stays the same while systemd restarts the unit again and again.
-        let loops = || {
-            let code = failure::printable(of("ExecMainStatus"));
-            format!("the service {unit} of {host} does not stay up: auto-restart, last exit code {code}")
-        };
-        let problem = match (of("ActiveState"), of("SubState")) {
-            // Another unit can run the kubelet, for example that of k0s.
-            _ if of("LoadState") != "loaded" => None,
-            (_, state) if state.contains("auto-restart") => Some(loops()),
-            ("active", _) => (is_restarted && is_new).then(loops),
-            _ => Some(format!("the service {unit} of {host} is {}", systemd::state(said))),
-        };
-        Service { problem: problem.map(Reason::from), started: times.map(|(_, started)| started) }
-    }
-
-    /// Returns whether the state of a node in the API is older than the kubelet process, and therefore comes from the
-    /// previous process. A kubelet reports its state as soon as it has started.
-    pub(crate) fn is_newer_than(&self, node: &LiveNode) -> bool {
-        let beat = node.ready.as_ref().and_then(|ready| ready.last_heartbeat_time.as_ref());
-        beat.zip(self.started).is_some_and(|(beat, started)| beat.0.as_second() + 1 < started)
-    }
-}
-
 /// The state of a unit, as systemd reports it.
 struct Unit {
     state: String,
@@ -385,28 +336,6 @@ mod tests {
         assert_eq!(systemd::times(&said("490250000")), Some((1_800_000_000, 1_799_999_990)));
         assert_eq!(systemd::times(&said("0")), None);
         assert_eq!(systemd::times("sh: 1: systemctl: not found"), None);
-    }
-
-    #[test]
-    fn a_kubelet_must_run_for_some_time_after_systemd_has_restarted_it() {
-        let problem = |load: &str, state: (&str, &str), restarts: u32, seconds: u32| {
-            let (active, sub) = state;
-            let start = (500 - seconds) * 1_000_000;
-            let said = format!(
-                "1800000000\n500.00 900.00\nNRestarts={restarts}\nExecMainStatus=1\nLoadState={load}\n\
-                 ActiveState={active}\nSubState={sub}\nActiveEnterTimestampMonotonic={start}\n"
-            );
-            super::Service::read(&said, "w1", "kubelet").problem
-        };
-        let loops = "the service kubelet of w1 does not stay up: auto-restart, last exit code 1";
-        let running = ("active", "running");
-        assert_eq!(problem("loaded", running, 0, 1), None);
-        assert_eq!(problem("loaded", running, 3, 9).as_deref(), Some(loops));
-        assert_eq!(problem("loaded", running, 3, 10), None);
-        assert_eq!(problem("loaded", ("activating", "auto-restart"), 0, 60).as_deref(), Some(loops));
-        let stopped = problem("loaded", ("inactive", "dead"), 0, 60);
-        assert_eq!(stopped.as_deref(), Some("the service kubelet of w1 is inactive (dead)"));
-        assert_eq!(problem("not-found", ("inactive", "dead"), 0, 60), None, "another unit runs the kubelet");
     }
 
     use super::*;

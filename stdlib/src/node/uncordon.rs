@@ -1,6 +1,6 @@
 //! `uncordon`: makes a node schedulable again if kup cordoned it.
 
-use crate::node::cordon::{self, CordonOwner, LEFT};
+use crate::scheduling::cordon::{self, CordonOwner, LEFT};
 use crate::verb::*;
 
 pub(crate) struct Uncordon;
@@ -8,13 +8,13 @@ pub(crate) struct Uncordon;
 #[async_trait]
 impl Action for Uncordon {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let node = api::live_node(&api::client(&cx.ports)?, cordon::node_of(cx)?).await?;
+        let node = api::live_node(&api::client(&cx.ports)?, args::node_of(cx)?).await?;
         let claimed = node.cordoned_by.is_some();
         Ok(match cordon::cordon_owner(&node) {
             CordonOwner::None if claimed => needs("uncordoned by hand, still marked by kup", "schedulable"),
             CordonOwner::None => done("schedulable"),
             CordonOwner::Kup => needs("cordoned", "schedulable"),
-            CordonOwner::Other => done(left_cordoned(cordon::node_of(cx)?)),
+            CordonOwner::Other => done(left_cordoned(args::node_of(cx)?)),
         })
     }
 

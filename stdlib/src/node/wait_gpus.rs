@@ -6,7 +6,6 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use crate::api::Source;
 use crate::health::pod::not_ready;
 use crate::inventory;
-use crate::node::cordon;
 use crate::verb::*;
 
 /// How often the node is polled.
@@ -31,7 +30,7 @@ impl Action for WaitGpus {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let reason = format!("checking the GPUs of {}", cordon::node_of(cx)?);
+        let reason = format!("checking the GPUs of {}", args::node_of(cx)?);
         Ok(pending(&Value::Number(0), reason, Duration::ZERO))
     }
 
@@ -44,13 +43,13 @@ impl Action for WaitGpus {
 
 /// Returns how many GPUs the node offered when the plan was made.
 fn wanted(cx: &Context) -> Result<u64> {
-    Ok(cx.inventory.nodes.get(cordon::node_of(cx)?).map_or(0, |node| node.gpu))
+    Ok(cx.inventory.nodes.get(args::node_of(cx)?).map_or(0, |node| node.gpu))
 }
 
 /// Returns what the step still waits for, or `None` if all GPUs are available.
 async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
     let kube = api::client(&cx.ports)?;
-    let name = cordon::node_of(cx)?;
+    let name = args::node_of(cx)?;
     let pods = api::pods_of(&kube, name, Source::Cache);
     let (node, pods) = match futures::try_join!(api::node(&kube, name), pods) {
         Ok(seen) => seen,

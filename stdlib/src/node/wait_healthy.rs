@@ -6,12 +6,10 @@
 
 use crate::api::Source;
 use crate::applications::Watch;
-use crate::etcd::cluster;
 use crate::health::cluster::Rollouts;
-use crate::health::{self, PodStarts, heartbeat, manifests, servers};
+use crate::health::kubelet_service::Service;
+use crate::health::{self, PodStarts, etcd, heartbeat, manifests, servers};
 use crate::host::rancher;
-use crate::node::cordon;
-use crate::node::restart_kubelet::Service;
 use crate::verb::*;
 
 /// How long the rollouts of a cluster may make no progress before the step fails. There is no limit
@@ -71,15 +69,15 @@ impl Scope {
     fn changed(self, cx: &Context) -> impl Iterator<Item = &Node> {
         let nodes = cx.has_new_settings.then(|| cx.inventory.nodes.values()).into_iter().flatten();
         nodes.filter(|node| node.control_plane || node.etcd).filter(move |node| match self {
-            Scope::Node | Scope::Host => cordon::node_of(cx) == Ok(node.name.as_str()),
+            Scope::Node | Scope::Host => args::node_of(cx) == Ok(node.name.as_str()),
             Scope::ControlPlane | Scope::Etcd | Scope::Cluster => true,
         })
     }
 
     fn name(self, cx: &Context) -> Result<String> {
         Ok(match self {
-            Scope::Node => format!("node {}", cordon::node_of(cx)?),
-            Scope::Host => format!("host {}", cordon::node_of(cx)?),
+            Scope::Node => format!("node {}", args::node_of(cx)?),
+            Scope::Host => format!("host {}", args::node_of(cx)?),
             Scope::ControlPlane => "control plane".to_string(),
             Scope::Etcd => "etcd".to_string(),
             Scope::Cluster => "cluster".to_string(),
@@ -137,7 +135,7 @@ async fn check_once(cx: &Context, scope: Scope, is_last: bool, history: &mut His
             None if cx.node.is_none() => health::addons::check(cx).await,
             found => Ok(found),
         },
-        Scope::Etcd => cluster::check(cx).await,
+        Scope::Etcd => etcd::check(cx).await,
         Scope::Cluster => check_cluster(cx, is_last, history).await,
     }
 }
@@ -190,7 +188,7 @@ async fn check_host(cx: &Context) -> Result<Problem> {
 /// state of a process that has ended. If the service has a problem, `is_down` becomes true, and the next check begins with the
 /// service, because the API shows the problem only after 40 seconds, and without its cause.
 async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem> {
-    let name = cordon::node_of(cx)?;
+    let name = args::node_of(cx)?;
     let host = Host::of_any(cx)?;
     let unit = rancher::kubelet_unit(&host);
     if history.is_down

@@ -10,7 +10,6 @@ use kube::api::{Api, ListParams};
 use crate::api::Source;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere, start_causes};
-use crate::node::cordon;
 use crate::verb::*;
 
 /// How often the pods are polled.
@@ -35,7 +34,7 @@ impl Action for NotePods {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
-        let here = api::pods_of(&kube, cordon::node_of(cx)?, Source::Etcd).await?;
+        let here = api::pods_of(&kube, args::node_of(cx)?, Source::Etcd).await?;
         let there: BTreeSet<Owner> = here.iter().filter_map(comes_back).collect();
         let all = of_namespaces(&kube, &there).await?;
         // Controllers with pods that are not Ready now are ignored, because these pods may never become Ready.

@@ -10,7 +10,6 @@
 use super::KUBERNETES;
 use super::repository::core;
 use crate::host::binary::{self, Binary, version_of};
-use crate::node::{install, restart_kubelet};
 use crate::verb::*;
 
 /// The file on a node with the address of its releases.
@@ -80,7 +79,7 @@ async fn stored(host: &Host) -> Result<Option<String>> {
 }
 
 /// Returns the programs of the step that a host has in another version, each with this version.
-async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>> {
+pub(crate) async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>> {
     let version = args::version(cx, "version")?;
     let from = given(cx)?.or(stored(host).await?).unwrap_or_else(|| RELEASES.to_string());
     let names = args::words(cx, "packages").unwrap_or_else(|_| KUBERNETES.map(String::from).to_vec());
@@ -97,12 +96,12 @@ async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>> {
 }
 
 /// Returns the path of the download that will replace a program.
-pub(super) fn next(path: &str) -> String {
+pub(crate) fn next(path: &str) -> String {
     format!("{path}.next")
 }
 
 /// Returns the file in which a host already has a binary, from a download or from before an upgrade.
-async fn kept(host: &Host, binary: &Binary) -> Option<String> {
+pub(crate) async fn kept(host: &Host, binary: &Binary) -> Option<String> {
     for path in [next(&binary.path), binary::previous(&binary.path)] {
         if version_of(host, &path).await.is_ok_and(|version| version == binary.version) {
             return Some(path);
@@ -187,7 +186,7 @@ impl Action for Download {
 }
 
 /// Starts the download of the missing programs, or follows the one with this handle. At its end, verifies them.
-async fn download(cx: &Context, host: &Host, handle: Option<&Value>) -> Result<Progress> {
+pub(crate) async fn download(cx: &Context, host: &Host, handle: Option<&Value>) -> Result<Progress> {
     let running = match handle {
         Some(handle) => binary::poll_download(cx, host, handle).await?,
         None => binary::start_download(cx, host, &missing(cx, host).await?).await?,
@@ -200,72 +199,4 @@ async fn download(cx: &Context, host: &Host, handle: Option<&Value>) -> Result<P
         host.change(&["mv", "-f", &verified, &next(&binary.path)]).await?;
     }
     Ok(Progress::Done(Value::None))
-}
-
-/// Implements `install`.
-pub(crate) struct Install;
-
-#[async_trait]
-impl Action for Install {
-    async fn check(&self, cx: &Context) -> Result<Check> {
-        let host = Host::of(cx)?;
-        let version = args::version(cx, "version")?;
-        let outdated = outdated(cx, &host).await?;
-        let Some(newest) = outdated.iter().map(|(_, now)| now).max() else {
-            return Ok(done(format!("{} has {version}", host.name)));
-        };
-        if *newest > version && !args::is(cx, "down", "allow") {
-            return Err(install::newer(&host, "programs", &version));
-        }
-        let before = outdated.iter().map(|(binary, now)| (binary.asset.clone(), Value::Version(now.clone())));
-        Ok(needs_with(newest.to_string(), version.to_string(), Value::Record(before.collect())))
-    }
-
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        install(cx, None).await
-    }
-
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        install(cx, Some(handle)).await
-    }
-
-    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let host = Host::of(cx)?;
-        let old = |name: &str| match before.get(name) {
-            Some(Value::Version(old)) => Some((host.program(name)?, old)),
-            _ => None,
-        };
-        // Without a new file and a new process, the step has not changed the kubelet.
-        let mut has_new_kubelet =
-            restart_kubelet::reports_version(cx, &host, &args::version(cx, "version")?).await;
-        for (program, version) in KUBERNETES.into_iter().filter_map(old) {
-            has_new_kubelet |= version_of(&host, &program.path).await? != *version;
-            binary::swap_back(&host, &program.path, version).await?;
-        }
-        match old("kubelet").filter(|_| has_new_kubelet) {
-            Some((_, version)) => restart_kubelet::go_back(cx, &host, Some(version.clone())).await,
-            None => Ok(()),
-        }
-    }
-}
-
-/// Downloads what is missing, and then replaces the programs.
-async fn install(cx: &Context, handle: Option<&Value>) -> Result<Progress> {
-    let host = Host::of(cx)?;
-    if let running @ Progress::Pending { .. } = download(cx, &host, handle).await? {
-        return Ok(running);
-    }
-    for (binary, _) in outdated(cx, &host).await? {
-        let next = next(&binary.path);
-        // The swap overwrites the previous program.
-        match kept(&host, &binary).await {
-            Some(path) if path == next => {}
-            Some(previous) => host.change(&["ln", "-f", &previous, &next]).await?,
-            None => {
-                return Err(Failure::transient(format!("{next} on {} is not {}", host.name, binary.version)));
-            }
-        }
-        binary::swap(&host, &next, &binary.path).await?;
-    }
-    Ok(Progress::Done(Value::Version(args::version(cx, "version")?)))
 }

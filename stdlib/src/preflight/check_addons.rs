@@ -7,11 +7,12 @@ use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use kube::api::ObjectMeta;
 
+use crate::api::{images_of, without_tag};
+use crate::dated_table::{DatedTable, table};
 use crate::finding::ADDON;
 use crate::host::rancher::RKE2;
-use crate::kubeadm::registry::without_tag;
 use crate::release::{Dated, numbers};
-use crate::tables::{DatedTable, table};
+use crate::scheduling::kured::reboots;
 use crate::verb::*;
 
 #[derive(Deserialize)]
@@ -108,29 +109,6 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         false => format!("add-ons: {}", known.join(", ")),
     };
     findings.conclude(summary, "upgrade these add-ons first")
-}
-
-/// Warns about kured, which reboots nodes: a second control plane node may be away during the upgrade of another one. kured waits while its lock is taken.
-/// <https://kured.dev/docs/operation/#disabling-reboots>
-pub(crate) fn reboots(set: &DaemonSet) -> Option<Finding> {
-    const LOCK: &str = "weave.works/kured-node-lock";
-    let program = |image: &String| without_tag(image).rsplit('/').next() == Some("kured");
-    let is_held = || api::annotation(&set.metadata, LOCK).is_some_and(|lock| lock.contains("\"manual\""));
-    if !images_of(&set.spec.template).any(program) || is_held() {
-        return None;
-    }
-    let namespace = api::namespace(&set.metadata);
-    let name = api::name(&set.metadata);
-    let annotate = format!("kubectl -n {namespace} annotate daemonset {name} {LOCK}");
-    let text = "kured may reboot a node while another one is upgraded";
-    let hint = format!(
-        "hold it back during the upgrade: `{annotate}='{{\"nodeID\":\"manual\"}}'`, and afterwards `{annotate}-`"
-    );
-    Some(ADDON.at("kured", text).with_hint(hint))
-}
-
-fn images_of(template: &PodTemplateSpec) -> impl Iterator<Item = &String> {
-    template.spec.iter().flat_map(|spec| &spec.containers).flat_map(|container| &container.image)
 }
 
 /// An add-on in the cluster.

@@ -1,42 +1,13 @@
 //! `check bad releases`: checks that the target is not a release with known serious bugs.
 
 use crate::finding::BAD_RELEASE;
-use crate::release::{Dated, Weight};
-use crate::tables::{DatedTable, table};
+use crate::release::Weight;
+use crate::release::bad_releases::{TABLE, bugs_of};
 use crate::verb::*;
-
-#[derive(Deserialize)]
-pub(crate) struct Table {
-    #[serde(flatten)]
-    dated: Dated,
-    release: Vec<BadRelease>,
-}
-
-/// A range of releases with the same bug.
-#[derive(Deserialize)]
-struct BadRelease {
-    from: Version,
-    fixed: Version,
-    weight: Weight,
-    what: String,
-    source: String,
-}
-
-pub(crate) static TABLE: DatedTable<Table> = table!("bad_releases.toml");
 
 /// Implements `check bad releases`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     judge(&args::version(cx, "to")?)
-}
-
-/// Returns the bug for which this check refuses a release.
-pub(crate) fn why_refused(version: &Version) -> Option<&'static str> {
-    bugs_of(version).find(|bad| bad.weight == Weight::Refuse).map(|bad| bad.what.as_str())
-}
-
-fn bugs_of(version: &Version) -> impl Iterator<Item = &'static BadRelease> {
-    let release = version.release();
-    TABLE.release.iter().filter(move |bad| bad.from <= release && release < bad.fixed)
 }
 
 fn judge(to: &Version) -> Result<Note> {
@@ -83,12 +54,5 @@ mod tests {
                 .unwrap()
                 .ends_with("note: kup's table of bad releases ends before v1.39 (2026-12-20)")
         );
-    }
-
-    #[test]
-    fn every_entry_has_a_source_and_a_fixed_release() {
-        for bad in &TABLE.release {
-            assert!(bad.from < bad.fixed && !bad.source.is_empty(), "{}", bad.what);
-        }
     }
 }

@@ -1,10 +1,10 @@
 //! `check certificates`: checks that the certificates of every control plane node, and their CAs,
 //! are valid for long enough. An upgrade renews the certificates, but never the CAs and kubelet.conf.
 
+use crate::components::settings::Kubelet;
 use crate::host::{facts, try_together};
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate;
-use crate::kubeadm::settings::Kubelet;
 use crate::verb::*;
 
 const AUTHORITY: &str = "an authority is never renewed by kubeadm: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/";

@@ -1,12 +1,13 @@
 //! `check etcd`: checks that kup knows the host of every etcd member, that etcd is healthy, and that its release can be upgraded
 //! without losing data. Without this check, a missing member or an unknown etcd would only be noticed during the upgrade.
 
-use crate::etcd::cluster::Etcd;
+use crate::components::configuration::CLUSTER;
+use crate::components::etcd::cluster::Etcd;
 use crate::etcd::releases::{self, Upgrade};
 use crate::etcd::snapshot_tool::{self, SnapshotTool};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
+use crate::health::etcd;
 use crate::host::rancher::embedded_etcd;
-use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::etcd_servers;
 use crate::verb::*;
 
@@ -17,7 +18,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         if args::is(cx, "embedded", "refuse") {
             embedded_etcd::refuse(&Host::named(cx, first))?;
         }
-        return embedded_etcd::check(cx, &embedded).await.map(Into::into);
+        return etcd::check_embedded(cx, &embedded).await.map(Into::into);
     }
     let known: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
     let Some(first) = known.first() else {

@@ -3,66 +3,17 @@
 
 use indexmap::IndexMap;
 
+use crate::components::configuration::CLUSTER;
+use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::{KUBEADM_CONFIGURATION, REMOVED_FLAG};
 use crate::host::facts::{self, Facts};
+use crate::host::flags::{self, Flags, MANIFESTS};
 use crate::host::try_together;
-use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::expected_pod;
-use crate::kubeadm::flags::{self, Flags, MANIFESTS};
-use crate::kubeadm::settings::{self, Holds, Kubelet};
-use crate::release::Dated;
-use crate::tables::{DatedTable, table};
+use crate::release::removed_flags::{
+    GATES, KmsV1, TABLE, gate, gates_in, gone, of_component, of_flags, of_kubeadm,
+};
 use crate::verb::*;
-
-const GATES: &str = "feature-gates";
-
-#[derive(Deserialize)]
-pub(crate) struct Table {
-    #[serde(flatten)]
-    dated: Dated,
-    flag: Vec<Flag>,
-    gates: Vec<Removed>,
-    locked: Vec<Locked>,
-    plugin: Vec<Removed>,
-    version: Vec<Removed>,
-    scheduler_plugin: Vec<Removed>,
-    kms_v1: KmsV1,
-}
-
-/// Feature gates that only take one value.
-#[derive(Deserialize)]
-struct Locked {
-    since: Minor,
-    value: bool,
-    names: Vec<String>,
-}
-
-/// Since when the first version of KMS needs a feature gate.
-#[derive(Deserialize)]
-struct KmsV1 {
-    since: Minor,
-    gate: String,
-}
-
-#[derive(Deserialize)]
-struct Flag {
-    component: String,
-    names: Vec<String>,
-    removed: Minor,
-    #[serde(default)]
-    kubeadm_takes_out: bool,
-}
-
-/// Feature gates, plugins, or versions of a configuration.
-#[derive(Deserialize)]
-struct Removed {
-    /// `kubeadm` for its own feature gates. The components of Kubernetes share all others.
-    component: Option<String>,
-    names: Vec<String>,
-    removed: Minor,
-}
-
-pub(crate) static TABLE: DatedTable<Table> = table!("removed_flags.toml");
 
 /// Implements `check flags`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -167,7 +118,7 @@ fn of_kubelet(kubelet: &Kubelet, to: Minor) -> Vec<String> {
         gates.extend(gates_in(file).map(|(name, value)| (name, (value, path.as_str()))));
     }
     for source in &kubelet.sources {
-        let texts = removed_flags("kubelet", &source.flags, source.is_kubeadms, to);
+        let texts = of_flags("kubelet", &source.flags, source.is_kubeadms, to);
         found.extend(texts.into_iter().map(|text| format!("{text}: {}", source.place)));
         let switches = flags::switches(&source.flags, GATES);
         gates.extend(switches.map(|(name, value)| (name, (value, source.place.as_str()))));
@@ -175,11 +126,6 @@ fn of_kubelet(kubelet: &Kubelet, to: Minor) -> Vec<String> {
     let text = |(name, (value, place))| Some(format!("{}: {place}", gate("kubelet", name, value, to)?));
     found.extend(gates.into_iter().filter_map(text));
     found
-}
-
-fn gates_in(configuration: &Json) -> impl Iterator<Item = (&str, bool)> {
-    let gates = configuration["featureGates"].as_object().into_iter().flatten();
-    gates.map(|(name, value)| (name.as_str(), *value != false))
 }
 
 /// Returns what kubeadm would write from the ClusterConfiguration, unless it is `known` from a manifest already. kubeadm
@@ -190,79 +136,10 @@ fn of_configuration(cluster: &Json, known: &[String], to: Minor) -> Vec<String> 
     new.map(|text| format!("the ClusterConfiguration: {text}")).collect()
 }
 
-/// Returns the feature gates of kubeadm itself that a release has removed. Each makes the ClusterConfiguration invalid.
-pub(crate) fn of_kubeadm(cluster: &Json, to: Minor) -> Vec<String> {
-    let rows = TABLE.gates.iter().filter(|row| row.component.as_deref() == Some("kubeadm"));
-    let used: Vec<&str> = gates_in(cluster).map(|(name, _)| name).collect();
-    gone(rows, &used, "the ClusterConfiguration: kubeadm has the feature gate", to)
-}
-
-/// Returns the flags, feature gates and admission plugins of a component that the target does not accept. `kubeadms` means
-/// that kubeadm wrote the flags. kubeadm then drops some of them by itself during the upgrade.
-pub fn of_component(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> Vec<String> {
-    let mut found = removed_flags(component, flags, kubeadms, to);
-    // etcd has feature gates that are independent of Kubernetes.
-    let gates: IndexMap<&str, bool> = flags::switches(flags, GATES).filter(|_| component != "etcd").collect();
-    found.extend(gates.into_iter().filter_map(|(name, value)| gate(component, name, value, to)));
-    let lists = ["enable-admission-plugins", "disable-admission-plugins"].map(|name| flags.get(name));
-    let plugins: Vec<&str> = lists.into_iter().flatten().flat_map(|list| flags::listed(list)).collect();
-    found.extend(gone(&TABLE.plugin, &plugins, &format!("{component} has the admission plugin"), to));
-    found
-}
-
-/// Returns the minor releases whose kubeadm takes a flag away from the kubelet. Later ones do not do this.
-pub(crate) fn kubelet_stops() -> Vec<Minor> {
-    taken_from_kubelet().map(|flag| flag.removed).collect()
-}
-
-/// Returns the minor release whose kubeadm takes this flag away from the kubelet.
-pub(crate) fn taken_out_by(name: &str) -> Option<Minor> {
-    taken_from_kubelet().find(|flag| flag.names.iter().any(|known| known == name)).map(|flag| flag.removed)
-}
-
-fn taken_from_kubelet() -> impl Iterator<Item = &'static Flag> {
-    TABLE.flag.iter().filter(|flag| flag.component == "kubelet" && flag.kubeadm_takes_out)
-}
-
-fn removed_flags(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -> Vec<String> {
-    let mut found = Vec::new();
-    let known = TABLE.flag.iter().filter(|flag| flag.component == component && flag.removed <= to);
-    for flag in known.filter(|flag| !(kubeadms && flag.kubeadm_takes_out)) {
-        for name in flag.names.iter().filter(|name| flags.contains_key(*name)) {
-            found.push(format!("{component} has --{name}, which is gone since {}", flag.removed));
-        }
-    }
-    found
-}
-
-/// Returns a sentence that begins with `start` for each of the used names that the target has removed.
-fn gone<'t>(
-    rows: impl IntoIterator<Item = &'t Removed>,
-    used: &[&str],
-    start: &str,
-    to: Minor,
-) -> Vec<String> {
-    let rows = rows.into_iter().filter(|row| row.removed <= to);
-    let names = rows.flat_map(|row| row.names.iter().map(move |name| (name, row)));
-    let names = names.filter(|(name, _)| used.contains(&name.as_str()));
-    names.map(|(name, row)| format!("{start} {name}, which is gone since {}", row.removed)).collect()
-}
-
-fn gate(who: &str, name: &str, value: bool, to: Minor) -> Option<String> {
-    let has = |names: &[String]| names.iter().any(|known| known == name);
-    let mut shared = TABLE.gates.iter().filter(|gates| gates.component.is_none());
-    if let Some(gone) = shared.find(|gates| gates.removed <= to && has(&gates.names)) {
-        return Some(format!("{who} has the feature gate {name}, which is gone since {}", gone.removed));
-    }
-    let is_broken = |lock: &&Locked| lock.since <= to && lock.value != value && has(&lock.names);
-    let Locked { since, value: only, .. } = TABLE.locked.iter().find(is_broken)?;
-    Some(format!("{who} has the feature gate {name}={value}, which is locked to {only} since {since}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubeadm::settings::tests::{SHOW, unit};
+    use crate::components::settings::tests::{SHOW, unit};
     use crate::testing::bench::Bench;
     use dsl::value::Value;
 
@@ -354,20 +231,6 @@ mod tests {
                 .unwrap()
                 .contains("note: kup's table of removed flags ends before v1.39")
         );
-    }
-
-    #[test]
-    fn each_entry_is_unique_and_has_a_source() {
-        let table: toml::Table = include_str!("removed_flags.toml").parse().unwrap();
-        for list in ["flag", "plugin", "version", "scheduler_plugin"] {
-            let rows = table[list].as_array().unwrap();
-            assert!(rows.iter().all(|row| !row["source"].as_str().unwrap().is_empty()), "{list}");
-        }
-        let mut names: Vec<&String> = TABLE.gates.iter().flat_map(|gates| &gates.names).collect();
-        let all = names.len();
-        names.sort();
-        names.dedup();
-        assert_eq!(names.len(), all);
     }
 
     #[tokio::test]

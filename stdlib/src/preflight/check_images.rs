@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::components::configuration::CLUSTER;
+use crate::components::settings::{self, Kubelet};
+use crate::dated_table::{DatedTable, table};
 use crate::finding::IMAGE_REGISTRY;
 use crate::host::facts;
-use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::registry::{self, DEFAULT, text};
-use crate::kubeadm::settings::{self, Kubelet};
 use crate::release::Dated;
-use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]

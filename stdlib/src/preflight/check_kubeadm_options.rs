@@ -6,9 +6,10 @@ use k8s_openapi::api::core::v1::PodTemplateSpec;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 
 use crate::api::LiveNode;
+use crate::components::configuration::CLUSTER;
+use crate::components::settings::RUNTIMES;
 use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::facts;
-use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::{addons, smooth};
@@ -101,14 +102,6 @@ fn old_cgroups(cx: &Context, to: &Version) -> Option<Finding> {
     let never = "kubeadm would stop after the first changes".to_string();
     (!places.is_empty()).then(|| Finding { places, never, ..CGROUPS.on("", text).with_hint(hint) })
 }
-
-/// Runtimes by the names that nodes report, what is in the paths of their sockets, and the usual one.
-/// <https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/#installing-runtime>
-pub(crate) const RUNTIMES: [(&str, &str, &str); 3] = [
-    ("containerd", "containerd", "unix:///var/run/containerd/containerd.sock"),
-    ("cri-o", "crio", "unix:///var/run/crio/crio.sock"),
-    ("docker", "docker", "unix:///var/run/cri-dockerd.sock"),
-];
 
 /// Returns a finding if kubeadm would use another container runtime than the kubelet: it reads the socket from an annotation as old as the
 /// node. <https://github.com/kubernetes/kubeadm/issues/2870>

@@ -1,12 +1,12 @@
 //! `check kubelet configuration`: checks that kubeadm would write the same configuration for each kubelet as the node has now.
 //! kubeadm builds it from the configuration stored in the cluster and a folder of patches. An upgrade loses manual changes on a node.
 
+use crate::components::configuration::{KUBELET, refuse_other_clusters};
+use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::{DANGEROUS_LOSS, LOST_FLAG};
 use crate::host::{facts, try_together};
-use crate::kubeadm::configuration::{KUBELET, refuse_other_clusters};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::settings::{self, Holds, Kubelet};
 use crate::kubeadm::{losses, options, upload_configuration};
 use crate::preflight::check_machines::{SWAPS, has_swap};
 use crate::verb::*;
@@ -156,8 +156,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::components::settings::tests::{SHOW, unit};
     use crate::kubeadm::kubelet_certificate::tests::{EXPIRED, kubeconfig};
-    use crate::kubeadm::settings::tests::{SHOW, unit};
     use crate::testing::bench::Bench;
 
     const KEPT: &str =

@@ -4,15 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use crate::components::settings::{self, Holds, Kubelet};
+use crate::dated_table::{DatedTable, table};
 use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, RUNTIME, SWAP};
 use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
+use crate::host::flags::{self, MANIFESTS};
 use crate::host::try_together;
-use crate::kubeadm::flags::{self, MANIFESTS};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
-use crate::kubeadm::settings::{self, Holds, Kubelet};
 use crate::preflight::tools;
 use crate::release::{Dated, Weight, numbers};
-use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 /// The command that lists the active swap.
@@ -367,8 +367,8 @@ fn duplicate_machine_ids(all: &[Facts], findings: &mut Findings) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::components::settings::tests::{SHOW, unit};
     use crate::kubeadm::kubelet_certificate::tests::{EXPIRED, kubeconfig};
-    use crate::kubeadm::settings::tests::{SHOW, unit};
     use crate::testing::NOW;
     use crate::testing::bench::Bench;
     use dsl::value::Value;

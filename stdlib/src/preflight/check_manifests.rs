@@ -4,15 +4,16 @@
 
 use indexmap::{IndexMap, IndexSet};
 
+use crate::components::configuration::{self, CLUSTER};
+use crate::components::settings;
 use crate::finding::{DANGEROUS_LOSS, ETCD_FILES, LOST_FLAG, PATCHES, STRAY_MANIFEST};
 use crate::host::facts::{self, Facts, NamedCommand};
+use crate::host::flags::MANIFESTS;
 use crate::host::try_together;
-use crate::kubeadm::configuration::{self, CLUSTER};
 use crate::kubeadm::expected_pod::{self, DATA_FOLDER, Settings, TABLE};
-use crate::kubeadm::flags::MANIFESTS;
 use crate::kubeadm::losses::Change;
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::{manifest, options, settings, upload_configuration};
+use crate::kubeadm::{manifest, options, upload_configuration};
 use crate::verb::*;
 
 const FOLDER: NamedCommand = ("files", "ls -A /etc/kubernetes/manifests");

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::components::installers::is_kubeadm;
 use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
 use crate::host::{binary, rancher, together};
 use crate::node::package_repository;
@@ -14,7 +15,6 @@ use crate::packages::trusted_key::{SOON, TrustedKey};
 use crate::packages::{
     KUBERNETES, Packages, apt_login, files, kubernetes, lifted, madison, offered, other_channel, words_of,
 };
-use crate::preflight::check_version_skew::is_kubeadm;
 use crate::release::Weight;
 use crate::verb::*;
 

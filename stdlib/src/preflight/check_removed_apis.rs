@@ -8,11 +8,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ObjectMeta};
 
+use crate::components::settings;
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
 use crate::host::facts::{self, Facts, NamedCommand};
+use crate::host::flags::MANIFESTS;
 use crate::host::try_together;
-use crate::kubeadm::flags::MANIFESTS;
-use crate::kubeadm::settings;
 use crate::preflight::removed_apis::{self, Removed};
 use crate::verb::*;
 

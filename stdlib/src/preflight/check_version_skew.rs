@@ -1,14 +1,15 @@
 //! `check version skew`: checks that the cluster can be upgraded to the target. An upgrade goes up by one minor
 //! release at most and never down, and all components must stay within the limits of Kubernetes' version skew policy.
 
-use engine::law::is_combined;
 use jiff::civil::Date;
 
+use crate::components::configuration::CLUSTER;
+use crate::components::installers::is_kubeadm;
 use crate::finding::{KUBELET_TOO_NEW, PRE_RELEASE, VERSION_SKEW};
 use crate::inventory;
-use crate::kubeadm::configuration::CLUSTER;
 use crate::kubeadm::{emulation, installer};
 use crate::release::RELEASES;
+use crate::release::skew::{apiservers, lag, unknown_apiserver, versions};
 use crate::verb::*;
 
 /// Implements `check version skew`.
@@ -120,26 +121,6 @@ fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<
     Ok(Note::from(format!("{low} to {target}, {hop}{notes}")).with_warnings(is_late.then_some(warning)))
 }
 
-/// Returns the failure for a cluster without the version of an apiserver.
-pub(crate) fn unknown_apiserver() -> Failure {
-    Failure::last("the version of the apiserver is not known")
-        .with_hint("look at the image tag of the pods `kube-apiserver-NODE`")
-}
-
-/// Returns the versions of a component by node, without vendor suffixes.
-fn versions(cluster: &Inventory, of: fn(&Node) -> Option<&Version>) -> Vec<(&str, Version)> {
-    cluster.nodes.values().filter_map(|node| Some((node.name.as_str(), of(node)?.release()))).collect()
-}
-
-/// Returns the apiservers by node. A managed control plane counts as one apiserver.
-pub(crate) fn apiservers(cluster: &Inventory) -> Vec<(&str, Version)> {
-    let of_nodes = versions(cluster, Node::server_version);
-    match &cluster.version {
-        Some(version) if of_nodes.is_empty() => vec![("the cluster", version.release())],
-        _ => of_nodes,
-    }
-}
-
 /// Checks that no node has a newer version of a component than the target.
 fn not_newer(cluster: &Inventory, what: &str, all: &[(&str, Version)], to: &Version) -> Result<()> {
     let Some((node, version)) = all.iter().find(|(_, version)| *version > to.release()) else {
@@ -184,12 +165,6 @@ fn upward(low: &Version, unfinished: &str, to: &Version) -> Result<()> {
         return Err(Failure::last(format!("{low} to {to} skips {next}{on}")).with_hint(hint));
     }
     Ok(())
-}
-
-/// Returns how many minor releases a kubelet may be older than the newest apiserver: three, or two
-/// before v1.25. https://kubernetes.io/releases/version-skew-policy/
-pub fn lag(kubelet: Minor) -> u32 {
-    if kubelet.minor < 25 { 2 } else { 3 }
 }
 
 /// Returns a text about a kubelet that is too old for an apiserver of the version `to`, or `None` if it is not.
@@ -257,12 +232,6 @@ fn advice(cluster: &Inventory, kubelets: &[(&str, Version)], oldest: &Version, n
         "the control plane is older than all workers, for example because it was restored: to upgrade it, accept this in an \
          upgrade of the whole cluster{such_as}; to take the kubelets back{back}"
     )
-}
-
-/// Returns whether the playbooks for kubeadm can change the cluster. Its apiservers are static pods, but those of RKE2 are too.
-pub(crate) fn is_kubeadm(cluster: &Inventory) -> bool {
-    let is_server = |node: &Node| node.apiserver.is_some() && !node.kubelet.as_ref().is_some_and(is_combined);
-    cluster.nodes.values().any(is_server)
 }
 
 /// Returns notes for the user that do not stop the upgrade.

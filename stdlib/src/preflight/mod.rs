@@ -4,19 +4,18 @@ use runtime::action::Verb;
 
 use crate::checks::check;
 
-pub(crate) mod budget_operators;
 pub(crate) mod check_addons;
 pub mod check_apis;
-pub(crate) mod check_bad_releases;
+mod check_bad_releases;
 mod check_certificate_requests;
 mod check_certificates;
-pub(crate) mod check_disruption_budgets;
+mod check_disruption_budgets;
 mod check_drains;
 mod check_etcd;
-pub mod check_flags;
+mod check_flags;
 mod check_helm_releases;
 pub(crate) mod check_images;
-pub(crate) mod check_kubeadm_options;
+mod check_kubeadm_options;
 mod check_kubelet_configuration;
 pub(crate) mod check_machines;
 mod check_manifests;
@@ -25,14 +24,13 @@ mod check_packages;
 mod check_removed_apis;
 mod check_requests;
 mod check_single_points;
-pub mod check_version_skew;
-pub(crate) mod check_webhooks;
+mod check_version_skew;
+mod check_webhooks;
 pub(crate) mod removed_apis;
-pub(crate) mod scheduling;
 mod tools;
 
 pub use self::check_addons::is_addon;
-pub use self::scheduling::{may_take, selects};
+pub use crate::scheduling::{may_take, selects};
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {

@@ -3,8 +3,8 @@
 use dsl::value::Minor;
 use serde::Deserialize;
 
+use crate::dated_table::{DatedTable, table};
 use crate::release::Dated;
-use crate::tables::{DatedTable, table};
 
 /// The table of removed APIs.
 #[derive(Deserialize)]

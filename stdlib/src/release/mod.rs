@@ -1,14 +1,17 @@
 //! The table of Kubernetes minor releases (`versions.toml`), with the date of its last update.
 //! A release that is newer than the table is reported as unknown, but never rejected.
 
+pub(crate) mod bad_releases;
 pub mod patches;
+pub mod removed_flags;
+pub mod skew;
 
 use dsl::value::{Minor, Version};
 use engine::upgrade_path::ReleaseTable;
 use jiff::civil::Date;
 use serde::Deserialize;
 
-use crate::tables::{DatedTable, table};
+use crate::dated_table::{DatedTable, table};
 
 /// A minor release.
 #[derive(Debug, Deserialize)]
@@ -77,7 +80,7 @@ impl Table {
         ReleaseTable {
             releases: self.release.iter().filter(|release| release.candidate.is_none()).map(stop).collect(),
             kubelet_skew: self.kubelets_behind,
-            kubelet_stops: crate::preflight::check_flags::kubelet_stops(),
+            kubelet_stops: removed_flags::kubelet_stops(),
         }
     }
 

@@ -9,8 +9,8 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 use super::RELEASES;
-use crate::preflight::check_bad_releases::why_refused;
-use crate::tables::{DatedTable, table};
+use crate::dated_table::{DatedTable, table};
+use crate::release::bad_releases::why_refused;
 
 /// How old a patch must be, unless the user sets another age. Most regressions are reported in the first days.
 pub const DEFAULT_AGE: Duration = Duration::from_secs(7 * DAY);

@@ -1,24 +1,13 @@
 //! `check addresses`: sends a GET request from this machine to each address. A plan sends nothing, and only checks the form of
 //! the addresses.
 
-use http::Uri;
-use runtime::address::Address;
-use runtime::port::HttpClient;
-
+use crate::health::address::ask;
+pub use crate::health::address::mistake;
 use crate::verb::*;
 
 /// The hint for a text that is not an address.
 pub const HOW_TO_WRITE: &str =
     "write it like https://shop.example/healthz, and put commas between several addresses";
-
-/// Returns why kup cannot send requests to an address.
-pub fn mistake(url: &str) -> Option<String> {
-    let uri = url.parse::<Uri>().unwrap_or_default();
-    if Address(url).has_login() {
-        return Some("an address in `url` has a login; name one that needs no login".to_string());
-    }
-    (!matches!(uri.scheme_str(), Some("http" | "https"))).then(|| format!("`{url}` is not an address"))
-}
 
 pub(crate) struct CheckAddresses;
 
@@ -44,20 +33,6 @@ impl Action for CheckAddresses {
         }
         // The pods behind an address may just be starting.
         Err(Failure::transient(failed.join("; ")).with_hint("try it on this machine: curl --include ADDRESS"))
-    }
-}
-
-/// Describes the answer of an address. As for a probe of Kubernetes, a status from 200 to 399 is a success.
-pub(crate) async fn ask(http: &dyn HttpClient, url: &str) -> Result<String, String> {
-    let mut answer = http.send("GET", url, &[], "").await;
-    // The client reads no large page, and only the status is needed.
-    if answer.error.contains("length limit") {
-        answer = http.send("HEAD", url, &[], "").await;
-    }
-    match answer.status {
-        0 => Err(format!("{url} does not answer: {}", answer.error)),
-        status @ 200..400 => Ok(format!("{url} answers {status}")),
-        status => Err(format!("{url} answers {status}")),
     }
 }
 

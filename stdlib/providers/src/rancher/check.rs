@@ -8,6 +8,7 @@ use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
 
 use crate::rancher::ingress;
 use stdlib::etcd::releases;
+use stdlib::health::etcd;
 use stdlib::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
 use stdlib::host::{binary, everywhere};
 use stdlib::preflight::selects;
@@ -151,7 +152,7 @@ async fn datastore(
         return Err(Failure::last(format!("no server of {} has an embedded etcd, so kup cannot save its datastore", distribution.name))
             .with_hint("save it yourself first (of SQLite the folder server/db, of a database by its own tools), then allow it: unsaved=allow"));
     }
-    let summary = embedded_etcd::check(cx, &members).await?;
+    let summary = etcd::check_embedded(cx, &members).await?;
     let servers: Vec<&Version> = members.iter().filter_map(|node| node.kubelet.as_ref()).collect();
     releases::judge_bundled(findings, &servers, to, distribution.mark);
     Ok(summary)

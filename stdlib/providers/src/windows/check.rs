@@ -2,9 +2,8 @@
 //! must run as a service without flags that the target has removed, and the node must be able to download the target release.
 
 use crate::windows::{self, Program};
-use stdlib::host::{binary, try_together};
-use stdlib::kubeadm::flags;
-use stdlib::preflight::check_flags::of_component;
+use stdlib::host::{binary, flags, try_together};
+use stdlib::release::removed_flags::of_component;
 use stdlib::verb::*;
 
 /// Implements `check windows nodes`.

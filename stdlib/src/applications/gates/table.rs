@@ -5,10 +5,10 @@ use engine::applications::Problems;
 use jiff::Timestamp;
 use runtime::syntax::toml_mistake;
 
-use crate::tables::DatedTable;
+use crate::dated_table::{DatedTable, table};
 use crate::verb::*;
 
-pub(crate) static TABLE: DatedTable<Table> = DatedTable::new("gates.toml", include_str!("../gates.toml"));
+pub(crate) static TABLE: DatedTable<Table> = table!("gates.toml" in "..");
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -2,8 +2,9 @@
 
 use runtime::port::ShellError;
 
-use crate::host::binary;
-use crate::verb::*;
+use crate::args;
+use crate::basics::*;
+use crate::host::{Host, binary, failure};
 
 pub mod embedded_etcd;
 

@@ -1,7 +1,7 @@
 //! Tests of the check of a kubelet's certificate, and certificates that other tests use too.
 
 use super::*;
-use crate::kubeadm::settings::tests::{SHOW, unit};
+use crate::components::settings::tests::{SHOW, unit};
 use crate::testing::bench::Bench;
 
 /// Certificates that openssl made. The clock of the tests shows 2026-11-21.

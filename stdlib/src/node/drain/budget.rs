@@ -9,8 +9,8 @@ use kube::api::{Api, ListParams};
 use kube::core::Selector;
 
 use crate::health;
-use crate::node::cordon::CORDONED;
-use crate::preflight::scheduling::{is_selected, is_tolerated};
+use crate::scheduling::cordon::CORDONED;
+use crate::scheduling::{is_selected, is_tolerated};
 use crate::verb::*;
 
 /// The maximum number of nodes to look up, because this is repeated every few seconds, and to name.

@@ -14,9 +14,9 @@ use k8s_openapi::api::storage::v1::VolumeAttachment;
 use runtime::pod;
 
 use crate::api::{Source, Spec};
-use crate::applications::{Watch, marks};
-use crate::node::cordon::{self, CordonOwner};
-use crate::preflight::scheduling::may_take;
+use crate::applications::Watch;
+use crate::scheduling::cordon::{self, CordonOwner};
+use crate::scheduling::{marks, may_take};
 use crate::verb::*;
 use eviction::EvictionResult;
 use filters::{AllowedEvictions, SortedPods};
@@ -53,7 +53,7 @@ pub(crate) struct Drain;
 impl Action for Drain {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let kube = api::client(&cx.ports)?;
-        let name = cordon::node_of(cx)?;
+        let name = args::node_of(cx)?;
         // The plan has shown what to evict, and `start` lists the pods anyway.
         if cx.is_large_run() && !api::live_node(&kube, name).await?.is_unschedulable {
             return Ok(needs("schedulable", "empty"));
@@ -78,7 +78,7 @@ impl Action for Drain {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let work = begin_drain(cx, &api::client(&cx.ports)?, cordon::node_of(cx)?).await?;
+        let work = begin_drain(cx, &api::client(&cx.ports)?, args::node_of(cx)?).await?;
         if work.pods.is_empty() && work.leaves_balancers.is_none() {
             return Ok(Progress::Done(Value::Text("nothing to evict".into())));
         }
@@ -87,7 +87,7 @@ impl Action for Drain {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
-        let name = cordon::node_of(cx)?;
+        let name = args::node_of(cx)?;
         let mut work = DrainState::from_value(handle)?;
         let (reason, again) = match step(cx, &kube, name, &mut work, pod::uid().as_deref()).await {
             Ok(None) => return Ok(Progress::Done(Value::Text(work.summary()))),
@@ -106,7 +106,7 @@ impl Action for Drain {
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         cordon::uncordon_step(cx).await?;
         match Watch::of(cx) {
-            Some(_) => surge::undo(&api::client(&cx.ports)?, cordon::node_of(cx)?).await,
+            Some(_) => surge::undo(&api::client(&cx.ports)?, args::node_of(cx)?).await,
             None => Ok(()),
         }
     }

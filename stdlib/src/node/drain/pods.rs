@@ -11,9 +11,8 @@ use kube::api::ListParams;
 
 use super::eviction::Target;
 use crate::applications::REPLACED;
-use crate::node::cordon::UNSCHEDULABLE;
-use crate::preflight::budget_operators;
-use crate::preflight::scheduling::is_about;
+use crate::scheduling::cordon::UNSCHEDULABLE;
+use crate::scheduling::{budget_operators, is_about};
 use crate::verb::*;
 
 thread_local! {

@@ -6,8 +6,8 @@ use std::fmt;
 use serde::Serialize;
 
 use super::other_servers;
-use crate::etcd::member::{MANIFESTS, STOPPED};
-use crate::etcd::static_pods;
+use crate::components::etcd::member::{MANIFESTS, STOPPED};
+use crate::host::containers;
 use crate::verb::*;
 
 /// The systemd unit of keepalived.
@@ -58,7 +58,7 @@ impl Holder {
     pub(super) async fn runs(&self, host: &Host) -> Result<bool> {
         match self {
             Holder::Unit => Ok(host.run(Command::read(["systemctl", "is-active", UNIT])).await?.ok()),
-            Holder::Pod(_) => Ok(static_pods::container(host, &self.to_string()).await?.is_some()),
+            Holder::Pod(_) => Ok(containers::container(host, &self.to_string()).await?.is_some()),
         }
     }
 

@@ -6,10 +6,9 @@
 //! stop fails, or if kup crashes.
 
 use super::has_other_server;
-use crate::etcd::static_pods;
+use crate::components::shutdown;
 use crate::health::probe;
-use crate::host::in_one_shell;
-use crate::kubeadm::smooth;
+use crate::host::{containers, in_one_shell};
 use crate::node::restart_kubelet::running_version;
 use crate::verb::*;
 
@@ -44,10 +43,10 @@ pub(crate) async fn begin(host: &Host) -> Result<()> {
     for pod in ORDER {
         let grace = match pod {
             "etcd" => ETCD_GRACE,
-            "kube-apiserver" => GRACE + smooth::shutdown_time(&flags).as_secs(),
+            "kube-apiserver" => GRACE + shutdown::shutdown_time(&flags).as_secs(),
             _ => GRACE,
         };
-        if let Some(container) = static_pods::container(host, pod).await? {
+        if let Some(container) = containers::container(host, pod).await? {
             commands.extend(container.stop_and_wait(&grace.to_string()));
         }
     }
@@ -67,7 +66,7 @@ pub(crate) async fn with_stopped_pods(cx: &Context, host: &Host, failure: Failur
     if !has_static_pods || !has_other_server(cx, host) {
         return failure;
     }
-    match static_pods::container(host, "kube-apiserver").await {
+    match containers::container(host, "kube-apiserver").await {
         Ok(None) => {
             let message = format!("{}; its static pods stay stopped until a kubelet runs", failure.message);
             Failure { message, ..failure }

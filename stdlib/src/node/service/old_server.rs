@@ -5,10 +5,10 @@
 //! This only saves time, so no failure here stops a step.
 
 use super::has_other_server;
-use crate::binaries::component::{self, SERVER};
-use crate::etcd::static_pods;
+use crate::components::component::{self, SERVER};
+use crate::components::shutdown;
 use crate::health::probe;
-use crate::kubeadm::smooth;
+use crate::host::containers;
 use crate::verb::*;
 
 /// The fields of a handle: the container of the old server, and where it answers.
@@ -33,9 +33,9 @@ impl OldServer {
         if !has_other_server(cx, host) {
             return None;
         }
-        let flags = probe::manifest_flags(host).await.ok().filter(|flags| !smooth::ends_watches(flags))?;
+        let flags = probe::manifest_flags(host).await.ok().filter(|flags| !shutdown::ends_watches(flags))?;
         let url = format!("{}/readyz", component::server_address(&flags));
-        let container = static_pods::container(host, SERVER).await.ok()??.id;
+        let container = containers::container(host, SERVER).await.ok()??.id;
         component::http_status(host, &url).await.ok()?.ok().then_some(OldServer { container, url })
     }
 
@@ -54,7 +54,7 @@ pub(crate) async fn end_if_closed(cx: &Context, host: &Host, handle: &Value) -> 
     }
     cx.ports.clock.sleep(LAST_REQUESTS).await;
     // A new server does not listen yet either, but it has another container.
-    if let Ok(Some(container)) = static_pods::container(host, SERVER).await
+    if let Ok(Some(container)) = containers::container(host, SERVER).await
         && container.id == old
         && let Err(failure) = host.ask(Command::change(container.kill())).await
     {

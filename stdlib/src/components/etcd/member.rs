@@ -7,10 +7,10 @@ use std::collections::{BTreeSet, HashMap};
 use futures::future::join_all;
 use runtime::port::{Ports, Shell, ShellError};
 
+use crate::components::settings;
 use crate::host::binary::exec_words;
 use crate::host::containers::{self, Container, ContainerSearch};
-use crate::host::{FOLDER, systemd};
-use crate::kubeadm::{flags, settings};
+use crate::host::{FOLDER, flags, systemd};
 use crate::verb::*;
 
 const SERVICE: &str = "etcd.service";

@@ -1,14 +1,14 @@
-//! Finds the settings that the components of a node really use. `settings.toml` lists all places. A node that has its
+//! Finds the settings that the components of a node really use. `kubeadm/settings.toml` lists all places. A node that has its
 //! settings in the usual places costs one command.
 
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::ConfigMap;
 
+use crate::components::configuration::merge;
+use crate::dated_table::{DatedTable, table};
 use crate::host::facts::{self, Facts, Query};
+use crate::host::flags::{self, Flags};
 use crate::host::{systemd, try_together};
-use crate::kubeadm::configuration::merge;
-use crate::kubeadm::flags::{self, Flags};
-use crate::tables::{DatedTable, table};
 use crate::verb::*;
 
 #[derive(Deserialize)]
@@ -62,7 +62,7 @@ pub(crate) struct Runtime {
     default: String,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("settings.toml");
+pub(crate) static TABLE: DatedTable<Table> = table!("settings.toml" in "../kubeadm");
 
 const KUBELET: &str = "kubelet";
 
@@ -337,6 +337,14 @@ impl Runtime {
         path.filter(|path| !path.is_empty()).unwrap_or(&self.default).to_string()
     }
 }
+
+/// Runtimes by the names that nodes report, what is in the paths of their sockets, and the usual one.
+/// <https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/#installing-runtime>
+pub(crate) const RUNTIMES: [(&str, &str, &str); 3] = [
+    ("containerd", "containerd", "unix:///var/run/containerd/containerd.sock"),
+    ("cri-o", "crio", "unix:///var/run/crio/crio.sock"),
+    ("docker", "docker", "unix:///var/run/cri-dockerd.sock"),
+];
 
 #[cfg(test)]
 pub(crate) mod tests;

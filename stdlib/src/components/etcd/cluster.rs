@@ -1,10 +1,10 @@
-//! Shared code of the etcd verbs: it runs the tools of a host's member and reads the state of the
+//! Runs the tools of the etcd member of a host, and reads the state of the
 //! whole cluster. kup does not change a cluster that has an alarm, a learner or an unhealthy member.
 
 use serde::de::DeserializeOwned;
 
-use crate::etcd::member::{Member, MemberSearch, find};
-use crate::etcd::static_pods as pods;
+use crate::components::etcd::member::{Member, MemberSearch, find};
+use crate::host::containers;
 use crate::host::rancher::embedded_etcd;
 use crate::release::numbers;
 use crate::verb::*;
@@ -108,7 +108,7 @@ impl Etcd {
             MemberSearch::Nothing => {
                 Err(Failure::transient(format!("no etcd runs on {}", host.name)).with_hint(NO_MEMBER))
             }
-            MemberSearch::NoClient => Err(pods::no_client(host)),
+            MemberSearch::NoClient => Err(containers::no_client(host)),
             MemberSearch::Failed(output) => Err(failure::classify("crictl ps", &output)),
         }
     }
@@ -282,32 +282,6 @@ impl Health {
             .with_output(failure::tail(&self.error))
             .with_hint("never upgrade while a member is down: if another one fails, the quorum is lost")
     }
-}
-
-/// Checks that every host that kup knows has an etcd member, and that all members are healthy.
-pub(crate) async fn check(cx: &Context) -> Result<Problem> {
-    let embedded = embedded_etcd::members(&cx.inventory);
-    if !embedded.is_empty() {
-        return embedded_etcd::check(cx, &embedded).await.map(|_| None);
-    }
-    let known: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
-    if known.is_empty() {
-        return Err(Failure::last("kup knows no host that runs etcd"));
-    }
-    let mut silent = None;
-    for node in &known {
-        // A member that is just starting does not answer yet. The other members report if one is missing.
-        match Etcd::on(&Host::named(cx, node)).await {
-            Ok(etcd) => {
-                let members = etcd.healthy().await?.members.len();
-                let hosts = known.len();
-                // More members than hosts are no problem: a node that the run has removed can join again.
-                return Ok((members < hosts).then(|| format!("etcd has {members} of {hosts} members").into()));
-            }
-            Err(failure) => silent = silent.or(Some(failure)),
-        }
-    }
-    silent.map_or(Ok(None), Err)
 }
 
 /// Returns a short name of a tool's command for messages.

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde::Deserialize;
 
 use crate::api;
-use crate::tables::{DatedTable, table};
+use crate::dated_table::{DatedTable, table};
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
@@ -66,7 +66,7 @@ pub(crate) fn owner_of(budget: &PodDisruptionBudget) -> Option<String> {
     of(budget).map(|operator| operator.name.clone()).or(controller)
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("budget_operators.toml");
+pub(crate) static TABLE: DatedTable<Table> = table!("budget_operators.toml" in "../preflight");
 
 /// Returns the operator that manages a budget, judging by the budget's owner, labels and selector.
 pub(crate) fn of(budget: &PodDisruptionBudget) -> Option<&'static Operator> {

@@ -3,9 +3,10 @@
 
 use runtime::port::ShellError;
 
-use crate::host::binary::{self, Binary, exec_path, exec_words, of_unit};
-use crate::host::{is_away, systemd};
-use crate::kubeadm::flags::{self, Flags};
+use crate::host::binary::{self, Binary, exec_path, of_unit};
+use crate::host::flags::Flags;
+use crate::host::is_away;
+use crate::host::systemd::{self, flags_of};
 use crate::verb::*;
 
 /// A component with a health endpoint. Its binary has the same name.
@@ -130,19 +131,6 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> 
     let restarts = of("NRestarts").parse().unwrap_or(0);
     let flags = flags_of(host, &shown.stdout).await?;
     Ok(State { unit: systemd::state(&shown.stdout), restarts, current, flags })
-}
-
-/// Returns the flags of a unit, from the output of `systemctl show`. If its command has variables, only its process knows them.
-pub(crate) async fn flags_of(host: &Host, shown: &str) -> Result<Flags, ShellError> {
-    let start = systemd::property(shown, "ExecStart");
-    let pid = systemd::property(shown, "MainPID");
-    if start.contains('$') {
-        let process = host.shell.run(&Command::read(["cat", &format!("/proc/{pid}/cmdline")])).await?;
-        if process.ok() {
-            return Ok(flags::of_words(process.stdout.split('\0').map(str::to_string)));
-        }
-    }
-    Ok(flags::of_words(exec_words(start).map(str::to_string)))
 }
 
 /// Returns the version of the API server of a host. If its process does not run the installed file, only the process knows it.

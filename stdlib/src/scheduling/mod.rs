@@ -1,4 +1,6 @@
-//! Checks whether a node could run a pod. It only considers cordons, taints, node selectors and node affinity. Free memory and other
+//! What decides where pods run and whether they can move: cordons, disruption budgets and admission webhooks.
+//!
+//! This file checks whether a node could run a pod. It only considers cordons, taints, node selectors and node affinity. Free memory and other
 //! resources are ignored because they change all the time. <https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/>
 
 use std::collections::BTreeMap;
@@ -9,6 +11,14 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::api;
+
+pub(crate) mod budget_index;
+pub(crate) mod budget_operators;
+pub(crate) mod budgets;
+pub(crate) mod cordon;
+pub(crate) mod kured;
+pub(crate) mod marks;
+pub(crate) mod webhooks;
 
 /// Returns whether a node may be able to run a pod.
 pub fn may_take(node: &Node, pod: &Pod) -> bool {

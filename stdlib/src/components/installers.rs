@@ -1,0 +1,69 @@
+//! The tools that set up clusters with kubeadm (`installers.toml`), and how kup recognizes them.
+
+use std::collections::BTreeMap;
+
+use engine::law::is_combined;
+use jiff::civil::Date;
+
+use crate::dated_table::{DatedTable, table};
+use crate::verb::*;
+
+#[derive(Deserialize)]
+pub(crate) struct Table {
+    known_until: Date,
+    installer: Vec<Installer>,
+}
+
+/// A tool that sets up clusters with kubeadm.
+#[derive(Deserialize)]
+pub(crate) struct Installer {
+    pub(crate) name: String,
+    kubelet_settings: String,
+    certificates: String,
+    pub(crate) configuration: String,
+    /// The phases of kubeadm whose work the tool does itself.
+    pub(crate) own_phases: Vec<String>,
+    pub(crate) variable: String,
+    pub(crate) place: String,
+    pub(crate) risk: String,
+    pub(crate) followers: Vec<String>,
+    releases: BTreeMap<String, Vec<Version>>,
+}
+
+pub(crate) static TABLE: DatedTable<Table> = table!("installers.toml");
+
+impl Installer {
+    /// Returns the tool that has written the unit of a kubelet, from the output of `systemctl show`.
+    pub(crate) fn of_unit(shown: &str) -> Option<&'static Installer> {
+        TABLE.installer.iter().find(|installer| shown.contains(&installer.kubelet_settings))
+    }
+
+    /// Returns the tool that keeps certificates in this folder.
+    pub(crate) fn of_certificates(folder: &str) -> Option<&'static Installer> {
+        TABLE.installer.iter().find(|installer| installer.certificates == folder)
+    }
+
+    /// Returns the tool that has set up a cluster.
+    pub(crate) fn of(cluster: &Inventory) -> Option<&'static Installer> {
+        let name = cluster.nodes.values().find_map(|node| node.installer.as_ref())?;
+        TABLE.installer.iter().find(|installer| installer.name == *name)
+    }
+
+    /// Returns which releases of the tool know a version.
+    pub(crate) fn support(&self, to: &Version) -> String {
+        let knows = |newest: &Version| newest.minor() == to.minor() && newest >= to;
+        let releases = self.releases.iter().filter(|(_, newest)| newest.iter().any(knows));
+        let known = match releases.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ") {
+            none if none.is_empty() => format!("No release until {} knows it", TABLE.known_until),
+            some => format!("These releases know it: {some}"),
+        };
+        let other = "A newer release also changes containerd and the network plugin";
+        format!("{} refuses to run if it does not know {to}. {known}. {other}", self.name)
+    }
+}
+
+/// Returns whether the playbooks for kubeadm can change the cluster. Its apiservers are static pods, but those of RKE2 are too.
+pub(crate) fn is_kubeadm(cluster: &Inventory) -> bool {
+    let is_server = |node: &Node| node.apiserver.is_some() && !node.kubelet.as_ref().is_some_and(is_combined);
+    cluster.nodes.values().any(is_server)
+}

@@ -1,0 +1,8 @@
+//! The components of a cluster: where they run, which settings they have, and how kup asks them.
+
+pub(crate) mod component;
+pub(crate) mod configuration;
+pub(crate) mod etcd;
+pub(crate) mod installers;
+pub(crate) mod settings;
+pub(crate) mod shutdown;

@@ -1,0 +1,46 @@
+//! The table of releases with known serious bugs.
+
+use crate::dated_table::{DatedTable, table};
+use crate::release::{Dated, Weight};
+use crate::verb::*;
+
+#[derive(Deserialize)]
+pub(crate) struct Table {
+    #[serde(flatten)]
+    pub(crate) dated: Dated,
+    release: Vec<BadRelease>,
+}
+
+/// A range of releases with the same bug.
+#[derive(Deserialize)]
+pub(crate) struct BadRelease {
+    from: Version,
+    pub(crate) fixed: Version,
+    pub(crate) weight: Weight,
+    pub(crate) what: String,
+    pub(crate) source: String,
+}
+
+pub(crate) static TABLE: DatedTable<Table> = table!("bad_releases.toml" in "../preflight");
+
+/// Returns the bug for which this check refuses a release.
+pub(crate) fn why_refused(version: &Version) -> Option<&'static str> {
+    bugs_of(version).find(|bad| bad.weight == Weight::Refuse).map(|bad| bad.what.as_str())
+}
+
+pub(crate) fn bugs_of(version: &Version) -> impl Iterator<Item = &'static BadRelease> {
+    let release = version.release();
+    TABLE.release.iter().filter(move |bad| bad.from <= release && release < bad.fixed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_entry_has_a_source_and_a_fixed_release() {
+        for bad in &TABLE.release {
+            assert!(bad.from < bad.fixed && !bad.source.is_empty(), "{}", bad.what);
+        }
+    }
+}

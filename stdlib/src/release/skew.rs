@@ -1,0 +1,29 @@
+//! The versions that the components of a cluster have, and how far they may be apart.
+
+use crate::verb::*;
+
+/// Returns the failure for a cluster without the version of an apiserver.
+pub(crate) fn unknown_apiserver() -> Failure {
+    Failure::last("the version of the apiserver is not known")
+        .with_hint("look at the image tag of the pods `kube-apiserver-NODE`")
+}
+
+/// Returns the versions of a component by node, without vendor suffixes.
+pub(crate) fn versions(cluster: &Inventory, of: fn(&Node) -> Option<&Version>) -> Vec<(&str, Version)> {
+    cluster.nodes.values().filter_map(|node| Some((node.name.as_str(), of(node)?.release()))).collect()
+}
+
+/// Returns the apiservers by node. A managed control plane counts as one apiserver.
+pub(crate) fn apiservers(cluster: &Inventory) -> Vec<(&str, Version)> {
+    let of_nodes = versions(cluster, Node::server_version);
+    match &cluster.version {
+        Some(version) if of_nodes.is_empty() => vec![("the cluster", version.release())],
+        _ => of_nodes,
+    }
+}
+
+/// Returns how many minor releases a kubelet may be older than the newest apiserver: three, or two
+/// before v1.25. https://kubernetes.io/releases/version-skew-policy/
+pub fn lag(kubelet: Minor) -> u32 {
+    if kubelet.minor < 25 { 2 } else { 3 }
+}

@@ -1,0 +1,55 @@
+//! Finds out why a disruption budget can never allow an eviction.
+
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
+use crate::api;
+
+/// Returns how many pods a budget expects, or 0 if the disruption controller has not counted them since the last change of the budget.
+pub(crate) fn expected(budget: &PodDisruptionBudget) -> i32 {
+    let status = budget.status.as_ref();
+    let status = status.filter(|status| status.observed_generation >= budget.metadata.generation);
+    status.and_then(|status| status.expected_pods).unwrap_or_default()
+}
+
+/// Returns why the limit of a budget can never be met, or `None` if it can. `expected` is the number of its pods.
+pub(crate) fn never(spec: &PodDisruptionBudgetSpec, expected: i32) -> Option<String> {
+    if let Some(most) = &spec.max_unavailable {
+        return (api::pod_count(most, expected) == Some(0))
+            .then(|| format!("allows {} pods to be unavailable", text(most)));
+    }
+    let least = spec.min_available.as_ref()?;
+    let is_all = api::pod_count(least, expected).is_some_and(|count| count >= expected);
+    is_all.then(|| format!("wants {} of {expected} pods", text(least)))
+}
+
+/// Returns why the disruption controller cannot count the pods of a budget, or `None` if it can. Without a count, the API evicts none of
+/// them. `failure` is the error that the controller has reported.
+pub(crate) fn uncounted(
+    spec: &PodDisruptionBudgetSpec,
+    has_controller: bool,
+    failure: Option<&str>,
+) -> Option<String> {
+    // Only a number in `minAvailable` also counts pods without a controller: `getExpectedPodCount` in
+    // `pkg/controller/disruption/disruption.go`.
+    let why = match (&spec.max_unavailable, &spec.min_available) {
+        (None, None) => Some("has neither `minAvailable` nor `maxUnavailable`"),
+        (None, Some(IntOrString::Int(_))) => None,
+        _ => Some("only counts pods with a controller, and its pods have none").filter(|_| !has_controller),
+    };
+    why.map(str::to_string).or_else(|| Some(format!("cannot be counted: {}", failure?)))
+}
+
+/// Returns the error with which the disruption controller has failed to count the pods of a budget.
+pub(crate) fn sync_failure(budget: &PodDisruptionBudget) -> Option<&str> {
+    let conditions = budget.status.as_ref()?.conditions.as_deref()?;
+    let failed = conditions.iter().find(|c| c.type_ == "DisruptionAllowed" && c.reason == "SyncFailed");
+    failed.map(|failed| failed.message.as_str())
+}
+
+fn text(value: &IntOrString) -> String {
+    match value {
+        IntOrString::Int(count) => count.to_string(),
+        IntOrString::String(share) => share.clone(),
+    }
+}

@@ -1,0 +1,179 @@
+//! Reads the admission webhooks, and finds those that can block pods, nodes or leases during a drain.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::admissionregistration::v1::{
+    MutatingWebhookConfiguration, RuleWithOperations, ServiceReference, ValidatingWebhook,
+    ValidatingWebhookConfiguration,
+};
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::api::{Api, ListParams};
+
+use crate::finding::WEBHOOK;
+use crate::scheduling::selects;
+use crate::verb::*;
+
+/// A validating or mutating webhook.
+#[derive(Clone)]
+pub(crate) struct Webhook {
+    pub(crate) name: String,
+    pub(crate) service: Option<ServiceReference>,
+    /// Whether the API refuses requests if the webhook does not answer.
+    pub(crate) must_answer: bool,
+    pub(crate) is_for_pods: bool,
+    /// Its rules, each with the API groups and the resources.
+    pub(crate) rules: Vec<(Vec<String>, Vec<String>)>,
+    /// How many seconds a request waits for it.
+    pub(crate) timeout: i32,
+    /// The namespaces and the objects that it covers. Without a selector, it covers all of them.
+    pub(crate) namespaces: Option<LabelSelector>,
+    pub(crate) objects: Option<LabelSelector>,
+}
+
+impl Webhook {
+    fn new(webhook: ValidatingWebhook) -> Webhook {
+        let rule = |rule: RuleWithOperations| {
+            (rule.api_groups.unwrap_or_default(), rule.resources.unwrap_or_default())
+        };
+        let rules: Vec<_> = webhook.rules.into_iter().flatten().map(rule).collect();
+        Webhook {
+            name: webhook.name,
+            service: webhook.client_config.service,
+            // In v1 of the API, the default policy is `Fail`.
+            must_answer: webhook.failure_policy.as_deref() != Some("Ignore"),
+            is_for_pods: matches(&rules, "", "pods") || matches(&rules, "", "pods/binding"),
+            rules,
+            timeout: webhook.timeout_seconds.unwrap_or(DEFAULT_TIMEOUT),
+            namespaces: webhook.namespace_selector,
+            objects: webhook.object_selector,
+        }
+    }
+
+    /// Returns whether the webhook covers pods of a namespace. Without labels, this is about any pod. Of the labels of the
+    /// namespace, kup only knows its name.
+    pub(crate) fn covers(&self, namespace: &str, labels: Option<&BTreeMap<String, String>>) -> bool {
+        self.is_for_pods
+            && self.selects_namespace(namespace)
+            && self.objects.as_ref().is_none_or(|selector| labels.is_none() || selects(selector, labels))
+    }
+
+    fn selects_namespace(&self, namespace: &str) -> bool {
+        let known = BTreeMap::from([("kubernetes.io/metadata.name".to_string(), namespace.to_string())]);
+        self.namespaces.as_ref().is_none_or(|selector| selects(selector, Some(&known)))
+    }
+
+    /// Returns the first request of [`RECOVERY`] that the webhook covers.
+    fn recovery_request(&self) -> Option<&'static str> {
+        let is_covered = |(group, resource, namespace): &(&str, &str, Option<&str>)| {
+            matches(&self.rules, group, resource) && namespace.is_none_or(|name| self.selects_namespace(name))
+        };
+        RECOVERY.into_iter().find(is_covered).map(|(_, resource, _)| resource)
+    }
+
+    /// Returns whether the leaders of the control plane lose their leases if the webhook hangs.
+    fn delays_leases(&self) -> bool {
+        self.timeout >= LEASE_TIMEOUT
+            && matches(&self.rules, LEASES, "leases")
+            && self.selects_namespace(api::SYSTEM)
+    }
+}
+
+/// Returns whether one of the rules matches a resource, such as `pods` or `pods/binding`. `*` matches no subresource.
+/// kubernetes/apiserver: pkg/admission/plugin/webhook/predicates/rules/rules.go.
+fn matches(rules: &[(Vec<String>, Vec<String>)], group: &str, resource: &str) -> bool {
+    let split = |text: &'_ str| {
+        text.split_once('/')
+            .map_or((text.to_string(), String::new()), |(name, sub)| (name.into(), sub.into()))
+    };
+    let fits = |pattern: &str, word: &str| pattern == "*" || pattern == word;
+    let (name, subresource) = split(resource);
+    let is_resource = |pattern: &String| {
+        let (own, own_subresource) = split(pattern);
+        fits(&own, &name) && fits(&own_subresource, &subresource)
+    };
+    rules.iter().any(|(groups, resources)| {
+        groups.iter().any(|own| fits(own, group)) && resources.iter().any(is_resource)
+    })
+}
+
+/// The API group of leases.
+const LEASES: &str = "coordination.k8s.io";
+
+/// The other requests that a cluster needs to recover from a drain: the API group, the resource and the namespace.
+const RECOVERY: [(&str, &str, Option<&str>); 5] = [
+    ("", "pods/status", Some(api::SYSTEM)),
+    ("", "nodes", None),
+    ("", "nodes/status", None),
+    (LEASES, "leases", Some(api::SYSTEM)),
+    (LEASES, "leases", Some("kube-node-lease")),
+];
+
+/// The default of `timeoutSeconds`.
+const DEFAULT_TIMEOUT: i32 = 10;
+
+/// How many seconds a leader waits for the renewal of its lease. <https://github.com/kubernetes/kubernetes/issues/107678>
+const LEASE_TIMEOUT: i32 = 5;
+
+/// The hint for a webhook that blocks system pods.
+const EXCLUDE: &str = "exclude kube-system from it (namespaceSelector), or let it fail open during the upgrade (failurePolicy: Ignore)";
+
+/// Returns the findings about all webhooks, and their number.
+pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize)> {
+    let webhooks = all(kube).await?;
+    let mut findings = Findings::default();
+    for webhook in webhooks.iter().filter(|webhook| webhook.must_answer) {
+        let Some(service) = &webhook.service else { continue };
+        let name = &webhook.name;
+        let at = format!("{}/{}", service.namespace, service.name);
+        if ready_endpoints(kube, service).await?.is_empty() {
+            let text =
+                format!("webhook {name} is required (failurePolicy: Fail), and {at} has no ready endpoint");
+            findings.refuse(WEBHOOK.at(name, text));
+        } else if webhook.covers(api::SYSTEM, None) {
+            let effect = format!("they cannot start while {at} moves to another node");
+            let text = format!("webhook {name} also covers pods of kube-system: {effect}");
+            findings.warn(WEBHOOK.at(name, text).with_hint(EXCLUDE));
+        } else if let Some(resource) = webhook.recovery_request() {
+            let effect = format!("the cluster cannot change them while {at} moves to another node");
+            let text = format!("webhook {name} is required for {resource}: {effect}");
+            let hint = "exclude them from it, or let it fail open during the upgrade (failurePolicy: Ignore)";
+            findings.warn(WEBHOOK.at(name, text).with_hint(hint));
+        }
+    }
+    for Webhook { name, timeout, .. } in webhooks.iter().filter(|webhook| webhook.delays_leases()) {
+        let effect = "the controller manager and the scheduler lose their leases while it hangs";
+        let text = format!("webhook {name} can delay the leases of kube-system by {timeout}s: {effect}");
+        let hint = format!("exclude leases from it, or give it `timeoutSeconds` below {LEASE_TIMEOUT}");
+        findings.warn(WEBHOOK.at(name, text).with_hint(hint));
+    }
+    Ok((findings, webhooks.len()))
+}
+
+/// A configuration of validating or mutating webhooks. Both kinds have the same fields, as far as kup reads them.
+#[derive(Clone, Deserialize)]
+struct Configuration {
+    webhooks: Option<Vec<ValidatingWebhook>>,
+}
+
+/// Returns all webhooks.
+pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
+    let mut all: Vec<Configuration> =
+        api::parts::<ValidatingWebhookConfiguration, _>("list the validating webhooks", kube).await?;
+    all.append(&mut api::parts::<MutatingWebhookConfiguration, _>("list the mutating webhooks", kube).await?);
+    Ok(all.into_iter().filter_map(|one| one.webhooks).flatten().map(Webhook::new).collect())
+}
+
+/// Returns the ready endpoints of a Service.
+pub(crate) async fn ready_endpoints(
+    kube: &kube::Client,
+    service: &ServiceReference,
+) -> Result<Vec<Endpoint>> {
+    let slices = Api::<EndpointSlice>::namespaced(kube.clone(), &service.namespace);
+    let of_it = ListParams::default().labels(&format!("kubernetes.io/service-name={}", service.name));
+    let slices = api::list(&format!("list the endpoints of {}", service.name), &slices, of_it).await?;
+    // An endpoint without this condition counts as ready.
+    let is_ready = |endpoint: &Endpoint| endpoint.conditions.as_ref().and_then(|c| c.ready).unwrap_or(true);
+    let endpoints = slices.into_iter().flat_map(|slice| slice.endpoints.into_iter().flatten());
+    Ok(endpoints.filter(is_ready).collect())
+}
