@@ -129,6 +129,9 @@ pub(crate) fn thousandths(text: &str) -> Option<i64> {
     Some((number * factor * 1e3).round() as i64)
 }
 
+/// Applies a merge patch to a document (RFC 7396): `null` removes a key, and a list is replaced as a whole.
+pub(crate) use json_patch::merge;
+
 #[cfg(test)]
 mod tests {
     use super::*;

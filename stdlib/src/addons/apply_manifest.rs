@@ -377,7 +377,7 @@ mod tests {
     use engine::event::Class;
 
     use super::*;
-    use crate::components::configuration::merge;
+    use crate::document::merge;
     use crate::testing::bench::{Bench, perform};
 
     const MAP: &str = "/api/v1/namespaces/net/configmaps/cni";

@@ -14,7 +14,7 @@ use serde_json::{Map, Value as Json, json};
 
 use crate::addons::manifest::Object;
 use crate::api::LAST_APPLIED;
-use crate::components::configuration::merge;
+use crate::document::merge;
 
 /// The field manager of the fields that kup applies.
 pub(crate) const MANAGER: &str = "kup";

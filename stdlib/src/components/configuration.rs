@@ -14,11 +14,9 @@ use std::fmt;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, Patch, PatchParams};
 
+use crate::document::merge;
 use crate::host::{FOLDER, hash};
 use crate::verb::*;
-
-/// Applies a merge patch to a document (RFC 7396): `null` removes a key, and a list is replaced as a whole.
-pub(crate) use json_patch::merge;
 
 /// The annotation with the configuration that the nodes used before kup changed it.
 pub(crate) const REFLECTED: &str = "kup.dev/reflected";
@@ -231,57 +229,10 @@ fn differences_below(path: &str, one: &Json, other: &Json) -> Vec<String> {
     found
 }
 
-/// Formats a document as YAML in block style, which is easy to read in a ConfigMap.
-pub(crate) fn yaml(value: &Json) -> String {
-    match value {
-        Json::Object(map) => map.iter().map(|(key, value)| yaml_field(key, value)).collect(),
-        Json::Array(items) => items.iter().map(yaml_item).collect(),
-        plain => format!("{}\n", scalar(plain)),
-    }
-}
-
-fn yaml_field(key: &str, value: &Json) -> String {
-    let key = scalar(&json!(key));
-    match value {
-        Json::Object(map) if !map.is_empty() => format!("{key}:\n{}", indented(value)),
-        Json::Array(items) if !items.is_empty() && !items.iter().any(Json::is_array) => {
-            format!("{key}:\n{}", yaml(value))
-        }
-        plain => format!("{key}: {}\n", scalar(plain)),
-    }
-}
-
-fn yaml_item(value: &Json) -> String {
-    match value {
-        // The first line of an item starts after its dash.
-        Json::Object(map) if !map.is_empty() => format!("- {}", indented(value).trim_start()),
-        plain => format!("- {}\n", scalar(plain)),
-    }
-}
-
-fn indented(value: &Json) -> String {
-    yaml(value).lines().map(|line| format!("  {line}\n")).collect()
-}
-
-/// Formats a value on one line. A text is quoted if YAML could read it as another type.
-fn scalar(value: &Json) -> String {
-    match value {
-        Json::String(word) if is_plain(word) => word.clone(),
-        // JSON is valid YAML.
-        other => other.to_string(),
-    }
-}
-
-fn is_plain(word: &str) -> bool {
-    const OTHERS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
-    word.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
-        && word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))
-        && !OTHERS.contains(&word.to_lowercase().as_str())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::components::yaml::yaml;
 
     const TEXT: &str = "apiServer:\n  extraArgs:\n  - name: audit-log-path\n    value: /var/log/audit.log\n  - name: v\n    value: \"2\"\n\
         etcd:\n  local:\n    dataDir: /var/lib/etcd\nkind: ClusterConfiguration\nkubernetesVersion: v1.33.4\nscheduler: {}\n";

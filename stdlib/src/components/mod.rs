@@ -6,3 +6,4 @@ pub(crate) mod etcd;
 pub(crate) mod installers;
 pub(crate) mod settings;
 pub(crate) mod shutdown;
+pub(crate) mod yaml;

@@ -4,8 +4,8 @@
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::ConfigMap;
 
-use crate::components::configuration::merge;
 use crate::dated_table::{DatedTable, table};
+use crate::document::merge;
 use crate::host::facts::{self, Facts, Query};
 use crate::host::flags::{self, Flags};
 use crate::host::{systemd, try_together};

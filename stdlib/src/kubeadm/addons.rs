@@ -47,7 +47,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::components::configuration::merge;
+    use crate::document::merge;
 
     fn changed(at: usize, container: Json, pod: Json) -> Vec<String> {
         let mut pods = TEMPLATES[at]["spec"]["template"].clone();

@@ -3,7 +3,8 @@
 //! `kubeadm config images list` does both. `kubeadm config validate` would also refuse an unknown field, of which an upgrade
 //! only warns.
 
-use crate::components::configuration::{StoredConfiguration, yaml};
+use crate::components::configuration::StoredConfiguration;
+use crate::components::yaml::yaml;
 use crate::finding::KUBEADM_CONFIGURATION;
 use crate::packages::downloaded::{Answer, Downloaded};
 use crate::verb::*;

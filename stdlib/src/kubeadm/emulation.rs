@@ -7,7 +7,8 @@
 
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::components::configuration::{CLUSTER, set_flag, yaml};
+use crate::components::configuration::{CLUSTER, set_flag};
+use crate::components::yaml::yaml;
 use crate::dated_table::{DatedTable, table};
 use crate::finding::VERSION_SKEW;
 use crate::host::flags;

@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::components::component::SERVER;
-use crate::components::configuration::{CLUSTER, set_flag, yaml};
+use crate::components::configuration::{CLUSTER, set_flag};
 use crate::components::etcd::cluster::{Etcd, ListedMember};
 use crate::components::settings;
+use crate::components::yaml::yaml;
 use crate::finding::ETCD_SERVERS;
 use crate::host::flags;
 use crate::kubeadm::expected_pod;

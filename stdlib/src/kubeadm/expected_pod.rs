@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 
-use crate::components::configuration::merge;
 use crate::components::settings::{Holds, of_pod, usual};
 use crate::dated_table::{DatedTable, table};
+use crate::document::merge;
 use crate::host::flags;
 use crate::kubeadm::emulation;
 use crate::kubeadm::patches::Patches;

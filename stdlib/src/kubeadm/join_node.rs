@@ -4,8 +4,9 @@
 
 use k8s_openapi::api::core::v1 as core;
 
-use crate::components::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters, yaml};
+use crate::components::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters};
 use crate::components::settings::RUNTIMES;
+use crate::components::yaml::yaml;
 use crate::kubeadm::{options, patches, write_static_pods};
 use crate::verb::*;
 

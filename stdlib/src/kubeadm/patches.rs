@@ -3,7 +3,6 @@
 
 use runtime::merge_patch::strategic;
 
-use crate::components::configuration;
 use crate::document::documents;
 use crate::verb::*;
 
@@ -127,7 +126,7 @@ impl Patches {
         for patch in self.patches.iter().filter(|patch| patch.target == target) {
             let unfit = || format!("{} does not fit what kubeadm writes for {target}", patch.file);
             match patch.kind {
-                Kind::Merge => configuration::merge(to, &patch.document),
+                Kind::Merge => document::merge(to, &patch.document),
                 Kind::Strategic => strategic(to, &patch.document),
                 Kind::Json => {
                     let operations = json_patch::Patch::deserialize(&patch.document).map_err(|_| unfit())?;

@@ -5,8 +5,9 @@
 //! kubernetes/apiserver: pkg/server/genericapiserver.go, `RunWithContext`.
 
 use crate::components::component::SERVER;
-use crate::components::configuration::{CLUSTER, set_flag, yaml};
+use crate::components::configuration::{CLUSTER, set_flag};
 use crate::components::shutdown::{DELAY, WATCHES};
+use crate::components::yaml::yaml;
 use crate::host::{facts, flags};
 use crate::kubeadm::etcd_servers::{self, FLAG as MEMBERS};
 use crate::kubeadm::expected_pod::{self, Settings};

@@ -2,8 +2,10 @@
 //! kubeadm's ConfigMap. This has no immediate effect on the nodes. Separate steps apply it to each node.
 
 use crate::components::configuration::{
-    CLUSTER, ConfigurationKind, KUBELET, StoredConfiguration, differences, merge, yaml,
+    CLUSTER, ConfigurationKind, KUBELET, StoredConfiguration, differences,
 };
+use crate::components::yaml::yaml;
+use crate::document::merge;
 use crate::release::removed_flags;
 use crate::verb::*;
 

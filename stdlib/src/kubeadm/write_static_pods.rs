@@ -169,7 +169,7 @@ async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) ->
     if let Some(folder) = options::patches(cx)? {
         own["patches"] = json!({ "directory": folder });
     }
-    Ok(format!("{}---\n{}", crate::components::configuration::yaml(&own), kept.text))
+    Ok(format!("{}---\n{}", crate::components::yaml::yaml(&own), kept.text))
 }
 
 fn now(cx: &Context) -> u64 {
