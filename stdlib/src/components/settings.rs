@@ -8,6 +8,7 @@ use crate::dated_table::{DatedTable, table};
 use crate::document::merge;
 use crate::host::facts::{self, Facts, Query};
 use crate::host::flags::{self, Flags};
+use crate::host::quote::quoted_if_needed;
 use crate::host::{systemd, try_together};
 use crate::verb::*;
 
@@ -110,7 +111,8 @@ impl Kubelet {
     pub(crate) async fn read(cx: &Context, node: &Node, mut queries: Vec<Query>) -> Result<Kubelet> {
         const PROPERTIES: &str =
             "ExecStart,Environment,EnvironmentFiles,DropInPaths,MainPID,NeedDaemonReload";
-        queries.push((UNIT.to_string(), format!("systemctl show {} -p {PROPERTIES}", TABLE.kubelet.unit)));
+        let show = format!("systemctl show {} -p {PROPERTIES}", quoted_if_needed(&TABLE.kubelet.unit));
+        queries.push((UNIT.to_string(), show));
         queries.extend(environment_files("").into_iter().map(facts::file));
         queries.push(facts::file(usual(KUBELET, Holds::Configuration)));
         let mut facts = Facts::read(cx, node, queries).await?;

@@ -18,11 +18,9 @@ pub(crate) struct Service {
 impl Service {
     /// Reads the state of a unit that runs a kubelet.
     pub(crate) async fn of(host: &Host, unit: &str) -> Result<Service> {
-        let look = format!(
-            "date +%s; cat /proc/uptime; systemctl show {unit} -p \
-             LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic"
-        );
-        let said = host.run(Command::read(["sh", "-c", &look])).await?;
+        const PROPERTIES: &str =
+            "LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic";
+        let said = host.run(systemd::show_with_times(unit, PROPERTIES)).await?;
         Ok(Service::read(&said.stdout, &host.name, unit))
     }
 

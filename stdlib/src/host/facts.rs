@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::basics::*;
 use crate::host::Host;
+use crate::host::quote::quoted;
 
 /// The prefix of a line that starts the output of a command.
 const MARK: &str = "== ";
@@ -39,11 +40,6 @@ pub(crate) fn lines(path: &str, words: &[&str]) -> Query {
 /// Returns the command that reads all files below a folder, for [`Facts::files_in`].
 pub(crate) fn folder(path: &str) -> Query {
     with_path(path.to_string(), "grep -Ra ''", path)
-}
-
-/// Quotes a word for a shell.
-pub(crate) fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// The output of the commands on one node.

@@ -22,8 +22,7 @@ pub async fn check(cx: &Context, host: &Host, unit: &str, files: &[&str], note: 
     if cx.has_new_settings {
         return Ok(needs("", "new settings"));
     }
-    let look = format!("date +%s; cat /proc/uptime; systemctl show {unit} -p {PROPERTIES}");
-    let shown = host.run(Command::read(["sh", "-c", &look])).await?.stdout;
+    let shown = host.run(systemd::show_with_times(unit, PROPERTIES)).await?.stdout;
     let Some((_, started)) = systemd::times(&shown) else {
         return Ok(needs(format!("systemd does not say when {unit} has started"), "restarted"));
     };

@@ -20,6 +20,7 @@ pub mod flags;
 pub mod freshness;
 pub(crate) mod hash;
 pub(crate) mod pod_volume;
+pub(crate) mod quote;
 pub mod rancher;
 mod search_path;
 pub mod systemd;
@@ -251,14 +252,6 @@ pub(crate) fn is_away(error: &ShellError) -> bool {
         ShellError::Unreachable { .. } | ShellError::Lost { .. } => true,
         ShellError::Refused(_) => false,
     }
-}
-
-/// Returns one command that runs several in a shell. `link` is `&&` or `;`.
-pub(crate) fn in_one_shell(commands: &[Vec<String>], link: &str) -> Result<Command> {
-    let quoted = |argv: &Vec<String>| shlex::try_join(argv.iter().map(String::as_str));
-    let lines: Result<Vec<String>, _> = commands.iter().map(quoted).collect();
-    let lines = lines.map_err(|_| Failure::last("a command contains a null byte"))?;
-    Ok(Command::change(["sh", "-c", &lines.join(&format!(" {link} "))]))
 }
 
 /// Returns a short name of a command for messages: the program and its subcommand.

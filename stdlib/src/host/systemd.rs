@@ -5,11 +5,19 @@ use runtime::port::ShellError;
 use crate::basics::*;
 use crate::host::binary::exec_words;
 use crate::host::flags::{self, Flags};
+use crate::host::quote::quoted_if_needed;
 use crate::host::{Host, failure};
 
 /// Returns the command that prints properties of a unit. Commas separate their names.
 pub(crate) fn show(unit: &str, properties: &str) -> Command {
     Command::read(["systemctl", "show", unit, "-p", properties])
+}
+
+/// Returns the command that shows properties of a unit after the clocks of its host, which [`times`] needs.
+pub(crate) fn show_with_times(unit: &str, properties: &'static str) -> Command {
+    let unit = quoted_if_needed(unit);
+    let script = format!("date +%s; cat /proc/uptime; systemctl show {unit} -p {properties}");
+    Command::read(["sh", "-c", &script])
 }
 
 /// Returns a property in the output of `systemctl show`; empty if it is not there.

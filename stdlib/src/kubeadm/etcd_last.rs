@@ -5,7 +5,7 @@
 //! Between the two commands, the node looks upgraded. So a file on the node says that etcd is still missing.
 
 use crate::components::component::SERVER;
-use crate::host::in_one_shell;
+use crate::host::quote::in_one_shell;
 use crate::kubeadm::options::{KEEP_ETCD, Options};
 use crate::kubeadm::smooth::ServerChange;
 use crate::kubeadm::{etcd_servers, expected_pod};

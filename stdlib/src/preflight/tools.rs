@@ -5,7 +5,7 @@
 
 use crate::finding::MISSING_TOOL;
 use crate::host::facts::{self, Facts, Query};
-use crate::host::rancher;
+use crate::host::{quote, rancher};
 use crate::verb::*;
 
 /// The programs that each node needs, for downloads, installations and their undo.
@@ -30,7 +30,7 @@ pub(super) fn queries(node: &Node) -> Vec<Query> {
         let folders = node.folder().into_iter().flat_map(|folder| [folder, "/usr/local/bin"]);
         let mut line = format!("command -v {tool} >/dev/null");
         line.extend(
-            folders.map(|folder| format!(" || test -x {}", facts::quoted(&format!("{folder}/{tool}")))),
+            folders.map(|folder| format!(" || test -x {}", quote::quoted(&format!("{folder}/{tool}")))),
         );
         format!("{line} || echo {tool}")
     };

@@ -8,7 +8,8 @@
 use super::has_other_server;
 use crate::components::shutdown;
 use crate::health::probe;
-use crate::host::{containers, in_one_shell};
+use crate::host::containers;
+use crate::host::quote::in_one_shell;
 use crate::node::restart_kubelet::running_version;
 use crate::verb::*;
 

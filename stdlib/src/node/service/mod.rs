@@ -12,6 +12,7 @@ use serde::Serialize;
 use self::address::Holder;
 use crate::etcd::move_leader;
 use crate::health::servers;
+use crate::host::quote::quoted_if_needed;
 use crate::verb::*;
 
 const MARK: &str = "/var/lib/kup/out-of-service";
@@ -194,7 +195,7 @@ fn join_command<'c>(cx: &'c Context, host: &Host, mark: &Mark) -> Result<Option<
 
 /// Runs a command of the user on this machine, with the name of the node as its last word.
 async fn tell_balancer(cx: &Context, host: &Host, setting: &str, line: &str) -> Result<()> {
-    let name = shlex::try_quote(&host.name).unwrap_or_default();
+    let name = quoted_if_needed(&host.name);
     let command = Command::change(["sh", "-c", &format!("{} {name}", line.trim_end())]);
     let output = cx.secrets.mask_output(Host::here(cx).run(Command { root: false, ..command }).await?);
     if output.ok() {
