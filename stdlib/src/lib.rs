@@ -150,6 +150,20 @@ mod tests {
         assert!(known.windows(2).all(|pair| pair[0] != pair[1]), "two tables have the same name");
     }
 
+    /// A simulated run has no HTTP client, and nothing else shows a verb that its cluster is simulated.
+    #[test]
+    fn only_requests_to_addresses_and_the_watch_notice_a_simulation() {
+        let notices = |path: &PathBuf| {
+            let code: String = std::fs::read_to_string(path).unwrap().split_whitespace().collect();
+            code.contains("ports.http") || code.contains("is_simulated")
+        };
+        let mut found = [files(source(), "rs"), files(&source().join("../providers/src"), "rs")].concat();
+        found.retain(|path| *path != source().join("lib.rs") && notices(path));
+        found.sort();
+        let allowed = ["applications/harm.rs", "applications/mod.rs", "validate/check_addresses.rs"];
+        assert_eq!(found, allowed.map(|path| source().join(path)));
+    }
+
     #[test]
     fn the_prelude_names_modules() {
         assert!(PRELUDE.iter().all(|path| MODULES.iter().any(|(known, _)| known == path)));

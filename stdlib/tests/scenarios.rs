@@ -1,6 +1,7 @@
 //! Tests verbs on the simulated cluster: how they change its nodes, and how they handle its faults.
 //! The tests use a small driver; the scheduler has separate tests.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,8 @@ struct Scenario {
     long: HashMap<String, bool>,
     /// The failures of attempts that were retried.
     retried: Vec<Failure>,
+    /// The longest time that one `check`, `start` or `poll` has taken.
+    longest_call: Cell<Duration>,
 }
 
 fn simulate<F: Future<Output = ()>>(shape: &str, faults: &[&str], act: impl FnOnce(Scenario) -> F) {
@@ -53,7 +56,15 @@ fn simulate<F: Future<Output = ()>>(shape: &str, faults: &[&str], act: impl FnOn
             long.extend(native.map(|task| (task.name, task.header.long)));
         }
         let actions = providers::verbs().into_iter().fold(stdlib::actions(), Actions::with);
-        act(Scenario { ports, inventory: Arc::new(inventory), actions, long, retried: Vec::new() }).await;
+        act(Scenario {
+            ports,
+            inventory: Arc::new(inventory),
+            actions,
+            long,
+            retried: Vec::new(),
+            longest_call: Cell::default(),
+        })
+        .await;
     });
 }
 
@@ -103,8 +114,10 @@ impl Scenario {
 
     async fn attempt(&self, verb: &str, cx: &Context) -> Result<Option<Value>, Failure> {
         let action = self.actions.get(verb).unwrap();
-        let Check::Needs { undo_state: before, .. } = action.check(cx).await? else { return Ok(None) };
-        let mut progress = action.start(cx, &before).await?;
+        let Check::Needs { undo_state: before, .. } = self.timed(action.check(cx)).await? else {
+            return Ok(None);
+        };
+        let mut progress = self.timed(action.start(cx, &before)).await?;
         let deadline = self.ports.clock.now() + Duration::from_secs(1800);
         loop {
             match progress {
@@ -114,10 +127,17 @@ impl Scenario {
                 }
                 Progress::Pending { handle, again, .. } => {
                     self.ports.clock.sleep(again).await;
-                    progress = action.poll(cx, &handle).await?;
+                    progress = self.timed(action.poll(cx, &handle)).await?;
                 }
             }
         }
+    }
+
+    async fn timed<T>(&self, call: impl Future<Output = T>) -> T {
+        let start = self.ports.clock.now();
+        let answer = call.await;
+        self.longest_call.set(self.longest_call.get().max(self.ports.clock.now() - start));
+        answer
     }
 
     /// Installs kubeadm of the new minor release on a node.
@@ -185,6 +205,22 @@ fn backs_up_and_upgrades_a_cluster_and_a_second_run_changes_nothing() {
         ] {
             assert_eq!(scenario.run(verb, node, &args).await, Ok(None), "{verb} {node}");
         }
+    });
+}
+
+#[test]
+fn long_work_continues_on_the_node_between_short_calls() {
+    const SHORT: Duration = Duration::from_secs(30);
+    simulate("1+1@v1.33.13", &[], |mut scenario| async move {
+        scenario.install_kubeadm("cp1").await.unwrap();
+        let start = scenario.ports.clock.now();
+        scenario.run("kubeadm upgrade apply", "cp1", &[to()]).await.unwrap();
+        assert!(scenario.ports.clock.now() - start > SHORT, "this test needs long work");
+        scenario.run("install", "cp1", &packages(&["kubelet", "kubectl"])).await.unwrap();
+        scenario.run("restart kubelet", "cp1", &[]).await.unwrap();
+        scenario.upgrade("w1").await.unwrap();
+        let longest = scenario.longest_call.get();
+        assert!(longest <= SHORT, "a call has blocked for {longest:?}");
     });
 }
 
