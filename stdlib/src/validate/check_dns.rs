@@ -101,6 +101,9 @@ async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer> {
 }
 
 /// A DNS query for the address of a name. https://www.rfc-editor.org/rfc/rfc1035#section-4
+///
+/// kup does not use `hickory-proto` for this one question. Even without its default features, version 0.26 adds 25 crates
+/// to the build, most of them for URLs and international names.
 struct Query<'a> {
     name: &'a str,
     v6: bool,
