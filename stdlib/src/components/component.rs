@@ -36,7 +36,7 @@ impl Component {
 /// The health endpoints: <https://kubernetes.io/docs/reference/using-api/health-checks/>,
 /// <https://kubernetes.io/docs/reference/networking/ports-and-protocols/>
 const COMPONENTS: [Component; 4] = [
-    Component { name: "kube-apiserver", scheme: "https", port: ("secure-port", 6443), path: "/readyz" },
+    API_SERVER,
     Component {
         name: "kube-controller-manager",
         scheme: "https",
@@ -46,6 +46,9 @@ const COMPONENTS: [Component; 4] = [
     Component { name: "kube-scheduler", scheme: "https", port: ("secure-port", 10259), path: "/healthz" },
     Component { name: "kube-proxy", scheme: "http", port: ("healthz-port", 10256), path: "/healthz" },
 ];
+
+const API_SERVER: Component =
+    Component { name: SERVER, scheme: "https", port: ("secure-port", 6443), path: "/readyz" };
 
 /// The API server.
 pub(crate) const SERVER: &str = "kube-apiserver";
@@ -152,7 +155,7 @@ pub(crate) async fn server_flags(host: &Host) -> Result<Flags, ShellError> {
 
 /// Returns where an API server with these flags answers on its own host.
 pub(crate) fn server_address(flags: &Flags) -> String {
-    COMPONENTS[0].address(flags)
+    API_SERVER.address(flags)
 }
 
 /// Requests a URL on a host. The output is the status code, or `000` without an answer. The certificate may not be valid for

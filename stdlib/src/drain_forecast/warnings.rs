@@ -17,9 +17,11 @@ const MOST_NAMED: usize = 5;
 /// The API of Longhorn since its release 1.3.
 const LONGHORN: &str = "/apis/longhorn.io/v1beta2";
 
-/// The values of `node-drain-policy` with which Longhorn keeps the last healthy replica of a volume on its node for ever. The first
-/// one is the default. <https://longhorn.io/docs/latest/references/settings/#node-drain-policy>
-const KEEPS_LAST_REPLICA: [&str; 2] = ["block-if-contains-last-replica", "allow-if-replica-is-stopped"];
+/// The values of `node-drain-policy` with which Longhorn keeps the last healthy replica of a volume on its node for ever.
+/// <https://longhorn.io/docs/latest/references/settings/#node-drain-policy>
+const KEEPS_LAST_REPLICA: [&str; 2] = [DEFAULT_POLICY, "allow-if-replica-is-stopped"];
+
+const DEFAULT_POLICY: &str = "block-if-contains-last-replica";
 
 /// Returns the warnings for the drains of a plan, without those of a check that the plan has.
 pub(super) async fn all(
@@ -82,7 +84,7 @@ async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<
     }
     let settings = list("settings").await?;
     let policy = settings.iter().find(|setting| setting["metadata"]["name"] == "node-drain-policy");
-    let policy = policy.and_then(|setting| setting["value"].as_str()).unwrap_or(KEEPS_LAST_REPLICA[0]);
+    let policy = policy.and_then(|setting| setting["value"].as_str()).unwrap_or(DEFAULT_POLICY);
     let mut nodes_of: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for spec in replicas.iter().map(|replica| &replica["spec"]) {
         let [volume, node, healthy, failed] = ["volumeName", "nodeID", "healthyAt", "failedAt"]

@@ -13,7 +13,9 @@ use crate::verb::*;
 const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// The components that elect a leader.
-const LEADERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+const LEADERS: [&str; 2] = [CONTROLLER_MANAGER, SCHEDULER];
+const CONTROLLER_MANAGER: &str = "kube-controller-manager";
+const SCHEDULER: &str = "kube-scheduler";
 
 /// The default duration of a leader's lease in seconds (`--leader-elect-lease-duration`). After
 /// that, another instance can become the leader.
@@ -100,10 +102,16 @@ pub(super) async fn leaders(cx: &Context, pods: &[Pod], now: Timestamp) -> Resul
         return Ok(None);
     }
     let (controller, scheduler) = futures::try_join!(
-        api::find_in::<Lease>("read the lease kube-controller-manager", kube, api::SYSTEM, LEADERS[0]),
-        api::find_in::<Lease>("read the lease kube-scheduler", kube, api::SYSTEM, LEADERS[1]),
+        api::find_in::<Lease>(
+            "read the lease kube-controller-manager",
+            kube,
+            api::SYSTEM,
+            CONTROLLER_MANAGER
+        ),
+        api::find_in::<Lease>("read the lease kube-scheduler", kube, api::SYSTEM, SCHEDULER),
     )?;
-    Ok(LEADERS.into_iter().zip([controller.as_ref(), scheduler.as_ref()]).find_map(|(name, lease)| {
+    let leases = [(CONTROLLER_MANAGER, controller.as_ref()), (SCHEDULER, scheduler.as_ref())];
+    Ok(leases.into_iter().find_map(|(name, lease)| {
         let lasts = lease.and_then(|lease| lease.spec.as_ref()?.lease_duration_seconds);
         let lasts = lasts.map_or(LEASE_SECONDS, |seconds| i64::from(seconds).max(LEASE_SECONDS));
         let mut own = pods.iter().filter(|pod| is_component(pod, name));

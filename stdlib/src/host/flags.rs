@@ -13,10 +13,14 @@ pub(crate) type Flags = BTreeMap<String, String>;
 /// The control plane components, each with the command that prints its manifest.
 pub(crate) const MANIFESTS: [NamedCommand; 4] = [
     ("etcd", "cat /etc/kubernetes/manifests/etcd.yaml"),
-    ("kube-apiserver", "cat /etc/kubernetes/manifests/kube-apiserver.yaml"),
+    SERVER_MANIFEST,
     ("kube-controller-manager", "cat /etc/kubernetes/manifests/kube-controller-manager.yaml"),
     ("kube-scheduler", "cat /etc/kubernetes/manifests/kube-scheduler.yaml"),
 ];
+
+/// The same for the API server alone.
+pub(crate) const SERVER_MANIFEST: NamedCommand =
+    ("kube-apiserver", "cat /etc/kubernetes/manifests/kube-apiserver.yaml");
 
 /// The flags to whose list each use adds.
 const GROWING: [&str; 4] =

@@ -11,7 +11,7 @@ use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, O
 use crate::components::settings;
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
 use crate::host::facts::{self, Facts, NamedCommand};
-use crate::host::flags::MANIFESTS;
+use crate::host::flags::SERVER_MANIFEST;
 use crate::host::try_together;
 use crate::preflight::removed_apis::{self, Removed};
 use crate::verb::*;
@@ -61,8 +61,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 /// Reads the metrics of the apiserver of a node. Its manifest can name another address and port than the usual ones.
 async fn metrics(cx: &Context, node: &Node) -> Result<Facts> {
-    let mut facts = Facts::read(cx, node, facts::queries(&MANIFESTS[1..2])).await?;
-    let (component, _) = MANIFESTS[1];
+    let mut facts = Facts::read(cx, node, facts::queries(&[SERVER_MANIFEST])).await?;
+    let (component, _) = SERVER_MANIFEST;
     let pod = document::object(facts.of(component)).unwrap_or_default();
     let flags = settings::flags_of(component, &pod);
     let address = flags.get("bind-address").and_then(|address| address.parse::<IpAddr>().ok());
