@@ -70,12 +70,13 @@ impl TableFile {
         let Head { known_until } = toml::from_str(&text).map_err(mistake)?;
         table.check(&text).map_err(mistake)?;
         let all: toml::Table = toml::from_str(&text).map_err(mistake)?;
-        let (keys, known) = (keys(&all), keys(&table.built_in().1.parse().unwrap_or_default()));
+        let given = keys(&all);
+        let known = keys(&table.built_in().1.parse().unwrap_or_default());
         // The parser would skip a key with a typo, or one that only a newer kup understands.
-        if let Some(key) = keys.difference(&known).next() {
+        if let Some(key) = given.difference(&known).next() {
             return Err(broken(format!("this version of kup does not know the key `{key}`")));
         }
-        if let Some(key) = known.difference(&keys).find(|key| !key.contains("[]")) {
+        if let Some(key) = known.difference(&given).find(|key| !key.contains("[]")) {
             return Err(broken(format!("the key `{key}` is missing")));
         }
         let rows = all.values().filter_map(toml::Value::as_array).map(Vec::len).sum();

@@ -123,7 +123,8 @@ fn read<T: Listed>(
         // The token can also follow the objects. Such an answer is not kept, because the next one may have another token.
         let is_complete = || without_objects().is_ok_and(|list| next_page(list.metadata) == token);
         if objects.len() <= KEPT_SIZE && is_complete() {
-            (*text, *known) = (objects.to_string(), new.clone());
+            *text = objects.to_string();
+            *known = new.clone();
         }
         Ok((new, token))
     })

@@ -334,8 +334,9 @@ impl Pods {
             let index = entry.index();
             let workload = entry.or_default();
             if workload.api_version.is_empty() {
-                (workload.role, workload.api_version, workload.labels) =
-                    (role, api_version.to_string(), labels);
+                workload.role = role;
+                workload.api_version = api_version.to_string();
+                workload.labels = labels;
             }
             self.owners.extend(owner.map(|owner| (owner.uid.clone(), index)));
             index

@@ -95,7 +95,8 @@ mod tests {
         let bench = Bench::default().loses(DOES).says(DOES, "done\n");
         let mut cx = bench.step(&[line("uptime; true")]);
         assert_eq!(perform(&RunCommand, &cx).await.unwrap_err().class, Class::Unknown);
-        (cx.attempt, cx.again) = (2, true);
+        cx.attempt = 2;
+        cx.again = true;
         perform(&RunCommand, &cx).await.unwrap();
         bench.sent();
         // The result is known, so the command does not run a third time.
@@ -174,7 +175,8 @@ mod tests {
             .says(&show(2), "LoadState=not-found\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.out", "late\n");
         let mut cx = bench.step(&[line("sleep 600")]);
-        (cx.long, cx.attempt) = (true, 2);
+        cx.long = true;
+        cx.attempt = 2;
         assert_eq!(perform(&RunCommand, &cx).await, Ok(Value::Text("late".into())));
         assert!(!bench.sent().contains("systemd-run"));
     }

@@ -43,7 +43,8 @@ pub(super) fn propose(
             // They say why the drain is slow.
             forecast.causes.clear();
         }
-        (forecast.verdict, forecast.ms) = (DrainVerdict::Blocked, 0);
+        forecast.verdict = DrainVerdict::Blocked;
+        forecast.ms = 0;
         // With a lower budget, the application would lose these pods for good.
         let (fix, then) = if forecast.leaves && lacks_room {
             (ADD_NODES.to_string(), Vec::new())

@@ -247,7 +247,10 @@ impl Progress {
                 forecast.rounds += usize::from(!gone.is_empty() || forecast.rounds == 0);
                 for pod in kept.iter().map(|pod| &self.cluster.pods[*pod]) {
                     match self.cluster.allows(pod, false) {
-                        true => (active.awaited, active.has_rounds) = (Some(pod.app), true),
+                        true => {
+                            active.awaited = Some(pod.app);
+                            active.has_rounds = true;
+                        }
                         false => active.kept_by.extend(&pod.budgets),
                     }
                 }

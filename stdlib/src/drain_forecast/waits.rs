@@ -38,7 +38,8 @@ impl Cluster {
 
     /// Returns whether a pod must stay until more pods of its application are ready.
     pub(super) fn awaits_round(&self, pod: usize) -> bool {
-        let (pod, app) = (&self.pods[pod], &self.apps[self.pods[pod].app]);
+        let pod = &self.pods[pod];
+        let app = &self.apps[pod.app];
         pod.is_healthy() && app.need > 1 && app.floor().is_some_and(|floor| app.ready <= floor)
     }
 

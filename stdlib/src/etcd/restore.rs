@@ -132,7 +132,9 @@ fn copy(data: &str) -> String {
 
 /// Renames the old data and moves the restored data into place. After a crash, it continues where it stopped.
 async fn exchange(cx: &Context, host: &Host, data: &str) -> Result<()> {
-    let (member, aside, new) = (member(data), aside(cx, data), member(&restored(data)));
+    let new = member(&restored(data));
+    let member = member(data);
+    let aside = aside(cx, data);
     if !host.exists(&new).await? {
         return Ok(());
     }

@@ -65,7 +65,10 @@ pub(crate) async fn find_not_ready(
 /// the pod does not contain this, but its events do. The causes are only shown to the user, so errors are ignored.
 pub(crate) async fn start_causes(kube: &kube::Client, pod: &Pod) -> Reason {
     let is_starting = waiting(pod).is_some_and(|reason| STARTING.contains(&reason));
-    let (true, Some(namespace), Some(uid)) = (is_starting, &pod.metadata.namespace, &pod.metadata.uid) else {
+    if !is_starting {
+        return Reason::default();
+    }
+    let (Some(namespace), Some(uid)) = (&pod.metadata.namespace, &pod.metadata.uid) else {
         return Reason::default();
     };
     let events = Api::<Event>::namespaced(kube.clone(), namespace);

@@ -183,7 +183,8 @@ pub(crate) async fn current(ports: &Ports, known: &Inventory) -> Result<Inventor
     let mut now = cluster(&api::client(ports)?).await?;
     for server in known.nodes.values().filter(|node| node.programs.contains_key(SERVER)) {
         let node = now.nodes.entry(server.name.clone()).or_insert_with(|| server.clone());
-        (node.ssh, node.programs) = (server.ssh.clone(), server.programs.clone());
+        node.ssh = server.ssh.clone();
+        node.programs = server.programs.clone();
     }
     programs::read_servers(ports, &mut now).await;
     Ok(now)
@@ -232,7 +233,8 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
         // address belongs to an etcd that kubeadm did not set up.
         let is_named = machines.get(&node.name).is_some_and(|seen| seen.has_address(&servers));
         if is_named && !node.etcd {
-            (node.etcd, node.etcd_service) = (true, node.apiserver.is_some());
+            node.etcd = true;
+            node.etcd_service = node.apiserver.is_some();
         }
     }
     inventory.version = inventory.nodes.values().filter_map(|node| node.apiserver.clone()).min();

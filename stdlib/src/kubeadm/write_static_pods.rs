@@ -151,7 +151,8 @@ async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) ->
         let line = manifest.lines().find_map(|line| line.trim().strip_prefix("- ")?.strip_prefix(name));
         line.map(|value| value.trim_matches('"').to_string())
     };
-    let (Some(address), port) = (flag("--advertise-address="), flag("--secure-port=")) else {
+    let port = flag("--secure-port=");
+    let Some(address) = flag("--advertise-address=") else {
         let text = format!("the apiserver's manifest on {} has no --advertise-address", host.name);
         let hint = "kubeadm did not write it; add the node's address, as kubeadm does";
         return Err(Failure::last(text).with_hint(hint));

@@ -248,7 +248,8 @@ async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Problem>
         return Ok(Some(format!("the kubelet still reports {version}").into()));
     }
     // A node that had no lease is judged by the other signs.
-    if let (renewed, Ok(known)) = (renewed(cx, name).await?, read_text(handle.get("lease")).parse())
+    let renewed = renewed(cx, name).await?;
+    if let Ok(known) = read_text(handle.get("lease")).parse()
         && renewed <= Some(known)
     {
         return Ok(Some("the kubelet has not renewed its lease yet".into()));

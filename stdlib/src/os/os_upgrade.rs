@@ -268,7 +268,8 @@ mod tests {
         let upgraded = async |os: &str, args: &[(&str, Value)]| {
             let mut cx = bench.step(args);
             let node = bench::node(&mut cx);
-            (node.packages, node.os) = (Some(PackageManager::Dnf), os.to_string());
+            node.packages = Some(PackageManager::Dnf);
+            node.os = os.to_string();
             perform(&OsUpgrade, &cx).await.unwrap().to_string()
         };
         let amazon = "Amazon Linux 2023.8.20250915";
@@ -291,7 +292,8 @@ mod tests {
             .ends("dnf check-release-update", 100, "", "dnf upgrade --releasever=2023.12.20261012\n");
         let mut cx = bench.step(&[]);
         let node = bench::node(&mut cx);
-        (node.packages, node.os) = (Some(PackageManager::Dnf), "Amazon Linux 2023.8.20250915".to_string());
+        node.packages = Some(PackageManager::Dnf);
+        node.os = "Amazon Linux 2023.8.20250915".to_string();
         let Ok(Check::Needs { desired, .. }) = OsUpgrade.check(&cx).await else { panic!("an update waits") };
         assert!(
             desired.contains("n1 is locked") && desired.ends_with("release=2023.12.20261012"),

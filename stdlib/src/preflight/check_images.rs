@@ -46,7 +46,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     retired_registries(&kept, to, &mut findings);
     let first = facts::control_planes(cx).next();
-    if let (Some(node), Ok(to)) = (first, args::version(cx, "to")) {
+    if let Some(node) = first
+        && let Ok(to) = args::version(cx, "to")
+    {
         let lacks = registry::lacks(&Host::named(cx, node), &kept, &to).await?;
         findings.against.extend(lacks.into_iter().map(|image| match image.ends_with("/coredns") {
             true => format!("there is no {image}: a copy of {DEFAULT} has it one folder deeper, which dns.imageRepository names"),

@@ -253,7 +253,8 @@ mod tests {
         bench.cluster.put("/apis/apps/v1/namespaces/kube-system/deployments/coredns", dns);
         let mut cx = bench.step(&[&[("to", Value::Version(to.parse().unwrap()))], more].concat());
         let mut inventory = (*cx.inventory).clone();
-        (inventory.nodes[0].control_plane, inventory.nodes[0].cgroup) = (true, cgroup.into());
+        inventory.nodes[0].control_plane = true;
+        inventory.nodes[0].cgroup = cgroup.into();
         cx.inventory = inventory.into();
         super::check(&cx).await.map(|note| note.to_string())
     }

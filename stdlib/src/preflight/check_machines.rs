@@ -421,9 +421,11 @@ mod tests {
         let mut cx = bench.step(&[("to", Value::Minor(to.parse().unwrap()))]);
         let mut inventory = (*cx.inventory).clone();
         let node = &mut inventory.nodes[0];
-        (node.control_plane, node.etcd) = (true, true);
-        (node.runtime, node.cgroup, node.kernel) =
-            (machine.runtime.into(), machine.cgroup.into(), "6.1.0-37".into());
+        node.control_plane = true;
+        node.etcd = true;
+        node.runtime = machine.runtime.into();
+        node.cgroup = machine.cgroup.into();
+        node.kernel = "6.1.0-37".into();
         cx.inventory = inventory.into();
         super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }

@@ -109,7 +109,8 @@ fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<
     if apiservers.iter().chain(&kubelets).all(|(_, version)| *version == to) {
         return Ok(format!("already {target}").into());
     }
-    let (low, old) = (&low.1, low.1.minor());
+    let (_, low) = low;
+    let old = low.minor();
     let hop = if old == to.minor() { "the same minor" } else { "one minor up" };
     let notes: String =
         notes(cluster, low, &to, today).iter().map(|note| format!("; note: {note}")).collect();

@@ -73,9 +73,7 @@ impl Table {
     pub(crate) fn upgrade_releases(&self) -> ReleaseTable {
         let stop = |release: &Release| {
             let Minor { major, minor } = release.minor;
-            let pre = String::new();
-            let vendor = String::new();
-            Version { major, minor, patch: release.newest, pre, vendor }
+            Version { major, minor, patch: release.newest, pre: String::new(), vendor: String::new() }
         };
         ReleaseTable {
             releases: self.release.iter().filter(|release| release.candidate.is_none()).map(stop).collect(),

@@ -169,7 +169,8 @@ impl Case {
             let is_over = steps.iter().all(|(_, progress, has_finished)| *has_finished || progress.is_err());
             let left: Vec<usize> = steps.iter().map(|(_, progress, _)| pods_left(progress)).collect();
             if left != last {
-                (last, changed) = (left, clock.now());
+                last = left;
+                changed = clock.now();
             }
             if is_over || clock.now() > changed + self.patience {
                 return steps.into_iter().map(|(_, _, has_finished)| has_finished).collect();

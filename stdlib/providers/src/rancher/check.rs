@@ -96,7 +96,9 @@ async fn plans(cx: &Context, distribution: &Distribution) -> Result<()> {
             let labels: BTreeMap<String, String> = node.labels.clone().into_iter().collect();
             selects(&selector, Some(&labels))
         });
-        if let (true, Some(node)) = (is_ours.is_some_and(|name| name.contains(&image)), selected) {
+        if is_ours.is_some_and(|name| name.contains(&image))
+            && let Some(node) = selected
+        {
             let name = api::full_name(&plan.metadata);
             return Err(Failure::last(format!("the system-upgrade-controller upgrades {} and others, too: plan {name}", node.name))
                 .with_hint("let that plan upgrade the cluster, or delete it first: `kubectl get plans.upgrade.cattle.io -A`"));

@@ -109,7 +109,8 @@ mod tests {
         let mut cx = bench.step(&[]);
         let inventory = Arc::make_mut(&mut Arc::get_mut(&mut cx.session).unwrap().inventory);
         let node = &mut inventory.nodes["n1"];
-        (node.control_plane, node.kubelet) = (true, Some(version(from)));
+        node.control_plane = true;
+        node.kubelet = Some(version(from));
         let mut findings = Findings::default();
         check(&cx, &version(to), &mut findings).await.unwrap();
         findings.conclude(String::new(), "").map_or_else(|failure| failure.message, |note| note.to_string())

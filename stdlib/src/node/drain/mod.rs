@@ -254,9 +254,13 @@ async fn note_answers(
         match answer {
             EvictionResult::Accepted => victim.evicted = true,
             EvictionResult::Gone => gone.push(victim.target.clone()),
-            EvictionResult::Later(why, wait) => (victim.why, victim.retry) = (why.into(), now + wait),
+            EvictionResult::Later(why, wait) => {
+                victim.why = why.into();
+                victim.retry = now + wait;
+            }
             EvictionResult::Held(budget, why, wait) => {
-                (victim.why, victim.retry) = (why.into(), now + wait);
+                victim.why = why.into();
+                victim.retry = now + wait;
                 held = held.or(Some((victim.target.clone(), budget)));
             }
             EvictionResult::Refused(failure) => return Err(failure),
@@ -268,7 +272,8 @@ async fn note_answers(
     {
         let (causes, nodes) =
             budget::causes(kube, node, &target.namespace, &budget).await.unwrap_or_default();
-        (first.why, work.blocked_by) = (first.why.clone().because(causes), nodes);
+        first.why = first.why.clone().because(causes);
+        work.blocked_by = nodes;
     }
     Ok(())
 }

@@ -124,7 +124,10 @@ fn read(value: &Value) -> Option<DrainState> {
         }
         record => pod_of_record(record),
     };
-    let (Value::List(pods), Value::Number(total)) = (value.get("pods")?, value.get("total")?) else {
+    let Value::List(pods) = value.get("pods")? else {
+        return None;
+    };
+    let Value::Number(total) = value.get("total")? else {
         return None;
     };
     Some(DrainState {

@@ -159,7 +159,8 @@ impl Action for ReturnToService {
 
 /// Gives a node back what its mark names. Returns what it still waits for.
 async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
-    let (Some(mark), Some(node)) = (Mark::read(host).await?, &host.node) else { return Ok(None) };
+    let Some(mark) = Mark::read(host).await? else { return Ok(None) };
+    let Some(node) = &host.node else { return Ok(None) };
     // `/readyz` does not prove that the member on this node works, if the API server also uses the other ones.
     if let Some(problem) = servers::check_one(cx, node).await {
         return Ok(Some(problem));
