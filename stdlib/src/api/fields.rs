@@ -26,10 +26,10 @@ pub(crate) fn pod_count(value: &IntOrString, of: i32) -> Option<i32> {
     }
 }
 
-/// Returns whether a node has a condition with the status `True`.
-pub(crate) fn has_condition(node: &Node, kind: &str) -> bool {
+/// Returns whether a node is Ready.
+pub(crate) fn is_node_ready(node: &Node) -> bool {
     let conditions = node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    conditions.iter().any(|condition| condition.type_ == kind && condition.status == "True")
+    conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 /// Returns whether a node is cordoned.

@@ -4,10 +4,8 @@
 use super::controller::title;
 use super::waiting::{Look, Obstacle};
 use super::{State, Watch};
+use crate::checks::MOST_NAMED;
 use crate::verb::*;
-
-/// The maximum number of Jobs and pods that the result names.
-const MOST_NAMED: usize = 5;
 
 pub(crate) struct WaitApplications;
 

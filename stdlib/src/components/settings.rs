@@ -97,7 +97,7 @@ pub(crate) struct Kubelet {
     pub(crate) configuration: Json,
 }
 
-/// Reads the kubelets of many nodes, except on Windows. The first command also runs `looks`.
+/// Reads the kubelets of many nodes, except on Windows. The first command also runs `queries`.
 pub(crate) async fn kubelets(cx: &Context, nodes: Vec<&Node>, queries: &[Query]) -> Result<Vec<Kubelet>> {
     let nodes = nodes.into_iter().filter(|node| !node.windows);
     try_together(nodes.map(|node| Kubelet::read(cx, node, queries.to_vec())).collect()).await
@@ -107,7 +107,7 @@ pub(crate) async fn kubelets(cx: &Context, nodes: Vec<&Node>, queries: &[Query])
 const UNIT: &str = "unit";
 
 impl Kubelet {
-    /// Reads the kubelet of a node. The first command also runs `looks`.
+    /// Reads the kubelet of a node. The first command also runs `queries`.
     pub(crate) async fn read(cx: &Context, node: &Node, mut queries: Vec<Query>) -> Result<Kubelet> {
         const PROPERTIES: &str =
             "ExecStart,Environment,EnvironmentFiles,DropInPaths,MainPID,NeedDaemonReload";

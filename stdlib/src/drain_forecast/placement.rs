@@ -63,7 +63,7 @@ pub(super) struct NodeState {
 impl NodeState {
     fn new(object: Node) -> NodeState {
         let owner = CordonOwner::of(api::is_cordoned(&object), api::annotation(&object.metadata, CORDONED));
-        let is_out = owner != CordonOwner::None || !api::has_condition(&object, "Ready");
+        let is_out = owner != CordonOwner::None || !api::is_node_ready(&object);
         NodeState { is_out, comes_back: owner != CordonOwner::Other, object, ..NodeState::default() }
     }
 }

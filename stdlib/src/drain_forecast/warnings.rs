@@ -8,11 +8,9 @@ use kube::api::ListParams;
 use super::DrainForecast;
 use super::cluster::Cluster;
 use crate::applications::gates::Operators;
+use crate::checks::MOST_NAMED;
 use crate::scheduling::{kured, webhooks};
 use crate::verb::*;
-
-/// The maximum number of names in a warning.
-const MOST_NAMED: usize = 5;
 
 /// The API of Longhorn since its release 1.3.
 const LONGHORN: &str = "/apis/longhorn.io/v1beta2";

@@ -9,7 +9,7 @@ use crate::host::quote::quoted_if_needed;
 use crate::host::{Host, failure};
 
 /// Returns the command that prints properties of a unit. Commas separate their names.
-pub(crate) fn show(unit: &str, properties: &str) -> Command {
+pub fn show(unit: &str, properties: &str) -> Command {
     Command::read(["systemctl", "show", unit, "-p", properties])
 }
 

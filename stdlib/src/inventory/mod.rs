@@ -247,7 +247,7 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
 }
 
 fn from_api(node: core::Node) -> Node {
-    let ready = api::has_condition(&node, "Ready");
+    let ready = api::is_node_ready(&node);
     let cri_socket =
         api::annotation(&node.metadata, "kubeadm.alpha.kubernetes.io/cri-socket").map(str::to_string);
     let name = node.metadata.name.unwrap_or_default();

@@ -62,7 +62,7 @@ impl HostIdentity {
         HostIdentity {
             id: info.map(|info| info.machine_id.clone()).unwrap_or_default(),
             boot: info.map(|info| info.boot_id.clone()).unwrap_or_default(),
-            ready: api::has_condition(node, "Ready"),
+            ready: api::is_node_ready(node),
             addresses: addresses.iter().map(|address| address.address.clone()).collect(),
         }
     }

@@ -266,7 +266,7 @@ struct Unit {
 impl Unit {
     async fn of(host: &Host, unit: &str) -> Result<Unit> {
         let wanted = "ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestamp";
-        let output = host.ask(Command::read(["systemctl", "show", unit, "-p", wanted])).await?;
+        let output = host.ask(systemd::show(unit, wanted)).await?;
         let mut state = systemd::state(&output);
         let restarts = systemd::property(&output, "NRestarts").parse().unwrap_or(0);
         if restarts > 0 {

@@ -10,7 +10,7 @@ use crate::rancher::ingress;
 use stdlib::etcd::releases;
 use stdlib::health::etcd;
 use stdlib::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
-use stdlib::host::{binary, everywhere};
+use stdlib::host::{binary, everywhere, systemd};
 use stdlib::preflight::selects;
 use stdlib::verb::*;
 
@@ -47,8 +47,7 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
 
 /// Returns whether a unit is `active`, or `enabled` so that it starts with the next boot. Returns `None` if it is neither.
 async fn in_use(host: &Host, unit: &str) -> Result<Option<&'static str>> {
-    let said =
-        host.ask(Command::read(["systemctl", "show", unit, "-p", "ActiveState,UnitFileState"])).await?;
+    let said = host.ask(systemd::show(unit, "ActiveState,UnitFileState")).await?;
     let is = |line: &str| said.lines().any(|said| said.trim() == line);
     Ok(is("ActiveState=active").then_some("active").or(is("UnitFileState=enabled").then_some("enabled")))
 }

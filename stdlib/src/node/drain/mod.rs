@@ -309,7 +309,7 @@ async fn delay_own_pod(
     let is_own = |pod: &&Pod| pod.metadata.uid.as_ref() == Some(&own.target.uid);
     let Some(own) = pods.iter().find(is_own) else { return Ok(()) };
     let mut others = nodes.iter().filter(|other| other.metadata.name.as_deref() != Some(node));
-    if !others.any(|other| api::has_condition(other, "Ready") && may_take(other, own)) {
+    if !others.any(|other| api::is_node_ready(other) && may_take(other, own)) {
         victim.why = "no other node can run this pod, in which kup runs".into();
         victim.retry = now + 10 * POLL_INTERVAL;
     }
