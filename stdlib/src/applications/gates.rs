@@ -106,17 +106,7 @@ impl Operators {
                     }
                     Wanted::OfNode(_) | Wanted::Noted(..) => continue,
                 };
-                let mut pods = Arc::default();
-                if let Some((key, value)) = gate
-                    .label(object)
-                    .filter(|_| gate.healthy.iter().any(|rule| rule.pod_annotation.is_some()))
-                {
-                    let params = ListParams::default().labels(&format!("{key}={value}"));
-                    pods = self
-                        .list(kube, &format!("/api/v1/namespaces/{namespace}/pods"), params, now)
-                        .await?
-                        .unwrap_or_default();
-                }
+                let pods = self.pods_for_rules(kube, gate, object, now).await?;
                 let live = match node.filter(|_| gate.node.is_some()) {
                     Some(node) => api::find_live_node(kube, node).await?,
                     None => None,
@@ -134,6 +124,21 @@ impl Operators {
             }
         }
         Ok(found)
+    }
+
+    /// Returns the pods of an object, if a rule of its gate reads their annotations.
+    async fn pods_for_rules(
+        &mut self,
+        kube: &kube::Client,
+        gate: &Gate,
+        object: &Json,
+        now: Duration,
+    ) -> Result<Arc<Vec<Json>>> {
+        let reads_pods = gate.healthy.iter().any(|rule| rule.pod_annotation.is_some());
+        let Some((key, value)) = gate.label(object).filter(|_| reads_pods) else { return Ok(Arc::default()) };
+        let path = format!("/api/v1/namespaces/{}/pods", text(object, "metadata.namespace"));
+        let params = ListParams::default().labels(&format!("{key}={value}"));
+        Ok(self.list(kube, &path, params, now).await?.unwrap_or_default())
     }
 
     /// Returns whether an object depends on a node.

@@ -76,12 +76,7 @@ impl Watch {
             if reading == Reading::Failed {
                 spent += INTERVAL.max(self.now() - sent);
                 if let Some(budget) = budget.take_if(|budget| spent >= *budget) {
-                    let name = if subject == API { "the API" } else { subject };
-                    let budget = duration_value(budget);
-                    let reason = format!(
-                        "{name} has failed for {budget}, which is all that `{setting}` allows; a resumed run gets this time again"
-                    );
-                    (self.send)(Observation::HarmSpent(reason));
+                    (self.send)(Observation::HarmSpent(why_spent(subject, setting, budget)));
                 }
             }
             self.session.ports.clock.sleep((sent + INTERVAL).saturating_sub(self.now())).await;
@@ -165,4 +160,13 @@ impl Watch {
             self.record_reading(state.pods.name(index), reading, Duration::ZERO);
         }
     }
+}
+
+/// Returns why the run pauses when a subject has failed for as long as a setting allows.
+fn why_spent(subject: &str, setting: &str, budget: Duration) -> String {
+    let name = if subject == API { "the API" } else { subject };
+    let budget = duration_value(budget);
+    format!(
+        "{name} has failed for {budget}, which is all that `{setting}` allows; a resumed run gets this time again"
+    )
 }

@@ -116,6 +116,11 @@ impl Watch {
                 _ => Decision::Evict,
             }
         };
+        self.carry_out(decision, node, uid).await
+    }
+
+    /// Counts a pod as evicted, or finds out why it waits.
+    async fn carry_out(&self, decision: Decision, node: &str, uid: &str) -> Result<Round> {
         Ok(match decision {
             Decision::Evict => {
                 self.evict(uid);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use k8s_openapi::api::core::v1::{Node, NodeSelector, ObjectReference, Pod, VolumeNodeAffinity};
+use k8s_openapi::api::core::v1::{Node, NodeSelector, ObjectReference, Pod, PodSpec, VolumeNodeAffinity};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ObjectMeta;
@@ -182,12 +182,7 @@ impl Cluster {
         for budget in &budgets {
             self.budgets[*budget].add(app, &pod);
         }
-        let ends = matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"));
-        let state = &mut self.apps[app];
-        state.has_budget |= !budgets.is_empty();
-        state.is_ignored |= api::annotation(&pod.metadata, IGNORED.0) == Some(IGNORED.1);
-        state.moves =
-            !ends && owner.is_some_and(|owner| !matches!(owner.kind.as_str(), "DaemonSet" | "Node" | "Job"));
+        self.describe_app(app, &pod, spec, !budgets.is_empty());
         let drained = DrainedPod::from(&pod);
         let claims = claims(&drained);
         let volumes: Vec<&Volume> = claims.iter().filter_map(|claim| self.volumes.get(claim)).collect();
@@ -217,6 +212,17 @@ impl Cluster {
             namespace,
             labels,
         });
+    }
+
+    /// Adds what a pod shows about its application.
+    fn describe_app(&mut self, app: usize, pod: &Pod, spec: &PodSpec, has_budget: bool) {
+        let owner = api::controller(&pod.metadata);
+        let ends = matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"));
+        let state = &mut self.apps[app];
+        state.has_budget |= has_budget;
+        state.is_ignored |= api::annotation(&pod.metadata, IGNORED.0) == Some(IGNORED.1);
+        state.moves =
+            !ends && owner.is_some_and(|owner| !matches!(owner.kind.as_str(), "DaemonSet" | "Node" | "Job"));
     }
 
     /// Returns the labels of a pod, and the budgets that select them. They are often those of the application's last pod.

@@ -238,34 +238,7 @@ impl Progress {
             self.create_refused();
             asks_operators &= !self.give_turns();
             let answering = self.cluster.answering();
-            let mut evicted = Vec::new();
-            for active in self.active.iter_mut().filter(|active| active.waits_since.is_none()) {
-                let all = std::mem::take(&mut active.pods).into_iter();
-                let (gone, kept): (Vec<usize>, Vec<usize>) =
-                    all.partition(|pod| self.cluster.evict(*pod, asks_operators));
-                let forecast = &mut self.drains[active.forecast];
-                forecast.rounds += usize::from(!gone.is_empty() || forecast.rounds == 0);
-                for pod in kept.iter().map(|pod| &self.cluster.pods[*pod]) {
-                    match self.cluster.allows(pod, false) {
-                        true => {
-                            active.awaited = Some(pod.app);
-                            active.has_rounds = true;
-                        }
-                        false => active.kept_by.extend(&pod.budgets),
-                    }
-                }
-                let moved = &mut self.moved.entry(active.node).or_default().1;
-                moved.extend(gone.iter().map(|pod| (*pod, self.now)));
-                let graces = gone.iter().map(|pod| self.cluster.pods[*pod].grace);
-                active.grace =
-                    graces.map(|own| active.options.grace.unwrap_or(own)).fold(active.grace, u64::max);
-                active.pods = kept;
-                evicted.extend(gone.into_iter().map(|pod| (active.forecast, pod)));
-            }
-            for (_, pod) in &evicted {
-                self.starting.remove(pod);
-                self.evicted.insert(*pod);
-            }
+            let evicted = self.evict_round(asks_operators);
             let seconds = self.replace(&evicted, &answering);
             let has_finished = self.finish();
             if self.active.iter().any(|active| active.waits_since.is_none()) && !evicted.is_empty() {
@@ -279,6 +252,38 @@ impl Progress {
             }
             asks_operators = evicted.is_empty() && !has_finished;
         }
+    }
+
+    /// Evicts the pods that can leave now. Returns the index of the forecast and of the pod for each of them.
+    fn evict_round(&mut self, asks_operators: bool) -> Vec<(usize, usize)> {
+        let mut evicted = Vec::new();
+        for active in self.active.iter_mut().filter(|active| active.waits_since.is_none()) {
+            let all = std::mem::take(&mut active.pods).into_iter();
+            let (gone, kept): (Vec<usize>, Vec<usize>) =
+                all.partition(|pod| self.cluster.evict(*pod, asks_operators));
+            let forecast = &mut self.drains[active.forecast];
+            forecast.rounds += usize::from(!gone.is_empty() || forecast.rounds == 0);
+            for pod in kept.iter().map(|pod| &self.cluster.pods[*pod]) {
+                match self.cluster.allows(pod, false) {
+                    true => {
+                        active.awaited = Some(pod.app);
+                        active.has_rounds = true;
+                    }
+                    false => active.kept_by.extend(&pod.budgets),
+                }
+            }
+            let moved = &mut self.moved.entry(active.node).or_default().1;
+            moved.extend(gone.iter().map(|pod| (*pod, self.now)));
+            let graces = gone.iter().map(|pod| self.cluster.pods[*pod].grace);
+            active.grace = graces.map(|own| active.options.grace.unwrap_or(own)).fold(active.grace, u64::max);
+            active.pods = kept;
+            evicted.extend(gone.into_iter().map(|pod| (active.forecast, pod)));
+        }
+        for (_, pod) in &evicted {
+            self.starting.remove(pod);
+            self.evicted.insert(*pod);
+        }
+        evicted
     }
 
     /// Creates a new pod for each evicted one. `answering` are the webhooks that answered before the evictions. Returns how many

@@ -62,6 +62,19 @@ pub(super) async fn read(
             ask_servers(inventory, ports, is_ensured, &view, &is_replaced).await
         }
     };
+    add_node_problems(&mut problems, inventory, &shown, &is_replaced);
+    let version = |node: &Node| versions.get(&node.name).cloned().or_else(|| shown.server_version(node));
+    let cluster = of_servers(inventory, problems, &version);
+    Some(LiveCluster { missing_access, ..with_nodes(cluster, inventory, &nodes, &shown) })
+}
+
+/// Adds the problems that the API shows for the nodes of the servers.
+fn add_node_problems(
+    problems: &mut Problems,
+    inventory: &Inventory,
+    shown: &Shown<'_>,
+    is_replaced: &dyn Fn(&Node) -> bool,
+) {
     for node in inventory.nodes.values().filter(|node| is_server(node) && !node.outside_cluster) {
         if let Some(reason) = shown.problem(node).filter(|_| !is_replaced(node)) {
             let problem = ServerProblem::new(Severity::Node, reason);
@@ -72,9 +85,6 @@ pub(super) async fn read(
             }
         }
     }
-    let version = |node: &Node| versions.get(&node.name).cloned().or_else(|| shown.server_version(node));
-    let cluster = of_servers(inventory, problems, &version);
-    Some(LiveCluster { missing_access, ..with_nodes(cluster, inventory, &nodes, &shown) })
 }
 
 /// Returns what the servers themselves say while the API does not answer.

@@ -199,7 +199,6 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
         roles::addresses(kube),
     )?;
     let mut serving = BTreeSet::new();
-    let mut stacked = BTreeSet::new();
     let mut machines = BTreeMap::new();
     let cluster = system.metadata.uid.unwrap_or_default();
     let releases = RELEASES.upgrade_releases();
@@ -211,6 +210,25 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
         machines.insert(node.name.clone(), seen);
         inventory.nodes.insert(node.name.clone(), node);
     }
+    let stacked = find_servers(&mut inventory, &pods, &machines, &mut serving);
+    inventory.version = inventory.nodes.values().filter_map(|node| node.apiserver.clone()).min();
+    if inventory.version.is_none() {
+        // The control plane is managed by a provider, or does not consist of static pods.
+        let version = api::call("read the API's version", kube.apiserver_version()).await?;
+        inventory.version = version.git_version.parse().ok();
+    }
+    Ok(ApiInventory { inventory, serving, stacked, machines })
+}
+
+/// Marks the nodes that run an API server or a member of etcd. Adds those with a static pod of an API server to `serving`, and
+/// returns those with one of etcd.
+fn find_servers(
+    inventory: &mut Inventory,
+    pods: &[core::Pod],
+    machines: &node_identity::Machines,
+    serving: &mut BTreeSet<String>,
+) -> BTreeSet<String> {
+    let mut stacked = BTreeSet::new();
     let mut servers = BTreeSet::new();
     for pod in pods.iter().filter(|pod| api::is_static(pod)) {
         let Some(node) = api::node_name(pod).and_then(|node| inventory.nodes.get_mut(node)) else { continue };
@@ -237,13 +255,7 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
             node.etcd_service = node.apiserver.is_some();
         }
     }
-    inventory.version = inventory.nodes.values().filter_map(|node| node.apiserver.clone()).min();
-    if inventory.version.is_none() {
-        // The control plane is managed by a provider, or does not consist of static pods.
-        let version = api::call("read the API's version", kube.apiserver_version()).await?;
-        inventory.version = version.git_version.parse().ok();
-    }
-    Ok(ApiInventory { inventory, serving, stacked, machines })
+    stacked
 }
 
 fn from_api(node: core::Node) -> Node {

@@ -78,7 +78,7 @@ fn unstable_features(to: &Version, servers: &[Flags]) -> Result<String> {
 }
 
 fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String> {
-    let (old, new) = (emulation::before(to), to.minor());
+    let new = to.minor();
     if now.servers.is_empty() {
         return refuse("no kube-apiserver runs as a static pod".to_string(), NO_WAY_BACK);
     }
@@ -94,6 +94,12 @@ fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String> {
     {
         return Err(belongs_to_another(server, now.opened_by.as_deref()));
     }
+    judge_emulation(to, now)
+}
+
+/// Checks that the new version can behave like the one that the control plane has now.
+fn judge_emulation(to: &Version, now: &ControlPlane) -> Result<String> {
+    let (old, new) = (emulation::before(to), to.minor());
     if new < TABLE.since {
         let text = format!("{new} cannot behave like {old}: Kubernetes can do this since {}", TABLE.since);
         return refuse(text, NO_WAY_BACK);

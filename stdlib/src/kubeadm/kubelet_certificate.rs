@@ -38,19 +38,12 @@ pub(crate) async fn check(
     refuse: bool,
 ) -> Result<Findings> {
     let path = kubelet.path(Holds::Kubeconfig);
-    kubelet.facts.add(cx, vec![query_for(&path)]).await?;
-    let is_fixed = |file: &&str| file.starts_with('/') && !file.ends_with(CURRENT);
-    let named = settings::values(kubelet.facts.of(&path), "client-certificate").filter(is_fixed);
-    let named: Vec<String> = named.map(str::to_string).collect();
-    kubelet.facts.add(cx, named.iter().map(|file| facts::file(file)).collect()).await?;
-    let copied = settings::values(kubelet.facts.of(&path), "client-certificate-data");
-    let copied = copied.filter_map(|data| String::from_utf8(STANDARD.decode(data).ok()?).ok());
-    let texts = copied.chain(named.iter().map(|file| kubelet.facts.of(file).to_string()));
+    let texts = fixed_certificates(cx, kubelet, &path).await?;
     let node = &kubelet.facts.node.name;
     let own = format!("system:node:{node}");
     let mut findings = Findings::default();
     // A file with several users is only wrong if its best certificate is.
-    let best = texts.filter_map(|pem| read(&pem)).max_by_key(|(user, end)| (*user == own, *end));
+    let best = texts.iter().filter_map(|pem| read(pem)).max_by_key(|(user, end)| (*user == own, *end));
     let Some((user, end)) = best else { return Ok(findings) };
     let now = cx.ports.clock.wall();
     let day = end.strftime("%Y-%m-%d");
@@ -78,6 +71,19 @@ pub(crate) async fn check(
         findings.put(refuse && has_expired, KUBELET_CERTIFICATE.on(node, text).with_hint(hint));
     }
     Ok(findings)
+}
+
+/// Returns the certificates that a kubeconfig contains or names, without the one that the kubelet renews itself.
+async fn fixed_certificates(cx: &Context, kubelet: &mut Kubelet, path: &str) -> Result<Vec<String>> {
+    kubelet.facts.add(cx, vec![query_for(path)]).await?;
+    let is_fixed = |file: &&str| file.starts_with('/') && !file.ends_with(CURRENT);
+    let named = settings::values(kubelet.facts.of(path), "client-certificate").filter(is_fixed);
+    let named: Vec<String> = named.map(str::to_string).collect();
+    kubelet.facts.add(cx, named.iter().map(|file| facts::file(file)).collect()).await?;
+    let copied = settings::values(kubelet.facts.of(path), "client-certificate-data");
+    let copied = copied.filter_map(|data| String::from_utf8(STANDARD.decode(data).ok()?).ok());
+    let texts = copied.chain(named.iter().map(|file| kubelet.facts.of(file).to_string()));
+    Ok(texts.collect())
 }
 
 /// Returns the common name and the end of the first certificate in a PEM text (RFC 5280, 4.1).

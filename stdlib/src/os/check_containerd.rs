@@ -43,32 +43,36 @@ pub(super) async fn check(cx: &Context) -> Result<Note> {
     let mut findings = Findings::default();
     for (obstacle, nodes) in obstacles {
         let nodes = first_of(&nodes, 3);
-        let (text, hint) = match obstacle {
-            Obstacle::NoPackage => {
-                let text = format!("the package {package} is not installed on {nodes}");
-                let hint = "name the package that contains containerd: package=NAME; if there is none, upgrade containerd with the tool that has installed it";
-                return Err(Failure::last(text).with_hint(hint).for_certain());
-            }
-            Obstacle::Held(command) => (
-                format!("the package {package} is held on {nodes}"),
-                format!("run `{command} {package}` there"),
-            ),
-            Obstacle::Newer(now) => (
-                format!("{package} {now} on {nodes} is newer than {release}"),
-                "name a newer release; apt installs an older one only with `--allow-downgrades`".to_string(),
-            ),
-            Obstacle::NoRelease(known) => {
-                let known = if known.is_empty() { "none".to_string() } else { known.join(", ") };
-                (
+        findings.refuse(finding_for(obstacle, &nodes, package, release)?);
+    }
+    findings.conclude(format!("{} can be upgraded", count(old.len(), "node")), "")
+}
+
+/// Returns the finding for an obstacle on some nodes. A missing package fails the check, because the user cannot accept it.
+fn finding_for(obstacle: Obstacle, nodes: &str, package: &str, release: &str) -> Result<Finding> {
+    let (text, hint) = match obstacle {
+        Obstacle::NoPackage => {
+            let text = format!("the package {package} is not installed on {nodes}");
+            let hint = "name the package that contains containerd: package=NAME; if there is none, upgrade containerd with the tool that has installed it";
+            return Err(Failure::last(text).with_hint(hint).for_certain());
+        }
+        Obstacle::Held(command) => {
+            (format!("the package {package} is held on {nodes}"), format!("run `{command} {package}` there"))
+        }
+        Obstacle::Newer(now) => (
+            format!("{package} {now} on {nodes} is newer than {release}"),
+            "name a newer release; apt installs an older one only with `--allow-downgrades`".to_string(),
+        ),
+        Obstacle::NoRelease(known) => {
+            let known = if known.is_empty() { "none".to_string() } else { known.join(", ") };
+            (
                     format!("the package index on {nodes} has no release {release} of {package}; it has {known}"),
                     "name a release exactly as the index has it; if the release is new, run `apt-get update` on nodes with apt"
                         .to_string(),
                 )
-            }
-        };
-        findings.refuse(nameless(text).with_hint(hint));
-    }
-    findings.conclude(format!("{} can be upgraded", count(old.len(), "node")), "")
+        }
+    };
+    Ok(nameless(text).with_hint(hint))
 }
 
 /// Returns the release of a package: `1.6.20~ds1` for `1.6.20~ds1-1+b1`.

@@ -26,10 +26,15 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     if answers.is_empty() {
         return Ok("no control plane node has certificates of kubeadm".into());
     }
+    judge(&hosts, answers, left, findings)
+}
+
+/// Refuses the certificates of kubeadm that do not last for the time `left`, or else names the one that ends first.
+fn judge(hosts: &[Host], answers: Vec<Certificates>, left: Duration, mut findings: Findings) -> Result<Note> {
     let mut short = Vec::new();
     let mut first: Option<(String, Certificate)> = None;
-    let mut authority = false;
-    let mut others = false;
+    let mut authority_ends = false;
+    let mut other_ends = false;
     for (Host { name: node, .. }, found) in hosts.iter().zip(answers) {
         let all = found.certificates.iter().chain(&found.certificate_authorities);
         if let Some(next) = Certificates::first(all.clone())
@@ -38,8 +43,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             first = Some((node.clone(), next.clone()));
         }
         let ends = |c: &Certificate| !c.missing && !c.lasts(left);
-        authority |= found.certificate_authorities.iter().any(ends);
-        others |= found.certificates.iter().any(ends);
+        authority_ends |= found.certificate_authorities.iter().any(ends);
+        other_ends |= found.certificates.iter().any(ends);
         let names: Vec<String> = all.filter(|c| ends(c)).map(|c| c.remaining()).collect();
         if !names.is_empty() {
             short.push(format!("{node}: {}", names.join(", ")));
@@ -51,7 +56,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let whose = if findings.warnings.is_empty() { "" } else { " of kubeadm" };
         return findings.conclude(format!("no certificate{whose} ends soon{first}"), "");
     }
-    let hints = [(authority, AUTHORITY), (others, OTHERS)];
+    let hints = [(authority_ends, AUTHORITY), (other_ends, OTHERS)];
     let hints: Vec<&str> = hints.into_iter().filter(|(ends, _)| *ends).map(|(_, hint)| hint).collect();
     let text = format!("certificates end soon: {}", short.join("; "));
     findings.refuse(nameless(text).with_hint(hints.join("; ")));

@@ -11,8 +11,9 @@ use kube::api::{Api, ListParams};
 use crate::checks::MOST_NAMED;
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::health::is_left_out;
+use crate::scheduling::budget_operators::{self, Operator};
 use crate::scheduling::budgets::{expected, never, sync_failure, uncounted};
-use crate::scheduling::{budget_operators, may_take, selects};
+use crate::scheduling::{may_take, selects};
 use crate::verb::*;
 
 /// How many namespaces are read at the same time.
@@ -76,7 +77,7 @@ impl Pods {
     }
 }
 
-/// Compares the pods of a namespace with its budgets, page by page. Also returns the budgets that currently allow no disruption.
+/// Compares the pods of a namespace with its budgets. Also returns the budgets that currently allow no disruption.
 async fn check_namespace(
     cx: &Context,
     kube: kube::Client,
@@ -86,10 +87,43 @@ async fn check_namespace(
 ) -> Result<(Findings, Vec<String>)> {
     let mut findings = Findings::default();
     let mut short = Vec::new();
+    let Selection { pods, shared, siblings } = select_pods(cx, kube, nodes, &namespace, &budgets).await?;
+    if !shared.is_empty() {
+        let pods = first_of(&shared, MOST_NAMED);
+        let text = format!("more than one disruption budget selects {pods}: no eviction can succeed");
+        let hint = "let one budget select a pod, not two";
+        findings.refuse(SHARED_BUDGET.at(&namespace, text).with_hint(hint));
+    }
+    // A budget without pods on these nodes blocks nothing.
+    for (budget, pods) in budgets.iter().zip(&pods).filter(|(_, pods)| pods.can_be_evicted) {
+        let is_alone = pods.owners.iter().all(|owner| siblings.get(owner).is_none_or(|count| *count < 2));
+        judge_budget(budget, pods, is_alone, &mut findings, &mut short);
+    }
+    Ok((findings, short))
+}
+
+/// What the budgets of a namespace select.
+struct Selection {
+    /// The pods of each budget.
+    pods: Vec<Pods>,
+    /// The pods with more than one budget, for a message.
+    shared: Vec<String>,
+    /// The number of pods of each controller.
+    siblings: BTreeMap<String, usize>,
+}
+
+/// Reads the pods of a namespace page by page, and counts them for their budgets.
+async fn select_pods(
+    cx: &Context,
+    kube: kube::Client,
+    nodes: &[Node],
+    namespace: &str,
+    budgets: &[PodDisruptionBudget],
+) -> Result<Selection> {
     let mut pods = vec![Pods::default(); budgets.len()];
     let mut shared = Vec::new();
     let mut siblings: BTreeMap<String, usize> = BTreeMap::new();
-    let api = Api::<Pod>::namespaced(kube, &namespace);
+    let api = Api::<Pod>::namespaced(kube, namespace);
     api::pages(&format!("list the pods of {namespace}"), &api, ListParams::default(), |pod: Pod| {
         if !evictable(&pod) {
             return;
@@ -122,51 +156,60 @@ async fn check_namespace(
         }
     })
     .await?;
-    if !shared.is_empty() {
-        let pods = first_of(&shared, MOST_NAMED);
-        let text = format!("more than one disruption budget selects {pods}: no eviction can succeed");
-        let hint = "let one budget select a pod, not two";
-        findings.refuse(SHARED_BUDGET.at(&namespace, text).with_hint(hint));
-    }
-    // A budget without pods on these nodes blocks nothing.
-    for (budget, pods) in budgets.iter().zip(&pods).filter(|(_, pods)| pods.can_be_evicted) {
-        let name = api::full_name(&budget.metadata);
-        let is_alone = pods.owners.iter().all(|owner| siblings.get(owner).is_none_or(|count| *count < 2));
-        match (pods.kept_by(budget), budget_operators::of(budget)) {
-            (Some(why), Some(operator)) if !operator.lifts(is_alone) => {
-                let text =
-                    format!("budget {name} of {} {why}, and there is no other instance", operator.name);
-                findings.refuse(DISRUPTION_BUDGET.at(&name, text).with_hint(&operator.alone));
-            }
-            (Some(why), Some(operator)) => {
-                findings.note(format!("budget {name} {why}; {} {}", operator.name, operator.does));
-            }
-            (Some(why), None) => {
-                let owner = budget_operators::owner_of(budget);
-                let hint = owner.map(|owner| format!("{owner} owns this budget; find out what it waits for"));
-                findings.refuse(
-                    DISRUPTION_BUDGET
-                        .at(&name, format!("budget {name} {why}"))
-                        .with_hint(hint.unwrap_or_default()),
-                );
-            }
-            (None, operator) => {
-                short.extend(exhausted(budget));
-                let Some(text) = stuck(budget, pods) else { continue };
-                match (operator, budget_operators::owner_of(budget)) {
-                    (Some(operator), _) => {
-                        findings.note(format!("budget {name}: {} {}", operator.name, operator.does))
-                    }
-                    (None, Some(_)) => findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ADD_NODE)),
-                    (None, None) => {
-                        let hint = format!("{ADD_NODE}, or lower the budget while the node is drained");
-                        findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(hint));
-                    }
-                }
-            }
+    Ok(Selection { pods, shared, siblings })
+}
+
+/// Adds the findings about one budget. `is_alone` means that no controller of its pods has a second one. `short` gets the budget
+/// if it can be met, but allows no disruption now.
+fn judge_budget(
+    budget: &PodDisruptionBudget,
+    pods: &Pods,
+    is_alone: bool,
+    findings: &mut Findings,
+    short: &mut Vec<String>,
+) {
+    let name = api::full_name(&budget.metadata);
+    match (pods.kept_by(budget), budget_operators::of(budget)) {
+        (Some(why), Some(operator)) if !operator.lifts(is_alone) => {
+            let text = format!("budget {name} of {} {why}, and there is no other instance", operator.name);
+            findings.refuse(DISRUPTION_BUDGET.at(&name, text).with_hint(&operator.alone));
+        }
+        (Some(why), Some(operator)) => {
+            findings.note(format!("budget {name} {why}; {} {}", operator.name, operator.does));
+        }
+        (Some(why), None) => {
+            let owner = budget_operators::owner_of(budget);
+            let hint = owner.map(|owner| format!("{owner} owns this budget; find out what it waits for"));
+            findings.refuse(
+                DISRUPTION_BUDGET
+                    .at(&name, format!("budget {name} {why}"))
+                    .with_hint(hint.unwrap_or_default()),
+            );
+        }
+        (None, operator) => {
+            short.extend(exhausted(budget));
+            report_stuck(budget, pods, operator, findings);
         }
     }
-    Ok((findings, short))
+}
+
+/// Reports a budget that blocks a drain only because its pods fit on no other node.
+fn report_stuck(
+    budget: &PodDisruptionBudget,
+    pods: &Pods,
+    operator: Option<&Operator>,
+    findings: &mut Findings,
+) {
+    let name = api::full_name(&budget.metadata);
+    let Some(text) = stuck(budget, pods) else { return };
+    match (operator, budget_operators::owner_of(budget)) {
+        (Some(operator), _) => findings.note(format!("budget {name}: {} {}", operator.name, operator.does)),
+        (None, Some(_)) => findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ADD_NODE)),
+        (None, None) => {
+            let hint = format!("{ADD_NODE}, or lower the budget while the node is drained");
+            findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(hint));
+        }
+    }
 }
 
 /// Returns a finding if a node cannot be drained: no other node can run some of its pods, and the

@@ -2,7 +2,7 @@
 //! without losing data. Without this check, a missing member or an unknown etcd would only be noticed during the upgrade.
 
 use crate::components::configuration::CLUSTER;
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::{Etcd, ListedMember};
 use crate::etcd::releases::{self, Upgrade};
 use crate::etcd::snapshot_tool::{self, SnapshotTool};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
@@ -22,12 +22,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     let known: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
     let Some(first) = known.first() else {
-        if args::is(cx, "unknown", "allow") {
-            return Ok("kup knows no host that runs etcd, and saves nothing".into());
-        }
-        let hint = "give its hosts the role `etcd` in a hosts file, with `--hosts FILE`; or save it yourself, and allow it";
-        return Err(Failure::of(vec![ETCD_UNKNOWN.here("kup knows no host that runs the cluster's etcd")])
-            .with_hint(hint));
+        return without_hosts(cx);
     };
     let host = Host::named(cx, first);
     let etcd = Etcd::on(&host).await?;
@@ -39,21 +34,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut findings = Findings::default();
     let members = status.members.len();
     if members != known.len() {
-        let names: Vec<&str> = status.members.iter().map(|member| member.name.as_str()).collect();
-        let hosts: Vec<&str> = known.iter().map(|node| node.name.as_str()).collect();
-        let hosts = format!("{} of their hosts ({})", hosts.len(), hosts.join(", "));
-        let text = format!("etcd has {members} members ({}), and kup knows {hosts}", names.join(", "));
-        let hint = "give every host of a member the role `etcd` in the hosts file, or remove the member that has no host";
-        findings.refuse(ETCD_MEMBERS.here(text).with_hint(hint));
+        findings.refuse(members_differ(&status.members, &known));
     }
     let place = if first.outside_cluster { ", external" } else { "" };
     // kubeadm does not upgrade an etcd that it did not set up.
-    let moves = known.iter().any(|node| node.stacked() && node.apiserver.is_some());
-    let to = args::version(cx, "to").ok().filter(|_| moves);
-    if moves && members > 1 {
+    let is_of_kubeadm = known.iter().any(|node| node.stacked() && node.apiserver.is_some());
+    let to = args::version(cx, "to").ok().filter(|_| is_of_kubeadm);
+    if is_of_kubeadm && members > 1 {
         etcd_servers::judge(cx, &status.members, to.is_some(), &mut findings).await?;
     }
-    let lacking = if moves { without_snapshot_tool(cx, &etcd, &known).await? } else { Vec::new() };
+    let lacking = if is_of_kubeadm { without_snapshot_tool(cx, &etcd, &known).await? } else { Vec::new() };
     if !lacking.is_empty() {
         let text = format!(
             "neither the image of etcd nor {} has etcdutl, so kup cannot test or restore a snapshot",
@@ -61,15 +51,39 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         );
         findings.warn(nameless(text).with_hint("install etcdutl on each control plane node"));
     }
-    let kept = match &to {
-        Some(_) => CLUSTER.find(&api::client(&cx.ports)?).await?,
-        None => None,
-    };
-    let tag = kept.as_ref().and_then(|kept| kept.value.pointer("/etcd/local/imageTag")?.as_str());
-    let upgrade = Upgrade { to: to.as_ref(), pinned: tag.filter(|tag| !tag.is_empty()) };
+    let pinned = if to.is_some() { pinned_tag(cx).await? } else { None };
+    let upgrade = Upgrade { to: to.as_ref(), pinned: pinned.as_deref() };
     releases::judge(&mut findings, &status.version, members, upgrade);
     let summary = format!("{} of etcd {} well{place}", count(members, "member"), status.version);
-    findings.conclude(summary, if moves { releases::HINT } else { releases::OTHER_TOOL })
+    findings.conclude(summary, if is_of_kubeadm { releases::HINT } else { releases::OTHER_TOOL })
+}
+
+/// Returns the result for a cluster in which kup knows no host of etcd.
+fn without_hosts(cx: &Context) -> Result<Note> {
+    if args::is(cx, "unknown", "allow") {
+        return Ok("kup knows no host that runs etcd, and saves nothing".into());
+    }
+    let hint = "give its hosts the role `etcd` in a hosts file, with `--hosts FILE`; or save it yourself, and allow it";
+    Err(Failure::of(vec![ETCD_UNKNOWN.here("kup knows no host that runs the cluster's etcd")])
+        .with_hint(hint))
+}
+
+/// Returns the finding for an etcd that has more or fewer members than kup knows hosts.
+fn members_differ(listed: &[ListedMember], known: &[&Node]) -> Finding {
+    let members = listed.len();
+    let names: Vec<&str> = listed.iter().map(|member| member.name.as_str()).collect();
+    let hosts: Vec<&str> = known.iter().map(|node| node.name.as_str()).collect();
+    let hosts = format!("{} of their hosts ({})", hosts.len(), hosts.join(", "));
+    let text = format!("etcd has {members} members ({}), and kup knows {hosts}", names.join(", "));
+    let hint = "give every host of a member the role `etcd` in the hosts file, or remove the member that has no host";
+    ETCD_MEMBERS.here(text).with_hint(hint)
+}
+
+/// Returns the tag of the etcd image, if the ClusterConfiguration sets one.
+async fn pinned_tag(cx: &Context) -> Result<Option<String>> {
+    let kept = CLUSTER.find(&api::client(&cx.ports)?).await?;
+    let tag = kept.as_ref().and_then(|kept| kept.value.pointer("/etcd/local/imageTag")?.as_str());
+    Ok(tag.filter(|tag| !tag.is_empty()).map(str::to_string))
 }
 
 /// Returns the hosts that need their own etcdutl, and have none. A restore runs it on each of them.

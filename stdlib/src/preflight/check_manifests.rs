@@ -49,24 +49,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let unused = (folder.is_none() && all.iter().all(|facts| !facts.of(USUAL).is_empty())).then_some(USUAL);
     let mut report = Report { folder, refuse, kept: kept.value, next, unused, ..Report::default() };
     for node in &nodes {
-        for file in missing_files(&Host::named(cx, node), &report.kept).await? {
-            let text =
-                format!("there is no {file}, which the ClusterConfiguration names for the external etcd");
-            let hint = "copy the file to this node, or name one that all control plane nodes have";
-            report.found.refuse(ETCD_FILES.on(&node.name, text).with_hint(hint));
-        }
+        report.of_etcd_files(cx, node).await?;
     }
     for (facts, patches) in all.iter().zip(&patches) {
         let name = &facts.node.name;
         copies(facts, &mut report.found);
         match patches {
             Some(patches) => report.of_node(facts, patches),
-            None => {
-                let folder = folder.unwrap_or_default();
-                let text = format!("there is no folder {folder}, and kubeadm would stop there");
-                let hint = "create the folder there, with the patches of this node or empty";
-                report.found.refuse(PATCHES.on(name, text).with_hint(hint));
-            }
+            None => report.found.refuse(missing_folder(name, folder.unwrap_or_default())),
         }
     }
     report.compare_nodes();
@@ -77,6 +67,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     let summary = format!("the static pods of {} control planes are as kubeadm would write them", all.len());
     findings.conclude(summary, &hint)
+}
+
+/// Returns the finding for a node without the folder of patches.
+fn missing_folder(node: &str, folder: &str) -> Finding {
+    let text = format!("there is no folder {folder}, and kubeadm would stop there");
+    let hint = "create the folder there, with the patches of this node or empty";
+    PATCHES.on(node, text).with_hint(hint)
 }
 
 /// Reads all files in the folder of manifests, and the files that the flags of the API server name.
@@ -148,6 +145,17 @@ impl Report<'_> {
             }
         }
         self.patched.insert(name.to_string(), patched);
+    }
+
+    /// Reports the files for an external etcd that a node lacks.
+    async fn of_etcd_files(&mut self, cx: &Context, node: &Node) -> Result<()> {
+        for file in missing_files(&Host::named(cx, node), &self.kept).await? {
+            let text =
+                format!("there is no {file}, which the ClusterConfiguration names for the external etcd");
+            let hint = "copy the file to this node, or name one that all control plane nodes have";
+            self.found.refuse(ETCD_FILES.on(&node.name, text).with_hint(hint));
+        }
+        Ok(())
     }
 
     /// Compares a manifest with the one that kubeadm would write. Returns the settings that only the patches add.

@@ -171,14 +171,31 @@ async fn step(
     if let Some(pod) = pods.iter().find(|pod| own == Some(pod.target.uid.as_str())) {
         delay_own_pod(kube, node, work, &pods, pod, now).await?;
     }
+    evict_round(cx, kube, node, work, &pods, own, now).await?;
+    if work.pods.is_empty() {
+        return finish(cx, kube, node, work, &pods_on(kube, node, Source::Etcd).await?, now).await;
+    }
+    Ok(Some(reason(work, &pods, now, own)))
+}
+
+/// Evicts the pods that are due and whose applications can spare them, and notes why the others wait.
+async fn evict_round(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+    pods: &[DrainedPod],
+    own: Option<&str>,
+    now: Duration,
+) -> Result<()> {
     let grace = grace(&cx.args);
-    let waits = waits_for_others(work, &pods, own);
-    let is_due = |victim: &PodToEvict| victim.is_kept(&pods) && victim.retry <= now && !waits(victim);
+    let waits = waits_for_others(work, pods, own);
+    let is_due = |victim: &PodToEvict| victim.is_kept(pods) && victim.retry <= now && !waits(victim);
     let due: Vec<usize> = (0..work.pods.len()).filter(|at| is_due(&work.pods[*at])).collect();
     let mut in_round = Vec::new();
     let mut blocked_by = Vec::new();
     for at in due {
-        match rounds::turn(cx, kube, node, &work.pods[at], &pods).await? {
+        match rounds::turn(cx, kube, node, &work.pods[at], pods).await? {
             Turn::Now => in_round.push(at),
             Turn::Later(why, nodes) => {
                 work.pods[at].why = why;
@@ -197,14 +214,11 @@ async fn step(
         }
     };
     let answers = futures::future::join_all(in_round.into_iter().map(evict)).await;
-    note_answers(kube, node, work, &pods, answers, now).await?;
+    note_answers(kube, node, work, pods, answers, now).await?;
     if !blocked_by.is_empty() {
         work.blocked_by = blocked_by;
     }
-    if work.pods.is_empty() {
-        return finish(cx, kube, node, work, &pods_on(kube, node, Source::Etcd).await?, now).await;
-    }
-    Ok(Some(reason(work, &pods, now, own)))
+    Ok(())
 }
 
 /// Ends a drain whose pods are gone, if its node is still cordoned and has no new pods. `pods` is a current list.
